@@ -7,7 +7,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::Instant;
 
-use kapr::core::workload::{WorkloadKind, WorkloadRef};
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::repository::files::Files;
 use kapr::repository::live::LiveSource;
 use kapr::repository::{Choice, Renderer, Repository, Tools};

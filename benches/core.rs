@@ -10,16 +10,16 @@ use std::time::Duration;
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use jiff::Timestamp;
 use kapr::core::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
-use kapr::core::plan::plan;
-use kapr::core::pod::{
+use kapr::core::model::pod::{
     ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
 };
-use kapr::core::policy::Policy;
-use kapr::core::resources::{ContainerResources, Resources};
-use kapr::core::revision::Revision;
-use kapr::core::rollout::observation::{Observation, ObservedWorkload, ResizePatchResult};
+use kapr::core::model::policy::Policy;
+use kapr::core::model::resources::{ContainerResources, Resources};
+use kapr::core::model::revision::Revision;
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use kapr::core::preflight::plan::plan;
+use kapr::core::rollout::types::observation::{Observation, ObservedWorkload, ResizePatchResult};
 use kapr::core::rollout::{Rollout, reconcile};
-use kapr::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::source::set;
 
 const SIZES: [usize; 3] = [100, 1_000, 10_000];

@@ -6,15 +6,15 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use crate::cluster::ClusterError;
-use crate::cluster::connect::ConnectError;
-use crate::cluster::explain::OperationError;
+use crate::cluster::client::connection::ConnectError;
+use crate::cluster::errors::OperationError;
 use crate::core::exit::Exit;
-use crate::core::objection::PreflightError;
+use crate::core::preflight::error::PreflightError;
 use crate::core::status::command;
-use crate::engine::before::PreflightFailure;
+use crate::engine::preflight::PreflightFailure;
 use crate::engine::{EngineError, LeaseError, RunError};
-use crate::render::preflight_error;
-use crate::render::text::{sanitize, wrap_paragraphs};
+use crate::render::preflight;
+use crate::render::term::text::{sanitize, wrap_paragraphs};
 use crate::repository::error::PlacementError;
 use crate::repository::git::GitError;
 use crate::source::SourceError;
@@ -137,7 +137,7 @@ impl From<StoreError> for CommandError {
 
 impl From<PreflightError> for CommandError {
     fn from(error: PreflightError) -> Self {
-        let (hints, block) = (preflight_error::hints(&error), preflight_error::manifest(&error));
+        let (hints, block) = (preflight::hints(&error), preflight::manifest(&error));
         Self { hints, block, ..Self::refused(error.to_string()) }
     }
 }

@@ -31,7 +31,7 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             // Help and version go to stdout with 0, usage errors to stderr with 2; a closed pipe is no reason to panic.
-            let error = commands::familiar::with_tip(error);
+            let error = commands::help::suggestions::with_tip(error);
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(Exit::Usage.code()));
         }

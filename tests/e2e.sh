@@ -95,7 +95,7 @@ tests() {
 }
 
 # Each test has its Kubernetes version in its name. These groups only say what else a test needs.
-exclusive='test(/^e2e::(kills|outage|room|evict::controllers)::/)'
+exclusive='test(/^e2e::(kills|outage|capacity|evict::controllers)::/)'
 metrics='(test(/^e2e::analysis::/) or test(/^contract::prometheus/))'
 every_version='test(/^cluster_edge::/)'
 

@@ -12,32 +12,32 @@ use kube::Api;
 use kube::api::{ListParams, PatchParams};
 use kube::core::Status;
 
-use super::altered::find_mutation;
-use super::answer::ApiErrorClass;
-use super::connect::Connection;
-use super::explain;
-use super::limit_ranges;
-use super::mutators::resize_mutators;
-use super::nodes::NodeCapacityCache;
-use super::pod_watch;
-use super::pods_api::PodsApi;
-use super::preempted;
-use super::seen_pod::{PartialPod, StringInterner};
-use super::shared_nodes::NodeInformer;
-use super::shared_pods::PodInformer;
-use super::shared_workloads::WorkloadInformer;
-use super::translate::{pod_view, resize_patch};
-use super::watched::Reflector;
-use super::workloads;
+use super::cache::node_informer::NodeInformer;
+use super::cache::pod_informer::PodInformer;
+use super::cache::pod_watch;
+use super::cache::reflector::Reflector;
+use super::cache::workload_informer::WorkloadInformer;
+use super::client::connection::Connection;
+use super::error_class::ApiErrorClass;
+use super::errors;
+use super::resize_mutation::find_mutation;
+use super::resources::limit_ranges;
+use super::resources::mutators::resize_mutators;
+use super::resources::nodes::NodeCapacityCache;
+use super::resources::preemptions;
+use super::resources::workloads;
+use super::wire::convert::{pod_view, resize_patch};
+use super::wire::partial_pod::{PartialPod, StringInterner};
+use super::wire::pods_api::PodsApi;
 use super::{
     Cluster, ClusterError, FIELD_MANAGER, PodListing, PodWatchEvent, ResizeResponse, WORKLOAD_MANAGER, WriteMode,
 };
-use crate::core::limit_range::LimitRange;
-use crate::core::pod::{PodUid, PodView};
-use crate::core::refusal::IneligibleReason;
-use crate::core::rollout::effect::Resize;
-use crate::core::rollout::observation::{DisruptionBudget, ResizePatchResult};
-use crate::core::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::preflight::ineligible::IneligibleReason;
+use crate::core::preflight::limit_range::LimitRange;
+use crate::core::rollout::types::effect::Resize;
+use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
 
 /// Size of the first page of a pod list. Later pages are smaller if they would exceed `PAGE_BYTES`.
 const PAGE: u32 = 500;
@@ -217,8 +217,8 @@ impl Cluster for KubeCluster {
         since: Timestamp,
     ) -> Result<BTreeMap<PodUid, String>, ClusterError> {
         let watched =
-            self.capacity.informer.get().map(|_| self.preemptions.get_or_init(|| preempted::watch(&self.watch)));
-        preempted::preempted(&self.read, watched, namespace, by, since).await
+            self.capacity.informer.get().map(|_| self.preemptions.get_or_init(|| preemptions::watch(&self.watch)));
+        preemptions::preempted(&self.read, watched, namespace, by, since).await
     }
 
     async fn budget(&self, workload: &WorkloadView) -> Result<DisruptionBudget, ClusterError> {
@@ -226,7 +226,7 @@ impl Cluster for KubeCluster {
         let budgets = match api.list(&ListParams::default()).await {
             Ok(budgets) => budgets,
             Err(kube::Error::Api(status)) if status.is_forbidden() => {
-                return Ok(DisruptionBudget::Unreadable { message: explain::one_line(&status.message) });
+                return Ok(DisruptionBudget::Unreadable { message: errors::one_line(&status.message) });
             }
             Err(error) => return Err(ClusterError::of("cannot list PodDisruptionBudgets", &error)),
         };
@@ -284,7 +284,7 @@ pub(super) async fn list_pods<P: Send + 'static>(
 
 /// Classifies a rejected resize (docs/resize.md, "API server responses").
 fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
-    let message = explain::one_line(&status.message);
+    let message = errors::one_line(&status.message);
     let causes = status.details.iter().flat_map(|details| &details.causes);
     if causes.into_iter().any(|cause| cause.reason == "NodeCapacity") {
         return ResizePatchResult::NodeCapacity { message };
@@ -314,8 +314,8 @@ fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
 }
 
 fn classify_request_error(error: &kube::Error) -> ResizePatchResult {
-    let message = explain::explain(error);
-    match explain::request_error(error) {
+    let message = errors::explain(error);
+    match errors::request_error(error) {
         Some(call) if !call.may_have_applied() => ResizePatchResult::Retryable { message },
         _ => ResizePatchResult::Lost { message },
     }

@@ -7,74 +7,31 @@ use std::future::Future;
 use futures::stream::BoxStream;
 use jiff::Timestamp;
 
-use crate::core::pod::{PodUid, PodView};
-use crate::core::rollout::effect::Resize;
-use crate::core::rollout::observation::{DisruptionBudget, ResizePatchResult};
-use crate::core::workload::{ConflictingController, WorkloadRef, WorkloadView};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
+use crate::core::rollout::types::effect::Resize;
+use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
 
-pub mod adoptions;
-mod altered;
-mod annotations;
-pub mod answer;
-mod argo;
-mod comeback;
-mod identity;
-mod mutators;
-mod plugin;
-mod pods_api;
-mod preempted;
-mod transport;
-mod turns;
+pub mod adopt;
+pub mod cache;
+pub mod client;
+pub mod error_class;
+mod resize_mutation;
+pub mod resources;
+pub mod wire;
 
-pub mod assignments;
-pub mod budgets;
-pub mod connect;
-pub mod entries;
-pub mod environment;
-pub mod evict_rights;
-mod evicted_pod;
-pub mod explain;
-pub mod jobs;
+pub mod discovery;
+pub mod errors;
+pub mod eviction;
 pub mod kube_cluster;
-pub mod kubeconfig;
-pub mod lifecycle;
-pub mod lifecycle_kube;
-mod lifecycle_views;
-mod limit_ranges;
-pub mod link;
-pub mod names;
-pub mod node_scalers;
-pub mod nodes;
 pub mod owners;
-mod pod_events;
-mod pod_fields;
-pub mod pod_watch;
-pub mod policies;
-mod protobuf;
-pub mod proxy;
-pub mod quotas;
-pub mod reach;
-pub mod recent;
-pub mod rights;
-pub mod scalers;
-pub mod seen_pod;
-mod seen_workload;
-mod shared;
-mod shared_nodes;
-mod shared_pods;
-mod shared_workloads;
-pub mod started;
+pub mod persist;
+pub mod rbac;
+pub mod service_client;
 pub mod startup;
-pub mod target;
-pub mod translate;
-pub mod trust;
-pub mod version;
-pub mod warnings;
-pub mod watched;
-pub mod workloads;
 
+pub use self::eviction::client::KubeLifecycle;
 pub use kube_cluster::KubeCluster;
-pub use lifecycle_kube::KubeLifecycle;
 
 /// The default of `--field-manager`.
 pub const FIELD_MANAGER: &str = "kubectl-kapr";
@@ -83,7 +40,7 @@ pub const FIELD_MANAGER: &str = "kubectl-kapr";
 pub const WORKLOAD_MANAGER: &str = "kapr";
 
 /// The engine's interface to a cluster. A rejected write is a value; an error means that the state is unknown.
-pub trait Cluster: policies::PolicyClient + adoptions::AdoptionApi + startup::StartupPods {
+pub trait Cluster: persist::PolicyClient + adopt::AdoptionApi + startup::StartupPods {
     /// Gets a workload from the server. `None` if it does not exist.
     fn workload(
         &self,
@@ -177,7 +134,7 @@ pub enum ClusterError {
 impl ClusterError {
     /// Wraps a client error with the operation that failed.
     pub fn of(operation: impl Into<String>, error: &::kube::Error) -> Self {
-        let (operation, reason) = (operation.into(), explain::explain(error));
+        let (operation, reason) = (operation.into(), errors::explain(error));
         match error {
             ::kube::Error::Api(status) if status.is_forbidden() || status.code == 401 => {
                 Self::Forbidden { operation, reason }

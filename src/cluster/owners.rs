@@ -11,7 +11,7 @@ use kube::Api;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMeta};
 use serde_json::{Value, json};
 
-use super::connect::Connection;
+use super::client::connection::Connection;
 
 /// The largest decompressed release that is read.
 const MAX_RELEASE_BYTES: u64 = 64 << 20;

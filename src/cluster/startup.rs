@@ -9,15 +9,15 @@ use kube::core::Request as Calls;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::answer::ApiErrorClass;
-use super::policies::{get, send_json, workloads};
-use super::seen_pod::PartialPod;
-use super::translate::pod_view;
-use super::{ClusterError, KubeCluster, explain};
-use crate::core::resources::ContainerResources;
+use super::error_class::ApiErrorClass;
+use super::persist::{get, send_json, workloads};
+use super::wire::convert::pod_view;
+use super::wire::partial_pod::PartialPod;
+use super::{ClusterError, KubeCluster, errors};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::startup::preflight::{TrialContext, claim_names};
 use crate::core::startup::trial::{Action, Request, Response, TRIAL, load_balancer_gate, manifest, pod_name};
-use crate::core::workload::WorkloadRef;
 
 pub trait StartupPods: Send + Sync {
     /// Performs one request. Writes are not retried.
@@ -116,7 +116,7 @@ impl KubeCluster {
                 .as_array()?
                 .iter()
                 .find(|one| one["type"] == kind && one["status"] == status);
-            found?[field].as_str().map(explain::one_line)
+            found?[field].as_str().map(errors::one_line)
         };
         let reason = pod["status"]["reason"].as_str().map(str::to_owned);
         if let Some(reason) = reason.or_else(|| condition("DisruptionTarget", "True", "reason")) {
@@ -130,7 +130,7 @@ impl KubeCluster {
 
 /// `unknown` builds the response for a request that may have taken effect.
 fn error_response(error: &kube::Error, unknown: fn(String) -> Response) -> Response {
-    let message = explain::explain(error);
+    let message = errors::explain(error);
     let kube::Error::Api(status) = error else { return unknown(message) };
     match ApiErrorClass::of(status) {
         ApiErrorClass::UnknownOutcome => unknown(message),

@@ -2,18 +2,18 @@
 
 use clap::Args;
 
-use super::document::{columns, show};
-use super::formats;
-use super::history::{WorkloadRecord, read_workload_record};
+use super::args::formats;
+use super::args::workload::{WorkloadArg, full_name, parse};
 use super::session::{Session, print, write_stderr};
-use super::workload_arg::{WorkloadArg, full_name, parse};
+use super::status::history::{WorkloadRecord, read_workload_record};
+use super::ui::printer::{columns, show};
 use crate::clock::Clock;
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
-use crate::core::revision::Revision;
-use crate::core::workload::WorkloadRef;
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
-use crate::render::history_view;
+use crate::render::status::history;
 
 /// List the recommendations that failed on a workload
 ///
@@ -31,7 +31,7 @@ pub struct DeniedArgs {
 #[derive(Args, Clone, Debug)]
 pub struct AllowArgs {
     /// The workload, as TYPE/NAME or TYPE NAME, and the revision or a prefix of it
-    #[arg(value_names = ["TYPE/NAME", "REVISION"], num_args = 1..=3, required = true, add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
+    #[arg(value_names = ["TYPE/NAME", "REVISION"], num_args = 1..=3, required = true, add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
     pub words: Vec<String>,
 }
 
@@ -44,9 +44,9 @@ pub async fn denied(args: &DeniedArgs, session: &Session) -> CommandResult {
             write_stderr(&format!("no revision is denied on {reference}\n"));
             return String::new();
         }
-        history_view::denied_table(&record, wide, columns, session.clock.now())
+        history::denied_table(&record, wide, columns, session.clock.now())
     };
-    show(session, || history_view::denied_json(&reference, &record), table)
+    show(session, || history::denied_json(&reference, &record), table)
 }
 
 pub async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
@@ -83,7 +83,7 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
         write_stderr(&format!("no revision is denied on {reference}\n"));
         return Ok(Exit::Done);
     };
-    print(&history_view::denied_table(&record, false, columns(), session.clock.now()))?;
+    print(&history::denied_table(&record, false, columns(), session.clock.now()))?;
     let shown = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
     write_stderr(&format!("\nto allow one: kubectl kapr allow {reference} {shown} -n {}\n", reference.namespace));
     Ok(Exit::Usage)
@@ -106,7 +106,7 @@ fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> Comma
         ))),
         several => {
             // If the short forms are identical, print the full revisions.
-            let all = prefix.len() >= crate::core::revision::SHORT;
+            let all = prefix.len() >= crate::core::model::revision::SHORT;
             Err(CommandError::refused(format!(
                 "{prefix} matches several denied revisions of {workload}: {}",
                 list(several, all)
@@ -121,9 +121,9 @@ mod tests {
 
     use super::*;
     use crate::core::journal::Denial;
-    use crate::core::resources::ContainerResources;
-    use crate::core::rollout::cause::Cause;
-    use crate::core::workload::WorkloadKind;
+    use crate::core::model::resources::ContainerResources;
+    use crate::core::model::workload::WorkloadKind;
+    use crate::core::rollout::types::cause::Cause;
 
     fn record(revisions: &[&str]) -> Record {
         let mut record = Record::default();

@@ -4,22 +4,22 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::analysis_flags::PrometheusFlags;
-use super::conduct::RunTask;
-use super::credentials::CredentialGuard;
-use super::flags::{KubeFlags, OutputFlags};
+use super::args::analysis::PrometheusFlags;
+use super::args::formats;
+use super::args::global::{KubeFlags, OutputFlags};
+use super::args::recommendation::SourceArgs;
+use super::args::workload::{parse, parse_all};
 use super::fleet::{self, FleetArgs};
-use super::formats;
+use super::pipeline::credentials::CredentialGuard;
+use super::pipeline::execute::RunTask;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
-use super::wanted_args::SourceArgs;
-use super::workload_arg::{parse, parse_all};
-use crate::core::before::PermissionPurpose;
-use crate::core::consent::{ConsentDecision, ConsentFlags};
 use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption};
 use crate::core::journal::Run;
-use crate::core::workload::{WorkloadRef, WorkloadView};
-use crate::engine::before::run_permissions;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::PermissionPurpose;
+use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
+use crate::engine::preflight::run_permissions;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::render::control;
@@ -43,7 +43,7 @@ pub struct ResumeArgs {
 ///
 /// Also works after a validated run. Completes when the status of every pod shows its previous values.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::examples::ROLLBACK)]
+#[command(after_help = super::help::examples::ROLLBACK)]
 pub struct RollbackArgs {
     #[command(flatten)]
     pub common: ControlArgs,
@@ -64,7 +64,7 @@ pub struct AbortArgs {
 #[derive(Args, Clone, Debug)]
 pub struct ControlArgs {
     /// One or more workloads, as TYPE/NAME or TYPE NAME; types are deployment, statefulset, daemonset, replicaset, job and rollout
-    #[arg(value_name = "TYPE/NAME", required_unless_present = "filename", add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", required_unless_present = "filename", add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
     pub workload: Vec<String>,
     /// Select the workloads that this file, directory, URL or - has recommendations for; may be repeated
     #[arg(short, long, value_name = "FILE")]
@@ -76,7 +76,7 @@ pub struct ControlArgs {
     #[arg(long)]
     pub supersede: bool,
     /// Stop after this long; the run can be resumed
-    #[arg(long, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::core::model::policy::parse_timeout)]
     pub timeout: Option<Duration>,
     /// Skip the confirmation prompt
     #[arg(short, long)]

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
 
-use super::flags::{KubeFlags, OutputFlags};
-use super::history::read_workload_record;
+use super::args::global::{KubeFlags, OutputFlags};
+use super::args::recommendation::SourceArgs;
+use super::args::workload::parse;
 use super::offline_load_context;
-use super::proven::{drop_injected_sidecars, validated_values, warn_if_unhealthy};
 use super::session::{Session, print, write_stderr};
-use super::wanted_args::SourceArgs;
-use super::workload_arg::parse;
-use crate::core::advice::RecommenderOptions;
+use super::status::history::read_workload_record;
+use super::validated_values::{drop_injected_sidecars, validated_values, warn_if_unhealthy};
 use crate::core::exit::Exit;
-use crate::core::recommendation::Recommendation;
-use crate::core::revision::Revision;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::revision::Revision;
+use crate::core::preflight::recommender::RecommenderOptions;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::{Export, TemplateLayout, UnchangedContainers, component, yaml};
 use crate::manifest::inject::{Injection, fit_to_manifest};
 use crate::source::SourceScope;
-use crate::source::complaint::InputError;
+use crate::source::diagnostic::InputError;
 
 /// Print a recommendation as a patch or as values for your manifests
 ///
@@ -27,7 +27,7 @@ use crate::source::complaint::InputError;
 /// needs no cluster access, except that `json6902` reads the container order from the workload unless --manifest is
 /// given.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = super::examples::EXPORT)]
+#[command(after_help = super::help::examples::EXPORT)]
 pub struct ExportArgs {
     #[command(flatten)]
     pub source: SourceArgs,

@@ -6,15 +6,15 @@ use std::io::{self, Read};
 
 use clap::Args;
 
+use super::args::global::{KubeFlags, OutputFlags};
+use super::args::recommendation::SourceArgs;
 use super::export::diagnostic;
-use super::flags::{KubeFlags, OutputFlags};
 use super::offline_load_context;
-use super::proven::{validated_values, warn_if_unhealthy};
 use super::session::{Session, print, write_stderr};
-use super::wanted_args::SourceArgs;
-use crate::core::advice::RecommenderOptions;
+use super::validated_values::{validated_values, warn_if_unhealthy};
 use crate::core::exit::Exit;
-use crate::core::policy::PolicyPatch;
+use crate::core::model::policy::PolicyPatch;
+use crate::core::preflight::recommender::RecommenderOptions;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
 use crate::source::text::decode;

@@ -5,18 +5,18 @@ use std::collections::BTreeSet;
 use clap::Args;
 use sha2::{Digest as _, Sha256};
 
+use super::args::formats;
+use super::args::recommendation::RecommendationArgs;
 use super::fleet;
-use super::formats;
 use super::pipeline::Clusters;
 use super::rollout::RolloutArgs;
 use super::session::{Session, print, warn, write_stderr};
-use super::wanted_args::RecommendationArgs;
-use crate::cluster::rights::{Permission, RbacFeature, grant_yaml, permissions_for};
-use crate::core::before::RunSpec;
+use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for};
 use crate::core::exit::Exit;
 use crate::core::fleet::{MaxFailed, Parallel};
+use crate::core::model::recommendation::is_valid_name;
 use crate::core::persist::Persist;
-use crate::core::recommendation::is_valid_name;
+use crate::core::preflight::RunSpec;
 use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::Export;
@@ -28,24 +28,24 @@ use crate::manifest::job::FleetJob;
 /// to change. Pipe it to `kubectl apply -f -`, or keep it in git. The Job counts completed and failed workloads, and
 /// `kubectl kapr status -A` shows the state of each. Changes nothing.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::examples::JOB)]
+#[command(after_help = super::help::examples::JOB)]
 pub struct JobArgs {
     #[command(flatten)]
     pub wanted: RecommendationArgs,
     /// The number of workloads to process concurrently; auto is a tenth of them
-    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
+    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,
     /// End the Job once more workloads than this have failed; refused and partially resized ones count too
-    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "N|P%", default_value = "0")]
+    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "N|P%", default_value = "0")]
     pub max_failed: MaxFailed,
     /// A kapr image that the nodes can pull (release/image builds one)
-    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "IMAGE", default_value = concat!("kubectl-kapr:", env!("CARGO_PKG_VERSION")))]
+    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "IMAGE", default_value = concat!("kubectl-kapr:", env!("CARGO_PKG_VERSION")))]
     pub image: String,
     /// The name of the Job; by default it is derived from the recommendations and flags
-    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "NAME")]
+    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "NAME")]
     pub name: Option<String>,
     /// A reason to store with each run
-    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "TEXT")]
+    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "TEXT")]
     pub reason: Option<String>,
 }
 

@@ -1,73 +1,39 @@
 //! The command line: one module per command, with its arguments and its `run`. Doc comments on arguments are the help
 //! text.
 
-mod across;
 pub mod adopt;
 pub mod allow;
-pub mod analysis_flags;
-pub mod bring;
-mod candidates;
+pub mod args;
 pub mod check;
-mod check_metrics;
-mod check_rights;
 pub mod commit;
-mod commit_plan;
-mod commit_result;
 pub mod completion;
-pub mod conduct;
-pub mod confirm;
 pub mod control;
-mod credentials;
 pub mod demo;
-mod demo_evict;
-mod demo_fleet;
-mod demo_scenarios;
-pub mod document;
 pub mod evict;
-mod evict_budgets;
-mod evict_choice;
-mod evict_leftovers;
-mod evict_losses;
-mod evict_plan;
-mod examples;
 pub mod export;
-pub mod familiar;
-pub mod flags;
 pub mod fleet;
-mod follow;
-mod formats;
-mod help;
-pub mod history;
+pub mod help;
 pub mod inject;
 pub mod job;
 pub mod persist;
-mod pipeline;
+pub mod pipeline;
 mod plan;
-pub mod policy_flags;
-mod progress;
-mod proven;
-pub mod reference;
 pub mod report;
 pub mod respond;
 pub mod revision;
 pub mod rollout;
 pub mod sandbox;
-pub mod screen;
 pub mod session;
-mod shells;
-pub mod signals;
 pub mod status;
-mod status_watch;
-mod terminal;
-pub mod wanted_args;
-pub mod workload_arg;
+pub mod ui;
+mod validated_values;
 
 use std::ffi::OsString;
 
 use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
+use self::args::global::{KubeFlags, OutputFlags};
 use self::control::{ControlRequest, ResumeArgs, RollbackArgs};
-use self::flags::{KubeFlags, OutputFlags};
 use self::session::Session;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
@@ -104,7 +70,7 @@ pub enum Command {
     Rollback(control::RollbackArgs),
     Abort(control::AbortArgs),
     Adopt(adopt::AdoptArgs),
-    History(history::HistoryArgs),
+    History(status::history::HistoryArgs),
     Report(report::ReportArgs),
     Denied(allow::DeniedArgs),
     Allow(allow::AllowArgs),
@@ -124,7 +90,7 @@ pub enum Command {
     #[command(hide = true)]
     Version,
     #[command(hide = true)]
-    Reference(reference::ReferenceArgs),
+    Reference(help::reference::ReferenceArgs),
 }
 
 impl Cli {
@@ -170,7 +136,7 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
         Cli::from_arg_matches(&found).map_err(|error| error.format(&mut command))
     };
     let first = read(&words);
-    match familiar::without_rollout(&words, first.as_ref()) {
+    match help::suggestions::without_rollout(&words, first.as_ref()) {
         Some(others) => read(&others).or(first),
         None => first,
     }
@@ -186,10 +152,10 @@ pub async fn run(cli: Cli) -> CommandResult {
     match command {
         Command::Rollout(args) => Box::pin(rollout::run(&args, &kube, &output)).await,
         Command::Plan(args) => Box::pin(plan::run(args, &kube, &output)).await,
-        Command::Status(args) if args.clusters.is_set() => across::status(&args, &kube, &output).await,
+        Command::Status(args) if args.clusters.is_set() => status::contexts::status(&args, &kube, &output).await,
         Command::Status(args) => status::run(&args, &open("status").await?).await,
-        Command::History(args) if args.clusters.is_set() => across::history(&args, &kube, &output).await,
-        Command::History(args) => history::run(&args, &open("history").await?).await,
+        Command::History(args) if args.clusters.is_set() => status::contexts::history(&args, &kube, &output).await,
+        Command::History(args) => status::history::run(&args, &open("history").await?).await,
         Command::Report(args) => Box::pin(report::run(&args, &open("report").await?)).await,
         Command::Denied(args) => allow::denied(&args, &open("denied").await?).await,
         Command::Allow(args) => allow::allow(&args, &open("allow").await?).await,
@@ -224,7 +190,7 @@ pub async fn run(cli: Cli) -> CommandResult {
             Ok(Exit::Done)
         }
         Command::Reference(args) => {
-            reference::run(&args, self::command())?;
+            help::reference::run(&args, self::command())?;
             Ok(Exit::Done)
         }
     }
@@ -233,8 +199,8 @@ pub async fn run(cli: Cli) -> CommandResult {
 /// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. An unreadable
 /// kubeconfig is an error, because the namespace is part of the revision.
 pub fn offline_load_context(kube: &KubeFlags) -> CommandResult<SourceScope> {
-    use crate::cluster::environment::Environment;
-    use crate::cluster::kubeconfig::{choose, load};
+    use crate::cluster::client::environment::Environment;
+    use crate::cluster::client::kubeconfig::{choose, load};
     let options = kube.connect_options();
     let named = options.context.is_some() || options.cluster.is_some() || options.user.is_some();
     let is_needed = options.namespace.is_none();

@@ -4,32 +4,32 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 
-use super::confirm::confirm;
-use super::document::show;
-use super::formats;
-use super::policy_flags::persist as persist_modes;
+use super::args::formats;
+use super::args::policy::persist as persist_modes;
+use super::args::workload::{OptionalWorkloadArg, WorkloadArg};
 use super::session::{Session, print, write_stderr};
 use super::status::not_found;
-use super::workload_arg::{OptionalWorkloadArg, WorkloadArg};
+use super::ui::confirm::confirm;
+use super::ui::printer::show;
 use crate::clock::Clock;
-use crate::cluster::policies::{AdmissionRejection, PolicyClient};
+use crate::cluster::persist::{AdmissionRejection, PolicyClient};
 use crate::cluster::{Cluster, ClusterError};
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record, Validated};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::{
     self, InstalledPolicy, ManagedBy, Persist, PersistDecision, PersistRequest, PolicyRole, TemplateResources,
 };
-use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::engine;
 use crate::error::{CommandError, CommandResult};
-use crate::render::persist_view::{self, PersistView, PolicyWithRole};
+use crate::render::persist::{self as persist_view, PersistView, PolicyWithRole};
 
 /// Manage the admission policies that persist validated values
 ///
 /// `rollout --persist` installs admission policies that write the values into the pod template at its next update.
 /// These commands show them, print them for an administrator, and remove them.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::examples::PERSIST)]
+#[command(after_help = super::help::examples::PERSIST)]
 pub struct PersistArgs {
     #[command(subcommand)]
     pub verb: PersistVerb,

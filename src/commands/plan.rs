@@ -4,26 +4,27 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::document::show;
-use super::flags::{DEFAULT_HEADING, KubeFlags, OutputFlags};
+use super::args::formats;
+use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
+use super::args::recommendation::RecommendationArgs;
 use super::fleet::{self, FleetArgs};
 use super::pipeline::{Clusters, Operation, Target};
 use super::rollout::{DryRun, RolloutArgs};
 use super::session::{Session, print, warn};
-use super::wanted_args::RecommendationArgs;
-use super::{formats, progress};
-use crate::core::before::{PreflightReport, RunSpec};
+use super::ui::printer::show;
+use super::ui::progress;
 use crate::core::exit::Exit;
-use crate::engine::before::{PreflightDepth, PreflightFailure};
+use crate::core::preflight::{PreflightReport, RunSpec};
+use crate::engine::preflight::{PreflightDepth, PreflightFailure};
 use crate::error::CommandResult;
-use crate::render::plan_view;
+use crate::render::plan;
 
 /// Show what a rollout would do, without changing anything
 ///
 /// Lists the eligibility of each pod, the pods of each step, and changes that cannot be undone in place. Sends a server
 /// dry run of the resize for each distinct pod spec.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = super::examples::PLAN)]
+#[command(after_help = super::help::examples::PLAN)]
 pub struct PlanArgs {
     #[command(flatten)]
     pub wanted: RecommendationArgs,
@@ -33,7 +34,7 @@ pub struct PlanArgs {
     #[arg(long, help_heading = DEFAULT_HEADING)]
     pub exit_code: bool,
     /// Compare the new values with the usage over this period; requires --prometheus-url or --prometheus-service
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::model::policy::parse_timeout)]
     pub history: Option<Duration>,
     #[command(flatten)]
     pub fleet: FleetArgs,
@@ -98,8 +99,8 @@ pub async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
         if index > 0 && session.output.output.name() == "yaml" {
             print("---\n")?;
         }
-        let view = plan_view::PlanView { context: session.connection.context.as_deref(), decided: spec, facts: &facts };
-        show(session, || plan_view::json(&view), |wide, columns| plan_view::table(&view, wide, columns))?;
+        let view = plan::PlanView { context: session.connection.context.as_deref(), decided: spec, facts: &facts };
+        show(session, || plan::json(&view), |wide, columns| plan::table(&view, wide, columns))?;
     }
     Ok(summary)
 }

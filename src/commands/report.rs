@@ -5,20 +5,20 @@ use std::io::{self, IsTerminal as _};
 use clap::{ArgGroup, Args};
 use futures::stream::{self, StreamExt as _};
 
-use super::document::document;
-use super::flags::OutputFormat;
-use super::formats;
-use super::history::{WorkloadRecord, read_workload_record};
+use super::args::formats;
+use super::args::global::OutputFormat;
+use super::args::workload::OptionalWorkloadArg;
 use super::session::{Session, print};
+use super::status::history::{WorkloadRecord, read_workload_record};
 use super::status::{list_records, none_recorded};
-use super::workload_arg::OptionalWorkloadArg;
+use super::ui::printer::document;
 use crate::clock::Clock as _;
 use crate::cluster::{Cluster as _, ClusterError};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::report::{LiveWorkload, Prices, Report, ReportInputs, ReportScope, RunReport};
-use crate::core::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::report;
 
@@ -28,7 +28,7 @@ use crate::render::report;
 /// last run, or the one given by --run; without a workload, the last run of each. The page is self-contained. -o
 /// markdown, json and yaml have the same content. Changes nothing.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::examples::REPORT)]
+#[command(after_help = super::help::examples::REPORT)]
 #[command(group = ArgGroup::new("price").args(["cpu_price", "memory_price"]).multiple(true).requires("currency"))]
 pub struct ReportArgs {
     #[command(flatten)]

@@ -4,18 +4,18 @@ use clap::Args;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use super::formats;
-use super::screen::Screen;
+use super::args::formats;
 use super::session::{ServerClock, Session};
-use super::signals::Signals;
+use super::ui::screen::Screen;
+use super::ui::signals::Signals;
 use crate::cluster::KubeLifecycle;
-use crate::cluster::assignments::{KubeAssignments, responder_permissions};
-use crate::cluster::lifecycle::Lifecycle as _;
-use crate::core::before::PermissionPurpose;
-use crate::core::eviction::duty_event::Event;
+use crate::cluster::eviction::Lifecycle as _;
+use crate::cluster::eviction::assignments::{KubeAssignments, responder_permissions};
 use crate::core::exit::Exit;
-use crate::core::recommendation::is_valid_name;
-use crate::core::rollout::event::Level;
+use crate::core::model::recommendation::is_valid_name;
+use crate::core::preflight::PermissionPurpose;
+use crate::core::respond::event::Event;
+use crate::core::rollout::types::event::Level;
 use crate::engine::respond::{Responder, ShutdownPhase};
 use crate::error::{CommandError, CommandResult};
 use crate::hook::{Command, Endpoint, Hook};
@@ -30,7 +30,7 @@ use crate::render::respond::reporter;
 /// code declines. After it completes or declines, the next responder becomes active. The command is stopped if the
 /// eviction is withdrawn.
 #[derive(Args, Clone, Debug)]
-#[command(group = clap::ArgGroup::new("work").required(true), after_help = super::examples::RESPOND)]
+#[command(group = clap::ArgGroup::new("work").required(true), after_help = super::help::examples::RESPOND)]
 pub struct RespondArgs {
     /// Responder name, as listed in `spec.evictionResponders`
     #[arg(long, value_name = "DOMAIN/KEY", value_parser = parse_name)]

@@ -2,10 +2,10 @@
 
 use clap::Args;
 
+use super::args::recommendation::RecommendationArgs;
 use super::session::print;
-use super::wanted_args::RecommendationArgs;
 use crate::core::exit::Exit;
-use crate::core::revision::{Revision, canonical};
+use crate::core::model::revision::{Revision, canonical};
 use crate::error::CommandResult;
 use crate::source::SourceScope;
 
@@ -17,7 +17,7 @@ pub struct RevisionArgs {
     #[command(flatten)]
     pub wanted: RecommendationArgs,
     /// Print the canonical text whose SHA-256 is the revision
-    #[arg(long, help_heading = super::flags::DEFAULT_HEADING)]
+    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING)]
     pub canonical: bool,
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValue, TypedValueParser};
 
+use super::args::global::choice;
 use super::evict::shell_quote;
-use super::flags::choice;
 use super::session::{print, write_stderr};
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};

@@ -6,25 +6,26 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::document::summary_out;
-use super::flags::{KubeFlags, OutputFlags, OutputFormat};
-use super::progress;
-use super::screen::Screen;
-use super::terminal::Terminal;
+use super::args::global::{KubeFlags, OutputFlags, OutputFormat};
+use super::ui::printer::summary_out;
+use super::ui::progress;
+use super::ui::screen::Screen;
+use super::ui::terminal::Terminal;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::KubeCluster;
-use crate::cluster::connect::{Connection, Invocation};
-use crate::cluster::environment::Environment;
-use crate::cluster::link::{Hook, Hooks, RequestTrace};
-use crate::cluster::version::{ServerVersion, server_version};
+use crate::cluster::client::connection::{Connection, Invocation};
+use crate::cluster::client::environment::Environment;
+use crate::cluster::client::middleware::{Hook, Hooks, RequestTrace};
+use crate::cluster::discovery::{ServerVersion, server_version};
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
-use crate::core::workload::{WorkloadRef, WorkloadView};
-use crate::engine::before::PreflightRunner;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::engine::preflight::PreflightRunner;
 use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
 use crate::error::{CommandError, CommandResult};
-use crate::render::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
-use crate::render::{Reporter, Streams, live};
+use crate::render::term::live;
+use crate::render::term::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
+use crate::render::{Reporter, Streams};
 use crate::source::SourceScope;
 use crate::store::{KubeStore, RecordOwner, StoreError};
 
@@ -216,7 +217,7 @@ impl Session {
 
 fn hooks(level: u8, terminal: Terminal) -> Hooks {
     let warning: Hook<str> =
-        Arc::new(|text| write_stderr(&format!("Warning: {}\n", crate::render::text::sanitize(text))));
+        Arc::new(|text| write_stderr(&format!("Warning: {}\n", crate::render::term::text::sanitize(text))));
     let request: Option<Hook<RequestTrace>> =
         if level >= TRACE_VERBOSITY { Some(Arc::new(|trace| write_stderr(&format!("{trace}\n")))) } else { None };
     let plugin: Hook<bool> = Arc::new(move |talks| {
@@ -248,18 +249,18 @@ pub fn write_stderr(text: &str) {
 
 pub fn warn(warnings: &[String]) {
     for warning in warnings {
-        write_stderr_wrapped(&format!("Warning: {}\n", crate::render::text::sanitize(warning)));
+        write_stderr_wrapped(&format!("Warning: {}\n", crate::render::term::text::sanitize(warning)));
     }
 }
 
 /// Writes to stderr, wrapped if it is a terminal.
 pub fn write_stderr_wrapped(text: &str) {
-    write_stderr(&crate::render::text::wrap_paragraphs(text, stderr_columns()));
+    write_stderr(&crate::render::term::text::wrap_paragraphs(text, stderr_columns()));
 }
 
 /// The width of the terminal on stderr, or `usize::MAX`.
 pub fn stderr_columns() -> usize {
-    crate::render::live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
+    crate::render::term::live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
 }
 
 /// Writes to stdout. A closed pipe is not an error.

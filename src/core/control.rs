@@ -1,11 +1,11 @@
 //! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
 
-use super::admission::can_roll_back;
 use super::journal::{Entry, PodDisposition, Record, Run, Stage};
-use super::preemption::RollbackCapacity;
-use super::rollout::cause::Cause;
-use super::rollout::observation::Command;
-use super::rollout::outcome::RunOutcome;
+use super::preflight::capacity::preemption::RollbackCapacity;
+use super::preflight::start_decision::can_roll_back;
+use super::rollout::types::cause::Cause;
+use super::rollout::types::observation::Command;
+use super::rollout::types::outcome::RunOutcome;
 
 /// An action on a recorded run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -171,9 +171,9 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::core::journal::{Append, CompactedHistory, Generations, RunStarted, SCHEMA, SelectedPod};
-    use crate::core::pod::PodUid;
-    use crate::core::policy::Policy;
-    use crate::core::revision::Revision;
+    use crate::core::model::pod::PodUid;
+    use crate::core::model::policy::Policy;
+    use crate::core::model::revision::Revision;
     use crate::core::testing::containers;
 
     /// A run that has selected two of five pods, followed by `more`.

@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::before::{PreflightReport, RunSpec};
 use super::journal::{Record, RunStarted};
-use super::plan::plan;
-use super::pod::{
+use super::model::pod::{
     ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
 };
-use super::policy::Policy;
-use super::quantity::{Bytes, Millicores};
-use super::resources::{ContainerResources, ResourceKey, Resources};
-use super::revision::Revision;
-use super::scaler::{Hpa, UtilizationTarget};
-use super::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
+use super::model::policy::Policy;
+use super::model::quantity::{Bytes, Millicores};
+use super::model::resources::{ContainerResources, ResourceKey, Resources};
+use super::model::revision::Revision;
+use super::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
+use super::preflight::hpa::{Hpa, UtilizationTarget};
+use super::preflight::plan::plan;
+use super::preflight::{PreflightReport, RunSpec};
 
 /// Parses `requests.cpu=250m,limits.memory=1Gi`.
 pub fn block(text: &str) -> Resources {
@@ -129,7 +129,7 @@ pub fn pod(list: &[(&str, &str)]) -> PodView {
         resized_by: None,
         containers,
     };
-    pod.qos = super::qos::qos_class(pod.containers.values().map(|container| &container.desired));
+    pod.qos = super::model::qos::qos_class(pod.containers.values().map(|container| &container.desired));
     pod
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::core::journal::{Append, CompactedHistory, Entry, Record, Stage};
-use crate::core::rollout::outcome::RunOutcome;
+use crate::core::rollout::types::outcome::RunOutcome;
 use crate::store::{RecordOwner, Store, StoreError, StoredRecord, Version};
 
 /// The delay before retrying a write with an unknown outcome.
@@ -247,5 +247,4 @@ fn before_persistence(ending: &RunOutcome) -> RunOutcome {
 }
 
 #[cfg(test)]
-#[path = "journal_tests.rs"]
 mod tests;

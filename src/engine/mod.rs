@@ -1,46 +1,35 @@
 //! The engine connects the core to the cluster, the store and Prometheus: it observes, reconciles, records and performs
 //! effects.
 
-mod adopt;
-mod allowance;
-mod asking;
-pub mod before;
-mod before_adopt;
-mod before_runtimes;
-mod chore;
-mod displaced;
-mod drive;
-pub mod evict;
-mod hold;
+pub mod adopt;
+mod analysis;
+pub mod eviction;
 mod journal;
-mod keep;
-mod operate;
-mod past;
-mod pulse;
+mod lease;
+mod persist;
+mod pod_cache;
+pub mod preflight;
 pub mod respond;
-mod rest;
-mod seen_time;
-mod sighting;
-mod startup;
-mod traffic;
-mod watch;
+pub mod rollout;
+mod status;
+mod usage;
 
+pub use self::adopt::preflight::Adoptable;
+pub use self::lease::{AcquireWait, HeldLease, LeaseError, ProcessIdentity, acquire};
+pub use self::persist::{install_policies, pending_revision, remove_pending_policy, remove_policies};
+pub use self::rollout::in_flight::InFlightByNode;
+pub use self::rollout::reconcile::PodEvictor;
+pub use self::rollout::runner::{FirstEntriesFn, RunError, RunRequest, Runner};
+pub use self::status::{StatusCallback, StatusReader, lease_holder};
+pub use self::usage::query_usage_history;
 pub use adopt::DeployGate;
-pub use before_adopt::Adoptable;
-pub use drive::PodEvictor;
-pub use hold::{AcquireWait, HeldLease, LeaseError, ProcessIdentity, acquire};
 pub use journal::{AppendResult, Journal};
-pub use keep::{install_policies, pending_revision, remove_pending_policy, remove_policies};
-pub use operate::{FirstEntriesFn, RunError, RunRequest, Runner};
-pub use past::query_usage_history;
-pub use traffic::InFlightByNode;
-pub use watch::{StatusCallback, StatusReader, lease_holder};
 
 use jiff::Timestamp;
 use tokio::time::Instant;
 
 use crate::cluster::ClusterError;
-use crate::core::rollout::event::Event;
+use crate::core::rollout::types::event::Event;
 use crate::store::StoreError;
 
 /// Sleeps until the deadline, or forever if there is none.

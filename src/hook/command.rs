@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult};
-use crate::core::eviction::duty::HookOutcome;
+use crate::core::respond::task::HookOutcome;
 
 /// `EX_TEMPFAIL` from sysexits.h.
 const EX_TEMPFAIL: i32 = 75;

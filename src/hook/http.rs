@@ -5,7 +5,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult};
-use crate::core::eviction::duty::HookOutcome;
+use crate::core::respond::task::HookOutcome;
 
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {

@@ -11,8 +11,8 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use self::command::Command;
 pub use self::http::{Endpoint, EndpointError};
-use crate::core::eviction::duty::HookOutcome;
 use crate::core::eviction::objects::{EvictionView, TargetPod};
+use crate::core::respond::task::HookOutcome;
 
 /// The work that a responder does for a pod.
 pub trait Hook: Send + Sync {

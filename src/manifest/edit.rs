@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 use std::ops::Range;
 
-use super::find::field;
 use super::tree::{Document, Entry, Node, Quotes, Value};
-use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::{ResourceKey, Resources};
-use crate::source::complaint::InputError;
+use super::workloads::field;
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::{ResourceKey, Resources};
+use crate::source::diagnostic::InputError;
 
 /// A byte range and its replacement.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,13 +5,13 @@ use std::fmt::Write as _;
 
 use serde_json::{Map, Value as Json, json};
 
-use super::find::{WorkloadNode, container_named, containers, field, workloads};
 use super::inject::checked_resources;
 use super::tree::{Node, Value, parse};
-use crate::core::recommendation::Recommendation;
-use crate::core::resources::Resources;
-use crate::core::workload::{WorkloadKind, WorkloadRef};
-use crate::source::complaint::InputError;
+use super::workloads::{WorkloadNode, container_named, containers, field, workloads};
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::Resources;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::source::diagnostic::InputError;
 
 /// A container's position in the pod template, and which of its resource fields exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -260,5 +260,4 @@ pub fn yaml(value: &Json) -> String {
 }
 
 #[cfg(test)]
-#[path = "export_tests.rs"]
 mod tests;

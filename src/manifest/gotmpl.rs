@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use super::inject::apply;
 use super::path::{self, Segment, Shape};
-use crate::core::resources::Resources;
-use crate::source::complaint::InputError;
+use crate::core::model::resources::Resources;
+use crate::source::diagnostic::InputError;
 
 /// The start of the text that replaces an inline action.
 pub const PLACEHOLDER: &str = "zzzz";

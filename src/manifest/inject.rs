@@ -3,13 +3,13 @@
 //! Idempotent: equal quantities are left as written. Other kinds pass through.
 
 use super::edit::{self, Edit, Writer};
-use super::find::{ContainerNode, WorkloadNode, container_named, containers, is_resource_list, workloads};
 use super::tree::parse;
-use crate::core::advice::RecommenderOptions;
-use crate::core::recommendation::Recommendation;
-use crate::core::resources::{ContainerResources, ResourceKey, Resources};
-use crate::core::workload::WorkloadRef;
-use crate::source::complaint::{InputError, quote};
+use super::workloads::{ContainerNode, WorkloadNode, container_named, containers, is_resource_list, workloads};
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::recommender::RecommenderOptions;
+use crate::source::diagnostic::{InputError, quote};
 
 /// A recommendation to inject.
 #[derive(Clone, Copy, Debug)]
@@ -241,5 +241,4 @@ pub(super) fn apply(text: &str, mut edits: Vec<Edit>) -> String {
 }
 
 #[cfg(test)]
-#[path = "inject_tests.rs"]
 mod tests;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::edit::{Edit, Writer, quote_if_json, uses_json_style};
 use super::inject::apply;
 use super::tree::{Node, Value, parse};
-use crate::source::complaint::InputError;
+use crate::source::diagnostic::InputError;
 
 /// The file names that kustomize looks for in a directory.
 pub const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];

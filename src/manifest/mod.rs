@@ -3,12 +3,12 @@
 //! Pure: text in, text out, with no cluster access. Unchanged text is preserved byte for byte.
 
 mod edit;
+mod embedded;
 pub mod export;
-mod find;
 pub mod gotmpl;
 pub mod inject;
-mod inner;
 pub mod job;
 pub mod kustomization;
 pub mod path;
 mod tree;
+mod workloads;

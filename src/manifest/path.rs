@@ -7,11 +7,11 @@ use serde_json::Value as Json;
 use serde_saphyr::DuplicateKeyPolicy;
 
 use super::edit::{Edit, Writer, block_below, column, newline, quote_if_json, uses_json_style};
+use super::embedded::EmbeddedYaml;
 use super::inject::apply;
-use super::inner::EmbeddedYaml;
 use super::tree::{Node, Quotes, Value, parse};
-use crate::core::resources::{ResourceKey, Resources};
-use crate::source::complaint::{InputError, quote};
+use crate::core::model::resources::{ResourceKey, Resources};
+use crate::source::diagnostic::{InputError, quote};
 use crate::source::text::documents;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -201,5 +201,4 @@ fn scalar(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result
 }
 
 #[cfg(test)]
-#[path = "path_tests.rs"]
 mod tests;

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
 
-use crate::source::complaint::{InputError, SourceSpan, clean};
+use crate::source::diagnostic::{InputError, SourceSpan, clean};
 use crate::source::text::{Document as Piece, documents};
 
 /// Deeper than any CRD schema; bounds the recursion.

@@ -1,8 +1,8 @@
 //! Discovery of Services that may be Prometheus. The results are only suggestions; the user picks one.
 
 use crate::cluster::ClusterError;
-use crate::cluster::connect::Connection;
-use crate::cluster::reach::{ServiceClient, ServiceInfo};
+use crate::cluster::client::connection::Connection;
+use crate::cluster::service_client::{ServiceClient, ServiceInfo};
 use crate::core::analysis::source::ServiceRef;
 
 /// A Service that may be Prometheus.

@@ -14,9 +14,9 @@ use rustls::ClientConfig;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::failure::{MetricsError, MetricsErrorKind};
+use super::error::{MetricsError, MetricsErrorKind};
 use super::prometheus::{Method, QueryRequest, QueryResponse, Transport};
-use crate::cluster::trust::{certificates, verifier};
+use crate::cluster::client::tls::{certificates, verifier};
 use crate::core::analysis::source::PrometheusSource;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

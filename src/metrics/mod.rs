@@ -1,7 +1,7 @@
 //! The metrics client and its transports. Sends queries and parses results; `core` judges them.
 
 mod discover;
-mod failure;
+mod error;
 mod http;
 mod parse;
 mod prometheus;
@@ -15,12 +15,12 @@ use futures::future::{BoxFuture, try_join_all};
 use jiff::Timestamp;
 
 pub use self::discover::{PrometheusCandidate, discover};
-pub use self::failure::{MetricsError, MetricsErrorKind};
+pub use self::error::{MetricsError, MetricsErrorKind};
 pub use self::http::HttpTransport;
 pub use self::prometheus::{Method, Prometheus, QueryRequest, QueryResponse, Transport};
 pub use self::proxy::{PortForward, Proxy};
 
-use crate::cluster::connect::Connection;
+use crate::cluster::client::connection::Connection;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::{PrometheusSource, ServiceTransport};
 

@@ -13,7 +13,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::mpsc;
 
 use super::Metrics;
-use super::failure::{MetricsError, MetricsErrorKind, redact};
+use super::error::{MetricsError, MetricsErrorKind, redact};
 use super::parse::{self, Body};
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::LabelNames;

@@ -3,11 +3,11 @@
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
-use super::failure::{MetricsError, MetricsErrorKind};
+use super::error::{MetricsError, MetricsErrorKind};
 use super::http::{headers, secrets};
 use super::prometheus::{Method, QueryRequest, QueryResponse, Transport};
-use crate::cluster::connect::Connection;
-use crate::cluster::reach::{ServiceClient, ServiceError, ServiceResponse};
+use crate::cluster::client::connection::Connection;
+use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
 use crate::core::analysis::source::{PrometheusSource, ServiceRef};
 
 /// The API server's service proxy.

@@ -4,11 +4,13 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::sink::Sink;
-use super::{Reporter, Streams, evidence, text, wording};
-use crate::core::rollout::event::{Event, Level};
-use crate::core::rollout::outcome::{Conclusion, RunOutcome, RunResult};
-use crate::core::rollout::waiting::WaitReason;
+use super::rollout::{checks, wording};
+use super::term::sink::Sink;
+use super::term::text;
+use super::{Reporter, Streams};
+use crate::core::rollout::types::event::{Event, Level};
+use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult};
+use crate::core::rollout::types::wait_reason::WaitReason;
 
 /// The reporter of one workload. Results go to stdout, everything else to stderr.
 pub struct AdoptReporter {
@@ -45,8 +47,8 @@ impl Reporter for AdoptReporter {
                 if let Some(cause) = wording::cause(result) {
                     self.log(&cause);
                 }
-                self.log(&evidence::lines(result.checks).join(", "));
-                if let Some(warning) = evidence::startup_warning(result) {
+                self.log(&checks::lines(result.checks).join(", "));
+                if let Some(warning) = checks::startup_warning(result) {
                     self.log(&format!("Warning: {warning}"));
                 }
                 // The values did not come from a manifest.

@@ -2,11 +2,13 @@
 
 use jiff::Timestamp;
 
-use super::{evidence, look_line, text};
+use super::analysis::measurement;
+use super::rollout::checks;
+use super::term::text;
 use crate::core::evidence::Checks;
 use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::journal::{Record, StepRecord, Validated};
-use crate::core::workload::WorkloadRef;
+use crate::core::model::workload::WorkloadRef;
 
 /// The conventional width of a commit message.
 const COLUMNS: usize = 72;
@@ -55,7 +57,7 @@ impl CommitEvidence {
         let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::sanitize(context)));
         let proof = format!("Validated on the running pods by run {} ({}){cluster}:", self.run, self.revision);
         let end = format!("Validated at {} by {}.", text::time(self.at), self.by);
-        let checks = evidence::lines(self.checks).map(|line| format!("- {line}"));
+        let checks = checks::lines(self.checks).map(|line| format!("- {line}"));
         let rendering = unverified.map_or_else(
             || "The edit was verified by rendering.".to_owned(),
             |reason| format!("The edit was not verified: {}", text::sanitize(reason)),
@@ -75,7 +77,7 @@ fn step_lines(share: &str, step: &StepRecord) -> Vec<String> {
         // Show only the last measurement of each evaluator.
         if step.measurements[at + 1..].iter().all(|later| later.evaluator != look.evaluator) {
             let name = text::sanitize(&look.evaluator);
-            lines.push(format!("  {name} {}; {}", look_line::verdict(look), look_line::values(look)));
+            lines.push(format!("  {name} {}; {}", measurement::verdict(look), measurement::values(look)));
         }
     }
     lines
@@ -84,19 +86,19 @@ fn step_lines(share: &str, step: &StepRecord) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::rollout::outcome::RunOutcome;
-    use crate::render::pictures::{self, RecordBuilder};
+    use crate::core::rollout::types::outcome::RunOutcome;
+    use crate::render::record_fixtures::{self, RecordBuilder};
 
     #[test]
     fn a_message_has_the_change_and_its_evidence() {
-        let (mut scribe, pods) = (RecordBuilder::new(), pictures::pods(11));
-        scribe.start('3', pictures::TWO, 11, Some("an internal note"));
+        let (mut scribe, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
+        scribe.start('3', record_fixtures::TWO, 11, Some("an internal note"));
         for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
             scribe.step(step, &pods[from..to], to);
         }
         scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let run = scribe.record.validated().unwrap();
-        let proof = CommitEvidence::new(&pictures::reference(), &run, &scribe.record, &[]);
+        let proof = CommitEvidence::new(&record_fixtures::reference(), &run, &scribe.record, &[]);
         insta::assert_snapshot!(proof.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod"), None), @"
         Set resources of deployment/payments in shop
 
@@ -119,12 +121,12 @@ mod tests {
 
     #[test]
     fn a_subject_fits_in_72_columns() {
-        let (mut scribe, pods) = (RecordBuilder::new(), pictures::pods(1));
-        scribe.start('3', pictures::TWO, 1, None);
+        let (mut scribe, pods) = (RecordBuilder::new(), record_fixtures::pods(1));
+        scribe.start('3', record_fixtures::TWO, 1, None);
         scribe.step(0, &pods, 1);
         scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let subject = |name: &str| {
-            let workload = WorkloadRef { name: name.to_owned(), ..pictures::reference() };
+            let workload = WorkloadRef { name: name.to_owned(), ..record_fixtures::reference() };
             CommitEvidence::new(&workload, &scribe.record.validated().unwrap(), &scribe.record, &[]).subject()
         };
         assert_eq!(subject("web"), "Set resources of deployment/web in shop");

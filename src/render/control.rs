@@ -1,11 +1,11 @@
 //! Prompts and errors of `resume`, `rollback` and `abort`.
 
-use super::text::plural;
-use super::wording::{changes, rollback_changes};
+use super::rollout::wording::{changes, rollback_changes};
+use super::term::text::plural;
 use crate::core::control::{ControlAction, ControlError, resized_pods};
 use crate::core::journal::Run;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::status::command;
-use crate::core::workload::{WorkloadRef, WorkloadView};
 
 pub const fn title(action: ControlAction) -> &'static str {
     match action {
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use crate::core::control::tests::record;
     use crate::core::journal::Entry;
-    use crate::core::rollout::cause::Cause;
+    use crate::core::rollout::types::cause::Cause;
 
     #[rstest]
     #[case(ControlAction::Resume, "app: requests.cpu 10m → 250m on 5 pods (2 already started)")]

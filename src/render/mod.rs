@@ -1,65 +1,44 @@
 //! Output rendering. The live view, plain lines, JSON Lines and the summary all consume the same event stream.
 //!
 //! Nothing here reads the cluster, the environment or the clock, or makes decisions about a run. Text from the cluster
-//! must pass through `text::clean` before it reaches a terminal.
+//! must pass through `term::text::clean` before it reaches a terminal.
 
 pub mod adopt;
-mod change;
+pub mod analysis;
 pub mod commit_message;
 pub mod control;
-pub mod document;
-pub mod evict;
-pub mod evidence;
+pub mod eviction;
 pub mod fleet;
-pub mod history_view;
-pub mod json;
-pub mod jsonpath;
-pub mod live;
-pub mod look;
-mod look_line;
-pub mod mode;
-pub mod page;
-pub mod paint;
-mod past_view;
-pub mod persist_view;
-pub mod plain;
-pub mod plan_view;
-pub mod preflight_error;
+pub mod format;
+pub mod persist;
+pub mod plan;
+pub mod preflight;
 pub mod report;
 pub mod respond;
-pub mod samples_view;
-mod scene;
-mod scene_analysis;
-mod scene_lines;
-mod scene_progress;
-pub mod sink;
-pub mod status_json;
-pub mod status_list;
-pub mod status_view;
-pub mod summary;
-pub mod table;
-pub mod text;
-pub mod wording;
+pub mod rollout;
+pub mod status;
+pub mod term;
+mod usage;
 
 #[cfg(test)]
-mod hostile_tests;
+mod escaping_tests;
 #[cfg(test)]
-mod pictures;
+mod event_fixtures;
 #[cfg(test)]
-mod stories;
+mod record_fixtures;
 
 use std::io::{self, Write};
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-use self::json::Json;
-use self::live::{Live, Size};
-use self::mode::{Mode, OutputFlag, Progress};
-use self::plain::Plain;
-use self::sink::Sink;
-use self::summary::Summary;
-use crate::core::rollout::event::Event;
+use self::format::json::Json;
+use self::rollout::plain::Plain;
+use self::rollout::summary::Summary;
+use self::term::live::{Live, Size};
+use self::term::mode::{Mode, OutputFlag, Progress};
+use self::term::sink::Sink;
+use crate::core::rollout::types::event::Event;
 
 /// A consumer of events, by default those of a run. Write errors are deferred to `finish`.
 pub trait Reporter<E = Event>: Send {
@@ -82,7 +61,7 @@ pub struct Streams {
     pub stdout: Box<dyn Write + Send>,
     /// Progress output.
     pub stderr: Box<dyn Write + Send>,
-    /// The terminal behind stderr (`live::stderr_size`).
+    /// The terminal behind stderr (`term::live::stderr_size`).
     pub size: Size,
     /// Another process drives the run.
     pub watching: bool,
@@ -129,26 +108,26 @@ impl<E> Reporter<E> for TeeReporter<E> {
 mod tests {
     use rstest::rstest;
 
-    use super::stories::{self, EventScript, SharedBuffer};
+    use super::event_fixtures::{self as render_event_fixtures, EventScript, SharedBuffer};
     use super::*;
 
     #[rstest]
-    #[case("healthy", &stories::healthy())]
-    #[case("deferred", &stories::deferred())]
-    #[case("rolled_back", &stories::rolled_back())]
-    #[case("many", &stories::many(500))]
+    #[case("healthy", &render_event_fixtures::healthy())]
+    #[case("deferred", &render_event_fixtures::deferred())]
+    #[case("rolled_back", &render_event_fixtures::rolled_back())]
+    #[case("many", &render_event_fixtures::many(500))]
     fn plain(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
-        stories::replay_events(script, &mut Plain::new(Sink::new(Box::new(buffer.clone()))));
+        render_event_fixtures::replay_events(script, &mut Plain::new(Sink::new(Box::new(buffer.clone()))));
         insta::assert_snapshot!(format!("plain_{name}"), buffer.text());
     }
 
     #[rstest]
-    #[case("deferred", &stories::deferred())]
-    #[case("rolled_back", &stories::rolled_back())]
+    #[case("deferred", &render_event_fixtures::deferred())]
+    #[case("rolled_back", &render_event_fixtures::rolled_back())]
     fn json(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
-        stories::replay_events(script, &mut Json::new(Sink::new(Box::new(buffer.clone()))));
+        render_event_fixtures::replay_events(script, &mut Json::new(Sink::new(Box::new(buffer.clone()))));
         for line in buffer.text().lines() {
             let value: serde_json::Value = serde_json::from_str(line).unwrap();
             assert!(value["at"].is_string() && value["kind"].is_string(), "{line}");
@@ -157,26 +136,26 @@ mod tests {
     }
 
     #[rstest]
-    #[case("healthy", &stories::healthy())]
-    #[case("deferred", &stories::deferred())]
-    #[case("rolled_back", &stories::rolled_back())]
+    #[case("healthy", &render_event_fixtures::healthy())]
+    #[case("deferred", &render_event_fixtures::deferred())]
+    #[case("rolled_back", &render_event_fixtures::rolled_back())]
     fn summary(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
-        stories::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+        render_event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
         insta::assert_snapshot!(format!("summary_{name}"), buffer.text());
     }
 
     /// Every line fits the terminal, except commands, which must stay copyable.
     #[rstest]
-    #[case::healthy("healthy", &stories::healthy())]
-    #[case::interrupted("interrupted", &stories::deferred())]
-    #[case::failed("failed", &stories::rolled_back())]
-    #[case::many("many", &stories::many_ended(500))]
+    #[case::healthy("healthy", &render_event_fixtures::healthy())]
+    #[case::interrupted("interrupted", &render_event_fixtures::deferred())]
+    #[case::failed("failed", &render_event_fixtures::rolled_back())]
+    #[case::many("many", &render_event_fixtures::many_ended(500))]
     fn last_words(#[case] name: &str, #[case] script: &EventScript, #[values(80, 140)] columns: usize) {
         let buffer = SharedBuffer::default();
-        stories::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
-        let text = text::wrap_hanging_lines(&buffer.text(), columns);
-        let wide = text.lines().filter(|line| text::width(line) > columns && !line.contains("  kubectl "));
+        render_event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+        let text = term::text::wrap_hanging_lines(&buffer.text(), columns);
+        let wide = text.lines().filter(|line| term::text::width(line) > columns && !line.contains("  kubectl "));
         assert_eq!(wide.collect::<Vec<_>>(), [""; 0]);
         insta::assert_snapshot!(format!("last_words_{name}_{columns}"), text);
     }
@@ -186,7 +165,7 @@ mod tests {
         let (buffer, begun) = (SharedBuffer::default(), Timestamp::UNIX_EPOCH);
         let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
         plain.tick(begun);
-        plain.event(begun, &stories::held_by("ann@laptop (pid 7)", begun));
+        plain.event(begun, &render_event_fixtures::held_by("ann@laptop (pid 7)", begun));
         for second in 1..=59 {
             plain.tick(begun + jiff::SignedDuration::from_secs(second));
         }
@@ -209,7 +188,7 @@ mod tests {
             size: Box::new(|| None),
             watching: false,
         };
-        stories::replay_events(&stories::healthy(), &mut *reporter(mode, streams));
+        render_event_fixtures::replay_events(&render_event_fixtures::healthy(), &mut *reporter(mode, streams));
         assert!(
             stdout.text().starts_with("✔ 11 pods now have 250m CPU and a memory limit of 256Mi\n"),
             "{}",
@@ -225,7 +204,7 @@ mod tests {
             size: Box::new(|| None),
             watching: false,
         };
-        stories::replay_events(&stories::healthy(), &mut *reporter(mode, streams));
+        render_event_fixtures::replay_events(&render_event_fixtures::healthy(), &mut *reporter(mode, streams));
         let last: serde_json::Value = serde_json::from_str(stdout.text().lines().last().unwrap()).unwrap();
         assert_eq!((&last["kind"], &last["outcome"]), (&"Result".into(), &"ValidatedWithoutPersistence".into()));
         assert_eq!(stderr.text(), "");

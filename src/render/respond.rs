@@ -4,12 +4,13 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::json::Json;
-use super::mode::{Mode, OutputFlag, Progress};
-use super::sink::Sink;
-use super::{Reporter, Streams, TeeReporter, text};
-use crate::core::eviction::duty_event::{Event, ResponderTaskEvent, ResponderTaskState, ResponderTotals};
-use crate::core::rollout::event::Level;
+use super::format::json::Json;
+use super::term::mode::{Mode, OutputFlag, Progress};
+use super::term::sink::Sink;
+use super::term::text;
+use super::{Reporter, Streams, TeeReporter};
+use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState, ResponderTotals};
+use crate::core::rollout::types::event::Level;
 
 /// The reporter for a mode. A responder is a long-running daemon, so it has no live view.
 pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {

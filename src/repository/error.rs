@@ -1,7 +1,7 @@
 //! Reasons to refuse a commit.
 
-use crate::core::workload::WorkloadRef;
-use crate::source::complaint::{Diagnostic, InputError};
+use crate::core::model::workload::WorkloadRef;
+use crate::source::diagnostic::{Diagnostic, InputError};
 
 /// The most names that a message lists.
 const MAX_NAMES: usize = 4;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::{ResourceKey, Resources};
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::Segment;
 
 pub type JsonPath = Vec<Segment>;

@@ -25,8 +25,8 @@ use self::live::LiveSource;
 use self::remembered::{Chart, FILE, Remembered};
 pub use self::render::Renderer;
 pub use self::render::tool::Tools;
-use crate::core::resources::ContainerResources;
-use crate::core::workload::WorkloadRef;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
 
 /// A work tree with the edits planned so far. Its methods block while renderers run.
 #[derive(Debug)]

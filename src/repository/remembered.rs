@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::source::complaint::InputError;
+use crate::source::diagnostic::InputError;
 use crate::source::text::{Document, documents};
 
 pub const FILE: &str = ".kapr.yaml";

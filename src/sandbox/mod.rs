@@ -5,51 +5,19 @@
 //! both. In process it uses no sockets and only tokio's clock, so tests with paused time are deterministic. It must not
 //! depend on the rest of this crate, and `core` must not depend on it.
 
-mod access;
-mod admission;
-mod answer;
+pub mod admission;
+pub mod apiserver;
+mod behavior;
 mod clock;
-mod controllers;
-mod defaults;
-mod deletes;
-mod discovery;
-mod encode;
-mod eviction;
-mod http;
-mod interceptor;
-mod kubelet;
-mod kubelet_faults;
-mod kubelet_resize;
-mod kubelet_startup;
-mod kubelet_status;
-mod lifecycle;
-mod managed;
-mod meter;
-mod patch;
-mod policies;
-mod preemption;
-mod prometheus;
-mod promql;
+pub mod controllers;
+pub mod kubelet;
+pub mod prometheus;
 mod quantity;
-mod reads;
-mod registry;
-mod request;
-mod resize;
 mod resources;
-mod route;
-mod rules;
-mod scale;
-mod scheduler;
-mod selectors;
-mod service;
-mod storage;
-mod table;
+mod state;
 #[cfg(test)]
 mod tests;
-mod watch;
-mod whole_pod;
-mod world;
-mod writes;
+pub mod validation;
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -62,15 +30,15 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 
-pub use self::access::DenyRule;
-pub use self::answer::StatusError;
-pub use self::http::{SandboxServer, kubeconfig};
-pub use self::interceptor::{ConnectionLost, Fault, Interceptor, LoggedRequest, Phase, WatchEnd};
+pub use self::apiserver::authorization::DenyRule;
+pub use self::apiserver::error::StatusError;
+pub use self::apiserver::interceptor::{ConnectionLost, Fault, Interceptor, LoggedRequest, Phase, WatchEnd};
+pub use self::apiserver::listener::{SandboxServer, kubeconfig};
+pub use self::apiserver::service::SandboxBody;
+pub use self::behavior::{ANNOTATION_PREFIX, Behaviour};
 pub use self::prometheus::{PrometheusConfig, PrometheusMode};
-pub use self::rules::{ANNOTATION_PREFIX, Behaviour};
-pub use self::service::SandboxBody;
 
-use self::service::Shared;
+use self::apiserver::service::Shared;
 
 /// The simulated version of Kubernetes, `1.minor.patch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,13 +126,13 @@ impl Default for SandboxConfig {
 impl SandboxConfig {
     /// Whether the eviction controllers run.
     fn runs_eviction_controllers(&self) -> bool {
-        self.lifecycle == Lifecycle::Controllers && self.serves(&registry::EVICTIONS)
+        self.lifecycle == Lifecycle::Controllers && self.serves(&apiserver::registry::EVICTIONS)
     }
 
     /// Whether a resource is served.
-    fn serves(&self, kind: &registry::Kind) -> bool {
+    fn serves(&self, kind: &apiserver::registry::Kind) -> bool {
         let has_lifecycle = self.version.minor >= 37 && self.lifecycle != Lifecycle::Absent;
-        kind.is_served(self.version.minor) && (has_lifecycle || !lifecycle::owns(kind))
+        kind.is_served(self.version.minor) && (has_lifecycle || !validation::lifecycle::owns(kind))
     }
 }
 
@@ -188,7 +156,7 @@ impl Sandbox {
         let shared = Shared::start(config);
         shared.world(|state| {
             for name in ["default", "kube-system"] {
-                writes::create_namespace(state, name);
+                apiserver::handlers::writes::create_namespace(state, name);
             }
             for node in nodes {
                 let mut metadata = state.metadata("", &node.name);
@@ -197,7 +165,7 @@ impl Sandbox {
                 let size = json!({"cpu": node.cpu, "memory": node.memory, "pods": node.pods.to_string()});
                 let now = state.clock.stamp();
                 state.put(
-                    &registry::NODES,
+                    &apiserver::registry::NODES,
                     json!({"kind": "Node", "apiVersion": "v1", "metadata": metadata, "spec": {},
                     "status": {"capacity": size, "allocatable": size,
                         "conditions": [{"type": "Ready", "status": "True", "reason": "KubeletReady",
@@ -232,7 +200,7 @@ impl Sandbox {
 
     /// Serves on `address` until the result is dropped. Port 0 picks a free port.
     pub async fn serve(&self, address: SocketAddr) -> std::io::Result<SandboxServer> {
-        http::serve(self.clone(), address).await
+        apiserver::listener::serve(self.clone(), address).await
     }
 
     /// Applies one or more YAML documents, like `kubectl apply`.
@@ -250,7 +218,7 @@ impl Sandbox {
     pub async fn apply(&self, object: Value) -> Result<Value, StatusError> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let (api, kind) = (text(&object["apiVersion"]), text(&object["kind"]));
-        let kind = registry::of_manifest(&api, &kind)
+        let kind = apiserver::registry::of_manifest(&api, &kind)
             .ok_or_else(|| StatusError::new(404, "NotFound", format!("the sandbox does not serve {kind} of {api}")))?;
         let base = if kind.group.is_empty() { "/api".to_owned() } else { format!("/apis/{}", kind.group) };
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
@@ -294,7 +262,7 @@ impl Sandbox {
     pub fn view(&self) -> ClusterSnapshot {
         self.shared.world(|state| {
             let mut objects = Vec::new();
-            for kind in registry::KINDS {
+            for kind in apiserver::registry::KINDS {
                 objects.extend(state.store.list(kind.id, None).map(|(_, object)| (kind.plural, object.clone())));
             }
             ClusterSnapshot { objects, version: state.store.version() }
@@ -327,7 +295,7 @@ impl Sandbox {
     pub fn behave(&self, namespace: &str, name_prefix: &str, change: impl Fn(&mut Behaviour) + Send + Sync + 'static) {
         self.shared.world(|state| {
             state.rules.add(namespace, name_prefix, Arc::new(change));
-            meter::record_all(state);
+            prometheus::cadvisor::record_all(state);
         });
     }
 
@@ -335,7 +303,7 @@ impl Sandbox {
     pub fn behave_normally(&self) {
         self.shared.world(|state| {
             state.rules.clear();
-            meter::record_all(state);
+            prometheus::cadvisor::record_all(state);
         });
     }
 
@@ -356,7 +324,7 @@ impl Sandbox {
             let key = (namespace.to_owned(), pod.to_owned());
             let run = state.kubelets.pods.values().find(|run| run.key == key && run.started);
             if let Some((uid, epoch)) = run.map(|run| (run.uid.clone(), run.epoch)) {
-                kubelet_faults::crash(state, &uid, epoch, true);
+                kubelet::faults::crash(state, &uid, epoch, true);
             }
         });
     }
@@ -430,7 +398,7 @@ impl ClusterSnapshot {
     pub fn ready_pods(&self, namespace: &str, name_prefix: &str) -> usize {
         let pods = self.list("pods", namespace).into_iter();
         pods.filter(|p| p["metadata"]["name"].as_str().is_some_and(|n| n.starts_with(name_prefix)))
-            .filter(|p| world::health(p).alive && world::health(p).ready)
+            .filter(|p| state::health(p).alive && state::health(p).ready)
             .count()
     }
 }

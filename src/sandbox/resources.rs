@@ -2,7 +2,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{quantity, whole_pod};
+use super::quantity;
+use super::validation::pod_resources;
 
 /// CPU in millicores and memory in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,7 +107,7 @@ pub(super) fn pod_requests(spec: &Value) -> Amounts {
 pub(super) fn qos(spec: &Value) -> &'static str {
     let (mut any, mut guaranteed) = (false, true);
     let containers = ["containers", "initContainers"].into_iter().filter_map(|field| spec[field].as_array()).flatten();
-    let whole = Some(spec).filter(|spec| whole_pod::is_set(spec));
+    let whole = Some(spec).filter(|spec| pod_resources::is_set(spec));
     for one in whole.into_iter().chain(containers.filter(|_| whole.is_none())) {
         for resource in ["cpu", "memory"] {
             let request = amount(&one["resources"], "requests", resource).filter(|a| *a > 0);

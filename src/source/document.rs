@@ -8,15 +8,15 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
-use super::autoscaler::{self, VpaObject};
-use super::complaint::{Diagnostic, InputError, SourceSpan, quote};
+use super::diagnostic::{Diagnostic, InputError, SourceSpan, quote};
 use super::text::{Document, documents};
-use super::{LoadedRecommendation, Origin, SourceContents, amount};
-use crate::core::nearest::nearest;
-use crate::core::policy::PolicyPatch;
-use crate::core::recommendation::{MAX_CONTAINERS, Recommendation, RecommendationError};
-use crate::core::resources::{ContainerResources, ResourceKey, Resources};
-use crate::core::workload::{WorkloadKind, WorkloadRef};
+use super::vpa::{self, VpaObject};
+use super::{LoadedRecommendation, Origin, SourceContents, quantity};
+use crate::core::did_you_mean::nearest;
+use crate::core::model::policy::PolicyPatch;
+use crate::core::model::recommendation::{MAX_CONTAINERS, Recommendation, RecommendationError};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 pub const API_VERSION: &str = "kapr.dev/v1alpha1";
 pub const KIND: &str = "Recommendation";
@@ -184,8 +184,8 @@ fn kind(document: &Document<'_>, head: &Spanned<ObjectHeader>, what: &str) -> Re
     match (version.value.as_str(), kind.value.as_str()) {
         (API_VERSION, KIND) => Ok(Kind::Recommendation),
         ("v1", "List") => Ok(Kind::List),
-        (version, autoscaler::KIND) if version.starts_with(autoscaler::GROUP) => Ok(Kind::Autoscaler),
-        (version, "VerticalPodAutoscalerList") if version.starts_with(autoscaler::GROUP) => Ok(Kind::List),
+        (version, vpa::KIND) if version.starts_with(vpa::GROUP) => Ok(Kind::Autoscaler),
+        (version, "VerticalPodAutoscalerList") if version.starts_with(vpa::GROUP) => Ok(Kind::List),
         (API_VERSION, other) => {
             let hint = nearest(other, [KIND]).map_or_else(String::new, |near| format!("; did you mean \"{near}\"?"));
             Err(InputError::at(at_kind, format!("{what} has kind {}, {expected}{hint}", quote(other))))
@@ -326,7 +326,7 @@ fn resources(
         ];
         let mut block = Resources::default();
         for (key, given) in given.into_iter().filter_map(|(key, given)| Some((key, given?))) {
-            let value = amount::parse(key, &given.value);
+            let value = quantity::parse(key, &given.value);
             let fault = |why| InputError::at(document.place(given.referenced), format!("{key}: {why}"));
             block.set(key, Some(value.map_err(fault)?));
         }
@@ -341,5 +341,4 @@ fn resources(
 }
 
 #[cfg(test)]
-#[path = "document_tests.rs"]
 mod tests;

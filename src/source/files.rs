@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::complaint::clean;
+use super::diagnostic::clean;
 use super::url::masked;
 use super::{SourceError, text};
 

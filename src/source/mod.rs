@@ -3,17 +3,15 @@
 //! Each yields a [`LoadedRecommendation`]: a validated [`Recommendation`] with its policy and origin. Each third-party format
 //! (`VerticalPodAutoscaler`, KRR) has its own module. Nothing here accesses a cluster.
 
-mod amount;
-mod autoscaler;
-pub mod complaint;
+pub mod diagnostic;
 pub mod document;
 mod files;
-mod krr;
-mod krr_table;
-mod krr_tree;
+pub mod krr;
+mod quantity;
 pub mod set;
 pub mod text;
 mod url;
+mod vpa;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,13 +19,13 @@ use std::io::{self, Read};
 
 use serde::Serialize;
 
-use self::complaint::{Diagnostic, InputError, SourceSpan, clean};
+use self::diagnostic::{Diagnostic, InputError, SourceSpan, clean};
 pub use self::files::Notice;
 pub use self::url::{UrlError, is_url};
-use crate::core::advice::RecommenderOptions;
-use crate::core::policy::PolicyPatch;
-use crate::core::recommendation::{Recommendation, RecommendationError};
-use crate::core::workload::WorkloadRef;
+use crate::core::model::policy::PolicyPatch;
+use crate::core::model::recommendation::{Recommendation, RecommendationError};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::recommender::RecommenderOptions;
 
 /// A recommendation loaded from a source.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -281,9 +279,7 @@ fn reject_duplicates(wanted: &[LoadedRecommendation]) -> Result<(), SourceError>
 }
 
 #[cfg(test)]
-#[path = "load_tests.rs"]
 mod tests;
 
 #[cfg(test)]
-#[path = "tools_tests.rs"]
 mod tools_tests;

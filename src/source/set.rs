@@ -1,9 +1,9 @@
 //! `--set CONTAINER=KEY=QUANTITY[,KEY=QUANTITY…]`: a recommendation from flags.
 
-use super::amount;
-use super::complaint::quote;
-use crate::core::nearest::nearest;
-use crate::core::resources::{ContainerResources, ResourceKey, Resources};
+use super::diagnostic::quote;
+use super::quantity;
+use crate::core::did_you_mean::nearest;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 
 /// An invalid `--set` value. Columns refer to the flag's value.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -83,7 +83,7 @@ fn parse_piece(text: &str, piece: &str, column: usize) -> Result<(ResourceKey, u
     if value.is_empty() {
         return Err(SetError::NoValue { text: text(), piece: quote(piece), column });
     }
-    match amount::parse(key, value) {
+    match quantity::parse(key, value) {
         Ok(value) => Ok((key, value)),
         Err(why) => Err(SetError::BadQuantity { text: text(), key, column, why }),
     }

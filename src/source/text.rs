@@ -9,8 +9,8 @@ use serde_saphyr::{
     Deserializer, Error, Location, Options, from_str_with_options, with_deserializer_from_str_with_options,
 };
 
-use super::complaint::{InputError, SourceSpan, clean, quote};
-use crate::core::nearest::nearest;
+use super::diagnostic::{InputError, SourceSpan, clean, quote};
+use crate::core::did_you_mean::nearest;
 
 /// Maximum nesting depth, well above that of a recommendation in a list.
 const MAX_DEPTH: usize = 64;

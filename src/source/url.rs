@@ -6,7 +6,7 @@ use std::time::Duration;
 use reqwest::{Client, Response, Url, header, redirect};
 
 use super::SourceError;
-use super::complaint::clean;
+use super::diagnostic::clean;
 use super::files::{MAX_BYTES, decode};
 
 /// Timeout for the whole download.

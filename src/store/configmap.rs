@@ -17,15 +17,15 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::{LeaseClaim, ListedRecord, RecordOwner, Store, StoreError, StoredRecord, Version, encoding, lease};
-use crate::cluster::answer::ApiErrorClass;
-use crate::cluster::connect::Connection;
-use crate::cluster::explain;
-use crate::cluster::recent::TtlCache;
-use crate::cluster::watched::Reflector;
+use crate::cluster::cache::reflector::Reflector;
+use crate::cluster::cache::ttl_cache::TtlCache;
+use crate::cluster::client::connection::Connection;
+use crate::cluster::error_class::ApiErrorClass;
+use crate::cluster::errors;
 use crate::core::journal::{Append, CompactedHistory, Record};
-use crate::core::lock::LeaseView;
-use crate::core::recommendation::is_valid_name;
-use crate::core::workload::{WorkloadKind, WorkloadRef};
+use crate::core::lease::LeaseView;
+use crate::core::model::recommendation::is_valid_name;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// Set on every kapr object, so that `status -A` needs only one list.
 const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "kubectl-kapr");
@@ -288,14 +288,14 @@ fn stored(subject: &RecordOwner, map: ConfigMap) -> Result<StoredRecord, StoreEr
     let data = map.binary_data.unwrap_or_default().into_iter().map(|(key, value)| (key, value.0)).collect();
     let (record, keys) = encoding::decode(&data).map_err(|reason| StoreError::Unreadable {
         what: format!("the record of {} (ConfigMap {})", subject.workload, object_name(&subject.workload)),
-        reason: explain::one_line(&reason),
+        reason: errors::one_line(&reason),
     })?;
     Ok(StoredRecord { record, version: Version::Present { resource_version, keys } })
 }
 
 /// Classifies a failed write.
 pub(super) fn write_error(operation: &str, error: &kube::Error) -> StoreError {
-    let (operation, reason) = (operation.to_owned(), explain::explain(error));
+    let (operation, reason) = (operation.to_owned(), errors::explain(error));
     let kube::Error::Api(status) = error else { return StoreError::Unknown { operation, reason } };
     match ApiErrorClass::of(status) {
         ApiErrorClass::Unauthorized => StoreError::Forbidden { operation, reason },
@@ -310,7 +310,7 @@ pub(super) fn write_error(operation: &str, error: &kube::Error) -> StoreError {
 
 /// Classifies a failed read. Reads skip admission, so a 401 or 403 always means a missing permission.
 pub(super) fn read_error(operation: &str, error: &kube::Error) -> StoreError {
-    let (operation, reason) = (operation.to_owned(), explain::explain(error));
+    let (operation, reason) = (operation.to_owned(), errors::explain(error));
     match error {
         kube::Error::Api(status) if matches!(status.code, 401 | 403) => StoreError::Forbidden { operation, reason },
         _ => StoreError::Unknown { operation, reason },

@@ -1,4 +1,4 @@
-//! A workload's Lease, written by compare-and-swap. `core/lock.rs` interprets it.
+//! A workload's Lease, written by compare-and-swap. `core/lease.rs` interprets it.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::configmap::{KubeStore, UID, metadata, object_name, read_error, write_error};
 use super::{LeaseClaim, RecordOwner, StoreError};
-use crate::core::lock::{LEASE_DURATION, LeaseView};
+use crate::core::lease::{LEASE_DURATION, LeaseView};
 
 fn api(store: &KubeStore, subject: &RecordOwner) -> Api<Lease> {
     Api::namespaced(store.write.clone(), &subject.workload.namespace)

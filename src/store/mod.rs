@@ -3,8 +3,8 @@
 use std::future::Future;
 
 use crate::core::journal::{Append, CompactedHistory, Record};
-use crate::core::lock::LeaseView;
-use crate::core::workload::{WorkloadRef, WorkloadView};
+use crate::core::lease::LeaseView;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 
 mod configmap;
 mod encoding;

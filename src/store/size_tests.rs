@@ -9,12 +9,12 @@ use super::encoding::pack;
 use crate::core::journal::{
     Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
 };
-use crate::core::pod::PodUid;
-use crate::core::policy::Policy;
-use crate::core::resources::ContainerResources;
-use crate::core::revision::Revision;
-use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::RunOutcome;
+use crate::core::model::pod::PodUid;
+use crate::core::model::policy::Policy;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::Revision;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::testing;
 
 const PODS: usize = 10_000;

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::api::rbac::v1::{ClusterRole, RoleBinding};
-use kapr::cluster::connect::{ConnectOptions, Connection, Invocation};
-use kapr::cluster::environment::Environment;
-use kapr::cluster::rights::{RbacFeature, missing_permissions, permissions_for, user_name};
-use kapr::cluster::version::{server_version, serves_resize};
+use kapr::cluster::client::connection::{ConnectOptions, Connection, Invocation};
+use kapr::cluster::client::environment::Environment;
+use kapr::cluster::discovery::{server_version, serves_resize};
+use kapr::cluster::rbac::{RbacFeature, missing_permissions, permissions_for, user_name};
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use serde_json::json;

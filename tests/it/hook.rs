@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kapr::core::eviction::conditions::Conditions;
-use kapr::core::eviction::duty::HookOutcome;
 use kapr::core::eviction::objects::{EvictionView, Target, TargetPod};
-use kapr::core::pod::PodUid;
+use kapr::core::model::pod::PodUid;
+use kapr::core::respond::task::HookOutcome;
 use kapr::hook::{Command, Endpoint, Hook, HookInput, HookResult};
 use rstest::rstest;
 use tokio::sync::{mpsc, oneshot};

@@ -12,17 +12,17 @@ use http::{HeaderMap, Request, Response};
 use http_body_util::Full;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use kapr::cluster::connect::{Connection, Invocation};
-use kapr::cluster::environment::Environment;
-use kapr::cluster::explain::explain;
-use kapr::commands::flags::KubeFlags;
+use kapr::cluster::client::connection::{Connection, Invocation};
+use kapr::cluster::client::environment::Environment;
+use kapr::cluster::errors::explain;
+use kapr::commands::args::global::KubeFlags;
 use rstest::rstest;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 
-use crate::tls::Authority;
+use crate::support::tls::Authority;
 
 /// A directory with certificates and a credential plugin, plus an HTTP and an HTTPS server. Both echo the scheme,
 /// client certificate, credentials and impersonation headers of each request.

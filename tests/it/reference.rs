@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use kapr::commands::{command, reference};
+use kapr::commands::command;
+use kapr::commands::help::reference;
 
 #[test]
 fn generated_files_are_fresh() {

@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use kapr::clock::{Clock, TokioClock};
-use kapr::cluster::connect::Connection;
-use kapr::cluster::version::ServerVersion;
+use kapr::cluster::client::connection::Connection;
+use kapr::cluster::discovery::ServerVersion;
 use kapr::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle};
-use kapr::core::adopt::fit;
+use kapr::core::adopt::preflight;
 use kapr::core::adopt::request::AdoptRequest;
-use kapr::core::before::{RunSpec, first_entries};
 use kapr::core::control::ControlAction;
+use kapr::core::preflight::{RunSpec, first_entries};
 
-use kapr::core::rollout::event::Event;
-use kapr::core::rollout::observation::Command;
-use kapr::core::rollout::outcome::RunResult;
-use kapr::engine::before::{PreflightDepth, PreflightFailure, PreflightRunner};
-use kapr::engine::evict::EvictionTasks;
+use kapr::core::rollout::types::event::Event;
+use kapr::core::rollout::types::observation::Command;
+use kapr::core::rollout::types::outcome::RunResult;
+use kapr::engine::eviction::EvictionTasks;
+use kapr::engine::preflight::{PreflightDepth, PreflightFailure, PreflightRunner};
 use kapr::engine::{DeployGate, FirstEntriesFn, ProcessIdentity, RunError, RunRequest, Runner};
 use kapr::sandbox::Sandbox;
 use kapr::store::{KubeStore, RecordOwner, Store as _};
@@ -228,7 +228,7 @@ impl Actor {
             return Err(RunError::Declined("nothing to do".to_owned()));
         }
         Ok(Box::new(move |record, _| {
-            let current = fit::adoptable_values(record, &reference).map_err(|error| error.to_string())?;
+            let current = preflight::adoptable_values(record, &reference).map_err(|error| error.to_string())?;
             if current.run != validated.run {
                 return Err("another run has started".to_owned());
             }

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use kapr::core::policy::OnDeferred;
-use kapr::core::share::Share;
+use kapr::core::model::policy::OnDeferred;
+use kapr::core::model::steps::Share;
 use serde_json::Value;
 use tokio::time::Instant;
 

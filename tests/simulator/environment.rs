@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kapr::core::recommendation::Recommendation;
-use kapr::core::workload::{WorkloadKind, WorkloadRef};
+use kapr::core::model::recommendation::Recommendation;
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::sandbox::{Behaviour, Lifecycle, NodeConfig, Sandbox, SandboxConfig, Version};
 use kapr::source::set;
 use serde_json::{Value, json};

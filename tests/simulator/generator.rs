@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use kapr::core::model::policy::{OnDeferred, OnInfeasible, Policy};
+use kapr::core::model::workload::WorkloadKind;
 use kapr::core::persist::Persist;
-use kapr::core::policy::{OnDeferred, OnInfeasible, Policy};
 use kapr::core::startup::StartupMode;
-use kapr::core::workload::WorkloadKind;
 
 use crate::dice::SeededRng;
 use crate::scenario::{

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use kapr::core::rollout::event::PodState;
-use kapr::core::rollout::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
-use kapr::core::share::Share;
+use kapr::core::model::steps::Share;
+use kapr::core::rollout::types::event::PodState;
+use kapr::core::rollout::types::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
 use serde_json::Value;
 use tokio::time::Instant;
 

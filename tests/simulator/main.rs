@@ -6,7 +6,7 @@ mod actor;
 #[cfg(test)]
 mod checker;
 #[cfg(test)]
-#[path = "../it/dice.rs"]
+#[path = "../it/support/rng.rs"]
 mod dice;
 #[cfg(test)]
 mod environment;

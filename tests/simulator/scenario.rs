@@ -4,9 +4,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use kapr::core::policy::Policy;
+use kapr::core::model::policy::Policy;
+use kapr::core::model::workload::WorkloadKind;
 use kapr::core::startup::StartupMode;
-use kapr::core::workload::WorkloadKind;
 use serde::{Deserialize, Serialize};
 
 /// The resources in the pod template.

@@ -12,19 +12,19 @@ use tokio::time::Instant;
 use super::Options;
 use super::survey::{Surveyed, failed, nothing_to_do, unchanged};
 use crate::clock::Clock as _;
-use crate::commands::conduct::{RunEnvironment, RunTask, execute_run_in, exit_of};
+use crate::commands::pipeline::execute::{RunEnvironment, RunTask, execute_run_in, exit_of};
 use crate::commands::pipeline::{Operation, Preflight, Prepared, Target};
-use crate::commands::screen::Screen;
-use crate::commands::signals;
+use crate::commands::ui::screen::Screen;
+use crate::commands::ui::signals;
 use crate::core::exit::Exit;
 use crate::core::fleet::{
     FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, ScheduleSlot, Waves,
     WorkloadOutcome, promotion,
 };
-use crate::core::rollout::event::{Event as RunEvent, Level};
+use crate::core::rollout::types::event::{Event as RunEvent, Level};
 use crate::engine::DeployGate;
 use crate::error::{CommandError, CommandResult};
-use crate::render::text::{plural, sanitize};
+use crate::render::term::text::{plural, sanitize};
 use crate::render::{Reporter, fleet};
 
 /// The number of the signal that stops all runs.

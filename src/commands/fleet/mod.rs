@@ -11,19 +11,19 @@ use clap::Args;
 
 use self::execute::execute;
 use self::survey::{Surveyed, survey};
-use super::confirm::confirm;
 use super::control::ControlRequest;
 use super::pipeline::{Clusters, Operation, Target};
 use super::plan::PlanSummary;
 use super::rollout::{DryRun, RolloutArgs};
-use crate::core::before::RunSpec;
+use super::ui::confirm::confirm;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::{FleetMember, FleetStarted, MaxFailed, Parallel, RequestsDelta, Waves};
+use crate::core::preflight::RunSpec;
 use crate::error::CommandResult;
-use crate::render::evidence::fleet_warnings;
 use crate::render::fleet;
-use crate::render::text::plural;
+use crate::render::rollout::checks::fleet_warnings;
+use crate::render::term::text::plural;
 
 /// The number of refused workloads that the prompt names.
 const MAX_NAMED: usize = 3;

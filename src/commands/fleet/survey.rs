@@ -4,17 +4,18 @@ use futures::stream::{StreamExt as _, iter};
 
 use crate::commands::control::{ControlRequest, require_permissions};
 use crate::commands::pipeline::{Clusters, Operation, Target};
+use crate::commands::plan;
 use crate::commands::rollout::RolloutArgs;
 use crate::commands::session::Session;
-use crate::commands::{plan, progress};
-use crate::core::admission::StartDecision;
-use crate::core::before::RunSpec;
+use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::{FleetMember, RequestsDelta, WorkloadOutcome};
-use crate::engine::before::PreflightFailure;
+use crate::core::preflight::RunSpec;
+use crate::core::preflight::start_decision::StartDecision;
+use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
-use crate::render::{control, plan_view};
+use crate::render::{control, plan as plan_view};
 
 /// The number of workloads that are read concurrently.
 const CONCURRENCY: usize = 16;

@@ -8,11 +8,11 @@
 use serde_json::{Value, json};
 
 use super::canonical::{canonical, difference};
-use super::next::{
+use super::snapshot::{ReplicaSet, WorkloadSnapshot, without_resources};
+use super::step::{
     AdoptionStep, AdoptionWait, AdoptionWrite, RELEASED_EARLY, copy_resources, delete_replica_set, finish,
     release_for_rollout, with_resource_version,
 };
-use super::scene::{ReplicaSet, WorkloadSnapshot, without_resources};
 use super::{Adoption, TemplateResources};
 
 /// The label that the controller puts on ReplicaSets and their pods.
@@ -144,5 +144,4 @@ pub(super) fn settle(adoption: &Adoption, seen: &WorkloadSnapshot, template: &Te
 }
 
 #[cfg(test)]
-#[path = "argo_tests.rs"]
 mod tests;

@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::core::quantity::Millicores;
+use crate::core::model::quantity::Millicores;
 
 /// Maps with user-defined keys, in which an empty value is significant.
 const MAPS: [&str; 6] = ["labels", "annotations", "nodeSelector", "matchLabels", "volumeAttributes", "options"];

@@ -3,8 +3,8 @@
 //! The API server defaults a missing request to the limit, before any `LimitRange` applies. A resize leaves a pod's request as it
 //! was, so a template that gets only the new limit would give new pods a request that no run has validated.
 
-use crate::core::pod::PodView;
-use crate::core::resources::{ContainerResources, ResourceKey};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 
 /// `values`, plus the running pods' requests where `template` with `values` would default to others. If the pods differ, the highest
 /// request is used.

@@ -5,23 +5,23 @@
 //! crash needs no special case. Only what the hold overwrites is recorded.
 
 pub mod argo;
-mod begin;
 mod canonical;
 mod defaulting;
-pub mod fit;
-mod next;
-mod order;
 mod ownership;
+mod plan;
+pub mod preflight;
 pub mod request;
-mod scene;
+mod snapshot;
+mod step;
+mod task;
 
-pub use begin::{AdoptionPlan, plan_adoption, plan_undo};
+pub use self::plan::{AdoptionPlan, plan_adoption, plan_undo};
+pub use self::snapshot::{ReplicaSet, WorkloadSnapshot};
+pub use self::step::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
+pub use self::task::{AdoptionOrder, AdoptionOutcome, AdoptionTask};
 pub use canonical::quote_quantities;
 pub use defaulting::with_live_requests;
-pub use next::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
-pub use order::{AdoptionOrder, AdoptionOutcome, AdoptionTask};
 pub use ownership::disown_strategy;
-pub use scene::{ReplicaSet, WorkloadSnapshot};
 
 use std::collections::BTreeMap;
 
@@ -29,8 +29,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::model::workload::WorkloadKind;
 use super::persist::{ResourceBlock, TemplateResources};
-use super::workload::WorkloadKind;
 
 /// The planned template change. Recorded before the first write.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -106,8 +106,8 @@ impl Adoption {
     fn is_otherwise_unchanged(&self, kind: WorkloadKind, workload: &Value) -> bool {
         let template = &workload["spec"]["template"];
         match &self.exact_template_digest {
-            Some(digest) => scene::exact_template_digest(kind, template, &self.desired) == *digest,
-            None => scene::template_digest(template, &self.desired) == self.template_digest,
+            Some(digest) => snapshot::exact_template_digest(kind, template, &self.desired) == *digest,
+            None => snapshot::template_digest(template, &self.desired) == self.template_digest,
         }
     }
 
@@ -119,7 +119,7 @@ impl Adoption {
                 !(has_values || self.manifest_deadline.is_some()) || !self.is_otherwise_unchanged(seen.kind, answer)
             }
             AdoptionWrite::ReplicaSet { name, .. } => {
-                let rest = |set: &Value| scene::without_resources(&set["spec"]["template"], &self.desired);
+                let rest = |set: &Value| snapshot::without_resources(&set["spec"]["template"], &self.desired);
                 !has_values || seen.replica_sets.iter().any(|set| set.name() == name && rest(&set.0) != rest(answer))
             }
             AdoptionWrite::Status(_) | AdoptionWrite::DeleteReplicaSet { .. } | AdoptionWrite::Pod { .. } => false,

@@ -5,8 +5,8 @@
 
 use serde_json::{Map, json};
 
-use super::next::{AdoptionWrite, with_resource_version};
-use super::scene::WorkloadSnapshot;
+use super::snapshot::WorkloadSnapshot;
+use super::step::{AdoptionWrite, with_resource_version};
 
 /// The patch that ends `manager`'s ownership of the update strategy, if it has any.
 pub fn disown_strategy(seen: &WorkloadSnapshot, manager: &str) -> Option<AdoptionWrite> {
@@ -35,7 +35,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::core::workload::WorkloadKind;
+    use crate::core::model::workload::WorkloadKind;
 
     #[rstest]
     #[case::values_stay_owned(

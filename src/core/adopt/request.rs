@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::AdoptionState;
-use super::fit::AdoptableValues;
+use super::preflight::AdoptableValues;
 use crate::core::journal::{Entry, Record};
 use crate::core::startup::{StartupCheck, StartupMode};
 

@@ -9,7 +9,7 @@ use super::decimal::Decimal;
 use super::evaluator::EvaluatorRules;
 use super::expected::AnalysisGroup;
 use super::sample::{PodSample, SampleClass, SampleValue};
-use crate::core::pod::PodUid;
+use crate::core::model::pod::PodUid;
 
 /// Margin over the baseline when there is no control group. It is wide because load varies with the time of day, and
 /// exceeding it is only inconclusive.

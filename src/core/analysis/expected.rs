@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::core::health::Restarts;
-use crate::core::pod::{ContainerRole, ContainerState, PodPhase, PodUid, PodView};
-use crate::core::workload::WorkloadRef;
+use crate::core::model::pod::{ContainerRole, ContainerState, PodPhase, PodUid, PodView};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::rollout::health::Restarts;
 
 /// A pod's group in the comparison.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -133,7 +133,7 @@ fn expected_pod(
                     .saturating_sub(count(known.restarts_before))
                     .saturating_sub(count(known.resize_restarts))
             });
-            let memory_limit = actual.limits.memory.map(crate::core::quantity::Bytes::get);
+            let memory_limit = actual.limits.memory.map(crate::core::model::quantity::Bytes::get);
             ((&**name).into(), ExpectedContainer { cpu_limit, memory_limit, started, running, restarts })
         })
         .collect();

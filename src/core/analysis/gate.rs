@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::policy::AnalysisPolicy;
-use crate::core::pod::{ContainerRole, ContainerState, PodView};
+use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 use crate::core::time::after;
 
 /// Timing of the metrics server, measured in preflight.
@@ -18,10 +18,10 @@ use crate::core::time::after;
 #[serde(rename_all = "camelCase")]
 pub struct ServerTiming {
     /// S: the observed scrape interval.
-    #[serde(with = "crate::core::policy::duration_text")]
+    #[serde(with = "crate::core::model::policy::duration_text")]
     pub interval: Duration,
     /// Absolute clock skew between the server and this machine.
-    #[serde(with = "crate::core::policy::duration_text")]
+    #[serde(with = "crate::core::model::policy::duration_text")]
     pub skew: Duration,
 }
 

@@ -2,7 +2,7 @@
 //! data is insufficient.
 //!
 //! [`gate`] decides when to measure, [`evaluator`] defines the queries, and [`window`] gives each expected container a
-//! state. [`compare`] and [`verdict`] reduce the states to a verdict, and [`AnalysisState`](looks::AnalysisState) turns
+//! state. [`compare`] and [`verdict`] reduce the states to a verdict, and [`AnalysisState`](state::AnalysisState) turns
 //! verdicts into a decision. `engine` sends the queries through `metrics`.
 
 pub mod compare;
@@ -11,8 +11,7 @@ pub mod evaluator;
 pub mod evaluators;
 pub mod expected;
 pub mod gate;
-pub mod look;
-pub mod looks;
+pub mod measurement;
 pub mod policy;
 pub mod preflight;
 pub mod sample;
@@ -20,6 +19,7 @@ pub mod secrets;
 pub mod selector;
 pub mod series;
 pub mod source;
+pub mod state;
 pub mod verdict;
 pub mod window;
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::decimal::Decimal;
 use super::source::PrometheusSource;
-use crate::core::policy::duration_text;
+use crate::core::model::policy::duration_text;
 
 /// How the values of the canary pods become one verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::decimal::Decimal;
 use super::expected::AnalysisGroup;
-use crate::core::pod::PodUid;
+use crate::core::model::pod::PodUid;
 
 /// The state of a container's sample. A pod has the state of its deciding container.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

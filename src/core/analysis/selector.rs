@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::source::PrometheusSource;
-use crate::core::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// The series that a query selects.
 #[derive(Clone, Copy, Debug)]

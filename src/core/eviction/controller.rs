@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::case::other_drivers;
+use super::cache::EvictionObservation;
 use super::conditions::{AWAITING_FINAL_REPORT, Conditions, EvictionVerdict, NO_EVICTION_YET};
-use super::frame::{new_metadata, updated_metadata};
+use super::metadata::{new_metadata, updated_metadata};
 use super::objects::{
     EvictionView, Intent, PodPresence, RequestView, Requester, ResponderState, ResponderView, Target,
 };
 use super::order::{EVICTOR, in_order};
-use super::seen::EvictionObservation;
+use super::requester::other_drivers;
 use super::write::{EvictionAction, EvictionStatusPatch, TargetResponderPatch, Write};
 use crate::core::time::{after, elapsed};
 

@@ -9,8 +9,8 @@ use serde::Serialize;
 
 use super::objects::ResponderView;
 use super::outcome::EvictResult;
-use crate::core::pod::PodUid;
-use crate::core::rollout::event::Level;
+use crate::core::model::pod::PodUid;
+use crate::core::rollout::types::event::Level;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]

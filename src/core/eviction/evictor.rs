@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::cache::EvictionObservation;
 use super::objects::{EvictionView, PodPresence, ResponderView, Target, TargetPod};
 use super::order::EVICTOR;
-use super::seen::EvictionObservation;
 use super::write::{EvictionAction, ResponderReport, Write};
 use crate::core::time::after;
 

@@ -3,23 +3,22 @@
 //! [`controller`] implements the evictionrequest-controller, [`evictor`] the imperative evictor and [`case`] the
 //! requester. Each maps the observed state to the next write. docs/eviction.md lists the transitions.
 
-pub mod case;
-pub mod choice;
+pub mod availability;
+pub mod cache;
 pub mod conditions;
 pub mod controller;
-pub mod crowd;
-pub mod duty;
-pub mod duty_event;
 pub mod event;
 pub mod evictor;
-pub mod frame;
+pub mod in_memory;
 pub mod job;
+pub mod metadata;
 pub mod objects;
 pub mod order;
 pub mod outcome;
-pub mod seen;
-pub mod standing;
-pub mod unstored;
+pub mod replacements;
+pub mod requester;
+pub mod selection;
+pub mod status;
 pub mod write;
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::conditions::Conditions;
 use super::order::Responder;
-use crate::core::pod::PodUid;
-use crate::core::workload::WorkloadRef;
+use crate::core::model::pod::PodUid;
+use crate::core::model::workload::WorkloadRef;
 
 /// The target pod of an eviction. The UID is needed because names are reused.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::event::Mode;
 use crate::core::exit::Exit;
-use crate::core::pod::PodUid;
+use crate::core::model::pod::PodUid;
 
 /// The outcome for one pod.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

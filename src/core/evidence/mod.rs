@@ -5,10 +5,10 @@ pub mod recheck;
 
 use serde::Serialize;
 
-use super::analysis::look::MeasurementOutcome;
+use super::analysis::measurement::MeasurementOutcome;
 use super::analysis::verdict::Verdict;
 use super::journal::{RunSummary, StepRecord};
-use super::rollout::cause::Cause;
+use super::rollout::types::cause::Cause;
 use super::startup::StartupCheck;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]

@@ -1,11 +1,11 @@
 //! The startup check and the health recheck in the preflight of `plan` and `rollout`.
 
 use super::recheck::{self, UnhealthyPod};
-use crate::core::before::RunSpec;
 use crate::core::journal::Record;
-use crate::core::objection::PreflightError;
+use crate::core::model::revision::Revision;
 use crate::core::persist::Persist;
-use crate::core::revision::Revision;
+use crate::core::preflight::RunSpec;
+use crate::core::preflight::error::PreflightError;
 use crate::core::startup::{StartupCheck, StartupMode};
 
 #[derive(Debug, Default)]

@@ -5,13 +5,13 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::core::admission::can_roll_back;
 use crate::core::journal::{Record, RunSummary};
-use crate::core::objection::PreflightError;
-use crate::core::pod::{ContainerState, ContainerView, PodView};
-use crate::core::resources::{ContainerResources, ResourceKey};
+use crate::core::model::pod::{ContainerState, ContainerView, PodView};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::time::elapsed;
-use crate::core::workload::WorkloadRef;
 
 /// A crash-looping container runs between its crashes. It counts as recovered after running this long.
 const STABLE_AFTER: Duration = Duration::from_mins(1);

@@ -4,17 +4,17 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::MaxFailed;
-use crate::core::admission::StartDecision;
-use crate::core::before::{PreflightReport, RunSpec};
 use crate::core::exit::Exit;
 use crate::core::journal::Run;
-use crate::core::past::{UsageHistory, UsageRisk};
-use crate::core::plan::Plan;
-use crate::core::resources::{ContainerResources, ResourceKey};
-use crate::core::rollout::cause::Cause;
-use crate::core::rollout::event::{Event as RunEvent, PodState};
-use crate::core::rollout::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
-use crate::core::workload::WorkloadRef;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::plan::Plan;
+use crate::core::preflight::start_decision::StartDecision;
+use crate::core::preflight::{PreflightReport, RunSpec};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::event::{Event as RunEvent, PodState};
+use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use crate::core::usage::{UsageHistory, UsageRisk};
 
 /// A planned workload of the fleet.
 #[derive(Clone, PartialEq, Debug, Serialize)]

@@ -2,7 +2,7 @@
 
 use super::{FleetMember, WorkloadOutcome, counts_as_failure};
 use crate::core::exit::Exit;
-use crate::core::recommendation::Recommendation;
+use crate::core::model::recommendation::Recommendation;
 
 /// Why `later` must not start, given how `member` ended with `earlier` in an earlier wave. Namespaces may differ between contexts.
 pub fn blocker(

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::core::share::{Share, Steps};
+use crate::core::model::steps::{Share, Steps};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Waves {
@@ -21,7 +21,7 @@ impl FromStr for Waves {
         if names.iter().any(|name| name.parse::<Share>().is_err()) {
             return Ok(Self::Contexts(names.into_iter().map(str::to_owned).collect()));
         }
-        text.parse().map(Self::Shares).map_err(|error: crate::core::share::ShareError| error.to_string())
+        text.parse().map(Self::Shares).map_err(|error: crate::core::model::steps::ShareError| error.to_string())
     }
 }
 

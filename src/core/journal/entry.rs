@@ -8,17 +8,17 @@ use serde::{Deserialize, Serialize};
 use super::Record;
 use crate::core::adopt::Adoption;
 use crate::core::analysis::gate::ServerTiming;
-use crate::core::analysis::look::Measurement;
-use crate::core::health::Restarts;
-use crate::core::past::UsageHistory;
+use crate::core::analysis::measurement::Measurement;
+use crate::core::model::pod::PodUid;
+use crate::core::model::policy::Policy;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::Revision;
 use crate::core::persist::Persist;
-use crate::core::pod::PodUid;
-use crate::core::policy::Policy;
-use crate::core::resources::ContainerResources;
-use crate::core::revision::Revision;
-use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::{RunOutcome, StopReason};
+use crate::core::rollout::health::Restarts;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
 use crate::core::startup::StartupCheck;
+use crate::core::usage::UsageHistory;
 
 /// One atomic write to the record.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

@@ -3,28 +3,28 @@
 //! Entries are written ahead of the actions they describe, so after a crash the record covers every pod that may have
 //! been touched. `store/` does the I/O.
 
-mod became;
+mod compacted;
 mod entry;
-mod folded;
-mod kept;
 mod persistence;
 mod run;
 mod settings;
+mod snapshot;
+mod takeover;
 
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
+pub use self::compacted::{CompactedHistory, Denial, Persistence, RunSummary};
 pub use entry::{Append, Entry, ExclusionReason, Generations, RunStarted, SelectedPod};
-pub use folded::{CompactedHistory, Denial, Persistence, RunSummary};
 pub use run::{PodDisposition, RecordedPod, Run, Stage, StepRecord, Takeover, most_frequent};
 
-use kept::RunSnapshot;
+use self::snapshot::RunSnapshot;
 
-use super::resources::ContainerResources;
-use super::revision::Revision;
-use super::rollout::cause::Cause;
-use super::rollout::outcome::RunOutcome;
+use super::model::resources::ContainerResources;
+use super::model::revision::Revision;
+use super::rollout::types::cause::Cause;
+use super::rollout::types::outcome::RunOutcome;
 use super::startup::StartupCheck;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
@@ -284,5 +284,4 @@ impl Record {
 }
 
 #[cfg(test)]
-#[path = "secrets_tests.rs"]
 mod tests;

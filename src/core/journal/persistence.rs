@@ -3,14 +3,14 @@
 use jiff::Timestamp;
 
 use super::Record;
+use super::compacted::{Persistence, RunSummary};
 use super::entry::{Entry, RunStarted};
-use super::folded::{Persistence, RunSummary};
 use super::run::Stage;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::{Persist, PersistRequest};
-use crate::core::resources::{ContainerResources, ResourceKey, Resources};
-use crate::core::revision::Revision;
-use crate::core::rollout::outcome::RunOutcome;
-use crate::core::workload::{WorkloadRef, WorkloadView};
+use crate::core::rollout::types::outcome::RunOutcome;
 
 impl Persistence {
     pub(super) fn begun(run: &RunStarted, since: Timestamp) -> Self {
@@ -172,5 +172,4 @@ fn may_be_persisted(ending: &RunOutcome) -> bool {
 }
 
 #[cfg(test)]
-#[path = "persistence_tests.rs"]
 mod tests;

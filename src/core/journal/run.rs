@@ -7,17 +7,17 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::JournalError;
+use super::compacted::RunSummary;
 use super::entry::{Entry, ExclusionReason, Generations, RunStarted, SelectedPod, is_false};
-use super::folded::RunSummary;
 use crate::core::adopt::AdoptionState;
 use crate::core::analysis::evaluator::evaluators;
-use crate::core::analysis::look::Measurement;
-use crate::core::analysis::looks::AnalysisState;
-use crate::core::health::Restarts;
-use crate::core::pod::PodUid;
-use crate::core::resources::ContainerResources;
-use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::{RunOutcome, StopReason};
+use crate::core::analysis::measurement::Measurement;
+use crate::core::analysis::state::AnalysisState;
+use crate::core::model::pod::PodUid;
+use crate::core::model::resources::ContainerResources;
+use crate::core::rollout::health::Restarts;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
 use crate::core::startup::StartupCheck;
 
 /// The recorded state of a pod that the run has selected.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::{ResourceKey, Resources};
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::{ResourceKey, Resources};
 
 /// A container's `resources`, including keys other than cpu and memory, in the server's canonical form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]

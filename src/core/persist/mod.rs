@@ -5,23 +5,24 @@
 //! revision and the resource blocks are substituted.
 
 mod block;
-mod blocks;
-mod delivery;
-mod draft;
-mod literal;
-mod order;
+mod cel;
+mod managed_by;
+mod manifest;
+pub mod notes;
 pub mod owner;
+mod policy_blocks;
 mod probe;
+mod request;
 mod role;
 mod template;
 
-pub use block::ResourceBlock;
-pub use blocks::PolicyBlocks;
-pub use delivery::ManagedBy;
-pub use draft::{InstalledPolicy, PolicyManifest, PolicyType, policy_name};
-pub use order::{
+pub use self::managed_by::ManagedBy;
+pub use self::manifest::{InstalledPolicy, PolicyManifest, PolicyType, policy_name};
+pub use self::policy_blocks::PolicyBlocks;
+pub use self::request::{
     PersistDecision, PersistRequest, decide, holding_policy, unsupported_reason, validated_values, with_earlier,
 };
+pub use block::ResourceBlock;
 pub use owner::OperatorOwner;
 pub use probe::{Probe, shows_base, shows_want};
 pub use role::PolicyRole;

@@ -4,8 +4,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::core::objection::PreflightError;
-use crate::core::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::preflight::error::PreflightError;
 
 /// The owner of a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -188,5 +188,4 @@ pub fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
 }
 
 #[cfg(test)]
-#[path = "owner_tests.rs"]
 mod tests;

@@ -1,6 +1,6 @@
 //! The current effect of an installed policy: pending, holding values, or inert.
 
-use super::draft::{InstalledPolicy, PolicyType};
+use super::manifest::{InstalledPolicy, PolicyType};
 use super::template::TemplateResources;
 
 /// A policy's role, derived from the current state of its workload.
@@ -139,9 +139,9 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::core::model::workload::{WorkloadKind, WorkloadRef};
     use crate::core::persist::{Persist, PersistDecision, PersistRequest, decide};
     use crate::core::testing::containers;
-    use crate::core::workload::{WorkloadKind, WorkloadRef};
 
     fn order() -> PersistRequest {
         PersistRequest {

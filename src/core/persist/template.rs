@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::block::ResourceBlock;
 use super::{ManagedBy, OPT_OUT, OperatorOwner, REVISION};
-use crate::core::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 
 /// The annotation in which `kubectl apply` stores the manifest.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";

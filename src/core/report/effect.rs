@@ -1,10 +1,10 @@
 //! The change in resource requests that a run made. An unknown change is a variant, never zero.
 
-use crate::core::history::HistoryEntry;
 use crate::core::journal::RunSummary;
-use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::{Amounts, ContainerResources};
-use crate::core::rollout::outcome::RunOutcome;
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::{Amounts, ContainerResources};
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::status::history::HistoryEntry;
 
 /// Total CPU and memory requests of the resized containers, before and after a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,16 +1,16 @@
 //! Report data and totals, built from run records. `render/report/` formats them.
 
-mod account;
 mod effect;
 mod pods;
 mod price;
+mod run;
 
 #[cfg(test)]
 mod tests;
 
 use jiff::Timestamp;
 
-pub use account::{
+pub use self::run::{
     EvaluatorMeasurements, NewPodValues, ObservationGap, ReportInputs, ReportStatus, RollbackOption, RunReport,
     TargetValue,
 };
@@ -18,7 +18,7 @@ pub use effect::{RequestsChange, RunEffect, UnknownEffect};
 pub use pods::{CurrentPod, LiveWorkload, PodRow, ReportPods};
 pub use price::Prices;
 
-use super::workload::WorkloadRef;
+use super::model::workload::WorkloadRef;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Report {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::account::TargetValue;
-use crate::core::health::{Restarts, restarts};
+use super::run::TargetValue;
 use crate::core::journal::{PodDisposition, RecordedPod, Run};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::resources::ContainerResources;
 use crate::core::persist::ManagedBy;
-use crate::core::pod::{PodUid, PodView};
-use crate::core::resources::ContainerResources;
+use crate::core::rollout::health::{Restarts, restarts};
 
 /// The live state of a workload at report time.
 #[derive(Clone, PartialEq, Debug)]

@@ -11,14 +11,14 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::journal::{
     Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
 };
-use crate::core::pod::{PodUid, PodView};
-use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::ContainerResources;
-use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::RunOutcome;
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::status::LeaseHolder;
 use crate::core::testing;
-use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 const OLD: &str = "requests.cpu=400m,requests.memory=1Gi";
 const OTHER: &str = "requests.cpu=300m,requests.memory=1Gi";

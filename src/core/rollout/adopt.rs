@@ -1,21 +1,22 @@
 //! A run's adoption stage: `--persist=adopt` writes the validated values into the template, and a rollback or abort
 //! removes them. One task is in flight at a time, and its plan is recorded before any write.
 
-use super::choose;
-use super::event::{Event, Level, PodState};
-use super::observation::{Observation, ObservedWorkload};
-use super::outcome::{RunOutcome, StopReason};
-use super::pod::{PodProgress, SpecMatches, TrackedRunPod};
+use super::pods::selection;
+use super::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
+use super::reconciler::{PendingOutput, ProcessState, Rollout, warning};
 use super::result::current_template;
-use super::step::{PendingOutput, ProcessState, Rollout, warning};
+use super::types::event::{Event, Level, PodState};
+use super::types::observation::{Observation, ObservedWorkload};
+use super::types::outcome::{RunOutcome, StopReason};
 use crate::core::adopt::{Adoption, AdoptionOrder, AdoptionOutcome, AdoptionState, AdoptionTask, with_live_requests};
 use crate::core::journal::{Entry, ExclusionReason, PodDisposition, SelectedPod, Stage};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::resize;
+use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::with_earlier;
-use crate::core::pod::{PodUid, PodView};
-use crate::core::resources::{ContainerResources, ResourceKey, contains_values};
+use crate::core::rollout::health;
 use crate::core::time::ConnectedInstant;
-use crate::core::workload::WorkloadRef;
-use crate::core::{health, resize};
 
 /// Adoption state that is kept in memory only.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -175,7 +176,7 @@ impl Rollout {
         let uids = outdated.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
         if !uids.is_empty() {
             let last = self.run.started.policy.steps.shares().len() - 1;
-            let (entry, _) = choose::selection_entry(&self.run, last, uids.len(), &uids, observation.pods);
+            let (entry, _) = selection::selection_entry(&self.run, last, uids.len(), &uids, observation.pods);
             self.record(out, entry, observation.now);
             self.reconcile_pods(uids.iter().cloned().collect(), observation, out);
         }

@@ -4,35 +4,19 @@
 //! `look.rs` reconciles a single pod; `stages.rs` makes the stage transitions.
 
 mod adopt;
-mod analyze;
-pub mod cause;
-mod choose;
-pub mod effect;
-pub mod event;
-#[cfg(test)]
-mod laws;
-mod look;
-pub mod observation;
-pub mod outcome;
-mod pace;
+mod analysis;
+mod current_wait;
+pub mod health;
+pub mod inspection;
 mod persist;
-mod pod;
-mod readiness;
-mod recheck;
-mod recovery;
-mod replace;
+pub mod pods;
+#[cfg(test)]
+mod properties;
+mod reconciler;
 mod result;
-mod reverts;
-mod send;
-mod stability;
 mod stages;
 mod startup;
-mod step;
-mod sum;
-pub mod survey;
-mod values;
-mod wait;
-pub mod waiting;
+pub mod types;
 
+pub use self::reconciler::{ReconcileOutput, Rollout, reconcile};
 pub use result::{add_preempted, stopped_result};
-pub use step::{ReconcileOutput, Rollout, reconcile};

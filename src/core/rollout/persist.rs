@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::event::{Event, Level};
-use super::observation::{Observation, ObservedWorkload};
-use super::outcome::RunOutcome;
-use super::step::{PendingOutput, Rollout, warning};
+use super::reconciler::{PendingOutput, Rollout, warning};
+use super::types::event::{Event, Level};
+use super::types::observation::{Observation, ObservedWorkload};
+use super::types::outcome::RunOutcome;
 use crate::core::journal::{Entry, PodDisposition};
 use crate::core::persist::{PersistOutcome, PersistRequest};
 
@@ -94,5 +94,4 @@ pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, 
 }
 
 #[cfg(test)]
-#[path = "persist_tests.rs"]
 mod tests;

@@ -2,30 +2,30 @@
 
 use std::sync::Arc;
 
-use super::cause::Cause;
-use super::choose;
-use super::effect::Effect;
-use super::event::{Event, PodState};
-use super::observation::{Observation, ObservedWorkload};
-use super::outcome::{Conclusion, OldValues, PodResult, RunOutcome, RunResult, StopReason};
 use super::persist::RestoreState;
-use super::pod::{PodProgress, SpecMatches, TrackedRunPod};
-use super::step::Rollout;
+use super::pods::selection;
+use super::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
+use super::reconciler::Rollout;
+use super::types::cause::Cause;
+use super::types::effect::Effect;
+use super::types::event::{Event, PodState};
+use super::types::observation::{Observation, ObservedWorkload};
+use super::types::outcome::{Conclusion, OldValues, PodResult, RunOutcome, RunResult, StopReason};
 use crate::core::adopt::AdoptionState;
-use crate::core::eligibility;
 use crate::core::evidence::Checks;
 use crate::core::exit::Exit;
 use crate::core::journal::RunSummary;
 use crate::core::journal::{Entry, PodDisposition, RecordedPod, most_frequent};
-use crate::core::persist::{ManagedBy, Persist};
-use crate::core::pod::PodUid;
-use crate::core::policy::OnDeferred;
-use crate::core::refusal::IneligibleReason;
-use crate::core::resources::{
+use crate::core::model::pod::PodUid;
+use crate::core::model::policy::OnDeferred;
+use crate::core::model::resources::{
     ContainerResources, Resources, contains_values, restrict_to_keys, set_flags, template_differences,
 };
+use crate::core::model::workload::WorkloadKind;
+use crate::core::persist::{ManagedBy, Persist};
+use crate::core::preflight::eligibility;
+use crate::core::preflight::ineligible::IneligibleReason;
 use crate::core::startup::{StartupCheck, preflight};
-use crate::core::workload::WorkloadKind;
 
 /// The result of a process that must stop without writing to the record.
 pub fn stopped_result(rollout: &Rollout, stop: StopReason, observation: &Observation<'_>) -> RunResult {
@@ -42,7 +42,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let mut pods = rollout.run.pods.iter().map(|(uid, intent)| pod_result(rollout, uid, intent)).collect::<Vec<_>>();
     if let Conclusion::Ended(ending) = conclusion
         && ending.is_validated()
-        && choose::covers_all_pods(&rollout.run, &rollout.counts)
+        && selection::covers_all_pods(&rollout.run, &rollout.counts)
     {
         pods.extend(ineligible_pods(rollout, observation).chain(replacements(rollout, observation)));
     }

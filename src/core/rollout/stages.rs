@@ -2,20 +2,20 @@
 
 use jiff::Timestamp;
 
-use super::analyze;
-use super::cause::Cause;
-use super::choose::{self, StepSlots};
-use super::event::Event;
-use super::observation::{Observation, ObservedWorkload};
-use super::outcome::{Conclusion, RunOutcome};
+use super::analysis;
 use super::persist::{self, Displaced};
-use super::pod::{PodProgress, TrackedRunPod};
-use super::replace;
-use super::step::{PendingOutput, ProcessState, Rollout};
-use super::sum::PodCounts;
+use super::pods::counts::PodCounts;
+use super::pods::evictions;
+use super::pods::selection::{self, StepSlots};
+use super::pods::state::{PodProgress, TrackedRunPod};
+use super::reconciler::{PendingOutput, ProcessState, Rollout};
+use super::types::cause::Cause;
+use super::types::event::Event;
+use super::types::observation::{Observation, ObservedWorkload};
+use super::types::outcome::{Conclusion, RunOutcome};
 use crate::core::journal::{Entry, Generations, PodDisposition, Stage};
+use crate::core::model::pod::PodUid;
 use crate::core::persist::Persist;
-use crate::core::pod::PodUid;
 use crate::core::startup::StartupCheck;
 
 impl Rollout {
@@ -58,17 +58,17 @@ impl Rollout {
                     self.analysis = None;
                     return changed;
                 }
-                match analyze::advance(self, step, observation, out) {
-                    analyze::AnalysisStep::Wait => false,
-                    analyze::AnalysisStep::Pass => {
+                match analysis::advance(self, step, observation, out) {
+                    analysis::AnalysisStep::Wait => false,
+                    analysis::AnalysisStep::Pass => {
                         self.pass_step(step, observation, out);
                         true
                     }
-                    analyze::AnalysisStep::Fail(cause) => {
+                    analysis::AnalysisStep::Fail(cause) => {
                         self.roll_back(cause, observation, out);
                         true
                     }
-                    analyze::AnalysisStep::Hold(stop) => {
+                    analysis::AnalysisStep::Hold(stop) => {
                         self.stop(stop, observation);
                         false
                     }
@@ -117,7 +117,7 @@ impl Rollout {
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> Option<StepSlots> {
-        let share = choose::share(&self.run, step);
+        let share = selection::share(&self.run, step);
         let slots = StepSlots::of(&self.run, step, &self.counts);
         if slots.missing == 0 {
             return Some(slots);
@@ -127,10 +127,10 @@ impl Rollout {
             self.roll_back(Cause::NoPodsLeft { message }, observation, out);
             return None;
         }
-        let uids = choose::pods_to_select(&self.run, &self.pods, slots.missing);
+        let uids = selection::pods_to_select(&self.run, &self.pods, slots.missing);
         if !uids.is_empty() {
             let eligible = self.counts.eligible();
-            let (entry, pods) = choose::selection_entry(&self.run, step, slots.wanted, &uids, observation.pods);
+            let (entry, pods) = selection::selection_entry(&self.run, step, slots.wanted, &uids, observation.pods);
             self.record(out, entry, observation.now);
             out.events.push(Event::StepStarted { step, share, wanted: slots.wanted, eligible, pods });
             self.reconcile_pods(uids.into_iter().collect(), observation, out);
@@ -173,14 +173,14 @@ impl Rollout {
         } else {
             self.record(out, Entry::Analyzing { step }, observation.now);
             self.analysis = None;
-            out.events.push(analyze::started(&self.run, step));
+            out.events.push(analysis::started(&self.run, step));
         }
         true
     }
 
     fn pass_step(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) {
         self.record(out, Entry::Passed { step }, observation.now);
-        let share = choose::share(&self.run, step);
+        let share = selection::share(&self.run, step);
         out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });
     }
 
@@ -206,8 +206,8 @@ impl Rollout {
 
     /// Blocks the step until evicted pods have ready replacements. Returns `None` if no eviction is pending.
     fn await_replacements(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
-        match replace::eviction_progress(&self.run, &self.pods, observation, &mut out.deadlines) {
-            replace::EvictionProgress::None => {
+        match evictions::eviction_progress(&self.run, &self.pods, observation, &mut out.deadlines) {
+            evictions::EvictionProgress::None => {
                 // All are replaced. If a replacement disappears later, its timeout starts then.
                 if self.run.started.policy.evicts() {
                     let evicted = self
@@ -218,8 +218,8 @@ impl Rollout {
                 }
                 None
             }
-            replace::EvictionProgress::InProgress => Some(false),
-            replace::EvictionProgress::TimedOut(cause) => {
+            evictions::EvictionProgress::InProgress => Some(false),
+            evictions::EvictionProgress::TimedOut(cause) => {
                 self.roll_back(cause, observation, out);
                 Some(true)
             }
@@ -247,7 +247,7 @@ impl Rollout {
         let timeout = self.run.started.policy.resize_timeout;
         let starting = |pod: &&TrackedRunPod| matches!(pod.progress, PodProgress::Ineligible { temporary: true });
         let mut waits =
-            self.pods.values().filter(starting).filter(|_| choose::covers_all_pods(&self.run, &self.counts));
+            self.pods.values().filter(starting).filter(|_| selection::covers_all_pods(&self.run, &self.counts));
         if self.counts.restoring > 0 || waits.any(|pod| !out.deadlines.has_elapsed(pod.since, timeout)) {
             return false;
         }
@@ -349,7 +349,7 @@ impl Rollout {
     /// Whether the wait for replacements of evicted pods is over. On timeout, the last evicted pod is marked
     /// `NotRestored`.
     fn is_replacement_wait_over(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        let Some(waited) = replace::awaited_eviction(&self.run, &self.pods, observation) else { return true };
+        let Some(waited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else { return true };
         let (uid, is_late) =
             (waited.uid.clone(), out.deadlines.has_elapsed(waited.since, self.run.started.policy.deferred_timeout));
         if let Some(pod) = self.pods.get_mut(&uid).filter(|_| is_late) {

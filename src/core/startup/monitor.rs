@@ -5,8 +5,8 @@ use std::time::Duration;
 use humantime::format_duration;
 
 use super::StartupFailure;
-use crate::core::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodUid, PodView};
-use crate::core::policy::Policy;
+use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodUid, PodView};
+use crate::core::model::policy::Policy;
 use crate::core::time::{ConnectedInstant, Deadlines};
 
 /// Waiting reasons that CPU and memory cannot cause.
@@ -147,7 +147,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::pod::ContainerTermination;
+    use crate::core::model::pod::ContainerTermination;
     use crate::core::testing::pod;
 
     fn running(ready: bool) -> ContainerState {

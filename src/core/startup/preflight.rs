@@ -3,12 +3,12 @@
 use serde_json::Value;
 
 use super::{StartupMode, trial};
-use crate::core::objection::PreflightError;
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::persist::TemplateResources;
-use crate::core::pod::PodView;
-use crate::core::resources::{ContainerResources, ResourceKey, Resources};
-use crate::core::rollout::observation::DisruptionBudget;
-use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::preflight::error::PreflightError;
+use crate::core::rollout::types::observation::DisruptionBudget;
 
 pub const NOT_TESTED: &str =
     "startup was not tested with the lower limit; --verify-startup checks that a new pod can start with it";

@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::core::eviction::objects::Target;
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::TemplateResources;
-use crate::core::pod::PodView;
-use crate::core::resources::ContainerResources;
-use crate::core::workload::WorkloadRef;
 
 /// The label that marks a trial pod (its value is the workload's UID), and the readiness gate that nothing sets.
 pub const TRIAL: &str = "kapr.dev/startup-trial";

@@ -1,7 +1,7 @@
 //! The engine of `kapr respond`: watches Evictions and runs a task for each one in which this responder is active.
 //! `core::eviction::duty` decides, and `hook` does the work.
 
-mod attend;
+mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,13 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use self::attend::{ResponderTaskResult, ResponderTaskRunner};
+use self::task::{ResponderTaskResult, ResponderTaskRunner};
 use crate::clock::Clock;
-use crate::cluster::assignments::{Assignment, Assignments};
-use crate::cluster::lifecycle::{Lifecycle, LifecycleWatchEvent};
-use crate::core::eviction::duty::is_active_responder;
-use crate::core::eviction::duty_event::{Event, ResponderTaskState, ResponderTotals};
-use crate::core::rollout::event::Level;
+use crate::cluster::eviction::assignments::{Assignment, Assignments};
+use crate::cluster::eviction::{Lifecycle, LifecycleWatchEvent};
+use crate::core::respond::event::{Event, ResponderTaskState, ResponderTotals};
+use crate::core::respond::task::is_active_responder;
+use crate::core::rollout::types::event::Level;
 use crate::hook::Hook;
 
 /// Receives responder events.

@@ -4,10 +4,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{has_contexts, name};
 use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
-use crate::core::rollout::event::Event as RunEvent;
-use crate::render::live::LiveView;
-use crate::render::paint::{Line, TextStyle};
-use crate::render::{look, text, wording};
+use crate::core::rollout::types::event::Event as RunEvent;
+use crate::render::rollout::{state_style, wording};
+use crate::render::term::live::LiveView;
+use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::text;
 
 #[derive(Debug, Default)]
 pub struct Board {
@@ -116,8 +117,11 @@ impl Board {
 
     fn running_line(&self, begun: &FleetStarted, index: usize, width: usize, now: Timestamp) -> Line {
         let row = &self.rows[index];
-        let (symbol, paint) =
-            if row.is_rolling_back { (look::BAD, TextStyle::Bad) } else { (look::IN_FLIGHT, TextStyle::InFlight) };
+        let (symbol, paint) = if row.is_rolling_back {
+            (state_style::BAD, TextStyle::Bad)
+        } else {
+            (state_style::IN_FLIGHT, TextStyle::InFlight)
+        };
         let age = row.since.map_or(String::new(), |since| text::age_at(since, now));
         let name =
             text::truncate_middle(&name(&begun.members[index], has_contexts(&begun.members)), width).into_owned();
@@ -151,7 +155,7 @@ impl LiveView for Board {
         let Some((_, begun)) = &self.begun else { return Vec::new() };
         let mut lines = vec![self.bar(begun)];
         lines.extend(self.notice.iter().map(|notice| {
-            Line::new().with(TextStyle::Attention, look::WARNING).with(TextStyle::Plain, format!(" {notice}"))
+            Line::new().with(TextStyle::Attention, state_style::WARNING).with(TextStyle::Plain, format!(" {notice}"))
         }));
         let foot = Line::new().with(TextStyle::Faint, "Ctrl-C stops safely; rerun the command to resume");
         let free_lines = height.saturating_sub(lines.len() + 1);
@@ -171,7 +175,7 @@ impl LiveView for Board {
             let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
             let words = text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned();
             let name = text::pad(&text::truncate_middle(&name, column), column);
-            Line::new().with(TextStyle::Bad, look::BAD).with(TextStyle::Plain, format!(" {name}  {words}"))
+            Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, format!(" {name}  {words}"))
         }));
         lines.push(foot);
         lines.truncate(height);

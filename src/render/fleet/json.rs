@@ -6,8 +6,9 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::core::fleet::{FleetEvent, FleetMember};
-use crate::render::sink::Sink;
-use crate::render::{Reporter, text};
+use crate::render::Reporter;
+use crate::render::term::sink::Sink;
+use crate::render::term::text;
 
 pub struct Json {
     to: Sink,

@@ -12,12 +12,13 @@ use self::board::Board;
 use self::json::Json;
 use self::plain::Plain;
 use self::summary::Summary;
-use super::live::Live;
-use super::mode::{Mode, OutputFlag, Progress};
-use super::sink::Sink;
-use super::{Reporter, Streams, TeeReporter, text};
+use super::term::live::Live;
+use super::term::mode::{Mode, OutputFlag, Progress};
+use super::term::sink::Sink;
+use super::term::text;
+use super::{Reporter, Streams, TeeReporter};
 use crate::core::fleet::{FleetEvent, FleetMember, RequestsDelta};
-use crate::core::resources::ResourceKey;
+use crate::core::model::resources::ResourceKey;
 
 /// The reporter for an output mode.
 pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {

@@ -7,11 +7,13 @@ use jiff::Timestamp;
 
 use super::{has_contexts, name};
 use crate::core::fleet::{FleetEvent, FleetMember};
-use crate::core::rollout::event::{Event as RunEvent, Level};
-use crate::core::rollout::waiting::{WaitReason, WaitingOn};
-use crate::render::sink::Sink;
-use crate::render::text::log_line;
-use crate::render::{Reporter, text, wording};
+use crate::core::rollout::types::event::{Event as RunEvent, Level};
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::render::Reporter;
+use crate::render::rollout::wording;
+use crate::render::term::sink::Sink;
+use crate::render::term::text;
+use crate::render::term::text::log_line;
 
 pub struct Plain {
     to: Sink,

@@ -9,14 +9,16 @@ use jiff::Timestamp;
 use super::{delta_cells, name, requests_delta_text};
 use crate::core::exit::Exit;
 use crate::core::fleet::{FleetEvent, FleetItem, FleetTotals};
-use crate::core::resources::ResourceKey;
+use crate::core::model::resources::ResourceKey;
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::core::status::command;
-use crate::render::evidence::fleet_warnings;
-use crate::render::paint::{Line, TextStyle};
-use crate::render::sink::Sink;
-use crate::render::table::{Column, Table, TruncateAt};
-use crate::render::{Reporter, change, look, text};
+use crate::render::Reporter;
+use crate::render::rollout::checks::fleet_warnings;
+use crate::render::rollout::{change, state_style};
+use crate::render::term::sink::Sink;
+use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::text;
 
 const COLUMNS: &[Column] = &[
     Column::non_empty("CONTEXT"),
@@ -84,9 +86,9 @@ impl Summary {
         let good = total.items.iter().filter(|item| item.outcome.exit_code == 0).count();
         let all = text::plural(total.items.len(), "workload");
         let (symbol, paint) = match total.exit_code {
-            0 => (look::GOOD, TextStyle::Good),
-            code if code == Exit::PartiallyDone.code() => (look::WARNING, TextStyle::Attention),
-            _ => (look::BAD, TextStyle::Bad),
+            0 => (state_style::GOOD, TextStyle::Good),
+            code if code == Exit::PartiallyDone.code() => (state_style::WARNING, TextStyle::Attention),
+            _ => (state_style::BAD, TextStyle::Bad),
         };
         let mut words = match good {
             _ if total.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{all} checked"),

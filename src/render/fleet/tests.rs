@@ -10,13 +10,13 @@ use crate::core::exit::Exit;
 use crate::core::fleet::{
     FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, MaxFailed, RequestsDelta, WorkloadOutcome,
 };
-use crate::core::rollout::event::Event as RunEvent;
-use crate::core::rollout::waiting::{WaitReason, WaitingOn};
-use crate::core::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::rollout::types::event::Event as RunEvent;
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
-use crate::render::live::LiveView as _;
-use crate::render::sink::Sink;
-use crate::render::stories::{EventScript, SharedBuffer};
+use crate::render::event_fixtures::{EventScript, SharedBuffer};
+use crate::render::term::live::LiveView as _;
+use crate::render::term::sink::Sink;
 
 fn member(index: usize) -> FleetMember {
     let workload =
@@ -94,7 +94,7 @@ fn five_hundred_workloads_fit_a_screen() {
     }
     let lines = board.lines(79, 23, Timestamp::from_second(71).unwrap(), false);
     assert_eq!(lines.len(), 23);
-    assert!(lines.iter().all(|line| crate::render::text::width(line) <= 79), "{lines:#?}");
+    assert!(lines.iter().all(|line| crate::render::term::text::width(line) <= 79), "{lines:#?}");
 }
 
 #[test]

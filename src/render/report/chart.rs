@@ -4,12 +4,12 @@
 use jiff::Timestamp;
 
 use super::figures::{evaluator_description, format_value};
-use super::words::{ReportWording, minute};
+use super::wording::{ReportWording, minute};
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::look::GroupStats;
+use crate::core::analysis::measurement::GroupStats;
 use crate::core::report::{EvaluatorMeasurements, RunReport};
-use crate::render::look_line;
-use crate::render::text::{age_at, plural};
+use crate::render::analysis::measurement;
+use crate::render::term::text::{age_at, plural};
 
 /// Side margin in tenths of a percent, wide enough for the axis labels on a phone.
 const MARGIN: i64 = 90;
@@ -192,15 +192,15 @@ fn value(signal: &EvaluatorMeasurements, tally: &GroupStats) -> String {
 
 fn row(
     signal: &EvaluatorMeasurements,
-    look: &crate::core::analysis::look::Measurement,
+    look: &crate::core::analysis::measurement::Measurement,
     step: String,
     words: ReportWording,
 ) -> MeasurementRow {
     MeasurementRow {
         time: look.at.strftime("%H:%M:%S").to_string(),
         step,
-        verdict: look_line::verdict(look),
-        why: look_line::why(look).map(|why| (words.quote)(&why)).unwrap_or_default(),
+        verdict: measurement::verdict(look),
+        why: measurement::why(look).map(|why| (words.quote)(&why)).unwrap_or_default(),
         canary: value(signal, &look.canary),
         control: value(signal, &look.control),
     }
@@ -208,7 +208,7 @@ fn row(
 
 fn text(signal: &EvaluatorMeasurements, title: &str) -> String {
     let Some((_, last)) = signal.measurements.last() else { return String::new() };
-    let failed = signal.measurements.iter().filter(|(_, look)| look_line::verdict(look) == "Fail").count();
+    let failed = signal.measurements.iter().filter(|(_, look)| measurement::verdict(look) == "Fail").count();
     format!(
         "{title} in {}. In the last one, pods with the new values: {}; unchanged pods: {}; threshold: {}. {failed} of them failed. The table below lists them all.",
         plural(signal.measurements.len(), "measurement"),

@@ -2,9 +2,9 @@
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling, memory_headroom};
-use crate::core::quantity::{Bytes, Millicores};
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::ResourceKey;
 use crate::core::report::{Prices, RequestsChange};
-use crate::core::resources::ResourceKey;
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;

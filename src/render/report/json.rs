@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::words::{ReportWording, plain, reason};
-use crate::core::quantity::{Bytes, Millicores};
+use super::wording::{ReportWording, plain, reason};
+use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::report::{
     CurrentPod, NewPodValues, Report, ReportPods, RequestsChange, RollbackOption, RunEffect, RunReport,
 };

@@ -6,10 +6,10 @@ use std::fmt::Write as _;
 
 use super::chart::Chart;
 use super::section::Section;
-use super::words::{ReportWording, minute, plain};
+use super::wording::{ReportWording, minute, plain};
 use super::{figures, money, notes, unread};
 use crate::core::report::{Report, ReportScope};
-use crate::render::text::plural;
+use crate::render::term::text::plural;
 
 pub fn markdown(report: &Report) -> String {
     let words = ReportWording { quote: code };

@@ -7,7 +7,7 @@ mod figures;
 mod json;
 mod markdown;
 mod section;
-mod words;
+mod wording;
 
 #[cfg(test)]
 mod tests;
@@ -22,9 +22,9 @@ pub use markdown::markdown;
 
 use self::figures::{Figure, money};
 use self::section::Section;
-use self::words::{ReportWording, minute, plain, prices_note, reason};
+use self::wording::{ReportWording, minute, plain, prices_note, reason};
 use crate::core::report::{Report, ReportScope, RunEffect, Totals};
-use crate::render::text::plural;
+use crate::render::term::text::plural;
 
 const STYLE: &str = include_str!("../../../templates/report/style.css");
 const SCRIPT: &str = include_str!("../../../templates/report/sort.js");
@@ -132,7 +132,7 @@ fn was(workloads: usize) -> String {
     if workloads == 1 { "1 workload is".to_owned() } else { format!("{workloads} workloads are") }
 }
 
-fn unread(workload: &crate::core::workload::WorkloadRef, why: &str, words: ReportWording) -> String {
+fn unread(workload: &crate::core::model::workload::WorkloadRef, why: &str, words: ReportWording) -> String {
     format!(
         "{} in {}: {}",
         (words.quote)(&workload.to_string()),

@@ -4,17 +4,17 @@ use jiff::Timestamp;
 
 use super::chart::{Bar, Chart, bars, share};
 use super::figures::{Figure, money, setting};
-use super::words::{Advice, ReportWording, before, minute, plain, reason, status_badge, undo};
+use super::wording::{Advice, ReportWording, before, minute, plain, reason, status_badge, undo};
 use crate::core::evidence::recheck;
-use crate::core::history::HistoryEntry;
 use crate::core::journal::PodDisposition;
-use crate::core::past::{UsageHistory, short_duration};
 use crate::core::report::{
     CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue, UnknownEffect,
 };
-use crate::render::past_view::charts;
-use crate::render::text::{age, plural, sanitize};
-use crate::render::{evidence, wording};
+use crate::core::status::history::HistoryEntry;
+use crate::core::usage::{UsageHistory, short_duration};
+use crate::render::rollout::{checks, wording};
+use crate::render::term::text::{age, plural, sanitize};
+use crate::render::usage::charts;
 
 pub struct Section {
     pub id: usize,
@@ -238,7 +238,7 @@ fn facts(account: &RunReport, now: Timestamp, words: ReportWording) -> Vec<(&'st
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
         ("Started", minute(run.at)),
         ("Ended", ended),
-        ("Checks", evidence::lines(account.checks).join(", ")),
+        ("Checks", checks::lines(account.checks).join(", ")),
         ("By", (words.quote)(&run.by)),
     ];
     facts.extend(

@@ -6,18 +6,18 @@ use super::*;
 use crate::core::analysis::compare::Fails;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::expected::AnalysisGroup;
-use crate::core::analysis::look::{GroupStats, Measurement, MeasurementOutcome, PodMeasurement};
+use crate::core::analysis::measurement::{GroupStats, Measurement, MeasurementOutcome, PodMeasurement};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::journal::Entry;
-use crate::core::past::UsageHistory;
-use crate::core::pod::PodUid;
+use crate::core::model::pod::PodUid;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::report::{LiveWorkload, Prices, ReportInputs, RunReport};
-use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::RunOutcome;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::status::LeaseHolder;
-use crate::core::workload::{WorkloadKind, WorkloadRef};
-use crate::render::pictures::{self, RecordBuilder};
+use crate::core::usage::UsageHistory;
+use crate::render::record_fixtures::{self, RecordBuilder};
 
 /// Markup, a mention, a link, code and terminal control characters.
 const BAD: &str =
@@ -36,7 +36,7 @@ fn look(evaluator: &str, name: &str, percent: u32, after: u64) -> Measurement {
     let tally = |pods, percent| GroupStats { pods, mean: Some(Decimal::percent(percent)), ..GroupStats::default() };
     Measurement {
         evaluator: evaluator.to_owned(),
-        at: pictures::at(after),
+        at: record_fixtures::at(after),
         lookback: Duration::from_mins(5),
         outcome: MeasurementOutcome::Judged(if percent > 25 { Verdict::Fail } else { Verdict::Pass }),
         query: String::new(),
@@ -64,9 +64,9 @@ fn used_before(text: &str) -> UsageHistory {
 
 /// Two steps, the first with two measurements. Names and messages are `text`.
 fn story(text: &str, evaluator: &str) -> RecordBuilder {
-    let (mut scribe, mut pods) = (RecordBuilder::new(), pictures::pods(11));
+    let (mut scribe, mut pods) = (RecordBuilder::new(), record_fixtures::pods(11));
     pods[0].name = text.into();
-    scribe.start('3', pictures::TWO, 11, Some(text));
+    scribe.start('3', record_fixtures::TWO, 11, Some(text));
     let run = scribe.record.run.as_mut().unwrap();
     run.started.policy.analysis.evaluators = vec!["cpu-throttling".parse().unwrap()];
     run.started.history = vec![used_before(text)];
@@ -90,11 +90,11 @@ fn report(scribe: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     let source =
         ReportInputs { workload: &workload, record: &scribe.record, operator: &LeaseHolder::Vacant, live: &live };
     Report {
-        generated_at: pictures::at(scribe.now + 60),
+        generated_at: record_fixtures::at(scribe.now + 60),
         context: Some(name.to_owned()),
         scope,
         prices: Some(Prices { cpu: Some(Decimal::from_integer(25)), memory: None, currency: "EUR".to_owned() }),
-        runs: vec![RunReport::of(source, None, pictures::at(scribe.now)).unwrap()],
+        runs: vec![RunReport::of(source, None, record_fixtures::at(scribe.now)).unwrap()],
         unread: vec![(workload, name.to_owned())],
     }
 }

@@ -8,7 +8,7 @@ use super::catalog::Catalog;
 use super::evidence::{build_distance, contradictions, distance, keep_closest, workload_distance};
 use super::owner::repository_name;
 use super::pipeline::{Pipeline, ResolvedPipeline, narrow};
-use crate::core::workload::WorkloadRef;
+use crate::core::model::workload::WorkloadRef;
 use crate::repository::Choice;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, child, is_kustomization};

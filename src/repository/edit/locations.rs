@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::core::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::manifest::export::yaml;
 use crate::manifest::kustomization;
 use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};

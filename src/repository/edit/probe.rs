@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::core::resources::{ResourceKey, Resources};
+use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted, segments};
 use crate::repository::discovery::select::Lookup;
 use crate::repository::json::{self, JsonPath, key, last_key};

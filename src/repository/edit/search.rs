@@ -9,7 +9,7 @@ use super::generated::has_generated_header;
 use super::locations::{EditLocation, Preference, in_manifests, in_values};
 use super::probe::{is_block, matching_block, probe};
 use super::verify::{Verdict, Verifier};
-use crate::core::resources::{ContainerResources, Resources};
+use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::gotmpl;
 use crate::manifest::inject::{InjectedChange, above_limit};
 use crate::manifest::path::{self, Segment, Shape, dotted, segments};

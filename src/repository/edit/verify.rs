@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::core::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::*;
+use crate::core::model::workload::WorkloadKind;
 use crate::core::testing::containers;
-use crate::core::workload::WorkloadKind;
 use crate::manifest::path::json_documents;
 
 const WEB: &str = "apiVersion: apps/v1

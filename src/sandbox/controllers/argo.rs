@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use super::pods::owner_reference;
 use super::templates::{self, ROLLOUT_HASH};
 use super::{name_of, number, write_status};
-use crate::sandbox::defaults;
-use crate::sandbox::registry::{REPLICA_SETS, ROLLOUTS};
-use crate::sandbox::storage::Key;
-use crate::sandbox::world::{SandboxState, is_deleting, key_of};
+use crate::sandbox::apiserver::registry::{REPLICA_SETS, ROLLOUTS};
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::state::{SandboxState, is_deleting, key_of};
+use crate::sandbox::validation::defaults;
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(rollout) = state.get(&ROLLOUTS, key).filter(|rollout| !is_deleting(rollout)) else { return };

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use super::templates::{self, REVISION_HASH};
 use super::{create_pod, delete_pod, dependent_pods, free_pod_name, write_status};
-use crate::sandbox::registry::{DAEMON_SETS, PODS};
-use crate::sandbox::scheduler;
-use crate::sandbox::storage::Key;
-use crate::sandbox::world::{SandboxState, health, is_deleting, key_of};
+use crate::sandbox::apiserver::registry::{DAEMON_SETS, PODS};
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::controllers::scheduler;
+use crate::sandbox::state::{SandboxState, health, is_deleting, key_of};
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&DAEMON_SETS, key).filter(|s| !is_deleting(s)) else { return };

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use super::pods::owner_reference;
 use super::templates::{self, TEMPLATE_HASH};
 use super::{int_or_percent, name_of, number, workload_condition, write_status};
-use crate::sandbox::registry::{DEPLOYMENTS, REPLICA_SETS};
-use crate::sandbox::storage::Key;
-use crate::sandbox::world::{SandboxState, is_deleting, key_of};
+use crate::sandbox::apiserver::registry::{DEPLOYMENTS, REPLICA_SETS};
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::state::{SandboxState, is_deleting, key_of};
 
 const REVISION: &str = "deployment.kubernetes.io/revision";
 
@@ -96,7 +96,7 @@ fn desired_replicas(set: &Value) -> usize {
     number(&set["spec"]["replicas"], 0)
 }
 
-fn pod_counts(state: &SandboxState, set: &Value) -> crate::sandbox::world::OwnedPodCounts {
+fn pod_counts(state: &SandboxState, set: &Value) -> crate::sandbox::state::OwnedPodCounts {
     state.pod_counts(set["metadata"]["uid"].as_str().unwrap_or_default())
 }
 

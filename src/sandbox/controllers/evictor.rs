@@ -6,15 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::evictions::{EvictionTargetState, apply};
+use super::eviction_request::{EvictionTargetState, apply};
+use crate::sandbox::apiserver::handlers::eviction;
+use crate::sandbox::apiserver::registry::{EVICTIONS, PODS};
+use crate::sandbox::apiserver::request::ApiRequest;
+use crate::sandbox::apiserver::route::Target;
 use crate::sandbox::clock::Clock;
-use crate::sandbox::eviction;
 use crate::sandbox::kubelet::Timer;
-use crate::sandbox::lifecycle::EVICTOR;
-use crate::sandbox::registry::{EVICTIONS, PODS};
-use crate::sandbox::request::ApiRequest;
-use crate::sandbox::route::Target;
-use crate::sandbox::world::{SandboxState, Work, is_deleting};
+use crate::sandbox::state::{SandboxState, Work, is_deleting};
+use crate::sandbox::validation::lifecycle::EVICTOR;
 
 const MANAGER: &str = "imperative-eviction-responder-controller";
 const BACKOFF_INITIAL: Duration = Duration::from_secs(5);

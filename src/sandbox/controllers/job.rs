@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::{create_pod, free_pod_name, name_of, number, write_status};
-use crate::sandbox::registry::JOBS;
-use crate::sandbox::storage::Key;
-use crate::sandbox::world::{SandboxState, condition, is_deleting};
+use crate::sandbox::apiserver::registry::JOBS;
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::state::{SandboxState, condition, is_deleting};
 
 const OWNER: &str = "batch.kubernetes.io/controller-uid";
 

@@ -1,23 +1,25 @@
 //! The control plane's controllers. Each reconciles one work item from storage and keeps no state of its own.
 
 mod argo;
-pub(super) mod budget;
 mod daemonset;
 mod deployment;
-mod evictions;
+pub(super) mod disruption;
+mod eviction_request;
 mod evictor;
-mod garbage;
+mod garbage_collector;
 mod job;
+pub mod preemption;
 mod replicaset;
+pub mod scheduler;
 mod statefulset;
 mod templates;
 
 use serde_json::{Value, json};
 
-use super::registry::{Kind, PODS};
-use super::scheduler;
-use super::storage::Key;
-use super::world::{SandboxState, Work};
+use self::scheduler as sandbox_scheduler;
+use super::apiserver::registry::{Kind, PODS};
+use super::apiserver::storage::Key;
+use super::state::{SandboxState, Work};
 
 /// Reconciles one work item.
 pub(super) fn run(state: &mut SandboxState, work: Work) {
@@ -28,12 +30,12 @@ pub(super) fn run(state: &mut SandboxState, work: Work) {
         Work::DaemonSet(key) => daemonset::sync(state, &key),
         Work::Job(key) => job::sync(state, &key),
         Work::Rollout(key) => argo::sync(state, &key),
-        Work::Budget(key) => budget::sync(state, &key),
-        Work::Schedule(key) => scheduler::schedule(state, &key),
+        Work::Budget(key) => disruption::sync(state, &key),
+        Work::Schedule(key) => sandbox_scheduler::schedule(state, &key),
         Work::Pod(key) => super::kubelet::sync_pod(state, &key),
-        Work::Eviction(key) => evictions::sync(state, &key),
-        Work::Collect(uid) => garbage::collect(state, &uid),
-        Work::Namespace(name) => garbage::empty_namespace(state, &name),
+        Work::Eviction(key) => eviction_request::sync(state, &key),
+        Work::Collect(uid) => garbage_collector::collect(state, &uid),
+        Work::Namespace(name) => garbage_collector::empty_namespace(state, &name),
     }
 }
 
@@ -43,17 +45,18 @@ mod pods {
     //! Pod creation and deletion for controllers.
 
     use super::{Key, Kind, PODS, SandboxState, Value, json};
-    use crate::sandbox::answer::StatusError;
-    use crate::sandbox::{admission, defaults};
+    use crate::sandbox::admission;
+    use crate::sandbox::apiserver::error::StatusError;
+    use crate::sandbox::validation::defaults;
 
     /// A controller owner reference.
-    pub(in crate::sandbox) fn owner_reference(kind: &Kind, owner: &Value) -> Value {
+    pub(crate) fn owner_reference(kind: &Kind, owner: &Value) -> Value {
         json!({"apiVersion": kind.api_version(), "kind": kind.kind, "name": owner["metadata"]["name"],
             "uid": owner["metadata"]["uid"], "controller": true, "blockOwnerDeletion": true})
     }
 
     /// Creates a pod from a controller's template. `adjust` can modify it before admission.
-    pub(in crate::sandbox) fn create_pod(
+    pub(crate) fn create_pod(
         state: &mut SandboxState,
         kind: &'static Kind,
         owner: &Value,
@@ -83,16 +86,16 @@ mod pods {
     }
 
     /// Deletes a pod gracefully.
-    pub(in crate::sandbox) fn delete_pod(state: &mut SandboxState, key: &Key) {
-        crate::sandbox::deletes::pod_gracefully(state, key, None);
+    pub(crate) fn delete_pod(state: &mut SandboxState, key: &Key) {
+        crate::sandbox::apiserver::handlers::deletes::pod_gracefully(state, key, None);
     }
 
     /// A controller's pods that are neither terminating nor terminated.
-    pub(in crate::sandbox) fn dependent_pods(state: &SandboxState, owner: &Value) -> Vec<std::sync::Arc<Value>> {
+    pub(crate) fn dependent_pods(state: &SandboxState, owner: &Value) -> Vec<std::sync::Arc<Value>> {
         let uid = owner["metadata"]["uid"].as_str().unwrap_or_default();
         let keys = state.dependents(uid, PODS.id);
         let pods = keys.iter().filter_map(|key| state.get(&PODS, key));
-        pods.filter(|pod| crate::sandbox::world::health(pod).alive).collect()
+        pods.filter(|pod| crate::sandbox::state::health(pod).alive).collect()
     }
 }
 
@@ -111,7 +114,7 @@ fn int_or_percent(value: &Value, whole: usize, round_up: bool) -> Option<usize> 
 
 /// A workload condition, keeping `lastTransitionTime` if the status is unchanged.
 fn workload_condition(old: &Value, now: &str, kind: &str, status: &str, reason: &str, message: &str) -> Value {
-    let before = super::world::condition(old, kind).filter(|c| c["status"] == status);
+    let before = super::state::condition(old, kind).filter(|c| c["status"] == status);
     let since = before.map_or_else(|| Value::from(now), |c| c["lastTransitionTime"].clone());
     json!({"type": kind, "status": status, "reason": reason, "message": message, "lastUpdateTime": since,
         "lastTransitionTime": since})

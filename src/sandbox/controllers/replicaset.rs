@@ -3,10 +3,10 @@
 use serde_json::json;
 
 use super::{create_pod, delete_pod, dependent_pods, free_pod_name, name_of, number, write_status};
+use crate::sandbox::apiserver::registry::REPLICA_SETS;
+use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::kubelet::Timer;
-use crate::sandbox::registry::REPLICA_SETS;
-use crate::sandbox::storage::Key;
-use crate::sandbox::world::{SandboxState, Work, health, is_deleting, key_of};
+use crate::sandbox::state::{SandboxState, Work, health, is_deleting, key_of};
 
 /// Maximum pods created per sync.
 const BURST: usize = 500;

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::templates::{self, REVISION_HASH};
 use super::{create_pod, delete_pod, name_of, number, write_status};
-use crate::sandbox::registry::{PODS, REVISIONS, STATEFUL_SETS};
-use crate::sandbox::storage::Key;
-use crate::sandbox::world::{SandboxState, health, is_deleting};
+use crate::sandbox::apiserver::registry::{PODS, REVISIONS, STATEFUL_SETS};
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::state::{SandboxState, health, is_deleting};
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&STATEFUL_SETS, key).filter(|s| !is_deleting(s)) else { return };

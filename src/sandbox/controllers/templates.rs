@@ -6,10 +6,10 @@ use serde_json::{Map, Value, json};
 
 use super::name_of;
 use super::pods::owner_reference;
+use crate::sandbox::apiserver::registry::{Kind, REVISIONS};
 use crate::sandbox::clock::{encode_name, fnv};
 use crate::sandbox::quantity;
-use crate::sandbox::registry::{Kind, REVISIONS};
-use crate::sandbox::world::SandboxState;
+use crate::sandbox::state::SandboxState;
 
 /// The label that a Deployment adds to the templates of its ReplicaSets.
 pub(super) const TEMPLATE_HASH: &str = "pod-template-hash";
@@ -81,7 +81,7 @@ pub(super) fn newest_revision(state: &mut SandboxState, kind: &'static Kind, own
         if number(&known) >= highest {
             return known;
         }
-        let key = crate::sandbox::world::key_of(&known);
+        let key = crate::sandbox::state::key_of(&known);
         return state.update(&REVISIONS, &key, |one| one["revision"] = (highest + 1).into()).unwrap_or(known);
     }
     let mut metadata = state.metadata(&key.0, &key.1);

@@ -1,28 +1,28 @@
 //! Tests of the built binary against bad input, broken servers and the sandbox.
 
 mod admission;
+mod adopt;
 mod argo;
-mod commits;
+mod autoscalers;
+mod bad_input;
+mod bad_servers;
+mod commit;
 mod credential_trust;
-mod deliveries;
-mod evictions;
-mod fleet;
-mod habits;
-mod hostile;
+mod eviction;
 #[cfg(unix)]
-mod login;
-mod memory;
+mod exec_plugin;
+mod fleet;
+mod heaps_and_owners;
 mod metrics;
-mod neighbours;
-mod persistence;
+mod permissions;
+mod persist;
 mod plans;
+mod pod_level;
+mod preflight;
 mod process;
-mod refusals;
-mod reports;
-mod rights;
+mod report;
 mod secrets;
-mod servers;
 mod signals;
 mod sources;
 mod startup;
-mod whole_pod;
+mod usability;

@@ -128,7 +128,7 @@ impl Cluster {
     /// Starts with a custom sandbox configuration and a modified manifest.
     pub async fn with_config(desk: &TestDir, config: SandboxConfig, change: impl Fn(&str) -> String) -> Self {
         let sandbox = Sandbox::start(config).await;
-        let manifest = change(&crate::runs::stage::WEB.replace("replicas: 11", "replicas: 3"));
+        let manifest = change(&crate::runs::harness::WEB.replace("replicas: 11", "replicas: 3"));
         sandbox.apply_yaml(&manifest).await.unwrap();
         sandbox
             .wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 3)

@@ -11,9 +11,9 @@ use wiremock::matchers::header;
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
 use super::process::{Cluster, CommandOutput, TestDir};
-use crate::eventually::eventually;
 use crate::metrics::by_url;
-use crate::tls::TlsTerminator;
+use crate::support::eventually::eventually;
+use crate::support::tls::TlsTerminator;
 
 /// Occurs in every secret in this file, and nowhere else.
 const MARK: &str = "hunter2";

@@ -56,7 +56,7 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
     ] {
         kapr(&desk, line).refused(7, &[&pod, "OOMKilled", "kapr rollback", "--allow-unhealthy"]);
     }
-    desk.put("web.yaml", crate::runs::stage::WEB);
+    desk.put("web.yaml", crate::runs::harness::WEB);
     for line in ["export deployment/web -n shop", "inject --proven -f web.yaml"] {
         let printed = kapr(&desk, line);
         assert_says(&printed.stdout, &["100Mi"]);

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kapr::core::history::history_entries;
 use kapr::core::journal::{Append, CompactedHistory, Record};
 use kapr::core::status::LeaseHolder;
+use kapr::core::status::history::history_entries;
 use rstest::rstest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

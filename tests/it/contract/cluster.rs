@@ -11,7 +11,7 @@ use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, WatchEvent, W
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::{Value, json};
 
-use crate::eventually::eventually;
+use crate::support::eventually::eventually;
 
 /// Timeout for any wait.
 pub const TIMEOUT: Duration = Duration::from_secs(90);

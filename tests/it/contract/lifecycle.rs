@@ -5,7 +5,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use super::cluster::{ApiErrorResponse, Cluster, burstable, pod};
-use crate::eventually::eventually;
+use crate::support::eventually::eventually;
 
 const GROUP: &str = "/apis/lifecycle.k8s.io/v1alpha1";
 const UID: &str = "11111111-1111-4111-8111-111111111111";

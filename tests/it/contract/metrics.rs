@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kapr::cluster::connect::Connection;
-use kapr::cluster::seen_pod::{PartialPod, StringInterner};
-use kapr::cluster::translate::pod_view;
+use kapr::cluster::client::connection::Connection;
+use kapr::cluster::wire::convert::pod_view;
+use kapr::cluster::wire::partial_pod::{PartialPod, StringInterner};
 use kapr::core::analysis::decimal::Decimal;
 use kapr::core::analysis::evaluator::{Evaluator, evaluators, read_samples};
 use kapr::core::analysis::expected::{CanaryPod, ExpectedPods};
@@ -16,8 +16,8 @@ use kapr::core::analysis::sample::SampleState;
 use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
 use kapr::core::analysis::source::{PrometheusSource, ServiceTransport};
 use kapr::core::analysis::window::Window;
-use kapr::core::pod::{PodUid, PodView};
-use kapr::core::workload::{WorkloadKind, WorkloadRef};
+use kapr::core::model::pod::{PodUid, PodView};
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::metrics::{Metrics as _, MetricsErrorKind, Prometheus, connect};
 use serde_json::{Value, json};
 

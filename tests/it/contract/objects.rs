@@ -6,7 +6,7 @@ use kube::api::{Api, ListParams, WatchEvent, WatchParams};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, TIMEOUT, burstable, container, cpu, version};
-use crate::eventually::eventually;
+use crate::support::eventually::eventually;
 
 fn config_map(name: &str, value: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "labels": {"n": name}}, "data": {"k": value}})

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::core::persist::{Persist, PersistDecision, PersistRequest, PolicyManifest, TemplateResources, decide};
-use kapr::core::workload::{WorkloadKind, WorkloadRef};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, container};
-use crate::eventually::eventually;
+use crate::support::eventually::eventually;
 
 const MERGE: &str = "application/merge-patch+json";
 const STRATEGIC: &str = "application/strategic-merge-patch+json";

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, burstable, container, cpu, pod, to, version};
-use crate::eventually::eventually;
+use crate::support::eventually::eventually;
 
 const IMMUTABLE: &str = "only cpu and memory resources are mutable";
 

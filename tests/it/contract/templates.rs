@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{ApiErrorResponse, Cluster, applied, condition, cpu, ready, version};
 use super::objects::{wait_for, workload};
-use crate::eventually::eventually;
+use crate::support::eventually::eventually;
 
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const HASH: &str = "controller-revision-hash";

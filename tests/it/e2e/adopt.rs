@@ -4,7 +4,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Version::{self, V1_34, V1_37, V1_38};
-use super::manifest::{CPU, container, deployment, workload};
+use super::workloads::{CPU, container, deployment, workload};
 use super::{TestNamespace, wait_for};
 
 const SET: &str = "app=requests.cpu=25m";

@@ -3,14 +3,14 @@
 //! The scrape timeout is two seconds. A node too loaded to respond in time has no series, and these tests fail.
 
 use jiff::Timestamp;
-use kapr::core::rollout::cause::Cause;
-use kapr::core::rollout::outcome::RunOutcome;
+use kapr::core::rollout::types::cause::Cause;
+use kapr::core::rollout::types::outcome::RunOutcome;
 use kapr::metrics::Metrics as _;
 use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Version::{self, V1_38};
-use super::manifest::{deployment, script, workload};
+use super::workloads::{deployment, script, workload};
 use super::{Running, TestNamespace, wait_for};
 use crate::metrics::by_url;
 

@@ -8,7 +8,7 @@ use rstest::rstest;
 use serde_json::json;
 
 use super::Version::{self, V1_37};
-use super::manifest::{CPU, container, workload};
+use super::workloads::{CPU, container, workload};
 use super::{TestNamespace, wait_for};
 
 /// The controller, for the namespace of one test.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::Value;
 
-pub use crate::eventually::{TIMEOUT as PATIENCE, eventually_blocking as wait_for};
+pub use crate::support::eventually::{TIMEOUT as PATIENCE, eventually_blocking as wait_for};
 
 /// The Kubernetes versions under test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,7 +5,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Version::{self, V1_37};
-use super::manifest::{CPU, deployment, script, workload};
+use super::workloads::{CPU, deployment, script, workload};
 use super::{TestNamespace, wait_for};
 
 /// Exits when the container's CPU weight changes.

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kapr::core::journal::Stage;
-use kapr::core::rollout::outcome::RunOutcome;
+use kapr::core::rollout::types::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::json;
 
 use super::Version::{self, V1_38};
-use super::gate::{CrashProxy, WriteCrashPoint};
-use super::manifest::{container, workload};
+use super::crash_proxy::{CrashProxy, WriteCrashPoint};
+use super::workloads::{container, workload};
 use super::{Pod, TestNamespace, wait_for};
-use crate::dice::SeededRng;
+use crate::support::rng::SeededRng;
 
 const MOMENTS: u64 = 30;
 /// Small, because all workloads run concurrently: each kill waits a minute for the lease.

@@ -7,7 +7,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Version::{self, V1_37, V1_38};
-use super::manifest::{container, workload};
+use super::workloads::{container, workload};
 use super::{TestNamespace, wait_for};
 
 /// Two containers and a sidecar. The resized container is not the first.

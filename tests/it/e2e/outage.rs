@@ -9,7 +9,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Version::{self, V1_34, V1_38};
-use super::manifest::{CPU, deployment, script, workload};
+use super::workloads::{CPU, deployment, script, workload};
 use super::{Running, TestNamespace, wait_for};
 
 const SET: &str = "app=requests.cpu=25m";

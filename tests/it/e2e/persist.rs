@@ -3,13 +3,13 @@
 
 use std::cell::RefCell;
 
-use kapr::core::rollout::outcome::RunOutcome;
+use kapr::core::rollout::types::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::TestNamespace;
 use super::Version::{self, V1_34, V1_38};
-use super::manifest::{container, deployment, workload};
+use super::workloads::{container, deployment, workload};
 
 const TEMPLATE: &str = "--persist=AdmissionOnNextPodTemplateChange";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use kapr::core::model::quantity::Millicores;
+use kapr::core::model::resources::{Amounts, ContainerResources, Resources};
+use kapr::core::model::revision::Revision;
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::core::persist::{Persist, PersistDecision, PersistRequest, TemplateResources, decide};
-use kapr::core::quantity::Millicores;
-use kapr::core::resources::{Amounts, ContainerResources, Resources};
-use kapr::core::revision::Revision;
-use kapr::core::workload::{WorkloadKind, WorkloadRef};
 use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::TestNamespace;
 use super::Version::{self, V1_38};
-use super::manifest::{deployment, workload};
+use super::workloads::{deployment, workload};
 
 const TEMPLATE: &str = "--persist=AdmissionOnNextPodTemplateChange";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];

@@ -4,7 +4,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Version::{self, V1_38};
-use super::manifest::deployment;
+use super::workloads::deployment;
 use super::{Running, TestNamespace};
 
 const FIRST: &str = "first.acme.io/x";

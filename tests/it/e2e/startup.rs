@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::TestNamespace;
 use super::Version::{self, V1_34, V1_38};
-use super::manifest::{script, workload};
+use super::workloads::{script, workload};
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]

@@ -12,14 +12,14 @@ use jiff::Timestamp;
 use kapr::core::analysis::evaluator::evaluators;
 use kapr::core::analysis::expected::{AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
 use kapr::core::analysis::gate::ServerTiming;
-use kapr::core::analysis::look::{EvaluatorResults, Measurement, MeasurementOutcome};
-use kapr::core::analysis::looks::build_queries;
+use kapr::core::analysis::measurement::{EvaluatorResults, Measurement, MeasurementOutcome};
 use kapr::core::analysis::policy::AnalysisPolicy;
 use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
 use kapr::core::analysis::series::QueryResult;
+use kapr::core::analysis::state::build_queries;
 use kapr::core::analysis::verdict::Verdict;
-use kapr::core::pod::PodUid;
-use kapr::core::workload::{WorkloadKind, WorkloadRef};
+use kapr::core::model::pod::PodUid;
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::metrics::{Metrics as _, MetricsErrorKind, Prometheus, QueryRequest, QueryResponse, Transport};
 
 const PODS: usize = 5_000;

@@ -1,10 +1,10 @@
 //! The Prometheus client: its transports, error responses from mock servers, the sandbox's Prometheus through the API
 //! server proxy, and a response for 5,000 pods.
 
-mod answers;
 mod large;
+mod responses;
 pub mod servers;
-mod ways;
+mod transports;
 
 use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;

@@ -7,7 +7,7 @@ use kapr::core::analysis::evaluator::evaluators;
 use kapr::core::analysis::policy::AnalysisPolicy;
 use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
 use kapr::core::analysis::source::PrometheusSource;
-use kapr::core::workload::{WorkloadKind, WorkloadRef};
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::metrics::{Metrics as _, MetricsError};
 use rstest::rstest;
 use wiremock::matchers::any;

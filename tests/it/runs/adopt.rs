@@ -6,18 +6,18 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kapr::core::adopt::fit;
+use kapr::core::adopt::preflight;
 use kapr::core::adopt::request::AdoptRequest;
+use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;
-use kapr::core::policy::Policy;
-use kapr::core::rollout::observation::Command;
-use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::core::rollout::types::observation::Command;
+use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult};
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use super::crashes::{ExpectedEnd, crash_at_every_write};
-use super::stage::{NAMESPACE, RunHarness, TestCommand, WEB, policy, recommendation, web};
+use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy, recommendation, web};
+use super::rollout::crashes::{ExpectedEnd, crash_at_every_write};
 
 const PERSISTED: Conclusion = Conclusion::Ended(RunOutcome::Persisted);
 const MERGE: &str = "application/merge-patch+json";
@@ -93,7 +93,7 @@ async fn a_rollback_keeps_earlier_values_validated() {
         stage.process("ann").execute(TestCommand::Rollout(values, plain())).await.unwrap();
     }
     stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    let proven = fit::adoptable_values(&stage.record().await, &web()).unwrap();
+    let proven = preflight::adoptable_values(&stage.record().await, &web()).unwrap();
     assert_eq!(proven.target, *recommendation("app=requests.cpu=150m,limits.memory=256Mi").containers());
 }
 

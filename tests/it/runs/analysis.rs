@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kapr::core::analysis::look::Measurement;
+use kapr::core::analysis::measurement::Measurement;
 use kapr::core::analysis::policy::{AnalysisPolicy, OnInconclusive};
 use kapr::core::analysis::verdict::Verdict;
 use kapr::core::journal::Run;
-use kapr::core::policy::Policy;
-use kapr::core::rollout::cause::Cause;
-use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::model::policy::Policy;
+use kapr::core::rollout::types::cause::Cause;
+use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use kapr::sandbox::{PrometheusMode, SandboxConfig};
 use rstest::rstest;
 use serde_json::Value;
 
-use super::stage::{RunHarness, TestCommand, TestProcess, WEB, policy};
+use super::harness::{RunHarness, TestCommand, TestProcess, WEB, policy};
 
 const LOOKBACK: Duration = Duration::from_mins(2);
 

@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kapr::cluster::connect::{ConnectOptions, Connection, Invocation};
-use kapr::cluster::environment::Environment;
-use kapr::core::policy::Policy;
-use kapr::core::rollout::event::Event;
-use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::cluster::client::connection::{ConnectOptions, Connection, Invocation};
+use kapr::cluster::client::environment::Environment;
+use kapr::core::model::policy::Policy;
+use kapr::core::rollout::types::event::Event;
+use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::stage::{RunHarness, TestCommand, TestProcess, policy};
-use crate::proxy::{Proxy, ProxyFault};
+use super::harness::{RunHarness, TestCommand, TestProcess, policy};
+use crate::support::proxy::{Proxy, ProxyFault};
 
 /// The source of a kubeconfig's credentials.
 #[derive(Clone, Copy, Debug, PartialEq)]

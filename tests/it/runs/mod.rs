@@ -2,21 +2,13 @@
 
 mod adopt;
 mod analysis;
-mod busy;
-mod changing_world;
-mod crashes;
+mod api_load;
+mod boost_and_preemption;
 mod credentials;
-mod eviction_timeouts;
-mod evictions;
-mod faults;
-mod main_job;
-mod neighbours;
+pub mod eviction;
+pub mod harness;
+mod permissions;
 mod persist;
-mod requests;
 mod respond;
-mod rights;
-pub mod stage;
+pub mod rollout;
 mod startup;
-mod supersede;
-
-mod two_operators;

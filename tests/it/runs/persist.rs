@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use kapr::cluster::Cluster as _;
 use kapr::core::journal::Entry;
+use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;
-use kapr::core::policy::Policy;
-use kapr::core::rollout::observation::Command;
-use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::core::rollout::types::observation::Command;
+use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult};
 use kapr::sandbox::DenyRule;
 use serde_json::{Value, json};
 
-use super::stage::{NAMESPACE, RunHarness, TestCommand, policy, web};
+use super::harness::{NAMESPACE, RunHarness, TestCommand, policy, web};
 
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const AWAITING: Conclusion = Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence);

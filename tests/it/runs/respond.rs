@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kapr::cluster::KubeLifecycle;
-use kapr::cluster::assignments::KubeAssignments;
-use kapr::cluster::connect::Connection;
-use kapr::core::eviction::duty::HookOutcome;
-use kapr::core::eviction::duty_event::{Event, ResponderTaskState, ResponderTotals};
+use kapr::cluster::client::connection::Connection;
+use kapr::cluster::eviction::assignments::KubeAssignments;
+use kapr::core::respond::event::{Event, ResponderTaskState, ResponderTotals};
+use kapr::core::respond::task::HookOutcome;
 use kapr::engine::respond::{Responder, ShutdownPhase};
 use kapr::hook::{Hook, HookInput, HookLine, HookResult};
 use kapr::sandbox::{ClusterSnapshot, Fault, Lifecycle, Phase, Sandbox, SandboxConfig, StatusError};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::stage::{NAMESPACE, RunHarness, WEB};
+use super::harness::{NAMESPACE, RunHarness, WEB};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const FIRST: &str = "first.acme.io/x";

@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use kapr::core::adopt::request::AdoptRequest;
 use kapr::core::evidence::CheckResult::{Failed, NotChecked, Passed};
+use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;
-use kapr::core::policy::Policy;
-use kapr::core::rollout::event::PodState;
-use kapr::core::rollout::observation::Command;
-use kapr::core::rollout::outcome::RunResult;
+use kapr::core::rollout::types::event::PodState;
+use kapr::core::rollout::types::observation::Command;
+use kapr::core::rollout::types::outcome::RunResult;
 use kapr::core::startup::StartupMode::{self, Pod, Replace};
 use kapr::sandbox::{Behaviour, SandboxConfig};
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::crashes::{CrashPoint, run_until_crash};
-use super::stage::{NAMESPACE, RunHarness, TestCommand, WEB, policy, recommendation};
+use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy, recommendation};
+use super::rollout::crashes::{CrashPoint, run_until_crash};
 
 const HARMLESS: &str = "app=limits.memory=110Mi";
 const TOO_LOW: &str = "app=limits.memory=80Mi";

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kapr::core::control::ControlAction;
-use kapr::core::rollout::observation::Command;
-use kapr::core::workload::WorkloadKind;
+use kapr::core::model::workload::WorkloadKind;
+use kapr::core::rollout::types::observation::Command;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

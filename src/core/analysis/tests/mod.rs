@@ -1,10 +1,10 @@
 //! Analysis tests by subject, and their shared builders.
 
 mod counters;
-mod interval;
-mod looks;
 mod preflight;
 mod relative;
+mod state;
+mod verdicts;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use super::policy::{AnalysisPolicy, EvaluatorSpec};
 use super::sample::{PodSample, SampleState, SampleValue};
 use super::series::{Labels, Point, QueryResult, Series, SeriesSummary};
 use super::window::Window;
-use crate::core::pod::PodUid;
-use crate::core::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::pod::PodUid;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// The end of the window in most tests, in seconds.
 const END: i64 = 10_000;

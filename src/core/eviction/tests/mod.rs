@@ -1,6 +1,6 @@
 //! Tests of the eviction state machines against an in-memory model of the API server.
 
-mod laws;
-pub(super) mod play;
-mod rules;
-mod stories;
+pub(super) mod harness;
+mod properties;
+mod scenarios;
+mod validation;

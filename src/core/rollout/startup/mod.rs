@@ -5,16 +5,16 @@ mod trial;
 
 use std::time::Duration;
 
-use super::cause::Cause;
-use super::event::{Event, Level};
-use super::observation::{Observation, ObservedWorkload};
-use super::outcome::RunOutcome;
-use super::step::{PendingOutput, Rollout, warning};
-use super::waiting::{WaitReason, WaitingOn};
+use super::reconciler::{PendingOutput, Rollout, warning};
+use super::types::cause::Cause;
+use super::types::event::{Event, Level};
+use super::types::observation::{Observation, ObservedWorkload};
+use super::types::outcome::RunOutcome;
+use super::types::wait_reason::{WaitReason, WaitingOn};
 use crate::core::adopt::AdoptionState;
 use crate::core::journal::{Entry, Stage};
-use crate::core::pod::PodView;
-use crate::core::resources::{ContainerResources, contains_values, format_values, restrict_to_keys};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, contains_values, format_values, restrict_to_keys};
 use crate::core::startup::monitor::StartupMonitor;
 use crate::core::startup::trial::{Action, Request, Response, pod_name};
 use crate::core::startup::{StartupCheck, StartupMode};
@@ -48,7 +48,7 @@ impl StartupState {
     pub(super) fn receive(&mut self, observation: &Observation<'_>) {
         let Some(response) = &observation.startup else { return };
         if let Response::Lost(_) = response {
-            self.lost_create_until = Some(observation.connected_now + super::pod::SERVER_REQUEST_TIMEOUT);
+            self.lost_create_until = Some(observation.connected_now + super::pods::state::SERVER_REQUEST_TIMEOUT);
         }
         (self.in_flight, self.response) = (false, Some(response.clone()));
     }

@@ -3,19 +3,20 @@
 use super::{notice, wrong_values};
 use crate::core::eviction::objects::Target;
 use crate::core::journal::{Entry, SelectedPod};
-use crate::core::pod::PodView;
-use crate::core::resources::contains_values;
-use crate::core::rollout::cause::Cause;
-use crate::core::rollout::observation::{Observation, ObservedWorkload};
-use crate::core::rollout::outcome::RunOutcome;
-use crate::core::rollout::pod::PodProgress;
+use crate::core::model::pod::PodView;
+use crate::core::model::resize;
+use crate::core::model::resources::contains_values;
+use crate::core::model::stable_hash::stable_order;
+use crate::core::rollout::health;
+use crate::core::rollout::pods::state::PodProgress;
+use crate::core::rollout::reconciler::{PendingOutput, Rollout, warning};
 use crate::core::rollout::result::current_template;
-use crate::core::rollout::step::{PendingOutput, Rollout, warning};
-use crate::core::selection::stable_order;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
+use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::startup::monitor::StartupVerdict;
 use crate::core::startup::trial::{Action, Response};
 use crate::core::startup::{Replacement, StartupCheck, StartupFailure, StartupMode};
-use crate::core::{health, resize};
 
 /// The pods created since the check began, oldest first. The first one is the replacement.
 pub(super) fn new_pods<'a>(replacement: &Replacement, observation: &Observation<'a>) -> Vec<&'a PodView> {

@@ -1,15 +1,15 @@
 //! Drive-mode scenarios and the Eviction states that they produce. The API server must accept every write. Cases that
 //! take hours run only on the sandbox.
 
-mod play;
+mod fixture;
 
 use std::time::Duration;
 
 use kapr::core::eviction::outcome::{Outcome, PodEvictionOutcome};
-use kapr::core::pod::PodUid;
+use kapr::core::model::pod::PodUid;
 use serde_json::{Value, json};
 
-use self::play::{DriveFixture, SECOND, seconds_between, shape, with_responders};
+use self::fixture::{DriveFixture, SECOND, seconds_between, shape, with_responders};
 use super::cluster::Cluster;
 use super::lifecycle::{A, B, EVICTOR, apply};
 

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::e2e::TestNamespace;
 use crate::e2e::Version::{self, V1_34, V1_37, V1_38};
-use crate::e2e::manifest::deployment;
+use crate::e2e::workloads::deployment;
 
 fn budget(needed: usize) -> serde_json::Value {
     json!({

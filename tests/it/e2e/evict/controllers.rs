@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::driven::refused;
-use super::play::{A, B, comparable, pod};
+use super::drive_mode::refused;
+use super::fixtures::{A, B, comparable, pod};
 use crate::e2e::Version::{self, V1_37};
-use crate::e2e::manifest::deployment;
+use crate::e2e::workloads::deployment;
 use crate::e2e::{TestNamespace, wait_for};
 
 const C: &str = "c.example.com/x";

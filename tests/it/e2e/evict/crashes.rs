@@ -4,18 +4,18 @@
 use futures::future::join_all;
 use kapr::clock::SystemClock;
 use kapr::cluster::KubeLifecycle;
-use kapr::cluster::connect::{ConnectOptions, Connection, Invocation};
-use kapr::cluster::environment::Environment;
+use kapr::cluster::client::connection::{ConnectOptions, Connection, Invocation};
+use kapr::cluster::client::environment::Environment;
 use kapr::core::eviction::event::Mode;
 use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::Outcome;
-use kapr::core::pod::PodUid;
+use kapr::core::model::pod::PodUid;
 use rstest::rstest;
 
-use super::play::{comparable, pod};
+use super::fixtures::{comparable, pod};
 use crate::e2e::Version::{self, V1_37};
 use crate::e2e::{TestNamespace, wait_for};
-use crate::mortal::{CrashingLifecycle, LifecycleCrashPoint, process, run_until_crash};
+use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint, process, run_until_crash};
 
 /// Crash after these writes: request, Eviction, first status, deletion, final report, final status. 99 never crashes.
 const MOMENTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];

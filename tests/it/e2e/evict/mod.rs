@@ -4,5 +4,5 @@
 mod budget;
 mod controllers;
 mod crashes;
-mod driven;
-pub mod play;
+mod drive_mode;
+pub mod fixtures;

@@ -1,0 +1,184 @@
+//! The API calls of an adoption.
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use k8s_openapi::api::apps::v1::ReplicaSet as Set;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
+use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, Preconditions};
+use kube::core::{Request as Calls, Resource as _};
+use serde_json::Value;
+
+use super::error_class::ApiErrorClass;
+use super::kube_cluster::list_pods;
+use super::persist::{get, send_json, workloads as calls};
+use super::resources::workloads;
+use super::wire::convert::pod_view;
+use super::wire::pods_api::PodsApi;
+use super::{ClusterError, KubeCluster, errors};
+use crate::core::adopt::{AdoptionWrite, ReplicaSet, WorkloadSnapshot};
+use crate::core::model::workload::WorkloadRef;
+
+/// The result of a write.
+#[derive(Clone, PartialEq, Debug)]
+pub enum WriteOutcome {
+    /// The resulting object.
+    Done(Value),
+    /// A conflict, a deleted object or an overloaded server: read again and retry.
+    Retry,
+    /// Rejected by validation or admission, with the server's message. Not retryable.
+    Refused(String),
+}
+
+/// The cluster operations that an adoption needs.
+pub trait AdoptionApi: Send + Sync {
+    /// The field manager of all writes to workloads.
+    fn workload_manager(&self) -> &str;
+
+    /// Reads the workload with its ReplicaSets or pods; `None` if it does not exist.
+    fn snapshot<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+    ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>>;
+
+    /// The workload's `metadata.generation`; `None` if it cannot be read.
+    fn generation<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Option<i64>>;
+
+    /// Sends one write, without retries. After an error it is unknown whether it was applied.
+    fn write<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+        write: &'a AdoptionWrite,
+        dry_run: bool,
+    ) -> BoxFuture<'a, Result<WriteOutcome, ClusterError>>;
+}
+
+impl AdoptionApi for KubeCluster {
+    fn workload_manager(&self) -> &str {
+        &self.workload_manager
+    }
+
+    fn snapshot<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+    ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>> {
+        async move {
+            let what = format!("cannot read {workload}");
+            let found = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
+            let Some(found) = found.map_err(|error| ClusterError::of(&what, &error))? else { return Ok(None) };
+            // Read second, so that the revision hash is at least as new as the object.
+            let Some(view) = workloads::read(&self.read, workload).await? else { return Ok(None) };
+            let has_sets = workload.kind.has_replica_sets();
+            let sets = if has_sets { replica_sets(&self.read, workload, &view.selector).await? } else { Vec::new() };
+            let owned = |set: &Value| {
+                let mut owners = set["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+                owners.any(|owner| owner["controller"] == true && owner["uid"] == view.uid.as_str())
+            };
+            let pods = if has_sets {
+                Vec::new()
+            } else {
+                let api = PodsApi::new(&self.read, &workload.namespace);
+                list_pods(&api, &view.selector, &self.names, pod_view).await?.pods
+            };
+            Ok(Some(WorkloadSnapshot {
+                kind: workload.kind,
+                replica_sets: sets.into_iter().filter(owned).map(ReplicaSet).collect(),
+                update_revision: view.template_hash.clone(),
+                pods: pods.into_iter().filter(|pod| view.owns(pod) && !pod.terminating).collect(),
+                workload: found,
+            }))
+        }
+        .boxed()
+    }
+
+    fn generation<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Option<i64>> {
+        async move {
+            let found = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
+            found.ok()??["metadata"]["generation"].as_i64()
+        }
+        .boxed()
+    }
+
+    fn write<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+        write: &'a AdoptionWrite,
+        dry_run: bool,
+    ) -> BoxFuture<'a, Result<WriteOutcome, ClusterError>> {
+        async move {
+            let (calls, name) = match write {
+                AdoptionWrite::Workload(_) | AdoptionWrite::Status(_) => (calls(workload), &workload.name),
+                AdoptionWrite::ReplicaSet { name, .. } | AdoptionWrite::DeleteReplicaSet { name, .. } => {
+                    (Calls::new(Set::url_path(&(), Some(&workload.namespace))), name)
+                }
+                AdoptionWrite::Pod { name, .. } => (Calls::new(Pod::url_path(&(), Some(&workload.namespace))), name),
+            };
+            let request = match write {
+                AdoptionWrite::Workload(patch)
+                | AdoptionWrite::Status(patch)
+                | AdoptionWrite::ReplicaSet { patch, .. }
+                | AdoptionWrite::Pod { patch, .. } => {
+                    let manager = Some(self.workload_manager.clone());
+                    let params = PatchParams { dry_run, field_manager: manager, ..PatchParams::default() };
+                    let mut request = if matches!(write, AdoptionWrite::Status(_)) {
+                        calls.patch_subresource("status", name, &params, &Patch::Merge(patch))
+                    } else {
+                        calls.patch(name, &params, &Patch::Merge(patch))
+                    };
+                    if let Ok(request) = &mut request {
+                        // `Patch::Json` takes only kube's own types; the request differs in nothing but this header.
+                        request
+                            .headers_mut()
+                            .insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
+                    }
+                    request
+                }
+                AdoptionWrite::DeleteReplicaSet { uid, version, .. } => {
+                    let only = Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) };
+                    calls.delete(name, &DeleteParams { dry_run, preconditions: Some(only), ..DeleteParams::default() })
+                }
+            };
+            let operation = format!("cannot write {} of {workload}", target_name(write));
+            match send_json(&self.write, request).await {
+                Ok(written) => Ok(WriteOutcome::Done(written)),
+                Err(kube::Error::Api(status)) => match ApiErrorClass::of(&status) {
+                    ApiErrorClass::Conflict
+                    | ApiErrorClass::NotFound
+                    | ApiErrorClass::Retryable
+                    | ApiErrorClass::WebhookUnavailable => Ok(WriteOutcome::Retry),
+                    // The UID test failed: the pod was replaced by one with the same name.
+                    ApiErrorClass::Invalid if matches!(write, AdoptionWrite::Pod { .. }) => Ok(WriteOutcome::Retry),
+                    ApiErrorClass::Denied
+                    | ApiErrorClass::Invalid
+                    | ApiErrorClass::TooLarge
+                    | ApiErrorClass::NamespaceTerminating => {
+                        Ok(WriteOutcome::Refused(errors::one_line(&status.message)))
+                    }
+                    ApiErrorClass::Unauthorized | ApiErrorClass::UnknownOutcome => {
+                        Err(ClusterError::of(operation, &kube::Error::Api(status)))
+                    }
+                },
+                Err(error) => Err(ClusterError::of(operation, &error)),
+            }
+        }
+        .boxed()
+    }
+}
+
+const fn target_name(write: &AdoptionWrite) -> &'static str {
+    match write {
+        AdoptionWrite::Workload(_) => "the template",
+        AdoptionWrite::Status(_) => "the status",
+        AdoptionWrite::ReplicaSet { .. } | AdoptionWrite::DeleteReplicaSet { .. } => "a ReplicaSet",
+        AdoptionWrite::Pod { .. } => "a pod",
+    }
+}
+
+async fn replica_sets(client: &Client, workload: &WorkloadRef, selector: &str) -> Result<Vec<Value>, ClusterError> {
+    let calls = Calls::new(Set::url_path(&(), Some(&workload.namespace)));
+    let found = get(client, calls.list(&ListParams::default().labels(selector))).await;
+    let found =
+        found.map_err(|error| ClusterError::of(format!("cannot list the ReplicaSets of {workload}"), &error))?;
+    Ok(found.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default())
+}

@@ -1,0 +1,110 @@
+//! An informer for all nodes and their pods, which saves a fleet from reading each node repeatedly.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use futures::StreamExt as _;
+use k8s_openapi::api::core::v1::Node;
+use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::runtime::watcher::Config;
+use kube::{Api, Client};
+use serde_json::json;
+use tokio::sync::OnceCell;
+
+use super::pod_watch;
+use super::reflector::Reflector;
+use crate::cluster::PodWatchEvent;
+use crate::cluster::eviction::LifecycleWatchEvent;
+use crate::cluster::resources::nodes::{node_capacity, node_pod};
+use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
+use crate::cluster::wire::pods_api::PodsApi;
+use crate::core::preflight::capacity::{NodeCapacity, NodeDetail, NodePod};
+
+/// Page size of the node list. A node is about 10 kB, including its image list.
+const PAGE: u32 = 100;
+
+pub(crate) struct NodeInformer {
+    client: Client,
+    workloads: usize,
+    /// The number of nodes. `None` if the server does not report it.
+    count: OnceCell<Option<usize>>,
+    nodes: OnceLock<Reflector<NodeCapacity>>,
+    pods: OnceLock<Reflector<ScheduledPod>>,
+}
+
+/// A pod and its node. `None` if it uses no node capacity.
+type ScheduledPod = Option<Arc<(Arc<str>, NodePod)>>;
+
+impl NodeInformer {
+    pub(crate) fn new(client: Client, workloads: usize) -> Self {
+        Self { client, workloads, count: OnceCell::new(), nodes: OnceLock::new(), pods: OnceLock::new() }
+    }
+
+    /// The cached capacity of the named nodes. `None` means that the caller must read them from the server.
+    pub(crate) async fn capacities(
+        &self,
+        names: &[Arc<str>],
+        detail: NodeDetail,
+    ) -> Option<BTreeMap<Arc<str>, NodeCapacity>> {
+        if names.is_empty() || detail == NodeDetail::Preemption {
+            return None;
+        }
+        // A few small workloads do not justify listing a large cluster.
+        let count = (*self.count.get_or_init(|| self.count()).await)?;
+        if self.workloads * names.len() < count && self.nodes.get().is_none() {
+            return None;
+        }
+        let only = Config::default().page_size(PAGE);
+        let nodes = self.nodes.get_or_init(|| Reflector::of(self.api(), only, |node| node_capacity(&json!(node))));
+        let pods = (detail == NodeDetail::Pods).then(|| self.pods.get_or_init(|| self.watch()));
+        let mut rooms = BTreeMap::new();
+        for node in nodes.list(|node| names.contains(&node.name)).await? {
+            rooms.insert(Arc::clone(&node.name), NodeCapacity { has_all_pods: pods.is_some(), ..node });
+        }
+        if let Some(pods) = pods {
+            let is_here = |pod: &ScheduledPod| pod.as_ref().is_some_and(|pod| rooms.contains_key(&pod.0));
+            for pod in pods.list(is_here).await?.into_iter().flatten() {
+                rooms.get_mut(&pod.0)?.pods.push(pod.1.clone());
+            }
+        }
+        Some(rooms)
+    }
+
+    fn api(&self) -> Api<DynamicObject> {
+        Api::all_with(self.client.clone(), &ApiResource::erase::<Node>(&()))
+    }
+
+    async fn count(&self) -> Option<usize> {
+        let list = self.api().list(&ListParams::default().limit(1)).await.ok()?.metadata;
+        let others = if list.continue_.is_none_or(|token| token.is_empty()) { 0 } else { list.remaining_item_count? };
+        usize::try_from(1 + others).ok()
+    }
+
+    fn watch(&self) -> Reflector<ScheduledPod> {
+        let pods = pod_watch::watch(
+            PodsApi::all_namespaces(&self.client),
+            String::new(),
+            StringInterner::default(),
+            scheduled_pod,
+            None,
+        );
+        let changes = pods.filter_map(|change| async move {
+            Some(match change {
+                PodWatchEvent::Listed(all) => LifecycleWatchEvent::Listed(all),
+                PodWatchEvent::Applied(one) => LifecycleWatchEvent::Applied(one),
+                PodWatchEvent::Deleted(uid) => LifecycleWatchEvent::Deleted((*uid.0).into()),
+                PodWatchEvent::Disconnected(reason) => {
+                    LifecycleWatchEvent::Disconnected { reason, is_forbidden: false }
+                }
+                PodWatchEvent::Forbidden(reason) => LifecycleWatchEvent::Disconnected { reason, is_forbidden: true },
+                PodWatchEvent::Connected => return None,
+            })
+        });
+        Reflector::new(changes.boxed())
+    }
+}
+
+fn scheduled_pod(pod: &PartialPod, names: &StringInterner) -> Option<(Box<str>, ScheduledPod)> {
+    let node = pod.spec.as_ref()?.node_name.as_deref().map(|node| names.intern(node));
+    Some((pod.metadata.uid.clone()?, node.zip(node_pod(pod, &[])).map(Arc::new)))
+}

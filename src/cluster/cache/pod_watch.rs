@@ -1,0 +1,251 @@
+//! The pod watch: a paginated list, then a watch from its version, restarted on failure.
+//!
+//! Pods are converted as they arrive, so thousands of manifests are never held in memory. Unlike kube's watcher, this
+//! one keeps no page of manifests and reports a disconnection immediately.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream, StreamExt};
+use kube::api::WatchParams;
+use tokio::time::Instant;
+
+use crate::cluster::client::auth_grace::AUTH_GRACE_PERIOD;
+use crate::cluster::kube_cluster::{PodProjection, list_pods};
+use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
+use crate::cluster::wire::pods_api::PodsApi;
+use crate::cluster::wire::watch_events::{Event, Events};
+use crate::cluster::{ClusterError, PodListing, PodWatchEvent};
+use crate::core::backoff::Backoff;
+use crate::core::model::pod::PodUid;
+
+/// Retry backoff. It starts short, because a restarting API server is back within seconds.
+pub(crate) const WATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(5) };
+
+/// Delay before reopening a watch, to avoid a hot loop if an intermediary closes every watch immediately.
+const REOPEN_DELAY: Duration = Duration::from_millis(100);
+
+/// The watch's `timeoutSeconds`. A connection that stays silent for longer is considered dead and is closed.
+const WATCH_SECONDS: u32 = 280;
+
+/// Timeout for the response headers, which the server sends before any event.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// After this many consecutive empty watches, fall back to polling: an intermediary is closing watches before events
+/// arrive.
+const MAX_EMPTY_WATCHES: u32 = 3;
+
+enum State {
+    /// List all pods.
+    List,
+    /// Open a watch from this version.
+    Open {
+        version: String,
+    },
+    Watching {
+        version: String,
+        events: Events,
+        opened: Instant,
+    },
+    Done,
+}
+
+struct Watch<P> {
+    api: PodsApi,
+    selector: String,
+    names: StringInterner,
+    view: PodProjection<P>,
+    state: State,
+    failures: u32,
+    /// Consecutive watches that ended early without events.
+    empty: u32,
+    forbidden_since: Option<Instant>,
+    /// Delay before the next step.
+    pause: Option<Duration>,
+    queue: VecDeque<PodWatchEvent<P>>,
+}
+
+/// Watches the pods that match `selector`. The first event is a complete list: `from`, or a new one.
+pub(crate) fn watch<P: Send + 'static>(
+    api: PodsApi,
+    selector: String,
+    names: StringInterner,
+    view: PodProjection<P>,
+    from: Option<PodListing<P>>,
+) -> BoxStream<'static, PodWatchEvent<P>> {
+    let (failures, empty, forbidden_since, pause) = (0, 0, None, None);
+    let (state, queue) = (State::List, VecDeque::new());
+    let mut watch = Watch { api, selector, names, view, state, failures, empty, forbidden_since, pause, queue };
+    if let Some(listing) = from {
+        watch.state = watch.begin(listing);
+    }
+    stream::unfold(watch, |mut watch| async move {
+        loop {
+            if let Some(change) = watch.queue.pop_front() {
+                return Some((change, watch));
+            }
+            if let Some(pause) = watch.pause.take() {
+                tokio::time::sleep(pause).await;
+            }
+            watch = watch.step().await?;
+        }
+    })
+    // Consumers poll again after the stream has ended.
+    .fuse()
+    .boxed()
+}
+
+impl<P: Send + 'static> Watch<P> {
+    /// Advances the state machine by one list, connection or event. `None` once the watch has ended.
+    async fn step(mut self) -> Option<Self> {
+        self.state = match std::mem::replace(&mut self.state, State::Done) {
+            State::List => self.list().await,
+            State::Open { version } => self.open(version).await,
+            State::Watching { version, events, opened } => self.next(version, events, opened).await,
+            State::Done => return None,
+        };
+        Some(self)
+    }
+
+    async fn list(&mut self) -> State {
+        match list_pods(&self.api, &self.selector, &self.names, self.view).await {
+            Ok(listing) => self.begin(listing),
+            Err(error @ ClusterError::Forbidden { .. }) => self.on_forbidden(error.to_string(), State::List),
+            Err(error @ ClusterError::Unknown { .. }) => {
+                self.queue.push_back(PodWatchEvent::Disconnected(error.to_string()));
+                self.back_off();
+                State::List
+            }
+        }
+    }
+
+    /// Emits the list and continues from its version.
+    fn begin(&mut self, PodListing { pods, version }: PodListing<P>) -> State {
+        (self.failures, self.forbidden_since) = (0, None);
+        self.queue.push_back(PodWatchEvent::Connected);
+        self.queue.push_back(PodWatchEvent::Listed(pods));
+        State::Open { version }
+    }
+
+    async fn open(&mut self, version: String) -> State {
+        let params = WatchParams::default().labels(&self.selector).timeout(WATCH_SECONDS);
+        let opened = tokio::time::timeout(OPEN_TIMEOUT, self.api.watch(&params, &version)).await;
+        let Ok(opened) = opened else {
+            self.queue.push_back(PodWatchEvent::Disconnected("timed out opening the pod watch".to_owned()));
+            self.back_off();
+            return State::Open { version };
+        };
+        match opened {
+            Ok(events) => {
+                if self.failures > 0 {
+                    self.queue.push_back(PodWatchEvent::Connected);
+                }
+                (self.failures, self.forbidden_since) = (0, None);
+                State::Watching { version, events, opened: Instant::now() }
+            }
+            Err(kube::Error::Api(status)) if status.code == 410 => self.expired(),
+            Err(error @ kube::Error::Api(_)) if is_auth_error(&error) => {
+                self.on_forbidden(crate::cluster::errors::explain(&error), State::Open { version })
+            }
+            Err(error) => {
+                self.queue.push_back(PodWatchEvent::Disconnected(crate::cluster::errors::explain(&error)));
+                self.back_off();
+                State::Open { version }
+            }
+        }
+    }
+
+    async fn next(&mut self, mut version: String, mut events: Events, opened: Instant) -> State {
+        let silence = Duration::from_secs(u64::from(WATCH_SECONDS) + 20);
+        let next = tokio::time::timeout(silence, events.next());
+        let event = next.await.unwrap_or_default();
+        if matches!(event, Some(Ok(Event::Applied(_) | Event::Deleted(_)))) {
+            self.empty = 0;
+        }
+        match event {
+            None | Some(Err(_)) => self.ended(version, opened),
+            Some(Ok(Event::Applied(pod))) => {
+                update_version(&mut version, &pod);
+                self.queue.extend((self.view)(&pod, &self.names).map(PodWatchEvent::Applied));
+                State::Watching { version, events, opened }
+            }
+            Some(Ok(Event::Deleted(pod))) => {
+                update_version(&mut version, &pod);
+                self.queue.extend(pod.metadata.uid.as_deref().map(|uid| PodWatchEvent::Deleted(PodUid::new(uid))));
+                State::Watching { version, events, opened }
+            }
+            Some(Ok(Event::Bookmark(bookmark))) => {
+                update_version(&mut version, &bookmark);
+                State::Watching { version, events, opened }
+            }
+            // Any error event, including 410 Expired, requires a relist.
+            Some(Ok(Event::Failed(status))) => {
+                if status.code == 410 {
+                    return self.expired();
+                }
+                self.queue.push_back(PodWatchEvent::Disconnected(crate::cluster::errors::one_line(&status.message)));
+                self.back_off();
+                State::List
+            }
+        }
+    }
+
+    /// Resumes from the last seen version after a server timeout or a broken connection.
+    fn ended(&mut self, version: String, opened: Instant) -> State {
+        if opened.elapsed() < WATCH_BACKOFF.max {
+            self.empty += 1;
+        } else {
+            self.empty = 0;
+        }
+        if self.empty < MAX_EMPTY_WATCHES {
+            self.pause = Some(REOPEN_DELAY);
+            return State::Open { version };
+        }
+        self.poll_fallback()
+    }
+
+    /// Relists after a 410.
+    fn expired(&mut self) -> State {
+        self.empty += 1;
+        if self.empty < MAX_EMPTY_WATCHES {
+            self.pause = Some(REOPEN_DELAY);
+            return State::List;
+        }
+        self.poll_fallback()
+    }
+
+    /// Falls back to polling when watches keep failing.
+    fn poll_fallback(&mut self) -> State {
+        self.pause = Some(WATCH_BACKOFF.delay(self.empty.saturating_sub(MAX_EMPTY_WATCHES).min(2)));
+        State::List
+    }
+
+    /// Reports a 401 or 403 as a disconnection until it outlasts the restart grace period.
+    fn on_forbidden(&mut self, reason: String, again: State) -> State {
+        let since = *self.forbidden_since.get_or_insert_with(Instant::now);
+        if since.elapsed() >= AUTH_GRACE_PERIOD {
+            self.queue.push_back(PodWatchEvent::Forbidden(reason));
+            return State::Done;
+        }
+        self.queue.push_back(PodWatchEvent::Disconnected(reason));
+        self.back_off();
+        again
+    }
+
+    /// Delays the next step with exponential backoff. Queued events are emitted first.
+    fn back_off(&mut self) {
+        self.pause = Some(WATCH_BACKOFF.delay(self.failures));
+        self.failures += 1;
+    }
+}
+
+fn is_auth_error(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.code == 401)
+}
+
+fn update_version(version: &mut String, pod: &PartialPod) {
+    if let Some(seen) = &pod.metadata.resource_version {
+        version.clear();
+        version.push_str(seen);
+    }
+}

@@ -1,0 +1,369 @@
+//! Resolution of kubeconfig entries and flags into a [`kube::Config`].
+//!
+//! The `Config` is built field by field: `Config::from_custom_kubeconfig` fails on a trailing comma in `NO_PROXY`, and
+//! `Config::infer` silently falls back to the pod's service account.
+
+use std::path::Path;
+
+use base64::Engine as _;
+use http::Uri;
+use kube::config::{AuthInfo, Cluster, KubeconfigError, LoadDataError};
+
+use super::connection::{ConnectError, ConnectOptions};
+use super::environment::Environment;
+use super::{credentials, kubeconfig, proxy, tls};
+use crate::cluster::errors;
+
+/// The resolved server and user.
+#[derive(Debug)]
+pub struct ResolvedConfig {
+    pub config: kube::Config,
+    pub context: Option<String>,
+    pub cluster_name: Option<String>,
+    /// Without credentials.
+    pub server_url: String,
+    /// Without credentials.
+    pub proxy: Option<String>,
+    /// The credential owner as named in errors: `user "ann"`.
+    pub login: String,
+    /// The user for headers and records: `ann`, `ann as bob`.
+    pub user: String,
+}
+
+/// Resolves the configuration. The in-cluster service account is used only if there is no kubeconfig and no flag
+/// selects a cluster.
+pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
+    let loaded = kubeconfig::load(options, environment)?;
+    let names_nothing = options.server.is_none() && options.cluster.is_none() && options.context.is_none();
+    if loaded.files.is_empty() && names_nothing && environment.in_cluster {
+        return in_cluster(options, environment);
+    }
+    let mut chosen = kubeconfig::choose(&loaded, options)?;
+    override_cluster(&mut chosen.cluster, options);
+    let uri = server_uri(&chosen.cluster, chosen.cluster_name.as_deref())?;
+    let named = |what: &str, name: Option<&String>| {
+        name.map_or_else(|| "the flags".to_owned(), |name| format!("{what} \"{name}\""))
+    };
+    credentials::override_user(&mut chosen.user, options);
+    credentials::validate_user(&chosen.user, &named("user", chosen.user_name.as_ref()))?;
+
+    let mut config = kube::Config::new(uri.clone());
+    config.proxy_url = proxy::choose(&uri, chosen.cluster.proxy_url.as_deref(), environment)?;
+    config.default_namespace = chosen.namespace.unwrap_or_else(|| "default".to_owned());
+    config.disable_compression = chosen.cluster.disable_compression.unwrap_or(false);
+    if uri.scheme_str() == Some("https") {
+        configure_tls(&mut config, &chosen.cluster, &named("cluster", chosen.cluster_name.as_ref()))?;
+        credentials::select_credentials(&mut chosen.user)?;
+        if let Some(exec) = chosen.user.exec.as_mut().filter(|exec| exec.provide_cluster_info) {
+            let info = (&chosen.cluster).try_into();
+            let owner = named("cluster", chosen.cluster_name.as_ref());
+            exec.cluster = Some(info.map_err(|error| kubeconfig_error(&error, &owner))?);
+        }
+        config.auth_info = chosen.user;
+    } else {
+        config.auth_info = credentials::without_credentials(chosen.user);
+    }
+    apply_common_settings(&mut config, options);
+    Ok(ResolvedConfig {
+        proxy: config.proxy_url.as_ref().map(redacted_url),
+        user: user_label(&config.auth_info, options, chosen.user_name.as_deref()),
+        config,
+        login: login(options, chosen.user_name.as_deref()),
+        context: chosen.context,
+        cluster_name: chosen.cluster_name,
+        server_url: redacted_url(&uri),
+    })
+}
+
+/// Configures server certificate verification.
+fn configure_tls(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> Result<(), ConnectError> {
+    let insecure = cluster.insecure_skip_tls_verify.unwrap_or(false);
+    let both = |one, other| ConnectError::ConflictingFields { owner: owner.to_owned(), one, other };
+    match (&cluster.certificate_authority, &cluster.certificate_authority_data) {
+        (Some(_), Some(_)) => return Err(both("certificate-authority", "certificate-authority-data")),
+        (None, None) => {}
+        _ if insecure => return Err(both("a certificate authority", "insecure-skip-tls-verify")),
+        _ => {}
+    }
+    config.root_cert = root_certificates(cluster, owner)?;
+    config.tls_server_name.clone_from(&cluster.tls_server_name);
+    config.accept_invalid_certs = insecure;
+    Ok(())
+}
+
+fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
+    let mut config =
+        kube::Config::incluster().map_err(|error| ConnectError::InCluster { reason: errors::chain(&error) })?;
+    config.proxy_url = proxy::choose(&config.cluster_url, None, environment)?;
+    credentials::override_user(&mut config.auth_info, options);
+    credentials::validate_user(&config.auth_info, "the flags")?;
+    if options.token.is_some() {
+        config.auth_info.token_file = None;
+    }
+    config.accept_invalid_certs = options.insecure_skip_tls_verify.unwrap_or(false);
+    if let Some(path) = &options.certificate_authority {
+        let cluster = Cluster { certificate_authority: Some(path.display().to_string()), ..Cluster::default() };
+        config.root_cert = root_certificates(&cluster, "the flags")?;
+        config.root_cert_file = None;
+    }
+    config.disable_compression = options.disable_compression.unwrap_or(false);
+    apply_common_settings(&mut config, options);
+    let server_url = redacted_url(&config.cluster_url);
+    let pod = "the service account of this pod";
+    let user = user_label(&config.auth_info, options, Some(pod));
+    Ok(ResolvedConfig {
+        proxy: config.proxy_url.as_ref().map(redacted_url),
+        config,
+        context: None,
+        cluster_name: None,
+        server_url,
+        login: pod.to_owned(),
+        user,
+    })
+}
+
+/// Applies common settings. kube's own retry is disabled because it hides rejections; the middleware retries instead.
+/// The connect timeout is capped at the request timeout.
+fn apply_common_settings(config: &mut kube::Config, options: &ConnectOptions) {
+    if let Some(namespace) = &options.namespace {
+        config.default_namespace.clone_from(namespace);
+    }
+    config.default_retry = false;
+    config.connect_timeout = match (config.connect_timeout, options.request_timeout) {
+        (Some(connect), Some(request)) => Some(connect.min(request)),
+        (connect, _) => connect,
+    };
+}
+
+fn override_cluster(cluster: &mut Cluster, options: &ConnectOptions) {
+    if let Some(server) = &options.server {
+        cluster.server = Some(server.clone());
+        // The kubeconfig's TLS server name applies only to its own server. client-go also drops it.
+        cluster.tls_server_name = None;
+    }
+    if let Some(name) = &options.tls_server_name {
+        cluster.tls_server_name = Some(name.clone());
+    }
+    // Either flag overrides both kubeconfig settings.
+    if options.certificate_authority.is_some() || options.insecure_skip_tls_verify == Some(true) {
+        cluster.certificate_authority = options.certificate_authority.as_ref().map(|path| path.display().to_string());
+        cluster.certificate_authority_data = None;
+        cluster.insecure_skip_tls_verify = None;
+    }
+    cluster.insecure_skip_tls_verify = options.insecure_skip_tls_verify.or(cluster.insecure_skip_tls_verify);
+    cluster.disable_compression = options.disable_compression.or(cluster.disable_compression);
+}
+
+/// Parses the server URL. As in client-go, no scheme means http, regardless of TLS settings.
+fn server_uri(cluster: &Cluster, name: Option<&str>) -> Result<Uri, ConnectError> {
+    let server = cluster.server.as_deref().map(str::trim).filter(|server| !server.is_empty());
+    let Some(server) = server else {
+        return Err(ConnectError::NoServer { cluster: name.unwrap_or_default().to_owned() });
+    };
+    let full = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
+    let refuse = || ConnectError::BadServer { server: proxy::without_credentials(server) };
+    let uri: Uri = full.parse().map_err(|_| refuse())?;
+    let known = matches!(uri.scheme_str(), Some("https" | "http"));
+    // `ann:secret/rest@host` parses as the host `ann` with an invalid port.
+    let address = uri.authority().map_or("", |authority| authority.as_str());
+    let address = address.rsplit_once('@').map_or(address, |(_, address)| address);
+    let port = address.rsplit_once(']').map_or(address, |(_, port)| port).split_once(':').map(|(_, port)| port);
+    let port_is_one = port.is_none_or(|port| port.parse::<u16>().is_ok());
+    let usable = known && port_is_one && uri.host().is_some_and(|host| !host.is_empty());
+    if usable { Ok(uri) } else { Err(refuse()) }
+}
+
+fn root_certificates(cluster: &Cluster, owner: &str) -> Result<Option<Vec<Vec<u8>>>, ConnectError> {
+    let pem = match (&cluster.certificate_authority_data, &cluster.certificate_authority) {
+        (Some(data), _) => {
+            let bad = |_| bad_data("certificate-authority-data", owner, "is not base64");
+            base64::engine::general_purpose::STANDARD.decode(data.trim()).map_err(bad)?
+        }
+        (None, Some(path)) => read_file("certificate authority", Path::new(path))?,
+        (None, None) => return Ok(None),
+    };
+    let certificates = tls::certificates(&pem);
+    let certificates =
+        certificates.ok_or_else(|| bad_data("certificate authority", owner, "holds no PEM certificate"))?;
+    Ok(Some(certificates.iter().map(|der| der.to_vec()).collect()))
+}
+
+fn read_file(what: &'static str, path: &Path) -> Result<Vec<u8>, ConnectError> {
+    std::fs::read(path).map_err(|source| ConnectError::File { what, path: path.to_owned(), source })
+}
+
+fn bad_data(what: &'static str, owner: &str, reason: &str) -> ConnectError {
+    ConnectError::BadData { what, owner: owner.to_owned(), reason: reason.to_owned() }
+}
+
+fn redacted_url(uri: &Uri) -> String {
+    // Omit the query, which may contain a token.
+    let address = format!(
+        "{}://{}{}",
+        uri.scheme_str().unwrap_or_default(),
+        uri.authority().map_or("", |authority| authority.as_str()),
+        uri.path()
+    );
+    proxy::without_credentials(&address).trim_end_matches('/').to_owned()
+}
+
+fn login(options: &ConnectOptions, user_name: Option<&str>) -> String {
+    if options.client_certificate.is_some() {
+        "--client-certificate".to_owned()
+    } else {
+        user_name.map_or_else(|| "the anonymous user".to_owned(), |name| format!("user \"{name}\""))
+    }
+}
+
+/// The user for display. The server prefers a client certificate to a token.
+fn user_label(sent: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>) -> String {
+    let certificate = sent.client_certificate.is_some() || sent.client_certificate_data.is_some();
+    let login = if certificate && options.client_certificate.is_some() {
+        "the holder of --client-certificate"
+    } else if sent.token.is_some() && options.token.is_some() && !certificate {
+        "the bearer of --token"
+    } else {
+        user_name.unwrap_or("anonymous")
+    };
+    match &options.impersonate.user {
+        Some(name) => format!("{login} as {name}"),
+        None => login.to_owned(),
+    }
+}
+
+/// Converts an error from building the client.
+pub(crate) fn connect_error(error: &kube::Error, target: &ResolvedConfig) -> ConnectError {
+    let user = target.login.clone();
+    match error {
+        kube::Error::InferKubeconfig(error) => kubeconfig_error(error, &user),
+        kube::Error::Auth(error) => ConnectError::Credentials { user, reason: errors::credentials(error) },
+        other => ConnectError::Client { server: target.server_url.clone(), reason: errors::explain(other) },
+    }
+}
+
+fn kubeconfig_error(error: &KubeconfigError, owner: &str) -> ConnectError {
+    let (what, data) = match error {
+        KubeconfigError::LoadClientCertificate(data) => ("client certificate", data),
+        KubeconfigError::LoadClientKey(data) => ("client key", data),
+        KubeconfigError::LoadCertificateAuthority(data) => ("certificate authority", data),
+        other => return bad_data("configuration", owner, &format!("is not valid: {}", errors::chain(other))),
+    };
+    match data {
+        LoadDataError::ReadFile(source, path) => ConnectError::File {
+            what,
+            path: path.clone(),
+            source: source.raw_os_error().map_or_else(|| source.kind().into(), std::io::Error::from_raw_os_error),
+        },
+        LoadDataError::DecodeBase64(_) => bad_data(what, owner, "is not base64"),
+        LoadDataError::NoBase64DataOrFile => bad_data(what, owner, "is missing"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    const CONFIG: &str = "
+apiVersion: v1
+kind: Config
+current-context: dev
+contexts: [{name: dev, context: {cluster: one, user: ann, namespace: shop}}]
+clusters: [{name: one, cluster: {server: 'https://one:6443', tls-server-name: inside, proxy-url: 'p:1'}}]
+users:
+- name: ann
+  user:
+    client-certificate-data: eA==
+    client-key-data: eA==
+    exec: {apiVersion: client.authentication.k8s.io/v1, command: never-run, interactiveMode: Never}
+";
+
+    fn resolve_with(change: impl FnOnce(&mut ConnectOptions)) -> Result<ResolvedConfig, ConnectError> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config");
+        std::fs::write(&path, CONFIG).unwrap();
+        let mut options = ConnectOptions { kubeconfig: Some(path), ..ConnectOptions::default() };
+        change(&mut options);
+        // kube itself rejects this NO_PROXY.
+        let no_proxy = Some("localhost,127.0.0.1,".to_owned());
+        resolve(&options, &Environment { no_proxy, ..Environment::default() })
+    }
+
+    #[test]
+    fn the_context_is_applied_and_kube_retries_are_off() {
+        let target = resolve_with(|_| ()).unwrap();
+        assert_eq!(target.server_url, "https://one:6443");
+        assert_eq!(target.context.as_deref(), Some("dev"));
+        assert_eq!(target.user, "ann");
+        assert_eq!(target.config.default_namespace, "shop");
+        assert_eq!(target.config.tls_server_name.as_deref(), Some("inside"));
+        assert_eq!(target.config.proxy_url.unwrap().to_string(), "http://p:1/");
+        assert!(!target.config.default_retry);
+    }
+
+    #[test]
+    fn a_token_flag_keeps_the_client_certificate() {
+        let target = resolve_with(|options| options.token = Some("t".to_owned())).unwrap();
+        let user = target.config.auth_info;
+        assert!(user.token.is_some() && user.exec.is_none() && user.client_certificate_data.is_some());
+        assert_eq!(target.user, "ann");
+    }
+
+    #[test]
+    fn no_credentials_are_sent_without_tls() {
+        let target = resolve_with(|options| {
+            options.server = Some("one:8080".to_owned());
+            options.token = Some("t".to_owned());
+            options.impersonate.user = Some("bob".to_owned());
+        })
+        .unwrap();
+        let user = target.config.auth_info;
+        assert!(user.token.is_none() && user.exec.is_none() && user.client_certificate_data.is_none());
+        assert_eq!((target.server_url.as_str(), user.impersonate.as_deref()), ("http://one:8080", Some("bob")));
+    }
+
+    #[test]
+    fn overrides_reach_the_config() {
+        let target = resolve_with(|options| {
+            options.server = Some("https://user:pw@other:1".to_owned());
+            options.namespace = Some("ns".to_owned());
+            options.insecure_skip_tls_verify = Some(true);
+            options.disable_compression = Some(true);
+            options.impersonate.user = Some("bob".to_owned());
+            options.impersonate.extras =
+                [("k", "v"), ("k", "w")].map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
+            options.request_timeout = Some(std::time::Duration::from_secs(5));
+        })
+        .unwrap();
+        assert_eq!(target.server_url, "https://other:1");
+        assert_eq!(target.user, "ann as bob");
+        assert_eq!(target.config.default_namespace, "ns");
+        assert!(target.config.accept_invalid_certs && target.config.disable_compression);
+        assert_eq!(target.config.tls_server_name, None);
+        assert_eq!(target.config.auth_info.impersonate_user_extra.unwrap()["k"], ["v", "w"]);
+        assert_eq!(target.config.connect_timeout, Some(std::time::Duration::from_secs(5)));
+    }
+
+    #[rstest]
+    #[case("127.0.0.1:8080", "http://127.0.0.1:8080")]
+    #[case("https://one:6443/k8s/clusters/c-1/", "https://one:6443/k8s/clusters/c-1")]
+    fn schemes(#[case] server: &str, #[case] expected: &str) {
+        let cluster = Cluster { server: Some(server.to_owned()), ..Cluster::default() };
+        assert_eq!(redacted_url(&server_uri(&cluster, None).unwrap()), expected);
+    }
+
+    #[rstest]
+    #[case("ftp://one", "server address \"ftp://one\" is not a URL of the form https://HOST:PORT")]
+    #[case("https://", "server address \"https://\" is not a URL of the form https://HOST:PORT")]
+    fn bad_servers(#[case] server: &str, #[case] expected: &str) {
+        let error = resolve_with(|options| options.server = Some(server.to_owned())).unwrap_err();
+        assert_eq!(error.to_string(), expected);
+    }
+
+    #[test]
+    fn a_missing_authority_file_is_named() {
+        let error = resolve_with(|options| options.certificate_authority = Some("/no/such/ca".into())).unwrap_err();
+        assert_eq!(error.to_string(), "cannot read the certificate authority /no/such/ca");
+    }
+}

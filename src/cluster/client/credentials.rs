@@ -1,0 +1,144 @@
+//! User credentials: flag overrides and precedence, following client-go. Does not run credential plugins.
+
+use std::collections::HashMap;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use kube::config::AuthInfo;
+
+use super::connection::{ConnectError, ConnectOptions, Impersonation};
+
+/// Applies flag overrides. Each flag replaces only its own field: with `--token`, the kubeconfig's client certificate
+/// is still sent, and the server authenticates by the certificate.
+pub fn override_user(user: &mut AuthInfo, options: &ConnectOptions) {
+    let text = |path: &PathBuf| path.display().to_string();
+    if let Some(token) = &options.token {
+        user.token = Some(token.clone().into());
+    }
+    if let Some(certificate) = &options.client_certificate {
+        user.client_certificate = Some(text(certificate));
+        user.client_certificate_data = None;
+    }
+    if let Some(key) = &options.client_key {
+        user.client_key = Some(text(key));
+        user.client_key_data = None;
+    }
+    impersonate(user, &options.impersonate);
+}
+
+fn impersonate(user: &mut AuthInfo, wanted: &Impersonation) {
+    user.impersonate = wanted.user.clone().or(user.impersonate.take());
+    user.impersonate_uid = wanted.uid.clone().or(user.impersonate_uid.take());
+    if !wanted.groups.is_empty() {
+        user.impersonate_groups = Some(wanted.groups.clone());
+    }
+    let mut extras: HashMap<String, Vec<String>> = HashMap::new();
+    for (key, value) in &wanted.extras {
+        extras.entry(key.clone()).or_default().push(value.clone());
+    }
+    if !extras.is_empty() {
+        user.impersonate_user_extra.get_or_insert_default().extend(extras);
+    }
+}
+
+/// Rejects conflicting credentials and incomplete impersonation.
+pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
+    let basic = user.username.is_some() || user.password.is_some();
+    let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
+    let both = [
+        (user.token.is_some(), "a token", basic, "a user name with a password"),
+        (user.exec.is_some(), "a credential plugin", user.auth_provider.is_some(), "an auth provider"),
+        (
+            user.client_certificate.is_some(),
+            "client-certificate",
+            user.client_certificate_data.is_some(),
+            "client-certificate-data",
+        ),
+        (certificate && user.client_key.is_some(), "client-key", user.client_key_data.is_some(), "client-key-data"),
+    ];
+    for (has_one, one, has_other, other) in both {
+        if has_one && has_other {
+            return Err(ConnectError::ConflictingFields { owner: owner.to_owned(), one, other });
+        }
+    }
+    let more = user.impersonate_uid.is_some()
+        || user.impersonate_groups.as_ref().is_some_and(|groups| !groups.is_empty())
+        || user.impersonate_user_extra.as_ref().is_some_and(|extras| !extras.is_empty());
+    if more && user.impersonate.is_none() {
+        let (what, reason) = ("impersonation", "names no user (--as)".to_owned());
+        return Err(ConnectError::BadData { what, owner: owner.to_owned(), reason });
+    }
+    Ok(())
+}
+
+/// Strips credentials and plugins, for a server without TLS. Impersonation is kept.
+pub fn without_credentials(user: AuthInfo) -> AuthInfo {
+    AuthInfo {
+        impersonate: user.impersonate,
+        impersonate_uid: user.impersonate_uid,
+        impersonate_groups: user.impersonate_groups,
+        impersonate_user_extra: user.impersonate_user_extra,
+        ..AuthInfo::default()
+    }
+}
+
+/// Keeps only the credentials that client-go would send. A readable token file overrides an inline token, and a plugin
+/// runs only if there are no other credentials.
+///
+/// The token file is read here, and again on each refresh, because kube would send its trailing newline.
+pub fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError> {
+    if let Some(path) = user.token_file.take().map(PathBuf::from) {
+        match std::fs::read_to_string(&path) {
+            Ok(token) if !token.trim().is_empty() => user.token = Some(token.trim().into()),
+            _ if user.token.is_some() => {}
+            Ok(_) => {
+                return Err(ConnectError::File { what: "token in", path, source: ErrorKind::UnexpectedEof.into() });
+            }
+            Err(source) => return Err(ConnectError::File { what: "token in", path, source }),
+        }
+    }
+    if user.username.is_some() {
+        user.password.get_or_insert_default();
+    }
+    let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
+    if !certificate {
+        (user.client_key, user.client_key_data) = (None, None);
+    }
+    if certificate || user.token.is_some() || user.username.is_some() {
+        user.exec = None;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[rstest]
+    #[case::two_headers(json!({"token": "t", "username": "u", "password": "p"}),
+        "ann has both a token and a user name with a password; only one of them can be used")]
+    #[case::two_programs(json!({"exec": {"command": "x"}, "auth-provider": {"name": "oidc"}}),
+        "ann has both a credential plugin and an auth provider; only one of them can be used")]
+    #[case::two_certificates(json!({"client-certificate": "a", "client-certificate-data": "b"}),
+        "ann has both client-certificate and client-certificate-data; only one of them can be used")]
+    #[case::groups_without_a_user(json!({"token": "t", "as-groups": ["g"]}), "the impersonation of ann names no user (--as)")]
+    fn ambiguous_credentials_are_rejected(#[case] user: serde_json::Value, #[case] expected: &str) {
+        let user: AuthInfo = serde_json::from_value(user).unwrap();
+        assert_eq!(validate_user(&user, "ann").unwrap_err().to_string(), expected);
+    }
+
+    #[test]
+    fn impersonation_flags_merge_with_the_kubeconfig() {
+        let user = json!({"as": "bob", "as-groups": ["g"], "as-user-extra": {"k": ["v"]}});
+        let mut user: AuthInfo = serde_json::from_value(user).unwrap();
+        let extras = vec![("l".to_owned(), "w".to_owned())];
+        let wanted = Impersonation { user: Some("eve".to_owned()), extras, ..Impersonation::default() };
+        override_user(&mut user, &ConnectOptions { impersonate: wanted, ..ConnectOptions::default() });
+        assert_eq!((user.impersonate.as_deref(), user.impersonate_groups), (Some("eve"), Some(vec!["g".to_owned()])));
+        let extras = user.impersonate_user_extra.unwrap();
+        assert_eq!((&extras["k"], &extras["l"]), (&vec!["v".to_owned()], &vec!["w".to_owned()]));
+    }
+}

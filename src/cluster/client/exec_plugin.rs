@@ -1,0 +1,231 @@
+//! Exec credential plugins. kube runs a plugin three times per client, blocks a thread on it, and does not rerun it
+//! after a 401. Here it runs once, and its output becomes a static token or certificate.
+//!
+//! A plugin may prompt or print a login URL, so it inherits stderr, has no timeout, and suspends the live view.
+
+use std::io::ErrorKind;
+use std::process::Stdio;
+
+use base64::Engine as _;
+use jiff::Timestamp;
+use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::process::Command;
+
+use super::environment::{Environment, PluginTerminal};
+use super::middleware::Hook;
+use crate::cluster::errors;
+
+/// Runs the user's plugin, if any, and replaces it with the credentials it prints. Returns their expiry time. `on_run`
+/// is called when the plugin starts (true) and exits (false).
+pub(crate) async fn run_exec_plugin(
+    user: &mut AuthInfo,
+    environment: &Environment,
+    on_run: Option<&Hook<bool>>,
+) -> Result<Option<Timestamp>, String> {
+    let Some(exec) = user.exec.take() else { return Ok(None) };
+    let status = run(&exec, environment, on_run).await?;
+    let pem = |text: String| base64::engine::general_purpose::STANDARD.encode(text);
+    match (status.client_certificate_data, status.client_key_data) {
+        (Some(certificate), Some(key)) => {
+            user.client_certificate_data = Some(pem(certificate));
+            user.client_key_data = Some(pem(key).into());
+        }
+        (None, None) if status.token.is_some() => {}
+        _ => return Err(format!("credential plugin \"{}\" returned neither a token nor a certificate", name(&exec))),
+    }
+    user.token = status.token.map(Into::into);
+    let end = status.expiration_timestamp.map(|text| text.parse::<Timestamp>()).transpose();
+    end.map_err(|_| format!("credential plugin \"{}\" returned an invalid expirationTimestamp", name(&exec)))
+}
+
+/// A guard that reserves the terminal for the plugin, and releases it even if the caller is cancelled.
+struct TerminalGuard<'a>(Option<&'a Hook<bool>>);
+
+impl<'a> TerminalGuard<'a> {
+    fn begin(on_run: Option<&'a Hook<bool>>) -> Self {
+        if let Some(hook) = on_run {
+            hook(&true);
+        }
+        Self(on_run)
+    }
+}
+
+impl Drop for TerminalGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(hook) = self.0 {
+            hook(&false);
+        }
+    }
+}
+
+/// The part of `ExecCredential` that a plugin fills in.
+#[derive(Debug, Deserialize)]
+struct ExecCredential {
+    status: Option<Status>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Status {
+    token: Option<String>,
+    client_certificate_data: Option<String>,
+    client_key_data: Option<String>,
+    expiration_timestamp: Option<String>,
+}
+
+fn name(exec: &ExecConfig) -> &str {
+    exec.command.as_deref().unwrap_or_default()
+}
+
+async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<bool>>) -> Result<Status, String> {
+    let terminal = environment.plugin_terminal == PluginTerminal::Interactive;
+    let interactive = match exec.interactive_mode {
+        Some(ExecInteractiveMode::Never) => false,
+        Some(ExecInteractiveMode::Always) if !terminal => {
+            return Err(format!("credential plugin \"{}\" is interactive, but stdin is not a terminal", name(exec)));
+        }
+        _ => terminal,
+    };
+    let mut command = command(exec, interactive)?;
+    command.stderr(if environment.plugin_terminal == PluginTerminal::Silent {
+        Stdio::null()
+    } else {
+        Stdio::inherit()
+    });
+    let guard = TerminalGuard::begin(on_run);
+    let child = command.spawn().map_err(|error| spawn_error(exec, &error))?;
+    let output = child.wait_with_output().await;
+    drop(guard);
+    let output = output.map_err(|error| format!("credential plugin \"{}\" cannot be read: {error}", name(exec)))?;
+    if !output.status.success() {
+        return Err(format!("credential plugin \"{}\" failed ({})", name(exec), output.status));
+    }
+    // client-go also accepts YAML, and some plugins rely on that. The output is secret and never appears in errors.
+    let credential: Result<ExecCredential, _> = serde_saphyr::from_slice(&output.stdout);
+    credential
+        .ok()
+        .and_then(|credential| credential.status)
+        .ok_or_else(|| format!("credential plugin \"{}\" did not print an ExecCredential with a status", name(exec)))
+}
+
+fn command(exec: &ExecConfig, interactive: bool) -> Result<Command, String> {
+    let program = exec.command.as_deref().filter(|program| !program.is_empty());
+    let mut command = Command::new(program.ok_or("its credential plugin has no command")?);
+    command.args(exec.args.iter().flatten());
+    for variable in exec.env.iter().flatten() {
+        if let (Some(name), Some(value)) = (variable.get("name"), variable.get("value")) {
+            command.env(name, value);
+        }
+    }
+    let mut spec = json!({"interactive": interactive});
+    if let Some(cluster) = exec.cluster.as_ref().filter(|_| exec.provide_cluster_info) {
+        spec["cluster"] = serde_json::to_value(cluster).map_err(|error| error.to_string())?;
+    }
+    let info = json!({"apiVersion": exec.api_version, "kind": "ExecCredential", "spec": spec});
+    command.env("KUBERNETES_EXEC_INFO", info.to_string());
+    let stdin = if interactive { Stdio::inherit() } else { Stdio::null() };
+    command.stdin(stdin).stdout(Stdio::piped()).kill_on_drop(true);
+    Ok(command)
+}
+
+fn spawn_error(exec: &ExecConfig, error: &std::io::Error) -> String {
+    let hint = exec.install_hint.as_deref().map(errors::one_line).filter(|hint| !hint.is_empty());
+    let hint = hint.map_or_else(String::new, |hint| format!(" ({hint})"));
+    match error.kind() {
+        ErrorKind::NotFound => format!("credential plugin \"{}\" is not installed{hint}", name(exec)),
+        _ => format!("credential plugin \"{}\" cannot be started: {error}{hint}", name(exec)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use super::*;
+
+    fn user(script: &str) -> AuthInfo {
+        let exec = json!({
+            "apiVersion": "client.authentication.k8s.io/v1", "command": "sh", "args": ["-c", script],
+            "env": [{"name": "WHO", "value": "ann"}], "installHint": "install\nsh",
+        });
+        AuthInfo { exec: Some(serde_json::from_value(exec).unwrap()), ..AuthInfo::default() }
+    }
+
+    fn printing(status: &serde_json::Value) -> String {
+        format!("cat <<'EOF'\n{}\nEOF", json!({"kind": "ExecCredential", "status": status}))
+    }
+
+    #[tokio::test]
+    async fn a_token_replaces_the_plugin() {
+        let status = json!({"token": "t", "expirationTimestamp": "2030-01-02T03:04:05Z"});
+        let mut user = user(&printing(&status));
+        let end = run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap();
+        assert_eq!(end, Some("2030-01-02T03:04:05Z".parse().unwrap()));
+        assert!(user.token.is_some() && user.exec.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_certificate_is_passed_on_as_data() {
+        let status = json!({"clientCertificateData": "PEM", "clientKeyData": "KEY"});
+        let mut user = user(&printing(&status));
+        assert_eq!(run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap(), None);
+        assert_eq!(user.client_certificate_data.as_deref(), Some("UEVN"));
+        assert!(user.client_key_data.is_some() && user.token.is_none());
+    }
+
+    #[tokio::test]
+    async fn the_plugin_gets_the_same_environment_as_with_client_go() {
+        let script = r#"
+            case "$KUBERNETES_EXEC_INFO" in
+                *'"apiVersion":"client.authentication.k8s.io/v1"'*'"interactive":false'*) ;;
+                *) echo "got $KUBERNETES_EXEC_INFO" >&2; exit 1 ;;
+            esac
+            echo "{status: {token: $WHO}}""#;
+        let mut user = user(script);
+        run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap();
+        assert!(user.token.is_some());
+    }
+
+    #[tokio::test]
+    async fn failures_name_the_plugin_and_the_cause() {
+        let mut failing = user("exit 3");
+        let reason = run_exec_plugin(&mut failing, &Environment::default(), None).await.unwrap_err();
+        assert_eq!(reason, "credential plugin \"sh\" failed (exit status: 3)");
+
+        let mut silent = user("echo s3cret-but-no-credential");
+        let reason = run_exec_plugin(&mut silent, &Environment::default(), None).await.unwrap_err();
+        assert_eq!(reason, "credential plugin \"sh\" did not print an ExecCredential with a status");
+
+        let mut empty = user("echo '{status: {}}'");
+        let reason = run_exec_plugin(&mut empty, &Environment::default(), None).await.unwrap_err();
+        assert_eq!(reason, "credential plugin \"sh\" returned neither a token nor a certificate");
+
+        let mut absent = user("");
+        absent.exec.as_mut().unwrap().command = Some("no-such-plugin".to_owned());
+        let reason = run_exec_plugin(&mut absent, &Environment::default(), None).await.unwrap_err();
+        assert_eq!(reason, "credential plugin \"no-such-plugin\" is not installed (install sh)");
+
+        let mut asking = user("");
+        asking.exec.as_mut().unwrap().interactive_mode = Some(ExecInteractiveMode::Always);
+        let reason = run_exec_plugin(&mut asking, &Environment::default(), None).await.unwrap_err();
+        assert_eq!(reason, "credential plugin \"sh\" is interactive, but stdin is not a terminal");
+    }
+
+    #[tokio::test]
+    async fn the_terminal_is_reserved_while_the_plugin_runs() {
+        let heard = Arc::new(Mutex::new(Vec::new()));
+        let hear = Arc::clone(&heard);
+        let hook: Hook<bool> = Arc::new(move |on_run: &bool| hear.lock().unwrap().push(*on_run));
+        run_exec_plugin(&mut user("exit 1"), &Environment::default(), Some(&hook)).await.unwrap_err();
+        assert_eq!(*heard.lock().unwrap(), [true, false]);
+
+        let mut waiting = user("exec sleep 1000");
+        let nobody = Environment::default();
+        let logging_in = run_exec_plugin(&mut waiting, &nobody, Some(&hook));
+        let given_up = tokio::time::timeout(std::time::Duration::from_millis(1), logging_in);
+        assert!(given_up.await.is_err());
+        assert_eq!(*heard.lock().unwrap(), [true, false, true, false]);
+    }
+}

@@ -1,0 +1,349 @@
+//! Kubeconfig loading, merging and context selection, following client-go. Entries are parsed on use, so an unused
+//! invalid entry is harmless.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use kube::config::{AuthInfo, Cluster};
+use serde::Deserialize;
+
+use super::connection::{ConnectError, ConnectOptions};
+use super::environment::Environment;
+use super::kubeconfig_entries::{KubeconfigEntries, NamedEntry};
+
+/// The merged kubeconfig files.
+#[derive(Debug, Default)]
+pub struct MergedKubeconfig {
+    pub contexts: KubeconfigEntries,
+    pub clusters: KubeconfigEntries,
+    pub users: KubeconfigEntries,
+    current_context: Option<String>,
+    /// The files that were read, in order.
+    pub files: Vec<PathBuf>,
+}
+
+/// The context, cluster and user selected by the kubeconfig and the flags.
+#[derive(Debug)]
+pub struct SelectedContext {
+    pub context: Option<String>,
+    pub cluster_name: Option<String>,
+    pub cluster: Cluster,
+    pub user_name: Option<String>,
+    pub user: AuthInfo,
+    /// The namespace of the context, if it names one.
+    pub namespace: Option<String>,
+}
+
+/// Reads `--kubeconfig`, else the files of `$KUBECONFIG` that exist, else `~/.kube/config` if it exists.
+///
+/// Fails if the `--kubeconfig` file is missing, or if any file is unreadable or invalid.
+pub fn load(options: &ConnectOptions, environment: &Environment) -> Result<MergedKubeconfig, ConnectError> {
+    let mut loaded = MergedKubeconfig::default();
+    if let Some(path) = &options.kubeconfig {
+        loaded.add(path)?;
+        return Ok(loaded);
+    }
+    let candidates = match &environment.kubeconfig {
+        Some(paths) => paths.clone(),
+        None => environment.home.iter().map(|home| home.join(".kube").join("config")).collect(),
+    };
+    // Keep a path whose existence cannot be checked, so that reading it reports the error.
+    for path in candidates.iter().filter(|path| path.try_exists().unwrap_or(true)) {
+        loaded.add(path)?;
+    }
+    Ok(loaded)
+}
+
+/// The kubeconfig fields that kapr uses.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct Document {
+    current_context: Option<String>,
+    contexts: Option<Vec<NamedEntry>>,
+    clusters: Option<Vec<NamedEntry>>,
+    users: Option<Vec<NamedEntry>>,
+}
+
+impl MergedKubeconfig {
+    /// The first file to set a value or define a name wins. Entries are not merged, and empty values are ignored.
+    fn add(&mut self, path: &Path) -> Result<(), ConnectError> {
+        for document in read(path)? {
+            let named = document.current_context.filter(|name| !name.is_empty());
+            self.current_context = self.current_context.take().or(named);
+            self.contexts.add(document.contexts, path);
+            self.clusters.add(document.clusters, path);
+            self.users.add(document.users, path);
+        }
+        self.files.push(path.to_owned());
+        Ok(())
+    }
+}
+
+/// A kubeconfig context.
+#[derive(Default, Deserialize)]
+struct Context {
+    cluster: Option<String>,
+    user: Option<String>,
+    namespace: Option<String>,
+}
+
+/// Selects the context, cluster and user. Entries must exist, except that `--server` makes the context's cluster
+/// optional, and a plain HTTP server makes its user optional.
+pub fn choose(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
+    let context_name = options.context.clone().or_else(|| loaded.current_context.clone());
+    let context: Context = match &context_name {
+        Some(name) => loaded.contexts.find("context", name, true)?,
+        None => Context::default(),
+    };
+    let cluster_name = options.cluster.clone().or(context.cluster);
+    let cluster: Cluster = match &cluster_name {
+        Some(name) => loaded.clusters.find("cluster", name, options.cluster.is_some() || options.server.is_none())?,
+        None if options.server.is_some() => Cluster::default(),
+        None => return Err(no_cluster(loaded, context_name)),
+    };
+    let secure = options.server.as_ref().or(cluster.server.as_ref()).is_some_and(|server| uses_tls(server));
+    let user_name = options.user.clone().or(context.user);
+    let user: AuthInfo = match &user_name {
+        Some(name) => loaded.users.find("user", name, options.user.is_some() || secure)?,
+        None => AuthInfo::default(),
+    };
+    Ok(SelectedContext { context: context_name, cluster_name, cluster, user_name, user, namespace: context.namespace })
+}
+
+/// Whether the address uses TLS. As in client-go, no scheme means plain HTTP.
+fn uses_tls(server: &str) -> bool {
+    server.trim_start().split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
+}
+
+fn no_cluster(loaded: &MergedKubeconfig, context: Option<String>) -> ConnectError {
+    if let Some(context) = context {
+        return ConnectError::BadData {
+            what: "cluster",
+            owner: format!("context \"{context}\""),
+            reason: "is not set".to_owned(),
+        };
+    }
+    if loaded.files.is_empty() {
+        return ConnectError::NoKubeconfig;
+    }
+    let files = loaded.files.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
+    ConnectError::NoCurrentContext { files, known: loaded.contexts.known_names("") }
+}
+
+/// Reads the YAML documents of a file, usually one.
+fn read(path: &Path) -> Result<Vec<Document>, ConnectError> {
+    let path_owned = path.to_owned();
+    let bytes = std::fs::read(path).map_err(|source| match source.kind() {
+        ErrorKind::NotFound => ConnectError::KubeconfigMissing { path: path_owned.clone() },
+        // Windows reports a directory as "access denied".
+        _ if path.is_dir() => ConnectError::KubeconfigIsDirectory { path: path_owned.clone() },
+        _ => ConnectError::KubeconfigUnreadable { path: path_owned.clone(), source },
+    })?;
+    // PowerShell writes UTF-16 with a byte order mark.
+    let marked = bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]);
+    if !marked && std::str::from_utf8(&bytes).is_err() {
+        return Err(ConnectError::KubeconfigUnreadable { path: path_owned, source: ErrorKind::InvalidData.into() });
+    }
+    serde_saphyr::read(&mut bytes.as_slice()).collect::<Result<_, _>>().map_err(|error| {
+        // Later lines quote the source, which may contain a token.
+        let text = error.to_string();
+        let reason = text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned();
+        ConnectError::KubeconfigInvalid { path: path_owned, reason }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+
+    use rstest::rstest;
+
+    use super::*;
+
+    const ONE: &str = "
+apiVersion: v1
+kind: Config
+current-context: dev
+contexts:
+- {name: dev, context: {cluster: one, user: ann, namespace: shop}}
+- {name: broken, context: {cluster: gone, user: nobody}}
+clusters:
+- {name: one, cluster: {server: 'https://one:6443', certificate-authority: ca.crt}}
+users:
+- {name: ann, user: {token: one-token}}
+";
+    const TWO: &str = "
+apiVersion: v1
+kind: Config
+current-context: prod
+contexts:
+- {name: prod, context: {cluster: two, user: bob}}
+- {name: dev, context: {cluster: two, user: bob}}
+clusters:
+- {name: two, cluster: {server: 'https://two:6443'}}
+- {name: one, cluster: {server: 'https://other:6443'}}
+users:
+- {name: bob, user: {token: two-token}}
+";
+
+    fn files(dir: &Path) -> Environment {
+        std::fs::write(dir.join("one"), ONE).unwrap();
+        std::fs::write(dir.join("two"), TWO).unwrap();
+        let paths = ["missing", "one", "two", "also-missing"].map(|name| dir.join(name));
+        Environment { kubeconfig: Some(paths.to_vec()), ..Environment::default() }
+    }
+
+    fn with(change: impl FnOnce(&mut ConnectOptions)) -> ConnectOptions {
+        let mut options = ConnectOptions::default();
+        change(&mut options);
+        options
+    }
+
+    #[test]
+    fn missing_files_are_skipped_and_the_first_value_wins() {
+        let dir = tempfile::tempdir().unwrap();
+        let loaded = load(&ConnectOptions::default(), &files(dir.path())).unwrap();
+        assert_eq!(loaded.files, ["one", "two"].map(|name| dir.path().join(name)));
+        let chosen = choose(&loaded, &ConnectOptions::default()).unwrap();
+        assert_eq!(chosen.context.as_deref(), Some("dev"));
+        assert_eq!(chosen.cluster.server.as_deref(), Some("https://one:6443"));
+        assert_eq!(chosen.namespace.as_deref(), Some("shop"));
+        // Relative paths belong to the file that names them.
+        let authority = dir.path().join("ca.crt").display().to_string();
+        assert_eq!(chosen.cluster.certificate_authority, Some(authority));
+        assert_eq!(loaded.contexts.names().collect::<Vec<_>>(), ["broken", "dev", "prod"]);
+    }
+
+    #[rstest]
+    #[case::context(with(|o| o.context = Some("typo".into())),
+        "context \"typo\" does not exist; known contexts: broken, dev, prod")]
+    #[case::cluster(with(|o| o.cluster = Some("typo".into())),
+        "cluster \"typo\" does not exist; known clusters: one, two")]
+    #[case::user(with(|o| o.user = Some("typo".into())), "user \"typo\" does not exist; known users: ann, bob")]
+    #[case::dangling(with(|o| o.context = Some("broken".into())),
+        "cluster \"gone\" does not exist; known clusters: one, two")]
+    fn unknown_names_are_refused_with_the_known_ones(#[case] options: ConnectOptions, #[case] expected: &str) {
+        let dir = tempfile::tempdir().unwrap();
+        let loaded = load(&options, &files(dir.path())).unwrap();
+        assert_eq!(choose(&loaded, &options).unwrap_err().to_string(), expected);
+    }
+
+    #[test]
+    fn cluster_and_user_override_inside_a_context() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = with(|o| {
+            o.cluster = Some("two".into());
+            o.user = Some("bob".into());
+        });
+        let chosen = choose(&load(&options, &files(dir.path())).unwrap(), &options).unwrap();
+        assert_eq!(chosen.context.as_deref(), Some("dev"));
+        assert_eq!(chosen.cluster_name.as_deref(), Some("two"));
+        assert_eq!(chosen.user_name.as_deref(), Some("bob"));
+    }
+
+    fn chosen(contents: &[&str], options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
+        let dir = tempfile::tempdir().unwrap();
+        let put = |(i, content): (usize, &&str)| {
+            let path = dir.path().join(i.to_string());
+            std::fs::write(&path, content).unwrap();
+            path
+        };
+        let kubeconfig = Some(contents.iter().enumerate().map(put).collect());
+        choose(&load(options, &Environment { kubeconfig, ..Environment::default() })?, options)
+    }
+
+    #[test]
+    fn empty_values_are_ignored() {
+        let first = "{current-context: '', clusters: null, contexts: [{name: prod, context: {user: ''}}]}";
+        assert_eq!(chosen(&[first, ONE], &ConnectOptions::default()).unwrap().context.as_deref(), Some("dev"));
+        let empty = ONE.replace("user: ann", "user: ''").replace("certificate-authority: ca.crt", "proxy-url: ''");
+        let chosen = chosen(&[&empty.replace("https:", "http:")], &ConnectOptions::default()).unwrap();
+        assert_eq!((chosen.user_name, chosen.cluster.proxy_url), (None, None));
+    }
+
+    #[test]
+    fn invalid_entries_fail_only_when_used() {
+        let broken = "
+- {name: eve, user: {token: [s3cret], exec: {interactiveMode: Sometimes}}}
+- {name: bob, user: s3cret}
+- {name: joe, user: {exec: {args: null, env: null, command: ./login, provideClusterInfo: null}}}
+- {name: nobody}
+";
+        let text = format!("{}{broken}", ONE.trim_end())
+            .replace("clusters:", "- {name: empty}\nclusters:\n- {name: bad, cluster: {server: 5}}");
+        assert_eq!(chosen(&[&text], &ConnectOptions::default()).unwrap().user_name.as_deref(), Some("ann"));
+        let joe = chosen(&[&text], &with(|o| o.user = Some("joe".into()))).unwrap();
+        assert!(Path::new(&joe.user.exec.unwrap().command.unwrap()).is_absolute());
+
+        let refused = |options: &ConnectOptions| chosen(&[&text], options).unwrap_err().to_string();
+        for user in ["eve", "bob"] {
+            let error = refused(&with(|o| o.user = Some(user.into())));
+            assert!(error.starts_with(&format!("user \"{user}\" in kubeconfig ")), "{error}");
+            assert!(error.contains(" is not valid: expected ") && !error.contains("s3cret"), "{error}");
+        }
+        let error = refused(&with(|o| o.context = Some("empty".into())));
+        assert_eq!(error, "the cluster of context \"empty\" is not set");
+    }
+
+    #[test]
+    fn unneeded_entries_may_be_missing() {
+        let dangling = ONE.replace("user: ann", "user: gone");
+        assert!(matches!(
+            chosen(&[&dangling], &ConnectOptions::default()),
+            Err(ConnectError::Unknown { what: "user", .. })
+        ));
+        let plain = with(|o| o.server = Some("http://127.0.0.1:1".into()));
+        assert!(chosen(&[&dangling], &plain).unwrap().user.token.is_none());
+        assert!(
+            chosen(&[&dangling.replace("cluster: one", "cluster: gone")], &plain).unwrap().cluster.server.is_none()
+        );
+        let named = with(|o| (o.server, o.user) = (Some("http://127.0.0.1:1".into()), Some("gone".into())));
+        assert!(chosen(&[ONE], &named).is_err());
+    }
+
+    fn sentence(content: Option<&str>) -> String {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config");
+        if let Some(content) = content {
+            std::fs::write(&path, content).unwrap();
+        }
+        let options = with(|o| o.kubeconfig = Some(path.clone()));
+        let result = load(&options, &Environment::default()).and_then(|loaded| choose(&loaded, &options));
+        result.unwrap_err().to_string().replace(&path.display().to_string(), "FILE")
+    }
+
+    #[test]
+    fn invalid_files_give_one_line_errors() {
+        assert_eq!(sentence(None), "kubeconfig FILE does not exist");
+        assert_eq!(sentence(Some("")), "no current context is set in FILE; pass --context (known contexts: none)");
+        let invalid = sentence(Some("clusters: [oops"));
+        assert!(invalid.starts_with("kubeconfig FILE is not valid: ") && !invalid.contains('\n'), "{invalid}");
+        let no_current = ONE.replace("current-context: dev", "");
+        assert_eq!(
+            sentence(Some(&no_current)),
+            "no current context is set in FILE; pass --context (known contexts: broken, dev)"
+        );
+    }
+
+    #[test]
+    fn a_directory_is_reported_as_such() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = with(|o| o.kubeconfig = Some(dir.path().to_owned()));
+        let error = load(&options, &Environment::default()).unwrap_err().to_string();
+        assert_eq!(error, format!("kubeconfig {} is a directory, not a file", dir.path().display()));
+    }
+
+    #[test]
+    fn a_token_in_a_broken_file_is_not_shown() {
+        let shown = sentence(Some("users:\n- name: a\n  user: {token: s3cret, token: s3cret"));
+        assert!(!shown.contains("s3cret"), "{shown}");
+    }
+
+    #[test]
+    fn a_server_alone_needs_no_kubeconfig() {
+        let options = with(|o| o.server = Some("http://127.0.0.1:1".into()));
+        let loaded = load(&options, &Environment::default()).unwrap();
+        assert!(choose(&loaded, &options).unwrap().context.is_none());
+        let none = ConnectOptions::default();
+        assert!(matches!(choose(&loaded, &none), Err(ConnectError::NoKubeconfig)));
+    }
+}

@@ -1,0 +1,119 @@
+//! The named contexts, clusters and users of a kubeconfig. An entry is parsed only when it is used.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::connection::ConnectError;
+use crate::core::did_you_mean::nearest;
+
+#[derive(Deserialize)]
+pub struct NamedEntry {
+    pub name: String,
+    #[serde(alias = "context", alias = "cluster", alias = "user")]
+    pub entry: Option<Value>,
+}
+
+/// Unparsed entries of one kind, by name.
+#[derive(Debug, Default)]
+pub struct KubeconfigEntries(BTreeMap<String, Entry>);
+
+#[derive(Debug)]
+struct Entry {
+    content: Value,
+    file: PathBuf,
+}
+
+/// Maximum number of names listed in an error message.
+const LISTED_NAMES: usize = 12;
+
+impl KubeconfigEntries {
+    pub fn add(&mut self, named: Option<Vec<NamedEntry>>, file: &Path) {
+        for NamedEntry { name, entry } in named.into_iter().flatten() {
+            self.0.entry(name).or_insert(Entry { content: entry.unwrap_or_default(), file: file.to_owned() });
+        }
+    }
+
+    /// The names, sorted.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// Parses an entry. A missing entry yields the default unless it is `required`.
+    pub fn find<T: DeserializeOwned + Default>(
+        &self,
+        what: &'static str,
+        name: &str,
+        required: bool,
+    ) -> Result<T, ConnectError> {
+        let Some(entry) = self.0.get(name) else {
+            let unknown = || ConnectError::Unknown { what, name: name.to_owned(), known: self.known_names(name) };
+            return if required { Err(unknown()) } else { Ok(T::default()) };
+        };
+        let content = normalize(entry.content.clone(), entry.file.parent().unwrap_or(Path::new("")));
+        serde_json::from_value(content).map_err(|error| {
+            // The text before "expected" may quote a token.
+            let reason = error.to_string();
+            let reason = reason.rsplit_once("expected ").map_or("it cannot be read", |(_, expected)| expected);
+            let reason = format!("expected {reason}");
+            ConnectError::BadEntry { what, name: name.to_owned(), path: entry.file.clone(), reason }
+        })
+    }
+
+    /// The names for an error message. A long list is truncated and starts with the closest match to `like`.
+    pub fn known_names(&self, like: &str) -> String {
+        let mut names: Vec<&str> = self.names().collect();
+        let more = names.len().saturating_sub(LISTED_NAMES);
+        match more {
+            0 if names.is_empty() => "none".to_owned(),
+            0 => names.join(", "),
+            _ => {
+                let near = nearest(like, names.iter().copied());
+                names.sort_by_key(|name| Some(*name) != near);
+                format!("{} and {more} more", names[..LISTED_NAMES].join(", "))
+            }
+        }
+    }
+}
+
+/// Drops empty fields and resolves relative paths against the kubeconfig's directory.
+fn normalize(content: Value, folder: &Path) -> Value {
+    let Value::Object(mut fields) = content else {
+        return if content.is_null() { Value::Object(serde_json::Map::new()) } else { content };
+    };
+    fields.retain(|_, value| !value.is_null() && value != "");
+    for name in ["certificate-authority", "client-certificate", "client-key", "tokenFile"] {
+        if let Some(Value::String(path)) = fields.get_mut(name) {
+            *path = folder.join(&path).display().to_string();
+        }
+    }
+    for name in ["exec", "auth-provider"] {
+        if let Some(Value::Object(fields)) = fields.get_mut(name) {
+            fields.retain(|_, value| !value.is_null());
+        }
+    }
+    // A command without a path separator is resolved through $PATH.
+    if let Some(Value::String(command)) = fields.get_mut("exec").and_then(|exec| exec.get_mut("command"))
+        && command.contains(std::path::MAIN_SEPARATOR)
+    {
+        *command = folder.join(&command).display().to_string();
+    }
+    Value::Object(fields)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_truncated_list_starts_with_the_closest_name() {
+        let mut entries = KubeconfigEntries::default();
+        let names = (0..40).map(|i| format!("team-{i:02}")).chain(["prod-eu".to_owned(), "prod-us".to_owned()]);
+        entries.add(Some(names.map(|name| NamedEntry { name, entry: None }).collect()), Path::new("config"));
+        let known = entries.known_names("prd-eu");
+        assert!(known.starts_with("prod-eu, ") && known.ends_with(" and 30 more"), "{known}");
+    }
+}

@@ -1,0 +1,102 @@
+//! Request concurrency limits and retry delays.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use http::header::{HeaderMap, RETRY_AFTER};
+use http::{Request, Response, StatusCode};
+use kube::client::Body;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use crate::core::backoff::Backoff;
+
+/// Maximum number of in-flight requests per process, excluding watches.
+const MAX_IN_FLIGHT: usize = 100;
+/// Cap on `Retry-After`, which may be as long as a day. API Priority and Fairness never sends more than this.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(32);
+/// Between read attempts, which share a 30 s deadline.
+const READ_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(5) };
+/// How long reads are limited to two at a time after a 429. If all retried together, API Priority and Fairness would
+/// keep rejecting them and increase its delay.
+const THROTTLE_PERIOD: Duration = Duration::from_mins(1);
+
+pub(crate) struct ConcurrencyLimiter {
+    all: Semaphore,
+    throttled: Semaphore,
+    /// When a read last got a 429.
+    throttled_at: Mutex<Option<Instant>>,
+}
+
+impl ConcurrencyLimiter {
+    pub(crate) const fn new() -> Self {
+        Self {
+            all: Semaphore::const_new(MAX_IN_FLIGHT),
+            throttled: Semaphore::const_new(2),
+            throttled_at: Mutex::new(None),
+        }
+    }
+
+    /// Runs one attempt once a permit is available.
+    pub(crate) async fn run<B, E>(
+        &self,
+        is_read: bool,
+        call: impl Future<Output = Result<Response<B>, E>>,
+    ) -> Result<Response<B>, E> {
+        let refused = || self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_careful = is_read && refused().is_some_and(|at| at.elapsed() < THROTTLE_PERIOD);
+        // Acquire in this order, so that throttled reads do not hold permits that patches need.
+        let _careful = if is_careful { self.throttled.acquire().await.ok() } else { None };
+        let _turn = self.all.acquire().await;
+        let response = call.await?;
+        if is_read && response.status() == StatusCode::TOO_MANY_REQUESTS {
+            *refused() = Some(Instant::now());
+        }
+        Ok(response)
+    }
+}
+
+/// Lease and record requests bypass the limiter, because a run cannot proceed without them.
+pub(crate) fn bypasses_limiter(request: &Request<Body>) -> bool {
+    ["/leases/", "/configmaps/"].iter().any(|part| request.uri().path().contains(part))
+}
+
+/// Retryable statuses: throttling, an API server restart, or an etcd leader change.
+pub(crate) const fn is_retryable(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 429 | 500 | 502 | 503 | 504)
+}
+
+/// The longer of `Retry-After` and [`READ_BACKOFF`], capped at the backoff's maximum.
+pub(crate) fn retry_delay(headers: &HeaderMap, attempt: u32) -> Duration {
+    retry_after(headers).clamp(READ_BACKOFF.delay(attempt - 1), READ_BACKOFF.max)
+}
+
+/// The `Retry-After` delay, or zero if absent.
+pub(crate) fn retry_after(headers: &HeaderMap) -> Duration {
+    let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+    Duration::from_secs(seconds.unwrap_or_default()).min(MAX_RETRY_AFTER)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Seconds taken by ten concurrent reads that each return `status` after one second.
+    async fn seconds(turns: &ConcurrencyLimiter, status: u16) -> u64 {
+        let begun = Instant::now();
+        let read = || async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            Response::builder().status(status).body(())
+        };
+        futures::future::join_all((0..10).map(|_| turns.run(true, read()))).await;
+        begun.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_are_throttled_for_a_while_after_a_429() {
+        let turns = ConcurrencyLimiter::new();
+        assert_eq!([seconds(&turns, 503).await, seconds(&turns, 429).await, seconds(&turns, 200).await], [1, 1, 5]);
+        tokio::time::advance(THROTTLE_PERIOD).await;
+        assert_eq!(seconds(&turns, 200).await, 1);
+    }
+}

@@ -1,0 +1,506 @@
+//! Request middleware: headers, deadlines, read retries, credential refresh on 401, warnings, tracing and clock skew.
+//! All clients of a connection share one [`Middleware`]. Must not read a kubeconfig or print.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use http::header::{CONTENT_TYPE, DATE, HeaderMap, HeaderName, HeaderValue, USER_AGENT, WARNING};
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use jiff::{SignedDuration, Timestamp};
+use kube::client::Body;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::Instant;
+use tower::BoxError;
+
+use super::auth_grace::AuthGrace;
+use super::connection::{ConnectError, Invocation};
+use super::limiter::{ConcurrencyLimiter, bypasses_limiter, is_retryable, retry_delay};
+use super::response_cache;
+use super::warnings;
+use crate::cluster::cache::ttl_cache::TtlCache;
+use crate::cluster::errors::{self, RequestError};
+use crate::cluster::wire::protobuf::{self, PROTOBUF};
+
+/// Builds a new client from the current kubeconfig.
+pub type Rebuild = Box<dyn Fn() -> BoxFuture<'static, Result<kube::Client, ConnectError>> + Send + Sync>;
+
+/// A callback.
+pub type Hook<T> = Arc<dyn Fn(&T) + Send + Sync>;
+
+/// Callbacks for request side effects. They may be called from any task and must not block.
+#[derive(Clone, Default)]
+pub struct Hooks {
+    /// Called once for each distinct `Warning` header.
+    pub warning: Option<Hook<str>>,
+    /// Each request, for `-v=6`.
+    pub request: Option<Hook<RequestTrace>>,
+    /// Called when a credential plugin starts (true) and exits (false).
+    pub plugin: Option<Hook<bool>>,
+}
+
+/// One request as `-v=6` shows it: no headers, no bodies.
+#[derive(Clone, Debug)]
+pub struct RequestTrace {
+    pub method: String,
+    pub url: String,
+    /// `None` if there was no response.
+    pub status: Option<StatusCode>,
+    pub latency: Duration,
+}
+
+impl fmt::Display for RequestTrace {
+    /// kubectl's format: `GET https://host/path 200 OK in 12 milliseconds`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let status = self.status.map_or_else(|| "no response".to_owned(), |status| status.to_string());
+        write!(f, "{} {} {status} in {} milliseconds", self.method, self.url, self.latency.as_millis())
+    }
+}
+
+/// A client's deadline and retry behavior; see the fields of [`super::connection::Connection`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientMode {
+    Read,
+    Write,
+    Watch,
+}
+
+/// The current client. `generation` increases with each credential refresh.
+#[derive(Clone)]
+struct CurrentClient {
+    client: kube::Client,
+    generation: u64,
+}
+
+/// State shared by all clients of a connection.
+pub struct Middleware {
+    server: String,
+    /// The proxy, if any, for connection errors.
+    proxy: Option<String>,
+    base: RwLock<CurrentClient>,
+    rebuild: Option<Rebuild>,
+    /// Locked during a credential refresh. Holds the time of the last unsuccessful one.
+    renewal: tokio::sync::Mutex<Option<Instant>>,
+    request_timeout: Option<Duration>,
+    headers: RwLock<HeaderMap>,
+    hooks: Hooks,
+    seen_warnings: Mutex<BTreeSet<String>>,
+    clock_skew: Mutex<Option<SignedDuration>>,
+    limiter: ConcurrencyLimiter,
+    auth_grace: AuthGrace,
+    /// The response cache, enabled only for fleets.
+    response_cache: OnceLock<TtlCache<String, Response<Body>>>,
+}
+
+/// Cooldown after an unsuccessful refresh, so that 1,000 rejected requests do not run the credential plugin 1,000
+/// times.
+const RENEWAL_COOLDOWN: Duration = Duration::from_secs(30);
+/// Maximum number of attempts for a read.
+const READ_ATTEMPTS: u32 = 6;
+
+const KUBECTL_COMMAND: HeaderName = HeaderName::from_static("kubectl-command");
+const KUBECTL_SESSION: HeaderName = HeaderName::from_static("kubectl-session");
+
+impl Middleware {
+    pub(crate) fn new(
+        (server, proxy): (String, Option<String>),
+        client: kube::Client,
+        request_timeout: Option<Duration>,
+        invocation: Invocation,
+        rebuild: Option<Rebuild>,
+    ) -> Arc<Self> {
+        let mut headers = HeaderMap::new();
+        let agent = concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION"));
+        headers.insert(USER_AGENT, HeaderValue::from_static(agent));
+        set_header(&mut headers, KUBECTL_COMMAND, &invocation.command);
+        set_header(&mut headers, KUBECTL_SESSION, &invocation.session);
+        Arc::new(Self {
+            server,
+            proxy,
+            base: RwLock::new(CurrentClient { client, generation: 0 }),
+            rebuild,
+            renewal: tokio::sync::Mutex::new(None),
+            request_timeout,
+            headers: RwLock::new(headers),
+            hooks: invocation.hooks,
+            seen_warnings: Mutex::default(),
+            clock_skew: Mutex::default(),
+            limiter: ConcurrencyLimiter::new(),
+            auth_grace: AuthGrace::default(),
+            response_cache: OnceLock::new(),
+        })
+    }
+
+    /// Creates a client that uses this middleware.
+    pub(crate) fn client(self: &Arc<Self>, mode: ClientMode, namespace: &str) -> kube::Client {
+        let link = Arc::clone(self);
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let link = Arc::clone(&link);
+            async move { link.call(mode, request).await }
+        });
+        kube::Client::new(service, namespace)
+    }
+
+    pub(crate) fn valid_until(&self) -> Option<Timestamp> {
+        *self.current().client.valid_until()
+    }
+
+    pub(crate) fn clock_skew(&self) -> Option<SignedDuration> {
+        *self.clock_skew.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_session(&self, session: &str) {
+        let mut headers = self.headers.write().unwrap_or_else(PoisonError::into_inner);
+        set_header(&mut headers, KUBECTL_SESSION, session);
+    }
+
+    /// Refreshes the credentials of all clients.
+    pub(crate) async fn rebuild(&self) -> Result<(), ConnectError> {
+        let _one_at_a_time = self.renewal.lock().await;
+        self.replace().await
+    }
+
+    async fn replace(&self) -> Result<(), ConnectError> {
+        let rebuild = self.rebuild.as_ref().ok_or(ConnectError::NotRebuildable)?;
+        let client = rebuild().await?;
+        let mut base = self.base.write().unwrap_or_else(PoisonError::into_inner);
+        *base = CurrentClient { client, generation: base.generation + 1 };
+        Ok(())
+    }
+
+    fn current(&self) -> CurrentClient {
+        self.base.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Enables the response cache.
+    pub(crate) fn enable_response_cache(&self) {
+        self.response_cache.get_or_init(TtlCache::default);
+    }
+
+    /// Serves a request from the response cache, or sends it.
+    async fn call(self: &Arc<Self>, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+        let shared = self.response_cache.get().filter(|_| mode == ClientMode::Read);
+        match shared.and_then(|shared| Some((shared, response_cache::cache_key(&request)?))) {
+            Some((shared, question)) => {
+                shared
+                    .get_or_load(
+                        question,
+                        response_cache::ttl(&request),
+                        response_cache::clone_cacheable,
+                        self.send_authenticated(mode, request),
+                    )
+                    .await
+            }
+            None => self.send_authenticated(mode, request).await,
+        }
+    }
+
+    /// Sends a request, refreshing credentials if they have expired or are rejected.
+    async fn send_authenticated(
+        self: &Arc<Self>,
+        mode: ClientMode,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, BoxError> {
+        {
+            let headers = self.headers.read().unwrap_or_else(PoisonError::into_inner);
+            request.headers_mut().extend(headers.clone());
+        }
+        if self.is_expired() {
+            run_as_task(Arc::clone(self).renew_expired()).await?;
+        }
+        let generation = self.current().generation;
+        let again = clone_request(&request);
+        let response = self.send_with_deadline(mode, request).await?;
+        if response.status() == StatusCode::UNAUTHORIZED
+            && let Some(again) = again
+            && run_as_task(Arc::clone(self).renew_after_401(generation)).await??
+        {
+            // An unauthenticated request has no effect, so resending is safe for every verb.
+            let response = self.send_with_deadline(mode, again).await?;
+            if response.status() == StatusCode::UNAUTHORIZED {
+                let link = Arc::clone(self);
+                run_as_task(async move { *link.renewal.lock().await = Some(Instant::now()) }).await?;
+            }
+            return Ok(response);
+        }
+        Ok(response)
+    }
+
+    fn is_expired(&self) -> bool {
+        self.rebuild.is_some() && self.valid_until().is_some_and(|end| Timestamp::now() >= end)
+    }
+
+    /// Refreshes only after expiry, because each refresh may prompt the user. A request that races the expiry gets a
+    /// 401 and is resent.
+    async fn renew_expired(self: Arc<Self>) {
+        let mut failed = self.renewal.lock().await;
+        if !self.is_expired() || failed.is_some_and(|at| at.elapsed() < RENEWAL_COOLDOWN) {
+            return;
+        }
+        // By the server's clock the old credentials may still be valid. If not, the 401 reports the error.
+        let renewed = self.replace().await.is_ok() && !self.is_expired();
+        *failed = (!renewed).then(Instant::now);
+    }
+
+    /// Refreshes after a 401. Returns whether the credentials are now newer than the rejected generation.
+    async fn renew_after_401(self: Arc<Self>, refused: u64) -> Result<bool, BoxError> {
+        if self.rebuild.is_none() {
+            return Ok(false);
+        }
+        let mut failed = self.renewal.lock().await;
+        if failed.is_some_and(|at| at.elapsed() < RENEWAL_COOLDOWN) {
+            return Ok(false);
+        }
+        if self.current().generation > refused {
+            return Ok(true);
+        }
+        match self.replace().await {
+            Ok(()) => Ok(true),
+            Err(error) => {
+                *failed = Some(Instant::now());
+                Err(RequestError::Credentials { reason: errors::chain(&error) }.into())
+            }
+        }
+    }
+
+    /// Applies the deadline, which covers the whole response body. Streams are exempt.
+    async fn send_with_deadline(&self, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+        let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+        if is_stream(&request) {
+            let response = self.send(request).await?;
+            return self.reject_web_page(response, &method, &path);
+        }
+        let Some(limit) = self.request_timeout else {
+            return self.send_with_retries(mode, request, None).await;
+        };
+        let deadline = Instant::now() + limit;
+        tokio::select! {
+            // Check the deadline first: a process that was suspended past it must not send a stale request.
+            biased;
+            () = tokio::time::sleep_until(deadline) => {
+                let (server, method) = (self.server.clone(), method.to_string());
+                Err(RequestError::Timeout { server, method, path, after: limit }.into())
+            }
+            response = self.send_with_retries(mode, request, Some(deadline)) => response,
+        }
+    }
+
+    async fn send_with_retries(
+        &self,
+        mode: ClientMode,
+        mut request: Request<Body>,
+        deadline: Option<Instant>,
+    ) -> Result<Response<Body>, BoxError> {
+        let is_limited = !bypasses_limiter(&request);
+        let is_idempotent = mode == ClientMode::Read && (request.method() == Method::GET || is_review(&request));
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            let again = clone_request(&request).filter(|_| is_idempotent && attempt < READ_ATTEMPTS);
+            let once = Box::pin(self.attempt_once(request));
+            // Queueing counts toward the deadline, so a stale request is never sent.
+            let outcome = if is_limited { self.limiter.run(is_idempotent, once).await } else { once.await };
+            let pause = match &outcome {
+                Ok(response) if is_retryable(response.status()) => retry_delay(response.headers(), attempt),
+                // An unreachable server is reported immediately; a broken connection is retried.
+                Err(error)
+                    if matches!(
+                        error.downcast_ref(),
+                        Some(RequestError::ConnectionLost { .. } | RequestError::Restarting { .. })
+                    ) =>
+                {
+                    retry_delay(&HeaderMap::new(), attempt)
+                }
+                Ok(_) | Err(_) => return outcome,
+            };
+            match again {
+                // If the retry would pass the deadline, return the server's response rather than a timeout.
+                Some(next) if deadline.is_none_or(|deadline| Instant::now() + pause < deadline) => {
+                    tokio::time::sleep(pause).await;
+                    request = next;
+                }
+                _ => return outcome,
+            }
+        }
+    }
+
+    /// Makes one attempt and reads the whole response body.
+    async fn attempt_once(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+        let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+        let response = self.send(request).await?;
+        let response = self.reject_web_page(response, &method, &path)?;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(response);
+        }
+        let (parts, body) = response.into_parts();
+        let lost = |reason: String| {
+            let (server, method, path) = (self.server.clone(), method.to_string(), path.clone());
+            RequestError::ConnectionLost { server, method, path, reason }
+        };
+        let bytes = body.collect().await.map_err(|error| lost(errors::root_cause(&error)))?.to_bytes();
+        // Some login pages have the wrong content type. No Kubernetes response starts with `<`.
+        if bytes.trim_ascii_start().starts_with(b"<") {
+            return Err(self.web_page(parts.status, &method, &path));
+        }
+        if !is_complete(&parts, &bytes) {
+            return Err(lost("the response is truncated".to_owned()).into());
+        }
+        Ok(Response::from_parts(parts, Body::from(bytes)))
+    }
+
+    /// Sends once and processes the response headers.
+    async fn send(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let client = self.current().client;
+        let (started, sent_at) = (Instant::now(), Timestamp::now());
+        let result = client.send(request).await;
+        let latency = started.elapsed();
+        if let Some(hook) = &self.hooks.request {
+            let target = uri.path_and_query().map_or("/", |target| target.as_str().trim_end_matches('?'));
+            hook(&RequestTrace {
+                method: method.to_string(),
+                url: format!("{}{target}", self.server),
+                status: result.as_ref().ok().map(Response::status),
+                latency,
+            });
+        }
+        let response = result.map_err(|error| self.classify_error(error, &method, uri.path()))?;
+        if self.auth_grace.is_transient_rejection(response.status()) {
+            return Err(RequestError::Restarting { server: self.server.clone() }.into());
+        }
+        self.note_date(response.headers(), sent_at, latency);
+        self.note_warnings(response.headers());
+        Ok(response)
+    }
+
+    fn classify_error(&self, error: kube::Error, method: &Method, path: &str) -> BoxError {
+        let kube::Error::Service(inner) = error else { return error.into() };
+        if let Some(auth) = inner.downcast_ref::<kube::client::AuthError>() {
+            return RequestError::Credentials { reason: errors::credentials(auth) }.into();
+        }
+        let Some(transport) = inner.downcast_ref::<hyper_util::client::legacy::Error>() else {
+            // Either already a `RequestError`, or an error from a non-network transport.
+            if inner.is::<RequestError>() {
+                return inner;
+            }
+            let (server, reason) = (self.server.clone(), errors::root_cause(inner.as_ref()));
+            return RequestError::ConnectionLost { server, method: method.to_string(), path: path.to_owned(), reason }
+                .into();
+        };
+        let (server, reason) = (self.server.clone(), errors::root_cause(transport));
+        if transport.is_connect() {
+            self.auth_grace.mark_unreachable();
+            let through = self.proxy.as_ref().map(|proxy| format!(" through the proxy {proxy}"));
+            return RequestError::Unreachable { server: server + &through.unwrap_or_default(), reason }.into();
+        }
+        let (method, path) = (method.to_string(), path.to_owned());
+        RequestError::ConnectionLost { server, method, path, reason }.into()
+    }
+
+    fn reject_web_page(
+        &self,
+        response: Response<Body>,
+        method: &Method,
+        path: &str,
+    ) -> Result<Response<Body>, BoxError> {
+        let status = response.status();
+        if status.is_redirection() {
+            // The location is not shown, because it may contain a session token.
+            let (server, method, path) = (self.server.clone(), method.to_string(), path.to_owned());
+            return Err(RequestError::Redirect { server, method, path, status: status.as_u16() }.into());
+        }
+        let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+        if kind.to_ascii_lowercase().starts_with("text/html") {
+            return Err(self.web_page(status, method, path));
+        }
+        Ok(response)
+    }
+
+    fn web_page(&self, status: StatusCode, method: &Method, path: &str) -> BoxError {
+        let title = status.canonical_reason().map_or_else(String::new, |reason| format!(" {reason}"));
+        let (method, path) = (method.to_string(), path.to_owned());
+        RequestError::WebPage { server: self.server.clone(), method, path, status: status.as_u16(), title }.into()
+    }
+
+    fn note_warnings(&self, headers: &HeaderMap) {
+        let Some(hook) = &self.hooks.warning else { return };
+        let values = headers.get_all(WARNING).iter().filter_map(|value| value.to_str().ok());
+        for text in values.flat_map(warnings::parse_warnings) {
+            let text = errors::one_line(&text);
+            let new = self.seen_warnings.lock().unwrap_or_else(PoisonError::into_inner).insert(text.clone());
+            if new {
+                hook(&text);
+            }
+        }
+    }
+
+    /// The `Date` header is truncated to seconds, so half a second is added.
+    fn note_date(&self, headers: &HeaderMap, sent_at: Timestamp, latency: Duration) {
+        let date = headers.get(DATE).and_then(|date| date.to_str().ok());
+        let server = date.and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
+        let half = SignedDuration::try_from(latency / 2);
+        if let (Some(server), Ok(half)) = (server, half) {
+            let skew = (server.timestamp() + SignedDuration::from_millis(500)).duration_since(sent_at + half);
+            *self.clock_skew.lock().unwrap_or_else(PoisonError::into_inner) = Some(skew);
+        }
+    }
+}
+
+/// Runs `work` as its own task, so that it progresses while the caller is not polled: the caller may be waiting for a
+/// request that is blocked on `work`. Dropping the future aborts the task.
+async fn run_as_task<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T, JoinError> {
+    JoinSet::from_iter([work]).join_next().await.expect("the set has one task")
+}
+
+/// Sets a header, or removes it if the value is empty or invalid.
+fn set_header(headers: &mut HeaderMap, name: HeaderName, text: &str) {
+    match HeaderValue::from_str(text) {
+        Ok(value) if !text.is_empty() => headers.insert(name, value),
+        _ => headers.remove(name),
+    };
+}
+
+/// Clones a request, unless its body is a stream.
+fn clone_request(request: &Request<Body>) -> Option<Request<Body>> {
+    let mut copy = Request::new(request.body().try_clone()?);
+    *copy.method_mut() = request.method().clone();
+    *copy.uri_mut() = request.uri().clone();
+    *copy.headers_mut() = request.headers().clone();
+    *copy.extensions_mut() = request.extensions().clone();
+    Some(copy)
+}
+
+/// Whether the response is a stream. Streams have no deadline on any client.
+pub(crate) fn is_stream(request: &Request<Body>) -> bool {
+    let query = request.uri().query().unwrap_or_default();
+    let asks = |name: &str| {
+        query.split('&').any(|pair| {
+            pair.split_once('=').is_some_and(|(key, value)| key == name && (value == "true" || value == "1"))
+        })
+    };
+    asks("watch") || asks("follow") || request.headers().contains_key(http::header::UPGRADE)
+}
+
+/// Whether the request is an authentication or authorization review. These are not persisted, so they can be retried.
+fn is_review(request: &Request<Body>) -> bool {
+    let path = request.uri().path();
+    request.method() == Method::POST
+        && (path.starts_with("/apis/authorization.k8s.io/") || path.starts_with("/apis/authentication.k8s.io/"))
+}
+
+/// Whether a JSON or protobuf body is complete rather than truncated.
+fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
+    let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let ends = match kind {
+        kind if kind.starts_with("application/json") => bytes.trim_ascii_end().ends_with(b"}"),
+        kind if kind.starts_with(PROTOBUF) => protobuf::has_complete_object(bytes),
+        _ => true,
+    };
+    ends || bytes.is_empty()
+}
+
+#[cfg(test)]
+mod tests;

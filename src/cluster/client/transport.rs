@@ -1,0 +1,159 @@
+//! The HTTP transport. It uses HTTP/2 where available, so that all patches share one connection and watches share
+//! another. kube's own client supports only HTTP/1.1, but still supplies the credentials and headers.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures::FutureExt as _;
+use http::{HeaderValue, Request, Uri};
+use hyper::body::Incoming;
+use hyper::rt::{Read, Write};
+use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
+use hyper_util::client::legacy::connect::{Connection, HttpConnector};
+use hyper_util::client::legacy::{Client as HyperClient, Error as HyperError};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use kube::client::{Body, ConfigExt as _};
+use kube::{Client, Config};
+use tower::{BoxError, Service, ServiceBuilder, ServiceExt as _};
+use tower_http::decompression::DecompressionLayer;
+
+use super::middleware::is_stream;
+use super::{proxy, tls};
+
+/// HTTP/2 keep-alive interval and timeout. A dead connection is detected within their sum.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(3);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Flow-control windows. A busy watch must not use up the window of other streams.
+const STREAM_WINDOW: u32 = 1 << 20;
+const CONNECTION_WINDOW: u32 = 8 << 20;
+
+/// Builds a client from a config with resolved credentials. Blocks on file reads and on a legacy auth provider's
+/// command.
+pub(crate) fn client(config: &Config, http2: bool) -> kube::Result<Client> {
+    let mut direct = HttpConnector::new();
+    direct.enforce_http(false);
+    direct.set_nodelay(true);
+    direct.set_connect_timeout(config.connect_timeout);
+    match &config.proxy_url {
+        None => client_with_connector(direct, config, http2),
+        Some(proxy) => match proxy.scheme_str() {
+            Some("socks5") => client_with_connector(SocksV5::new(proxy.clone(), direct), config, http2),
+            Some("http") => client_with_connector(tunnel(proxy, direct), config, http2),
+            Some("https") => {
+                let secure = HttpsConnectorBuilder::new().with_tls_config(tls(config)?).https_or_http();
+                client_with_connector(tunnel(proxy, secure.enable_http1().wrap_connector(direct)), config, http2)
+            }
+            _ => Err(kube::Error::ProxyProtocolUnsupported { proxy_url: Box::new(proxy.clone()) }),
+        },
+    }
+}
+
+fn tunnel<C>(proxy: &Uri, connector: C) -> Tunnel<C> {
+    let tunnel = Tunnel::new(proxy.clone(), connector);
+    match proxy::credentials(proxy)
+        .and_then(|pair| HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(pair))).ok())
+    {
+        Some(header) => tunnel.with_auth(header),
+        None => tunnel,
+    }
+}
+
+fn client_with_connector<C>(connector: C, config: &Config, http2: bool) -> kube::Result<Client>
+where
+    C: Service<Uri> + Clone + Send + Sync + 'static,
+    C::Response: Connection + Read + Write + Send + Unpin + 'static,
+    C::Future: Send + 'static,
+    C::Error: Into<BoxError>,
+{
+    // WebSocket upgrades require HTTP/1.1.
+    let tls = if config.cluster_url.scheme_str() == Some("http") {
+        // Plain HTTP must also work on a machine without CA certificates.
+        rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()
+    } else {
+        tls(config)?
+    };
+    let upgrading = hyper(connector.clone(), &tls, config, false)?;
+    let usual = if http2 { hyper(connector.clone(), &tls, config, true)? } else { upgrading.clone() };
+    // Watches get their own connection. Queued behind many responses, a watch falls behind and the server closes it.
+    let streaming = if http2 { hyper(connector, &tls, config, true)? } else { upgrading.clone() };
+    let send = tower::service_fn(move |request: Request<Body>| {
+        let client = if request.headers().contains_key(http::header::UPGRADE) {
+            &upgrading
+        } else if is_stream(&request) {
+            &streaming
+        } else {
+            &usual
+        };
+        client.clone().oneshot(request)
+    });
+    let service = ServiceBuilder::new()
+        .layer(config.base_uri_layer())
+        .layer(DecompressionLayer::new().gzip(!config.disable_compression))
+        .option_layer(config.auth_layer()?)
+        .layer(config.extra_headers_layer()?)
+        .map_err(BoxError::from)
+        .service(send);
+    Ok(Client::new(service, config.default_namespace.clone()))
+}
+
+/// kube's TLS config, with kapr's server certificate verifier.
+fn tls(config: &Config) -> kube::Result<rustls::ClientConfig> {
+    let mut tls = config.rustls_client_config()?;
+    // Keep kube's verifier for system roots, and for the in-cluster CA file, which kube reloads.
+    if let Some(trusted) = &config.root_cert
+        && config.root_cert_file.is_none()
+        && !config.accept_invalid_certs
+    {
+        let trusted = trusted.iter().map(|der| der.clone().into()).collect();
+        let verifier = tls::verifier(trusted).map_err(|error| kube::Error::Service(Box::new(error)))?;
+        tls.dangerous().set_certificate_verifier(verifier);
+    }
+    Ok(tls)
+}
+
+/// Builds a connection pool that negotiates HTTP/2, or uses only HTTP/1.1.
+fn hyper<C>(
+    connector: C,
+    tls: &rustls::ClientConfig,
+    config: &Config,
+    http2: bool,
+) -> kube::Result<
+    impl Service<Request<Body>, Response = http::Response<Incoming>, Error = HyperError, Future: Send>
+    + Clone
+    + Send
+    + Sync
+    + 'static,
+>
+where
+    C: Service<Uri> + Clone + Send + Sync + 'static,
+    C::Response: Connection + Read + Write + Send + Unpin + 'static,
+    C::Future: Send + 'static,
+    C::Error: Into<BoxError>,
+{
+    let mut builder = HttpsConnectorBuilder::new().with_tls_config(tls.clone()).https_or_http();
+    if let Some(name) = &config.tls_server_name {
+        let name = name.clone().try_into().map_err(|error| kube::Error::Service(Box::new(error)))?;
+        builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
+    }
+    let builder = builder.enable_http1();
+    let secure =
+        if http2 { builder.enable_http2().wrap_connector(connector) } else { builder.wrap_connector(connector) };
+    let limit = config.connect_timeout.unwrap_or(Duration::MAX);
+    // The connect timeout includes the proxy and TLS handshakes.
+    let bounded = secure.map_future(move |connected| {
+        let within = tokio::time::timeout(limit, connected);
+        within.map(|outcome| outcome.unwrap_or_else(|passed| Err(BoxError::from(passed)))).boxed()
+    });
+    Ok(HyperClient::builder(TokioExecutor::new())
+        .timer(TokioTimer::new())
+        .pool_timer(TokioTimer::new())
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .http2_keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .http2_keep_alive_while_idle(false)
+        .http2_initial_stream_window_size(STREAM_WINDOW)
+        .http2_initial_connection_window_size(CONNECTION_WINDOW)
+        .build(bounded))
+}

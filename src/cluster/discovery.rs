@@ -1,0 +1,136 @@
+//! API server version and discovery.
+
+use std::fmt;
+
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Api;
+
+use super::errors::OperationError;
+
+/// The API server's version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServerVersion {
+    pub major: u32,
+    pub minor: u32,
+    /// The full text, such as `v1.37.2` or `v1.33.4-eks-aae39f`.
+    pub git: String,
+}
+
+/// Maximum length of the displayed version.
+const MAX_VERSION_LEN: usize = 80;
+
+impl ServerVersion {
+    /// From the fields of `/version`; some vendors write the minor as `33+`.
+    pub fn parse(major: &str, minor: &str, git: &str) -> Option<Self> {
+        let number = |text: &str| -> Option<u32> {
+            let digits: String = text.chars().take_while(char::is_ascii_digit).collect();
+            digits.parse().ok()
+        };
+        // The text is displayed, so keep only characters that occur in versions.
+        let plain = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+' | '~' | '_');
+        let git = git.chars().take_while(plain).take(MAX_VERSION_LEN).collect();
+        Some(Self { major: number(major)?, minor: number(minor)?, git })
+    }
+
+    /// Whether the version is at least `1.minor`.
+    pub fn is_at_least(&self, minor: u32) -> bool {
+        (self.major, self.minor) >= (1, minor)
+    }
+
+    /// In-place resize is enabled by default from 1.33. Earlier it was alpha, and before 1.32 it had no `resize`
+    /// subresource. [`serves_resize`] checks the server itself.
+    pub fn supports_resize(&self) -> bool {
+        self.is_at_least(33)
+    }
+
+    /// Whether a memory limit can be lowered in place (1.34). 1.33 rejects it.
+    pub fn supports_memory_limit_decrease(&self) -> bool {
+        self.is_at_least(34)
+    }
+
+    /// Whether admission, including a dry run, rejects a resize that exceeds node capacity (1.36). In earlier versions
+    /// the kubelet reports it later.
+    pub fn refuses_beyond_node_capacity(&self) -> bool {
+        self.is_at_least(36)
+    }
+
+    /// Whether `MutatingAdmissionPolicy`, which `--persist` requires, is enabled by default.
+    pub fn supports_persistence(&self) -> bool {
+        self.is_at_least(36)
+    }
+}
+
+impl fmt::Display for ServerVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.git)
+    }
+}
+
+/// Gets the server version.
+pub async fn server_version(client: &kube::Client) -> Result<ServerVersion, OperationError> {
+    const ASK: &str = "read the server version";
+    let info = client.apiserver_version().await.map_err(|error| OperationError::new(ASK, &error))?;
+    ServerVersion::parse(&info.major, &info.minor, &info.git_version).ok_or_else(|| OperationError {
+        operation: ASK.to_owned(),
+        reason: "the response is not a Kubernetes version: is this the address of an API server?".to_owned(),
+    })
+}
+
+/// Whether the server serves `pods/resize`. A feature gate can disable it in any version.
+pub async fn serves_resize(client: &kube::Client) -> Result<bool, OperationError> {
+    let list = client.list_core_api_resources("v1").await;
+    let list = list.map_err(|error| OperationError::new("discover API resources", &error))?;
+    Ok(list.resources.iter().any(|resource| resource.name == "pods/resize"))
+}
+
+/// The served versions of an API group, preferred version first. Empty if the group is not served.
+pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<String>, OperationError> {
+    let list = client.list_api_groups().await;
+    let list = list.map_err(|error| OperationError::new("discover API groups", &error))?;
+    let Some(found) = list.groups.into_iter().find(|each| each.name == group) else { return Ok(Vec::new()) };
+    let preferred = found.preferred_version.map(|version| version.version);
+    let others = found.versions.into_iter().map(|version| version.version);
+    let others = others.filter(|version| Some(version) != preferred.as_ref()).collect::<Vec<_>>();
+    Ok(preferred.into_iter().chain(others).collect())
+}
+
+/// Whether the namespace exists. `None` if the user cannot read it.
+pub async fn namespace_exists(client: &kube::Client, name: &str) -> Result<Option<bool>, OperationError> {
+    match Api::<Namespace>::all(client.clone()).get_metadata_opt(name).await {
+        Ok(found) => Ok(Some(found.is_some())),
+        Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
+        Err(error) => Err(OperationError::new(format!("read namespace {name}"), &error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case("1", "32", false, false, false)]
+    #[case("1", "33+", true, false, false)]
+    #[case("1", "34", true, true, false)]
+    #[case("1", "36", true, true, true)]
+    #[case("2", "0", true, true, true)]
+    fn features_by_version(
+        #[case] major: &str,
+        #[case] minor: &str,
+        #[case] resize: bool,
+        #[case] decrease: bool,
+        #[case] capacity: bool,
+    ) {
+        let version = ServerVersion::parse(major, minor, "v").unwrap();
+        assert_eq!(version.supports_resize(), resize);
+        assert_eq!(version.supports_memory_limit_decrease(), decrease);
+        assert_eq!(version.refuses_beyond_node_capacity(), capacity);
+        assert_eq!(version.supports_persistence(), capacity);
+    }
+
+    #[test]
+    fn an_invalid_version_is_rejected() {
+        assert_eq!(ServerVersion::parse("", "x", "v"), None);
+    }
+}

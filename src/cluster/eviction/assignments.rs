@@ -1,0 +1,71 @@
+//! The watch of the Evictions assigned to a responder, in one namespace or all.
+
+use futures::stream::BoxStream;
+use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
+use kube::runtime::watcher;
+use kube::{Api, Client, ResourceExt as _};
+
+use super::LifecycleWatchEvent;
+use super::{client, convert};
+use crate::cluster::client::connection::Connection;
+use crate::cluster::rbac::{Permission, RbacFeature, permissions_for};
+use crate::core::eviction::objects::EvictionView;
+
+/// An Eviction that names the responder.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Assignment {
+    pub namespace: Box<str>,
+    pub eviction: EvictionView,
+}
+
+/// The responder's interface to the cluster.
+pub trait Assignments {
+    /// Watches one namespace, or all if `None`. Starts with a complete list and never ends.
+    fn watch_assignments(
+        &self,
+        namespace: Option<&str>,
+        responder: &str,
+    ) -> BoxStream<'static, LifecycleWatchEvent<Assignment>>;
+}
+
+/// The kube implementation of [`Assignments`].
+#[derive(Clone)]
+pub struct KubeAssignments {
+    watch: Client,
+}
+
+impl KubeAssignments {
+    pub fn new(connection: &Connection) -> Self {
+        Self { watch: connection.watch.clone() }
+    }
+}
+
+impl Assignments for KubeAssignments {
+    fn watch_assignments(
+        &self,
+        namespace: Option<&str>,
+        responder: &str,
+    ) -> BoxStream<'static, LifecycleWatchEvent<Assignment>> {
+        let api: Api<Eviction> = match namespace {
+            Some(namespace) => Api::namespaced(self.watch.clone(), namespace),
+            None => Api::all(self.watch.clone()),
+        };
+        // The controller labels an Eviction with each of its requesters and responders.
+        let selector = format!("{responder} in (responder,requester-responder)");
+        client::changes(api, watcher::Config::default().labels(&selector), |eviction: &Eviction| {
+            let namespace = eviction.namespace().unwrap_or_default().into();
+            Some(Assignment { namespace, eviction: convert::eviction_view(eviction)? })
+        })
+    }
+}
+
+/// The permissions every responder needs, excluding those of its handler.
+pub fn responder_permissions() -> Vec<Permission> {
+    let reads = |right: &Permission| ["get", "list", "watch"].contains(&right.verb);
+    let needed = |right: &Permission| match (right.resource, right.subresource) {
+        ("pods" | "evictions", "") => reads(right),
+        ("evictions", "status") => true,
+        _ => false,
+    };
+    permissions_for(RbacFeature::Evict).into_iter().filter(needed).collect()
+}

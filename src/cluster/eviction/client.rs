@@ -1,0 +1,361 @@
+//! [`Lifecycle`] implemented with kube. The client retries reads; writes are sent once.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use futures::stream::{BoxStream, StreamExt};
+use k8s_openapi::api::lifecycle::v1alpha1::{Eviction, EvictionRequest};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::core::Status;
+use kube::runtime::WatchStreamExt as _;
+use kube::runtime::utils::Backoff;
+use kube::runtime::watcher::{self, watcher};
+use kube::{Api, Client, Resource};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::convert as views;
+use super::partial_pod;
+use super::{Lifecycle, LifecycleWatchEvent, LifecycleWriteResult, TargetPodFilter};
+use crate::cluster::cache::pod_watch::WATCH_BACKOFF;
+use crate::cluster::client::connection::Connection;
+use crate::cluster::error_class::ApiErrorClass;
+use crate::cluster::resources::pdbs::PdbList;
+use crate::cluster::resources::workloads;
+use crate::cluster::{ClusterError, WriteMode, errors};
+use crate::core::eviction::event::BudgetView;
+use crate::core::eviction::evictor::EvictResponse;
+use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
+use crate::core::eviction::requester::{CONTROLLER_MANAGER, EVICTOR_MANAGER};
+use crate::core::eviction::write::{EvictionObjectRef, ResponderReport, Write};
+use crate::core::model::workload::WorkloadRef;
+
+/// The kube-backed [`Lifecycle`] client.
+#[derive(Clone)]
+pub struct KubeLifecycle {
+    read: Client,
+    write: Client,
+    watch: Client,
+    /// The field manager for requester writes.
+    field_manager: String,
+}
+
+impl KubeLifecycle {
+    pub fn new(connection: &Connection, field_manager: &str) -> Self {
+        Self {
+            read: connection.read.clone(),
+            write: connection.write.clone(),
+            watch: connection.watch.clone(),
+            field_manager: field_manager.to_owned(),
+        }
+    }
+
+    fn evictions(&self, namespace: &str) -> Api<Eviction> {
+        Api::namespaced(self.write.clone(), namespace)
+    }
+
+    fn eviction_requests(&self, namespace: &str) -> Api<EvictionRequest> {
+        Api::namespaced(self.write.clone(), namespace)
+    }
+}
+
+impl Lifecycle for KubeLifecycle {
+    async fn is_served(&self) -> Result<bool, ClusterError> {
+        match self.read.list_api_group_resources("lifecycle.k8s.io/v1alpha1").await {
+            Ok(list) => Ok(list.resources.iter().any(|resource| resource.name == "evictions")),
+            // A missing API group returns a plain-text 404 without a reason.
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
+            Err(error) => Err(ClusterError::of("cannot discover the lifecycle API", &error)),
+        }
+    }
+
+    async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {
+        let by_controller = |handle: &EvictionObjectRef| apply(CONTROLLER_MANAGER, handle.version.is_some());
+        match write {
+            Write::CreateRequest(new) => {
+                let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
+                let request =
+                    serde_json::from_value(views::request_json(new)).expect("the JSON is a valid EvictionRequest");
+                create_result(request_result(self.eviction_requests(namespace).create(&params, &request).await))
+            }
+            Write::SetIntent { request, intent } => {
+                let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
+                let patch = Patch::Merge(views::intent_json(request, *intent));
+                request_result(self.eviction_requests(namespace).patch(&request.name, &params, &patch).await)
+            }
+            Write::DeleteRequest { request } => {
+                let preconditions = Preconditions { uid: Some(request.uid.to_string()), resource_version: None };
+                let params = DeleteParams::background().preconditions(preconditions);
+                match self.eviction_requests(namespace).delete(&request.name, &params).await {
+                    // A finalizer may delay the deletion, but the request already counts as withdrawn.
+                    Ok(_) => LifecycleWriteResult::Gone,
+                    // A conflict means that another request has the name now.
+                    Err(error) => match error_result(&error) {
+                        LifecycleWriteResult::Stale { .. } => LifecycleWriteResult::Gone,
+                        refused => refused,
+                    },
+                }
+            }
+            Write::CreateEviction(metadata) => {
+                let patch = Patch::Apply(views::metadata_json(metadata, None));
+                create_result(eviction_result(
+                    self.evictions(namespace).patch(&metadata.name, &apply(CONTROLLER_MANAGER, true), &patch).await,
+                ))
+            }
+            Write::UpdateMetadata { eviction, metadata } => {
+                let patch = Patch::Apply(views::metadata_json(metadata, Some(views::preconditions(eviction))));
+                eviction_result(self.evictions(namespace).patch(&metadata.name, &by_controller(eviction), &patch).await)
+            }
+            Write::UpdateStatus { eviction, progress } => {
+                let patch = Patch::Apply(views::status_json(eviction, progress));
+                eviction_result(
+                    self.evictions(namespace).patch_status(&eviction.name, &by_controller(eviction), &patch).await,
+                )
+            }
+            Write::UpdateRequestStatus { request, observed_generation, conditions } => {
+                let patch = Patch::Apply(views::request_status_json(request, *observed_generation, conditions));
+                request_result(
+                    self.eviction_requests(namespace)
+                        .patch_status(&request.name, &by_controller(request), &patch)
+                        .await,
+                )
+            }
+            Write::Evict(target) => LifecycleWriteResult::Evicted(self.evict(namespace, target, WriteMode::Real).await),
+            Write::Report { eviction, report } => self.report(namespace, eviction, report, EVICTOR_MANAGER).await,
+        }
+    }
+
+    async fn report(
+        &self,
+        namespace: &str,
+        eviction: &EvictionObjectRef,
+        report: &ResponderReport,
+        field_manager: &str,
+    ) -> LifecycleWriteResult {
+        let patch = Patch::Apply(views::report_json(eviction, report));
+        let params = apply(field_manager, eviction.version.is_some());
+        eviction_result(self.evictions(namespace).patch_status(&eviction.name, &params, &patch).await)
+    }
+
+    async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictResponse {
+        // kube's `evict` serializes `delete_options`, which the API server ignores, losing the precondition and dry
+        // run.
+        let mut options = json!({"preconditions": {"uid": &*target.uid.0}});
+        let mut path = format!("/api/v1/namespaces/{namespace}/pods/{}/eviction", target.name);
+        if mode == WriteMode::DryRun {
+            options["dryRun"] = json!(["All"]);
+            path.push_str("?dryRun=All");
+        }
+        let metadata = json!({"name": &*target.name, "namespace": namespace});
+        let body =
+            json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata, "deleteOptions": options});
+        let request = http::Request::post(path).header(http::header::CONTENT_TYPE, "application/json");
+        let request = request.body(body.to_string().into_bytes()).expect("object names are valid path segments");
+        match self.write.request::<Value>(request).await {
+            Ok(_) => EvictResponse::Accepted,
+            Err(kube::Error::Api(status)) => evict_refusal(&status),
+            Err(error) => EvictResponse::Refused { message: errors::explain(&error), retry_after: None },
+        }
+    }
+
+    async fn targets(&self, namespace: &str, selection: &TargetPodFilter) -> Result<Vec<TargetPod>, ClusterError> {
+        let mut params = ListParams::default().limit(500).labels(&selection.labels);
+        if let Some(name) = &selection.name {
+            params = params.fields(&format!("metadata.name={name}"));
+        }
+        list(&partial_pod::api(&self.read, namespace), params, "pods", views::target_pod).await
+    }
+
+    fn watch_targets(
+        &self,
+        namespace: &str,
+        selection: &TargetPodFilter,
+    ) -> BoxStream<'static, LifecycleWatchEvent<TargetPod>> {
+        let mut config = watcher::Config::default().labels(&selection.labels);
+        if let Some(name) = &selection.name {
+            config = config.fields(&format!("metadata.name={name}"));
+        }
+        changes(partial_pod::api(&self.watch, namespace), config, views::target_pod)
+    }
+
+    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<RequestView>> {
+        let api = Api::<EvictionRequest>::namespaced(self.watch.clone(), namespace);
+        changes(api, watcher::Config::default(), views::request_view)
+    }
+
+    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<EvictionView>> {
+        let api = Api::<Eviction>::namespaced(self.watch.clone(), namespace);
+        changes(api, watcher::Config::default(), views::eviction_view)
+    }
+
+    async fn requests(&self, namespace: &str) -> Result<Vec<RequestView>, ClusterError> {
+        let api = Api::<EvictionRequest>::namespaced(self.read.clone(), namespace);
+        list(&api, ListParams::default().limit(500), "evictionrequests", views::request_view).await
+    }
+
+    async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
+        let workload = workloads::read(&self.read, workload).await?;
+        Ok(workload.map(|workload| usize::try_from(workload.replicas).unwrap_or(usize::MAX)))
+    }
+
+    async fn budgets(
+        &self,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<Vec<BudgetView>, ClusterError> {
+        PdbList::list(&self.read, namespace).await.map(|budgets| budgets.covering(labels))
+    }
+}
+
+fn apply(manager: &str, takes_over: bool) -> PatchParams {
+    PatchParams { force: takes_over, ..PatchParams::apply(manager) }
+}
+
+/// Lists all objects of a kind, with pagination.
+pub(crate) async fn list<K, V>(
+    api: &Api<K>,
+    mut params: ListParams,
+    what: &str,
+    view: impl Fn(&K) -> Option<V>,
+) -> Result<Vec<V>, ClusterError>
+where
+    K: Clone + DeserializeOwned + Debug,
+{
+    let mut all = Vec::new();
+    loop {
+        let page = api.list(&params).await.map_err(|error| ClusterError::of(format!("cannot list {what}"), &error))?;
+        all.extend(page.items.iter().filter_map(&view));
+        match page.metadata.continue_.filter(|token| !token.is_empty()) {
+            Some(token) => params = params.continue_token(&token),
+            None => return Ok(all),
+        }
+    }
+}
+
+pub(crate) fn changes<K, V>(
+    api: Api<K>,
+    config: watcher::Config,
+    view: impl Fn(&K) -> Option<V> + Send + 'static,
+) -> BoxStream<'static, LifecycleWatchEvent<V>>
+where
+    K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
+    V: Send + 'static,
+{
+    let mut listed = Vec::new();
+    let change = move |event: watcher::Result<watcher::Event<K>>| match event {
+        Ok(watcher::Event::Init) => {
+            listed = Vec::new();
+            None
+        }
+        Ok(watcher::Event::InitApply(object)) => {
+            listed.extend(view(&object));
+            None
+        }
+        Ok(watcher::Event::InitDone) => Some(LifecycleWatchEvent::Listed(std::mem::take(&mut listed))),
+        Ok(watcher::Event::Apply(object)) => view(&object).map(LifecycleWatchEvent::Applied),
+        Ok(watcher::Event::Delete(object)) => Some(LifecycleWatchEvent::Deleted(object.meta().uid.clone()?.into())),
+        Err(error) => Some(disconnected(&error)),
+    };
+    let stream = watcher(api, config).backoff(LifecycleWatchBackoff::default()).map(change);
+    stream.filter_map(|change| async move { change }).boxed()
+}
+
+/// [`WATCH_BACKOFF`] in the form that kube takes.
+#[derive(Default)]
+struct LifecycleWatchBackoff(u32);
+
+impl Iterator for LifecycleWatchBackoff {
+    type Item = Duration;
+
+    fn next(&mut self) -> Option<Duration> {
+        let pause = WATCH_BACKOFF.delay(self.0);
+        self.0 += 1;
+        Some(pause)
+    }
+}
+
+impl Backoff for LifecycleWatchBackoff {
+    fn reset(&mut self) {
+        self.0 = 0;
+    }
+}
+
+fn disconnected<T>(error: &watcher::Error) -> LifecycleWatchEvent<T> {
+    match error {
+        watcher::Error::InitialListFailed(error)
+        | watcher::Error::WatchStartFailed(error)
+        | watcher::Error::WatchFailed(error) => {
+            let is_forbidden = matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.code == 401);
+            LifecycleWatchEvent::Disconnected { reason: errors::explain(error), is_forbidden }
+        }
+        watcher::Error::WatchError(status) => {
+            LifecycleWatchEvent::Disconnected { reason: errors::one_line(&status.message), is_forbidden: false }
+        }
+        watcher::Error::NoResourceVersion => LifecycleWatchEvent::Disconnected {
+            reason: "the list response has no resourceVersion".to_owned(),
+            is_forbidden: false,
+        },
+    }
+}
+
+fn request_result(answer: kube::Result<EvictionRequest>) -> LifecycleWriteResult {
+    match answer {
+        Ok(request) => views::request_view(&request).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Request),
+        Err(error) => error_result(&error),
+    }
+}
+
+fn eviction_result(answer: kube::Result<Eviction>) -> LifecycleWriteResult {
+    match answer {
+        Ok(eviction) => {
+            views::eviction_view(&eviction).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Eviction)
+        }
+        Err(error) => error_result(&error),
+    }
+}
+
+fn error_result(error: &kube::Error) -> LifecycleWriteResult {
+    let message = errors::explain(error);
+    let kube::Error::Api(status) = error else { return LifecycleWriteResult::Unknown { message } };
+    let causes = status.details.iter().flat_map(|details| &details.causes);
+    match ApiErrorClass::of(status) {
+        ApiErrorClass::NotFound => LifecycleWriteResult::Gone,
+        ApiErrorClass::Conflict if causes.into_iter().any(|cause| cause.reason == "FieldManagerConflict") => {
+            LifecycleWriteResult::FieldConflict { message }
+        }
+        ApiErrorClass::Conflict => LifecycleWriteResult::Stale { message },
+        meaning @ (ApiErrorClass::Unauthorized
+        | ApiErrorClass::Denied
+        | ApiErrorClass::Invalid
+        | ApiErrorClass::TooLarge) => LifecycleWriteResult::Refused { message, meaning },
+        ApiErrorClass::NamespaceTerminating
+        | ApiErrorClass::WebhookUnavailable
+        | ApiErrorClass::Retryable
+        | ApiErrorClass::UnknownOutcome => LifecycleWriteResult::Unknown { message },
+    }
+}
+
+/// Maps the response to a create, where 404 means that the API or the namespace is missing.
+fn create_result(written: LifecycleWriteResult) -> LifecycleWriteResult {
+    match written {
+        LifecycleWriteResult::Gone => {
+            LifecycleWriteResult::Unknown { message: "the namespace or lifecycle.k8s.io no longer exists".to_owned() }
+        }
+        written => written,
+    }
+}
+
+/// Classifies an error from the eviction subresource.
+fn evict_refusal(status: &Status) -> EvictResponse {
+    let retry_after = status.details.as_ref().map(|details| details.retry_after_seconds).filter(|seconds| *seconds > 0);
+    let retry_after = retry_after.map(|seconds| std::time::Duration::from_secs(seconds.into()));
+    let message = errors::one_line(&status.message);
+    match ApiErrorClass::of(status) {
+        // A conflict means that another pod has the name now. A terminating namespace deletes its pods.
+        ApiErrorClass::NotFound | ApiErrorClass::Conflict | ApiErrorClass::NamespaceTerminating => EvictResponse::Gone,
+        // A webhook that first migrates the workload returns 429 to request a retry.
+        ApiErrorClass::Denied if status.code != 429 => EvictResponse::Denied { message },
+        _ => EvictResponse::Refused { message, retry_after },
+    }
+}

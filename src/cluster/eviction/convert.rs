@@ -1,0 +1,333 @@
+//! Conversion of lifecycle API objects to core views, and of core writes to JSON patches.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use k8s_openapi::api::lifecycle::v1alpha1::{Eviction, EvictionRequest, ResponderStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
+    Condition as KubeCondition, ManagedFieldsEntry, ObjectMeta, OwnerReference, Time,
+};
+use serde_json::{Map, Value, json};
+
+use super::partial_pod::Pod;
+use crate::cluster::wire::partial_pod::ContainerStatus;
+use crate::core::eviction::conditions::{Condition, Conditions};
+use crate::core::eviction::objects::{
+    ControllerRef, Driver, EvictionView, Intent, Owner, PodTermination, RequestView, Requester, ResponderState,
+    ResponderView, Target, TargetPod,
+};
+use crate::core::eviction::order::{EVICTOR, Responder};
+use crate::core::eviction::write::{
+    EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, NewRequest, ResponderReport,
+};
+use crate::core::model::pod::PodUid;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+
+const API_VERSION: &str = "lifecycle.k8s.io/v1alpha1";
+
+fn text(text: Option<&String>) -> Box<str> {
+    text.map(String::as_str).unwrap_or_default().into()
+}
+
+fn created(meta: &ObjectMeta) -> Timestamp {
+    meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0)
+}
+
+/// `None` if the pod has no name or UID, which never happens with a real API server.
+pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
+    let (meta, spec, status) = (&pod.metadata, &pod.spec, pod.status.as_ref());
+    let phase = match status.and_then(|status| status.phase.as_deref()) {
+        Some("Succeeded") => Some("Succeeded"),
+        Some("Failed") => Some("Failed"),
+        _ => None,
+    };
+    let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
+    let responders = spec.eviction_responders.iter().flatten();
+    let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
+    Some(TargetPod {
+        target: Target { name: meta.name.as_deref()?.into(), uid: PodUid::new(meta.uid.as_deref()?) },
+        version: text(meta.resource_version.as_ref()),
+        node: spec.node_name.as_deref().map(Into::into),
+        owner_uid: owner.map(|owner| owner.uid.as_str().into()),
+        controller: owner.and_then(|owner| controller_ref(meta, owner)),
+        job: owner.filter(|owner| owner.kind == "Job").map(|owner| owner.name.as_str().into()),
+        empty_dirs: spec
+            .volumes
+            .iter()
+            .flatten()
+            .filter(|volume| volume.empty_dir.is_some())
+            .map(|volume| volume.name.as_str().into())
+            .collect(),
+        unschedulable: conditions
+            .iter()
+            .find(|condition| {
+                &*condition.kind == "PodScheduled" && condition.reason.as_deref() == Some("Unschedulable")
+            })
+            .map(|condition| condition.message.clone().unwrap_or_default()),
+        labels: meta.labels.clone().unwrap_or_default(),
+        ready: conditions.iter().any(|condition| &*condition.kind == "Ready" && &*condition.status == "True"),
+        terminated: phase.map(|phase| PodTermination { phase, at: containers_ended(pod) }),
+        deleting_at: meta.deletion_timestamp.as_ref().map(|time| time.0),
+        has_finalizers: meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty()),
+        responders: responders
+            .map(|responder| Responder { name: responder.name.as_str().into(), priority: responder.priority })
+            .collect(),
+        has_scheduling_group: spec.scheduling_group.is_some(),
+    })
+}
+
+fn controller_ref(pod: &ObjectMeta, owner: &OwnerReference) -> Option<ControllerRef> {
+    let namespace = pod.namespace.as_deref().unwrap_or_default().into();
+    // Other API groups use the same kind names.
+    let kind = WorkloadKind::parse(&owner.kind).filter(|_| owner.api_version == WorkloadKind::API_VERSION);
+    let hash = pod.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
+    let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
+    match (kind, deployment) {
+        _ if owner.kind == "Job" => None,
+        (None, _) => Some(ControllerRef::Other(owner.uid.as_str().into())),
+        (Some(WorkloadKind::ReplicaSet), Some(name)) => {
+            Some(ControllerRef::Workload(WorkloadRef { kind: WorkloadKind::Deployment, namespace, name: name.into() }))
+        }
+        (Some(kind), _) => {
+            Some(ControllerRef::Workload(WorkloadRef { kind, namespace, name: owner.name.as_str().into() }))
+        }
+    }
+}
+
+/// When the last container or sidecar terminated; `None` unless all of them report it.
+fn containers_ended(pod: &Pod) -> Option<Timestamp> {
+    let (spec, status) = (&pod.spec, pod.status.as_ref()?);
+    let sidecars = spec.init_containers.iter().flatten().filter(|container| container.is_sidecar());
+    let names = spec.containers.iter().flatten().chain(sidecars).map(|container| &container.name);
+    let end = |status: &ContainerStatus| status.state.as_ref()?.terminated.as_ref()?.finished_at;
+    let statuses = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+    let statuses = statuses.collect::<Vec<_>>();
+    let ends = names.map(|name| statuses.iter().find(|status| status.name == *name).and_then(|status| end(status)));
+    ends.collect::<Option<Vec<_>>>()?.into_iter().max()
+}
+
+fn conditions(all: Option<&Vec<KubeCondition>>) -> Conditions {
+    let find = |kind: &str| {
+        let condition = all.into_iter().flatten().find(|condition| condition.type_ == kind)?;
+        Some(Condition {
+            is_true: condition.status == "True",
+            reason: condition.reason.as_str().into(),
+            message: condition.message.as_str().into(),
+            since: condition.last_transition_time.0,
+        })
+    };
+    Conditions { failed: find("Failed"), evicted: find("TargetEvicted") }
+}
+
+fn intent(text: &str) -> Intent {
+    if text == "Eviction" { Intent::Eviction } else { Intent::Withdrawn }
+}
+
+/// `None` if the target is not a pod.
+pub(crate) fn request_view(request: &EvictionRequest) -> Option<RequestView> {
+    let (meta, spec, status) = (&request.metadata, &request.spec, request.status.as_ref());
+    let pod = spec.target.pod.as_ref()?;
+    Some(RequestView {
+        name: text(meta.name.as_ref()),
+        uid: text(meta.uid.as_ref()),
+        version: text(meta.resource_version.as_ref()),
+        generation: meta.generation.unwrap_or(1),
+        created_at: created(meta),
+        deleting: meta.deletion_timestamp.is_some(),
+        target: Target { name: pod.name.as_str().into(), uid: PodUid::new(&pod.uid) },
+        requester: spec.requester.as_str().into(),
+        intent: intent(&spec.intent),
+        observed_generation: status.and_then(|status| status.observed_generation),
+        conditions: conditions(status.and_then(|status| status.conditions.as_ref())),
+    })
+}
+
+/// `None` if the target is not a pod.
+pub(crate) fn eviction_view(eviction: &Eviction) -> Option<EvictionView> {
+    let (meta, status) = (&eviction.metadata, eviction.status.as_ref());
+    let pod = eviction.spec.target.pod.as_ref()?;
+    let uid = text(meta.uid.as_ref());
+    let owners = meta.owner_references.iter().flatten().filter(|owner| owner.kind == "EvictionRequest");
+    let requesters = status.and_then(|status| status.requesters.as_deref()).unwrap_or_default();
+    Some(EvictionView {
+        name: text(meta.name.as_ref()),
+        version: text(meta.resource_version.as_ref()),
+        created_at: created(meta),
+        target: Target { name: pod.name.as_str().into(), uid: PodUid::new(&pod.uid) },
+        labels: meta.labels.clone().unwrap_or_default(),
+        owners: owners
+            .map(|owner| Owner { name: owner.name.as_str().into(), uid: owner.uid.as_str().into() })
+            .collect(),
+        observed_generation: status.and_then(|status| status.observed_generation),
+        conditions: conditions(status.and_then(|status| status.conditions.as_ref())),
+        requesters: requesters
+            .iter()
+            .map(|requester| Requester { name: requester.name.as_str().into(), intent: intent(&requester.intent) })
+            .collect(),
+        responders: responders(eviction),
+        drivers: drivers(&uid, meta.managed_fields.as_deref().unwrap_or_default()),
+        uid,
+    })
+}
+
+fn responders(eviction: &Eviction) -> Vec<ResponderView> {
+    let Some(status) = &eviction.status else { return Vec::new() };
+    let reports = status.responders.as_deref().unwrap_or_default();
+    let one = |target: &k8s_openapi::api::lifecycle::v1alpha1::TargetResponder| {
+        let report = reports.iter().find(|report| report.name == target.name);
+        let time = |pick: fn(&ResponderStatus) -> Option<&Time>| report.and_then(pick).map(|time| time.0);
+        ResponderView {
+            name: target.name.as_str().into(),
+            priority: target.priority,
+            state: match target.state.as_str() {
+                "Active" => ResponderState::Active,
+                "Interrupted" => ResponderState::Interrupted,
+                "Canceled" => ResponderState::Canceled,
+                "Completed" => ResponderState::Completed,
+                _ => ResponderState::Inactive,
+            },
+            started_at: time(|report| report.start_time.as_ref()),
+            heartbeat_at: time(|report| report.heartbeat_time.as_ref()),
+            expected_at: time(|report| report.expected_completion_time.as_ref()),
+            completed_at: time(|report| report.completion_time.as_ref()),
+            message: text(report.and_then(|report| report.message.as_ref())),
+        }
+    };
+    status.target_responders.iter().flatten().map(one).collect()
+}
+
+/// The field managers that own the responder states or the evictor's message.
+fn drivers(eviction: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<Driver> {
+    let evictor = format!("k:{{\"name\":\"{EVICTOR}\"}}");
+    let drives = |entry: &ManagedFieldsEntry| {
+        let status = entry.fields_v1.as_ref().and_then(|fields| fields.0.get("f:status"));
+        let Some(status) = status else { return false };
+        status.get("f:targetResponders").is_some()
+            || status.get("f:responders").and_then(|all| all.get(&evictor)?.get("f:message")).is_some()
+    };
+    let driver = |entry: &ManagedFieldsEntry| Driver {
+        eviction: eviction.into(),
+        manager: text(entry.manager.as_ref()),
+        wrote_at: entry.time.as_ref().map(|time| time.0),
+    };
+    fields.iter().filter(|entry| drives(entry)).map(driver).collect()
+}
+
+/// Truncates to seconds as the server does, so that a stored time compares equal.
+fn time(at: Timestamp) -> Value {
+    json!(at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
+}
+
+fn intent_word(intent: Intent) -> &'static str {
+    match intent {
+        Intent::Eviction => "Eviction",
+        Intent::Withdrawn => "Withdrawn",
+    }
+}
+
+fn target_json(target: &Target) -> Value {
+    json!({"target": {"pod": {"name": &*target.name, "uid": &*target.uid.0}}})
+}
+
+/// Metadata with the UID and resourceVersion preconditions.
+pub(crate) fn preconditions(handle: &EvictionObjectRef) -> Value {
+    let mut guard = json!({"name": &*handle.name, "uid": &*handle.uid});
+    if let Some(version) = &handle.version {
+        guard["resourceVersion"] = json!(&**version);
+    }
+    guard
+}
+
+pub(crate) fn request_json(new: &NewRequest) -> Value {
+    let mut spec = target_json(&new.target);
+    spec["requester"] = json!(&*new.requester);
+    spec["intent"] = json!(intent_word(Intent::Eviction));
+    json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": {"name": &*new.name}, "spec": spec})
+}
+
+pub(crate) fn intent_json(request: &EvictionObjectRef, intent: Intent) -> Value {
+    json!({"metadata": preconditions(request), "spec": {"intent": intent_word(intent)}})
+}
+
+/// Labels, owners and target. Pass `preconditions` for an existing object.
+pub(crate) fn metadata_json(frame: &EvictionMetadata, guard: Option<Value>) -> Value {
+    let mut metadata = guard.unwrap_or_else(|| json!({"name": &*frame.name}));
+    let owner = |owner: &Owner| json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "name": &*owner.name, "uid": &*owner.uid});
+    metadata["labels"] = json!(frame.labels);
+    metadata["ownerReferences"] = frame.owners.iter().map(owner).collect();
+    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": metadata, "spec": target_json(&frame.target)})
+}
+
+fn conditions_json(conditions: &Conditions) -> Value {
+    let one = |kind: &str, condition: &Option<Condition>| {
+        let condition = condition.as_ref()?;
+        Some(json!({
+            "type": kind,
+            "status": if condition.is_true { "True" } else { "False" },
+            "reason": &*condition.reason,
+            "message": &*condition.message,
+            "lastTransitionTime": time(condition.since),
+        }))
+    };
+    let both = [one("Failed", &conditions.failed), one("TargetEvicted", &conditions.evicted)];
+    both.into_iter().flatten().collect()
+}
+
+/// The controller's part of an Eviction's status.
+pub(crate) fn status_json(eviction: &EvictionObjectRef, progress: &EvictionStatusPatch) -> Value {
+    let mut status = json!({
+        "observedGeneration": progress.observed_generation,
+        "conditions": conditions_json(&progress.conditions),
+    });
+    if !progress.requesters.is_empty() {
+        let one = |requester: &Requester| json!({"name": &*requester.name, "intent": intent_word(requester.intent)});
+        status["requesters"] = progress.requesters.iter().map(one).collect();
+    }
+    if !progress.responders.is_empty() {
+        let turns = progress.responders.iter();
+        status["targetResponders"] = turns
+            .clone()
+            .map(|turn| json!({"name": &*turn.name, "priority": turn.priority, "state": format!("{:?}", turn.state)}))
+            .collect();
+        status["responders"] = turns
+            .map(|turn| {
+                let mut entry = json!({"name": &*turn.name});
+                if let Some(at) = turn.started_at {
+                    entry["startTime"] = time(at);
+                }
+                entry
+            })
+            .collect();
+    }
+    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": preconditions(eviction), "status": status})
+}
+
+pub(crate) fn request_status_json(
+    request: &EvictionObjectRef,
+    observed_generation: i64,
+    conditions: &Conditions,
+) -> Value {
+    let status = json!({"observedGeneration": observed_generation, "conditions": conditions_json(conditions)});
+    json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": preconditions(request), "status": status})
+}
+
+/// Maximum length of a responder message.
+const MAX_MESSAGE_LEN: usize = 4000;
+
+/// An apply patch with only the responder's own status entry.
+pub(crate) fn report_json(eviction: &EvictionObjectRef, report: &ResponderReport) -> Value {
+    let mut entry = Map::from_iter([("name".to_owned(), json!(&*report.name))]);
+    let times = [
+        ("startTime", report.started_at),
+        ("heartbeatTime", report.heartbeat_at),
+        ("expectedCompletionTime", report.expected_at),
+        ("completionTime", report.completed_at),
+    ];
+    entry.extend(times.into_iter().filter_map(|(name, at)| Some((name.to_owned(), time(at?)))));
+    if !report.message.is_empty() {
+        let message = report.message.chars().take(MAX_MESSAGE_LEN).collect::<String>();
+        entry.insert("message".to_owned(), json!(message));
+    }
+    let status = json!({"responders": [entry]});
+    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": preconditions(eviction), "status": status})
+}

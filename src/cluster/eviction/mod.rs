@@ -1,0 +1,127 @@
+//! The interface to `lifecycle.k8s.io` and the eviction subresource. Decisions belong in `core::eviction`.
+
+pub mod assignments;
+pub mod client;
+pub mod convert;
+pub mod partial_pod;
+pub mod permissions;
+
+use std::collections::BTreeMap;
+use std::future::Future;
+
+use futures::stream::BoxStream;
+
+use super::error_class::ApiErrorClass;
+use super::{ClusterError, WriteMode};
+use crate::core::eviction::event::BudgetView;
+use crate::core::eviction::evictor::EvictResponse;
+use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
+use crate::core::eviction::write::{ResponderReport, Write};
+use crate::core::model::workload::WorkloadRef;
+
+/// The API calls that eviction needs. A rejected write is returned as a value and never retried here.
+pub trait Lifecycle {
+    /// Whether the cluster serves the lifecycle API.
+    fn is_served(&self) -> impl Future<Output = Result<bool, ClusterError>> + Send;
+
+    /// Performs one write with its role's field manager. `Write::Evict` calls [`Self::evict`].
+    fn write(&self, namespace: &str, write: &Write) -> impl Future<Output = LifecycleWriteResult> + Send;
+
+    /// Applies a responder's status entry with its own field manager.
+    fn report(
+        &self,
+        namespace: &str,
+        eviction: &crate::core::eviction::write::EvictionObjectRef,
+        report: &ResponderReport,
+        field_manager: &str,
+    ) -> impl Future<Output = LifecycleWriteResult> + Send;
+
+    /// Calls the eviction subresource with a UID precondition.
+    fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> impl Future<Output = EvictResponse> + Send;
+
+    /// Lists the selected pods.
+    fn targets(
+        &self,
+        namespace: &str,
+        selection: &TargetPodFilter,
+    ) -> impl Future<Output = Result<Vec<TargetPod>, ClusterError>> + Send;
+
+    /// Watches the selected pods, starting with a full list. The stream never ends.
+    fn watch_targets(
+        &self,
+        namespace: &str,
+        selection: &TargetPodFilter,
+    ) -> BoxStream<'static, LifecycleWatchEvent<TargetPod>>;
+
+    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<RequestView>>;
+
+    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<EvictionView>>;
+
+    /// Lists the namespace's `EvictionRequest`s.
+    fn requests(&self, namespace: &str) -> impl Future<Output = Result<Vec<RequestView>, ClusterError>> + Send;
+
+    /// A workload's desired replicas; `None` if it does not exist.
+    fn desired_replicas(
+        &self,
+        workload: &WorkloadRef,
+    ) -> impl Future<Output = Result<Option<usize>, ClusterError>> + Send;
+
+    /// The PDBs that select a pod with these labels.
+    fn budgets(
+        &self,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> impl Future<Output = Result<Vec<BudgetView>, ClusterError>> + Send;
+}
+
+/// A pod filter within a namespace.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TargetPodFilter {
+    /// A label selector; empty for all.
+    pub labels: String,
+    /// Restricts the selection to this pod name.
+    pub name: Option<String>,
+}
+
+/// A watch event.
+#[derive(Clone, Debug)]
+pub enum LifecycleWatchEvent<T> {
+    /// A full list that replaces the previous state.
+    Listed(Vec<T>),
+    Applied(T),
+    /// The UID of a deleted object.
+    Deleted(Box<str>),
+    /// The API server is unreachable or rejects the watch, which keeps retrying.
+    Disconnected {
+        reason: String,
+        is_forbidden: bool,
+    },
+}
+
+/// The response to a write.
+#[derive(Debug)]
+pub enum LifecycleWriteResult {
+    Request(RequestView),
+    Eviction(EvictionView),
+    /// The object was deleted or not found.
+    Gone,
+    /// A resourceVersion conflict, or the object already exists.
+    Stale {
+        message: String,
+    },
+    /// A field manager conflict.
+    FieldConflict {
+        message: String,
+    },
+    /// A permanent rejection by RBAC, admission or validation.
+    Refused {
+        message: String,
+        meaning: ApiErrorClass,
+    },
+    /// The outcome is unknown, or the API server is busy.
+    Unknown {
+        message: String,
+    },
+    /// The response to `Write::Evict`.
+    Evicted(EvictResponse),
+}

@@ -1,0 +1,45 @@
+//! The RBAC permissions for each eviction mode.
+
+use crate::cluster::rbac::{Permission, RbacFeature, permissions_for};
+use crate::core::eviction::event::Mode;
+
+/// The permissions that `mode` requires. Drive mode includes those of request mode.
+pub fn permissions_to_evict(mode: Mode) -> Vec<Permission> {
+    let asks = |permission: &Permission| {
+        let reads = ["get", "list", "watch"].contains(&permission.verb);
+        permission.subresource.is_empty()
+            && (permission.resource == "evictionrequests" || (permission.resource == "evictions" && reads))
+    };
+    let deletes = |permission: &Permission| permission.resource == "pods" && permission.subresource == "eviction";
+    let sees = |permission: &Permission| permission.resource == "pods" && permission.subresource.is_empty();
+    let needed = |permission: &Permission| match mode {
+        Mode::Request => sees(permission) || asks(permission),
+        // The remaining permissions only add detail to the output.
+        Mode::Drive => sees(permission) || deletes(permission) || permission.group == "lifecycle.k8s.io",
+        Mode::Api => sees(permission) || deletes(permission),
+    };
+    permissions_for(RbacFeature::Evict).into_iter().filter(needed).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(mode: Mode) -> Vec<String> {
+        permissions_to_evict(mode).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn each_mode_requires_its_permissions() {
+        assert_eq!(names(Mode::Api), ["get pods", "list pods", "watch pods", "create pods/eviction"]);
+        let request = names(Mode::Request);
+        assert!(request.contains(&"create evictionrequests.lifecycle.k8s.io".to_owned()), "{request:?}");
+        assert!(
+            !request.iter().any(|permission| permission.contains("pods/eviction") || permission.contains("/status")),
+            "{request:?}"
+        );
+        let drive = names(Mode::Drive);
+        assert!(request.iter().all(|permission| drive.contains(permission)), "{drive:?}");
+        assert!(drive.contains(&"patch evictions.lifecycle.k8s.io/status".to_owned()), "{drive:?}");
+    }
+}

@@ -1,0 +1,316 @@
+//! The client for admission policies, and the dry runs that verify them. `core` decides what the policies contain and
+//! when they are needed.
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, try_join_all};
+use http::Request;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
+use kube::api::{GetParams, ListParams, Patch, PatchParams, PostParams, ValidationDirective};
+use kube::core::{Request as Calls, Resource as _};
+use serde_json::{Value, json};
+
+use super::error_class::ApiErrorClass;
+use super::{ClusterError, KubeCluster, errors};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::persist::{InstalledPolicy, PolicyManifest, PolicyType, Probe, TemplateResources, policy_name};
+
+/// A permanent rejection by the API server or an admission plugin.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AdmissionRejection(pub String);
+
+/// The inner error is a rejection. The outer one is an unknown outcome or a missing permission.
+pub type AdmissionFuture<'a, T> = BoxFuture<'a, Result<Result<T, AdmissionRejection>, ClusterError>>;
+
+/// The cluster operations that persistence needs.
+pub trait PolicyClient: Send + Sync {
+    /// A workload's template; `None` if the workload does not exist.
+    fn template<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+    ) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>>;
+
+    /// Dry-runs a template patch and returns the template after admission.
+    fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources>;
+
+    /// Dry-runs the creation of a pod from the template and returns it after admission. `owner` is the UID of its
+    /// controller; `instead` overrides the template's resource blocks.
+    fn dry_run_create_pod<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+        owner: &'a str,
+        instead: Option<&'a TemplateResources>,
+    ) -> AdmissionFuture<'a, TemplateResources>;
+
+    /// The kapr policies of one workload, or of all.
+    fn installed<'a>(
+        &'a self,
+        workload: Option<&'a WorkloadRef>,
+    ) -> BoxFuture<'a, Result<Vec<InstalledPolicy>, ClusterError>>;
+
+    /// Whether a recent shared list showed no policies for this workload.
+    fn cached_as_absent<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, bool> {
+        std::future::ready(false).boxed()
+    }
+
+    /// Creates or updates a policy and its binding.
+    fn put<'a>(&'a self, draft: &'a PolicyManifest) -> AdmissionFuture<'a, ()>;
+
+    /// Deletes a binding, then its policy. Missing objects are ignored.
+    fn remove<'a>(&'a self, form: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>>;
+}
+
+const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
+const MANAGED_BY: &str = "app.kubernetes.io/managed-by=kubectl-kapr";
+
+/// The request builder for policies of this type, or for their bindings.
+fn policy_requests(form: PolicyType, bindings: bool) -> Calls {
+    let kind = match form {
+        PolicyType::Template | PolicyType::Pods => "mutatingadmissionpolic",
+        PolicyType::Warning => "validatingadmissionpolic",
+    };
+    Calls::new(format!("{GROUP}/{kind}{}", if bindings { "ybindings" } else { "ies" }))
+}
+
+/// The request builder for a workload's kind and namespace.
+pub(super) fn workloads(workload: &WorkloadRef) -> Calls {
+    let (namespace, plural) = (&workload.namespace, workload.kind.singular());
+    Calls::new(format!("/apis/{}/namespaces/{namespace}/{plural}s", workload.kind.api_version()))
+}
+
+pub(super) type BuiltRequest = Result<Request<Vec<u8>>, kube::core::request::Error>;
+
+pub(super) async fn send_json(client: &Client, request: BuiltRequest) -> kube::Result<Value> {
+    client.request(request.map_err(kube::Error::BuildRequest)?).await
+}
+
+/// `None` on 404, including when the server does not serve the resource.
+pub(super) async fn get(client: &Client, request: BuiltRequest) -> kube::Result<Option<Value>> {
+    match send_json(client, request).await {
+        Ok(found) => Ok(Some(found)),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Separates rejections from other errors, such as missing permissions.
+fn split_rejection<T>(operation: &str, answer: kube::Result<T>) -> Result<Result<T, AdmissionRejection>, ClusterError> {
+    match answer {
+        Ok(value) => Ok(Ok(value)),
+        Err(kube::Error::Api(status))
+            if matches!(
+                ApiErrorClass::of(&status),
+                ApiErrorClass::Denied | ApiErrorClass::Invalid | ApiErrorClass::TooLarge | ApiErrorClass::NotFound
+            ) =>
+        {
+            Ok(Err(AdmissionRejection(errors::one_line(&status.message))))
+        }
+        Err(error) => Err(ClusterError::of(operation, &error)),
+    }
+}
+
+fn template_of(object: &Value) -> Result<TemplateResources, AdmissionRejection> {
+    TemplateResources::of(object)
+        .ok_or_else(|| AdmissionRejection("the API server's response has no valid pod template".to_owned()))
+}
+
+impl PolicyClient for KubeCluster {
+    fn template<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+    ) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>> {
+        async move {
+            let found = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
+            let found = found.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
+            Ok(found.as_ref().and_then(TemplateResources::of))
+        }
+        .boxed()
+    }
+
+    fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources> {
+        async move {
+            let operation = format!("cannot dry-run a template change of {workload}");
+            let params = PatchParams { dry_run: true, ..PatchParams::default() };
+            let mut request = workloads(workload).patch(&workload.name, &params, &Patch::Merge(&probe.0));
+            if let Ok(request) = &mut request {
+                // kube's JSON patch needs its own types, so build a merge patch and change the content type.
+                request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
+            }
+            let answer = split_rejection(&operation, send_json(&self.read, request).await)?;
+            Ok(answer.and_then(|object| template_of(&object)))
+        }
+        .boxed()
+    }
+
+    fn dry_run_create_pod<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+        owner: &'a str,
+        instead: Option<&'a TemplateResources>,
+    ) -> AdmissionFuture<'a, TemplateResources> {
+        async move {
+            let operation = format!("cannot dry-run a new pod of {workload}");
+            let found = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
+            let found = found.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
+            let Some(found) = found else { return Ok(Err(AdmissionRejection(format!("{workload} is gone")))) };
+            let body = serde_json::to_vec(&pod(&found, workload, owner, instead)).expect("JSON values serialize");
+            let calls = Calls::new(Pod::url_path(&(), Some(&workload.namespace)));
+            let request = calls.create(&PostParams { dry_run: true, ..PostParams::default() }, body);
+            let answer = split_rejection(&operation, send_json(&self.read, request).await)?;
+            Ok(answer.and_then(|pod| template_of(&json!({"metadata": {"uid": ""}, "spec": {"template": pod}}))))
+        }
+        .boxed()
+    }
+
+    fn installed<'a>(
+        &'a self,
+        workload: Option<&'a WorkloadRef>,
+    ) -> BoxFuture<'a, Result<Vec<InstalledPolicy>, ClusterError>> {
+        async move {
+            let found = match workload {
+                Some(workload) => workload_policies(&self.read, workload).await,
+                None => {
+                    try_join_all(
+                        [PolicyType::Template, PolicyType::Warning].map(|form| list_policies(&self.read, form)),
+                    )
+                    .await
+                }
+            };
+            Ok(found
+                .map_err(|e| ClusterError::of("cannot read admission policies", &e))?
+                .into_iter()
+                .flatten()
+                .collect())
+        }
+        .boxed()
+    }
+
+    fn cached_as_absent<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, bool> {
+        async move {
+            self.has_informers(&workload.namespace)
+                && list_policies(&self.read, PolicyType::Template)
+                    .await
+                    .is_ok_and(|all| all.iter().all(|one| one.workload != *workload))
+        }
+        .boxed()
+    }
+
+    fn put<'a>(&'a self, draft: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
+        async move {
+            let params = PatchParams {
+                force: true,
+                field_manager: Some(self.field_manager.clone()),
+                field_validation: Some(ValidationDirective::Strict),
+                ..PatchParams::default()
+            };
+            for (at, document) in draft.text.split("\n---\n").enumerate() {
+                let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
+                let request = policy_requests(draft.form, at > 0).patch(&draft.name, &params, &Patch::Apply(object));
+                let operation = format!("cannot write {} {}", draft.form.kind(), draft.name);
+                if let Err(refused) = split_rejection(&operation, send_json(&self.write, request).await)? {
+                    return Ok(Err(refused));
+                }
+            }
+            Ok(Ok(()))
+        }
+        .boxed()
+    }
+
+    fn remove<'a>(&'a self, form: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
+        async move {
+            for bindings in [true, false] {
+                let request = policy_requests(form, bindings).delete(name, &kube::api::DeleteParams::default());
+                let removed = get(&self.write, request).await;
+                removed.map_err(|e| ClusterError::of(format!("cannot remove {} {name}", form.kind()), &e))?;
+            }
+            Ok(())
+        }
+        .boxed()
+    }
+}
+
+/// The pod that the workload's controller would create.
+fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, instead: Option<&TemplateResources>) -> Value {
+    let template = &workload["spec"]["template"];
+    let kind = match reference.kind {
+        WorkloadKind::Deployment | WorkloadKind::Rollout => WorkloadKind::ReplicaSet,
+        kind => kind,
+    };
+    let mut spec = template["spec"].clone();
+    for one in instead.into_iter().flat_map(|template| &template.containers) {
+        let list = if one.init { "initContainers" } else { "containers" };
+        spec[list][one.position]["resources"] = json!(one.block);
+    }
+    // The StatefulSet controller adds these volumes itself.
+    for claim in workload["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {
+        let name = &claim["metadata"]["name"];
+        let volume = json!({"name": name, "persistentVolumeClaim": {"claimName": name}});
+        let mut volumes = spec["volumes"].as_array().cloned().unwrap_or_default();
+        volumes.retain(|one| one["name"] != *name);
+        volumes.push(volume);
+        spec["volumes"] = volumes.into();
+    }
+    let owner = json!({
+        "apiVersion": kind.api_version(), "kind": kind.name(), "name": reference.name, "uid": owner, "controller": true,
+    });
+    json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "generateName": "kapr-dry-run-",
+            "labels": template["metadata"]["labels"],
+            "annotations": template["metadata"]["annotations"],
+            "ownerReferences": [owner],
+        },
+        "spec": spec,
+    })
+}
+
+/// A warning policy never exists alone, so it is only fetched if a mutating policy exists.
+async fn workload_policies(client: &Client, workload: &WorkloadRef) -> kube::Result<Vec<Vec<InstalledPolicy>>> {
+    let mut found =
+        try_join_all([PolicyType::Template, PolicyType::Pods].map(|form| get_policy(client, form, workload))).await?;
+    if found.iter().any(|policies| !policies.is_empty()) {
+        found.push(get_policy(client, PolicyType::Warning, workload).await?);
+    }
+    Ok(found)
+}
+
+async fn get_policy(client: &Client, form: PolicyType, workload: &WorkloadRef) -> kube::Result<Vec<InstalledPolicy>> {
+    let name = policy_name(form, workload);
+    let policy = match get(client, policy_requests(form, false).get(&name, &GetParams::default())).await {
+        // Only `--persist-warn` needs permission to read these.
+        Err(kube::Error::Api(status)) if form == PolicyType::Warning && status.is_forbidden() => None,
+        found => found?,
+    };
+    let Some(policy) = policy else { return Ok(Vec::new()) };
+    let bound = match get(client, policy_requests(form, true).get(&name, &GetParams::default())).await {
+        // If the binding cannot be read, assume that the policy is bound.
+        Err(kube::Error::Api(status)) if status.is_forbidden() => true,
+        binding => binding?.is_some(),
+    };
+    Ok(InstalledPolicy::of(&policy, bound).into_iter().collect())
+}
+
+async fn list_policies(client: &Client, form: PolicyType) -> kube::Result<Vec<InstalledPolicy>> {
+    let params = ListParams::default().labels(MANAGED_BY);
+    let read = |bindings| get(client, policy_requests(form, bindings).list(&params));
+    let found = futures::try_join!(read(false), read(true));
+    let (policies, bindings) = match found {
+        Err(kube::Error::Api(status)) if form == PolicyType::Warning && status.is_forbidden() => (None, None),
+        found => found?,
+    };
+    let items = |list: Option<Value>| list.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default();
+    let bound = items(bindings)
+        .iter()
+        .filter_map(|one| one["spec"]["policyName"].as_str().map(str::to_owned))
+        .collect::<Vec<_>>();
+    let read = |mut policy: Value| {
+        // List items omit their kind.
+        policy["kind"] = form.kind().into();
+        let is_bound = policy["metadata"]["name"].as_str().is_some_and(|name| bound.iter().any(|one| one == name));
+        InstalledPolicy::of(&policy, is_bound)
+    };
+    Ok(items(policies).into_iter().filter_map(read).collect())
+}

@@ -1,0 +1,109 @@
+//! The permission tables, access reviews and generated RBAC manifests.
+
+use super::*;
+
+const ALL: [RbacFeature; 6] = [
+    RbacFeature::Rollout,
+    RbacFeature::Analyze,
+    RbacFeature::Evict,
+    RbacFeature::Persist,
+    RbacFeature::Adopt,
+    RbacFeature::VerifyStartup,
+];
+
+fn right(text: &str) -> Permission {
+    let purposes = ALL;
+    let mut all = purposes.into_iter().flat_map(permissions_for);
+    all.find(|right| right.to_string() == text).unwrap()
+}
+
+#[test]
+fn permissions_are_listed_once_per_feature() {
+    for purpose in ALL {
+        let permissions = permissions_for(purpose);
+        let distinct: BTreeSet<String> =
+            permissions.iter().map(|right| format!("{right} {}", right.namespaced)).collect();
+        assert_eq!(permissions.len(), distinct.len(), "{purpose:?}");
+    }
+}
+
+#[test]
+fn the_subresource_has_its_own_field() {
+    let asked = access_review(&right("patch pods/resize"), "shop").spec.resource_attributes.unwrap();
+    assert_eq!(asked.resource.as_deref(), Some("pods"));
+    assert_eq!(asked.subresource.as_deref(), Some("resize"));
+    assert_eq!(asked.namespace.as_deref(), Some("shop"));
+    let asked = access_review(&right("get nodes"), "shop").spec.resource_attributes.unwrap();
+    assert_eq!((asked.subresource, asked.namespace), (None, None));
+}
+
+#[test]
+fn a_grant_holds_exactly_what_was_missing() {
+    let permissions = ["get pods", "list pods", "patch pods/resize", "get nodes", "get deployments.apps"].map(right);
+    insta::assert_snapshot!(grant_yaml(&permissions, "shop", "o'hara: \"x\""), @r#"
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: Role
+    metadata:
+      name: kapr-bf7b28b6
+      namespace: shop
+    rules:
+    - apiGroups: [""]
+      resources: ["pods"]
+      verbs: ["get", "list"]
+    - apiGroups: [""]
+      resources: ["pods/resize"]
+      verbs: ["patch"]
+    - apiGroups: ["apps"]
+      resources: ["deployments"]
+      verbs: ["get"]
+    ---
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: RoleBinding
+    metadata:
+      name: kapr-bf7b28b6
+      namespace: shop
+    roleRef:
+      apiGroup: rbac.authorization.k8s.io
+      kind: Role
+      name: kapr-bf7b28b6
+    subjects:
+    - apiGroup: rbac.authorization.k8s.io
+      kind: User
+      name: "o'hara: \"x\""
+    ---
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRole
+    metadata:
+      name: kapr-a42ebe79
+    rules:
+    - apiGroups: [""]
+      resources: ["nodes"]
+      verbs: ["get"]
+    ---
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRoleBinding
+    metadata:
+      name: kapr-a42ebe79
+    roleRef:
+      apiGroup: rbac.authorization.k8s.io
+      kind: ClusterRole
+      name: kapr-a42ebe79
+    subjects:
+    - apiGroup: rbac.authorization.k8s.io
+      kind: User
+      name: "o'hara: \"x\""
+    "#);
+}
+
+#[test]
+fn a_service_account_is_a_subject_of_its_own_kind() {
+    let yaml = grant_yaml(&[right("get pods")], "shop", "system:serviceaccount:ci:deployer");
+    assert!(yaml.ends_with("- kind: ServiceAccount\n  name: deployer\n  namespace: ci\n"), "{yaml}");
+    assert!(!yaml.contains("ClusterRole"));
+}
+
+#[test]
+fn rbac_yaml_is_up_to_date() {
+    let document = include_str!("../../../docs/rbac.yaml");
+    assert_eq!(document, reference_yaml(), "regenerate docs/rbac.yaml with `kubectl-kapr reference`");
+}

@@ -1,0 +1,92 @@
+//! Reading an Argo Rollout. Only the pods of its stable ReplicaSet count, because canary pods are temporary.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Client;
+use kube::api::GetParams;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::workloads::{ReplicaSetInfo, list_replica_sets, read_error, view, with_replica_sets};
+use crate::cluster::ClusterError;
+use crate::cluster::persist::{get, workloads};
+use crate::cluster::wire::partial_workload::{self, PartialWorkload, api};
+use crate::core::adopt::argo::MIN_COLLISION_COUNT;
+use crate::core::adopt::quote_quantities;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Status {
+    current_pod_hash: Option<String>,
+    #[serde(rename = "stableRS")]
+    stable: Option<String>,
+    collision_count: i64,
+}
+
+/// `None` if the Rollout or its CRD does not exist.
+pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+    let namespace = &reference.namespace;
+    let found = get(client, workloads(reference).get(&reference.name, &GetParams::default())).await;
+    let found = found.and_then(|found| found.map(decode).transpose());
+    let Some(mut found) = found.map_err(|error| read_error(reference, &error))? else { return Ok(None) };
+    if let Some(of) = found.spec.workload_ref.take_if(|of| of.kind == WorkloadKind::Deployment.name()) {
+        let deployments = api::<partial_workload::Status>(client, WorkloadKind::Deployment, namespace);
+        let deployment = deployments.get_opt(&of.name).await.map_err(|error| read_error(reference, &error))?;
+        found.spec.template = deployment.and_then(|found| found.spec.template);
+    }
+    let view = view(reference, &found);
+    let status = found.status.unwrap_or_default();
+    let sets = list_replica_sets(client, &view).await?;
+    let is_stable = |set: &&ReplicaSetInfo| status.stable.is_none() || set.template_hash == status.stable;
+    let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();
+    let is_paused = view.is_paused || status.current_pod_hash != status.stable;
+    let needed = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
+    let stale_hash = needed.filter(|needed| *needed > status.collision_count);
+    Ok(Some(WorkloadView {
+        template_hash: status.current_pod_hash,
+        pod_owners,
+        is_paused,
+        stale_hash,
+        ..with_replica_sets(view, sets)
+    }))
+}
+
+fn decode(mut rollout: Value) -> kube::Result<PartialWorkload<Status>> {
+    quote_quantities(&mut rollout);
+    serde_json::from_value(rollout).map_err(kube::Error::SerdeError)
+}
+
+/// For a ReplicaSet whose resources were edited, the lowest `collisionCount` at which its hash label no longer selects it.
+pub(crate) fn min_collision_count(set: &ObjectMeta) -> Option<i64> {
+    if let Some(count) = set.annotations.as_ref().and_then(|all| all.get(MIN_COLLISION_COUNT)) {
+        return count.parse().ok();
+    }
+    // Earlier versions left no annotation. Their field manager owns resources, but not the selector, as the creator does.
+    let mut owned =
+        set.managed_fields.iter().flatten().filter_map(|entry| Some(&entry.fields_v1.as_ref()?.0["f:spec"]));
+    owned
+        .any(|spec| spec.get("f:selector").is_none() && spec["f:template"].to_string().contains("\"f:resources\""))
+        .then_some(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    fn owning(spec: &[&str]) -> Value {
+        let fields = json!({"f:spec": {"f:containers": {"k:{\"name\":\"app\"}": {"f:resources": {}}}}});
+        let spec = spec.iter().map(|key| ((*key).to_owned(), fields.clone())).collect::<Value>();
+        json!({"fieldsV1": {"f:spec": spec}})
+    }
+
+    #[rstest]
+    #[case::unedited(json!({"managedFields": [owning(&["f:selector", "f:template"]), owning(&["f:replicas"])]}), None)]
+    #[case::earlier_version(json!({"managedFields": [owning(&["f:selector"]), owning(&["f:template"])]}), Some(1))]
+    #[case::annotated(json!({"annotations": {MIN_COLLISION_COUNT: "0"}, "managedFields": [owning(&["f:template"])]}), Some(0))]
+    fn an_edited_replica_set_is_recognized(#[case] metadata: Value, #[case] want: Option<i64>) {
+        assert_eq!(min_collision_count(&serde_json::from_value(metadata).unwrap()), want);
+    }
+}

@@ -1,0 +1,71 @@
+//! A workload's `HorizontalPodAutoscaler`s that have utilization targets.
+
+use k8s_openapi::api::autoscaling::v2::{
+    HorizontalPodAutoscaler, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus,
+};
+use kube::api::ListParams;
+use kube::{Api, Client};
+
+use crate::cluster::ClusterError;
+use crate::core::model::resources::ResourceKey;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::hpa::{Hpa, UtilizationTarget};
+
+pub async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
+    let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), &reference.namespace);
+    let list = api.list(&ListParams::default()).await;
+    let list = list.map_err(|error| ClusterError::of("cannot list HorizontalPodAutoscalers".to_owned(), &error))?;
+    let is_ours = |hpa: &HorizontalPodAutoscaler| {
+        let target = &hpa.spec.scale_target_ref;
+        target.kind == reference.kind.name() && target.name == reference.name
+    };
+    let found = list.items.into_iter().filter(is_ours).map(hpa_view);
+    Ok(found.filter(|scaler| !scaler.targets.is_empty()).collect())
+}
+
+fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
+    let count = |number: i32| u64::try_from(number).unwrap_or_default();
+    let owner = hpa.metadata.owner_references.iter().flatten().find(|owner| owner.kind == "ScaledObject");
+    let (spec, status) = (hpa.spec, hpa.status.unwrap_or_default());
+    let now = status.current_metrics.as_deref().unwrap_or_default();
+    Hpa {
+        scaled_object: owner.map(|owner| owner.name.clone()),
+        targets: spec.metrics.iter().flatten().filter_map(|metric| utilization_target(metric, now)).collect(),
+        replicas: count(status.current_replicas.unwrap_or_default()),
+        min_replicas: count(spec.min_replicas.unwrap_or(1)),
+        max_replicas: count(spec.max_replicas),
+        name: hpa.metadata.name.unwrap_or_default(),
+    }
+}
+
+/// Converts a utilization target. Other target types do not depend on requests.
+fn utilization_target(metric: &MetricSpec, now: &[MetricStatus]) -> Option<UtilizationTarget> {
+    let (name, container, target) = match (&metric.resource, &metric.container_resource) {
+        (Some(pod), _) => (&pod.name, None, &pod.target),
+        (_, Some(one)) => (&one.name, Some(one.container.clone()), &one.target),
+        _ => return None,
+    };
+    let key = match name.as_str() {
+        "cpu" => ResourceKey::RequestsCpu,
+        "memory" => ResourceKey::RequestsMemory,
+        _ => return None,
+    };
+    let percent = percent(target)?;
+    let used = now.iter().find_map(|status| {
+        let current = match (&status.resource, &status.container_resource) {
+            (Some(pod), _) if container.is_none() && pod.name == *name => &pod.current,
+            (_, Some(one)) if container.as_ref() == Some(&one.container) && one.name == *name => &one.current,
+            _ => return None,
+        };
+        used(current)
+    });
+    Some(UtilizationTarget { key, container, percent, current_percent: used })
+}
+
+fn percent(target: &MetricTarget) -> Option<u64> {
+    target.average_utilization.filter(|_| target.type_ == "Utilization").and_then(|percent| percent.try_into().ok())
+}
+
+fn used(current: &MetricValueStatus) -> Option<u64> {
+    current.average_utilization.and_then(|percent| percent.try_into().ok())
+}

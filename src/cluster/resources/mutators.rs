@@ -1,0 +1,64 @@
+//! Lookup of the mutating admission policies and webhooks whose rules match a resize. Those the user cannot list are
+//! omitted.
+
+use kube::Client;
+use kube::api::ListParams;
+use kube::core::Request;
+use serde_json::Value;
+
+const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
+
+/// Names all candidates, such as `MutatingAdmissionPolicy cpu-floor`, or returns a generic name if there are none.
+pub(crate) async fn resize_mutators(client: &Client) -> String {
+    let read = async |plural: &str| {
+        let request = Request::new(format!("{GROUP}/{plural}")).list(&ListParams::default()).ok()?;
+        client.request::<Value>(request).await.ok()
+    };
+    let (policies, webhooks) = tokio::join!(read("mutatingadmissionpolicies"), read("mutatingwebhookconfigurations"));
+    mutator_names(&policies.unwrap_or_default(), &webhooks.unwrap_or_default())
+}
+
+fn mutator_names(policies: &Value, webhooks: &Value) -> String {
+    let policy = |object: &Value| matches_resize(&object["spec"]["matchConstraints"]["resourceRules"]);
+    let webhook = |object: &Value| list(&object["webhooks"]).any(|webhook| matches_resize(&webhook["rules"]));
+    let name = |kind: &str, object: &Value| format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or("?"));
+    let policies = list(&policies["items"]).filter(|object| policy(object));
+    let webhooks = list(&webhooks["items"]).filter(|object| webhook(object));
+    let all = policies.map(|object| name("MutatingAdmissionPolicy", object));
+    let all = all.chain(webhooks.map(|object| name("MutatingWebhookConfiguration", object))).collect::<Vec<_>>();
+    if all.is_empty() { "an admission controller".to_owned() } else { all.join(" or ") }
+}
+
+fn matches_resize(rules: &Value) -> bool {
+    let has =
+        |list_of: &Value, names: &[&str]| list(list_of).any(|one| one.as_str().is_some_and(|n| names.contains(&n)));
+    list(rules).any(|rule| {
+        has(&rule["apiGroups"], &["", "*"])
+            && has(&rule["operations"], &["UPDATE", "*"])
+            && has(&rule["resources"], &["pods/resize", "pods/*", "*/resize", "*/*"])
+    })
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[rstest]
+    #[case::by_name("pods/resize", "UPDATE", "MutatingAdmissionPolicy one or MutatingWebhookConfiguration two")]
+    #[case::by_wildcards("*/*", "*", "MutatingAdmissionPolicy one or MutatingWebhookConfiguration two")]
+    #[case::only_new_pods("pods/resize", "CREATE", "an admission controller")]
+    #[case::only_the_pod_itself("pods", "UPDATE", "an admission controller")]
+    fn names_mutators_whose_rules_match_a_resize(#[case] resource: &str, #[case] operation: &str, #[case] want: &str) {
+        let rules = json!([{"apiGroups": [""], "operations": [operation], "resources": [resource]}]);
+        let policy = json!({"metadata": {"name": "one"}, "spec": {"matchConstraints": {"resourceRules": rules}}});
+        let webhook = json!({"metadata": {"name": "two"}, "webhooks": [{"rules": rules}]});
+        assert_eq!(mutator_names(&json!({"items": [policy]}), &json!({"items": [webhook]})), want);
+    }
+}

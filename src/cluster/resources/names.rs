@@ -1,0 +1,52 @@
+//! Resource names for shell completion. Each lookup reads one page and returns nothing on failure.
+
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use kube::api::ListParams;
+use kube::{Api, Resource};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::workloads::manifest;
+use crate::cluster::ClusterError;
+use crate::cluster::client::connection::Connection;
+use crate::cluster::wire::partial_workload::{Status, api};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+
+/// Maximum number of completion candidates per kind.
+const MAX_NAMES: u32 = 500;
+
+pub async fn namespaces(connection: Connection) -> Vec<String> {
+    names(&Api::<Namespace>::all(connection.read), "").await
+}
+
+/// Names such as `deployment/web`, in the connection's namespace.
+pub async fn workloads(connection: Connection) -> Vec<String> {
+    use WorkloadKind::{DaemonSet, Deployment, Job, Rollout, StatefulSet};
+    let names = [Deployment, StatefulSet, DaemonSet, Job, Rollout].map(|kind| {
+        let api = api::<Status>(&connection.read, kind, &connection.namespace);
+        async move { names(&api, &format!("{}/", kind.singular())).await }
+    });
+    futures::future::join_all(names).await.concat()
+}
+
+/// Names such as `pod/web-0`, in the connection's namespace.
+pub async fn pods(connection: Connection) -> Vec<String> {
+    names(&Api::<Pod>::namespaced(connection.read, &connection.namespace), "pod/").await
+}
+
+/// The containers of a workload's template, excluding init containers and injected sidecars.
+pub async fn containers(connection: &Connection, workload: &WorkloadRef) -> Result<Vec<String>, ClusterError> {
+    let text = manifest(&connection.read, workload).await?.unwrap_or_default();
+    let manifest = serde_json::from_str::<Value>(&text).unwrap_or_default();
+    let containers = manifest["spec"]["template"]["spec"]["containers"].as_array().cloned().unwrap_or_default();
+    Ok(containers.iter().filter_map(|container| container["name"].as_str()).map(str::to_owned).collect())
+}
+
+async fn names<K>(api: &Api<K>, prefix: &str) -> Vec<String>
+where
+    K: Resource + Clone + DeserializeOwned + std::fmt::Debug,
+{
+    let list = api.list_metadata(&ListParams::default().limit(MAX_NAMES)).await;
+    let items = list.map(|list| list.items).unwrap_or_default();
+    items.into_iter().filter_map(|item| item.metadata.name).map(|name| format!("{prefix}{name}")).collect()
+}

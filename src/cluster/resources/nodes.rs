@@ -1,0 +1,198 @@
+//! Node capacity and the pods that use it. Anything the user cannot read is omitted.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use futures::StreamExt as _;
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::api::{GetParams, ListParams};
+use kube::core::{Request, Resource as _};
+use kube::{Api, Client};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::{node_autoscalers, workloads};
+use crate::cluster::cache::node_informer::NodeInformer;
+use crate::cluster::cache::ttl_cache::{DEFAULT_TTL, TtlCache};
+use crate::cluster::wire::partial_pod::{Container, ContainerStatus, Meta, PartialPod, PartialResources, Quantities};
+use crate::cluster::wire::pods_api::PodsApi;
+use crate::core::model::effective_resources::effective_resources;
+use crate::core::model::pod::{ContainerRole, PodUid};
+use crate::core::model::resources::{Amounts, Resources};
+use crate::core::preflight::capacity::{NodeCapacity, NodeDetail, NodePod};
+
+/// Maximum number of nodes read concurrently.
+const MAX_CONCURRENT_READS: usize = 10;
+
+/// A short-lived cache of node capacity. A fleet's workloads share nodes, and listing each node's pods is slow.
+#[derive(Clone, Default)]
+pub struct NodeCapacityCache {
+    cache: Arc<TtlCache<CacheKey, NodeCapacity>>,
+    listed: Arc<TtlCache<(), Option<Arc<[Value]>>>>,
+    /// Enabled only for fleets.
+    pub(crate) informer: Arc<OnceLock<NodeInformer>>,
+}
+
+/// The cache key. Preemption reads include the namespace, because only its PDBs may be readable.
+type CacheKey = (Arc<str>, NodeDetail, Option<String>);
+
+impl NodeCapacityCache {
+    /// All nodes; `None` if there are more than `limit` or they cannot be listed.
+    pub async fn list(&self, client: &Client, limit: u32) -> Option<Arc<[Value]>> {
+        let list = async {
+            let request = Request::new(Node::url_path(&(), None)).list(&ListParams::default().limit(limit)).ok()?;
+            let page = client.request::<Value>(request).await.ok()?;
+            let is_complete = page["metadata"]["continue"].as_str().is_none_or(str::is_empty);
+            page["items"].as_array().filter(|_| is_complete).map(|nodes| nodes.as_slice().into())
+        };
+        self.listed
+            .get_or_load((), DEFAULT_TTL, |nodes| Some(nodes.clone()), async { Ok::<_, ()>(list.await) })
+            .await
+            .ok()?
+    }
+
+    /// Reads the named nodes, skipping unreadable ones.
+    pub async fn read(
+        &self,
+        client: &Client,
+        namespace: &str,
+        names: Vec<Arc<str>>,
+        detail: NodeDetail,
+    ) -> Vec<NodeCapacity> {
+        let mut known = match self.informer.get() {
+            Some(shared) => shared.capacities(&names, detail).await.unwrap_or_default(),
+            None => BTreeMap::new(),
+        };
+        let is_preemption = detail == NodeDetail::Preemption;
+        let budgets = if is_preemption { budgets(client, namespace).await } else { Vec::new() };
+        let requested = futures::stream::iter(names).map(|name| {
+            let known = known.remove(&name);
+            let cache_key = (Arc::clone(&name), detail, is_preemption.then(|| namespace.to_owned()));
+            let room = read_node(client, namespace, name, &budgets, detail);
+            // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
+            let copy = move |room: &NodeCapacity| {
+                (room.has_all_pods || detail == NodeDetail::Allocatable).then(|| room.clone())
+            };
+            async move {
+                if known.is_some() {
+                    return known;
+                }
+                self.cache.get_or_load(cache_key, DEFAULT_TTL, copy, async { room.await.ok_or(()) }).await.ok()
+            }
+        });
+        requested.buffered(MAX_CONCURRENT_READS).filter_map(std::future::ready).collect().await
+    }
+}
+
+/// Lists PDBs in all namespaces, falling back to `namespace`.
+async fn budgets(client: &Client, namespace: &str) -> Vec<PodDisruptionBudget> {
+    let all = ListParams::default();
+    let found = match Api::<PodDisruptionBudget>::all(client.clone()).list(&all).await {
+        Ok(found) => Ok(found),
+        Err(_) => Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace).list(&all).await,
+    };
+    found.map(|found| found.items).unwrap_or_default()
+}
+
+async fn read_node(
+    client: &Client,
+    namespace: &str,
+    name: Arc<str>,
+    budgets: &[PodDisruptionBudget],
+    detail: NodeDetail,
+) -> Option<NodeCapacity> {
+    // Untyped, because `podPreemptionPolicy` is newer than the k8s-openapi types.
+    let request = Request::new(Node::url_path(&(), None)).get(&name, &GetParams::default()).ok()?;
+    let node = async { node_capacity(&client.request(request).await.ok()?) };
+    if detail == NodeDetail::Allocatable {
+        return node.await;
+    }
+    let here = ListParams::default().fields(&format!("spec.nodeName={name}"));
+    let all = PodsApi::all_namespaces(client);
+    let (node, everywhere) = tokio::join!(node, all.list(&here));
+    let node = node?;
+    let has_all_pods = everywhere.is_ok();
+    let pods = match everywhere {
+        Ok(pods) => pods,
+        // Fall back to the namespace if the user cannot list pods cluster-wide.
+        Err(_) => PodsApi::new(client, namespace).list(&here).await.ok()?,
+    };
+    let mut tenants = pods.items.iter().flatten().filter_map(|pod| node_pod(pod, budgets)).collect::<Vec<_>>();
+    if detail == NodeDetail::Preemption {
+        let coming = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
+        let coming = all.list(&coming).await.ok().and_then(|found| found.items).unwrap_or_default();
+        let coming = coming.iter().filter_map(|pod| node_pod(pod, &[]));
+        tenants.extend(coming.map(|tenant| NodePod { is_nominated: true, ..tenant }));
+    }
+    let allowed = |budget: &PodDisruptionBudget| budget.status.as_ref().and_then(|status| status.disruptions_allowed);
+    let budgets = budgets.iter().map(|budget| allowed(budget).unwrap_or_default().into()).collect();
+    Some(NodeCapacity { pods: tenants, has_all_pods, budgets, ..node })
+}
+
+/// Converts a node, without its pods.
+pub(crate) fn node_capacity(node: &Value) -> Option<NodeCapacity> {
+    Some(NodeCapacity {
+        name: node["metadata"]["name"].as_str()?.into(),
+        allocatable: Quantities::deserialize(&node["status"]["allocatable"]).ok()?.amounts(),
+        disables_preemption: is_set(&node["spec"]["podPreemptionPolicy"]["disableResizePreemption"]),
+        autoscaler: node_autoscalers::of_node(node),
+        ..NodeCapacity::default()
+    })
+}
+
+/// Matches a PDB as the scheduler does: an empty selector matches no pod.
+fn covers(budget: &PodDisruptionBudget, pod: &Meta) -> bool {
+    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+    let selector = selector.filter(|selector| **selector != LabelSelector::default());
+    let labels = pod.labels.as_ref().filter(|labels| !labels.is_empty());
+    budget.metadata.namespace.as_deref() == pod.namespace.as_deref()
+        && selector.zip(labels).is_some_and(|(selector, labels)| workloads::selects(selector, labels))
+}
+
+fn is_set(value: &Value) -> bool {
+    !matches!(value, Value::Null | Value::Bool(false)) && value.as_array().is_none_or(|list| !list.is_empty())
+}
+
+/// Converts a pod, with its requests as the scheduler counts them. `None` if it has terminated.
+pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Option<NodePod> {
+    let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref());
+    if matches!(status.and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed")) {
+        return None;
+    }
+    let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
+    let is_deferred =
+        conditions.iter().any(|c| &*c.kind == "PodResizePending" && c.reason.as_deref() == Some("Deferred"));
+    let requests =
+        |block: &Option<PartialResources>| block.as_ref().map(|block| block.resources().requests).unwrap_or_default();
+    let block = |container: &Container, all: Option<&Vec<ContainerStatus>>| {
+        let status = all.into_iter().flatten().find(|status| status.name == container.name);
+        let requested = requests(&container.resources);
+        let granted = status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts);
+        let has = status.map(|status| requests(&status.resources));
+        let given = granted.unwrap_or_default().combine(has.unwrap_or_default(), u64::max);
+        let requests = if is_deferred && !given.is_empty() { given } else { requested.combine(given, u64::max) };
+        Resources { requests, limits: Amounts::default() }
+    };
+    let (statuses, init) = status
+        .map_or((None, None), |status| (status.container_statuses.as_ref(), status.init_container_statuses.as_ref()));
+    let before = spec.init_containers.iter().flatten().map(|container| {
+        (if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }, block(container, init))
+    });
+    let main = spec.containers.iter().flatten().map(|container| (ContainerRole::Regular, block(container, statuses)));
+    let together = effective_resources(before.chain(main)).requests;
+    let own = requests(&spec.resources);
+    let requested = Amounts { cpu: own.cpu.or(together.cpu), memory: own.memory.or(together.memory) };
+    let overhead = spec.overhead.as_ref().map(Quantities::amounts).unwrap_or_default();
+    let meta = &pod.metadata;
+    Some(NodePod {
+        uid: PodUid::new(meta.uid.as_deref()?),
+        name: format!("{}/{}", meta.namespace.as_deref()?, meta.name.as_deref()?).into(),
+        priority: spec.priority.unwrap_or(0),
+        requests: requested.combine(overhead, u64::saturating_add),
+        started_at: status.and_then(|status| status.start_time),
+        budgets: (0..budgets.len()).filter(|at| covers(&budgets[*at], meta)).collect(),
+        is_nominated: false,
+    })
+}

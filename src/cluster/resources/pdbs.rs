@@ -1,0 +1,56 @@
+//! `PodDisruptionBudget`s, listed once and matched against any number of pods.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::api::ListParams;
+use kube::{Api, Client, ResourceExt as _};
+
+use super::workloads;
+use crate::cluster::eviction::client::list;
+use crate::cluster::{ClusterError, errors};
+use crate::core::eviction::event::BudgetView;
+
+/// The PDBs of a namespace, with their selectors.
+pub struct PdbList(Vec<(LabelSelector, BudgetView)>);
+
+impl PdbList {
+    pub async fn list(client: &Client, namespace: &str) -> Result<Self, ClusterError> {
+        let api = Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace);
+        list(&api, ListParams::default().limit(500), "PodDisruptionBudgets", view).await.map(Self)
+    }
+
+    /// Whether the PDBs might block an eviction right now.
+    pub fn may_block(&self) -> bool {
+        self.0.len() > 1 || self.0.iter().any(|(_, budget)| budget.allowed <= 0)
+    }
+
+    /// The PDBs that select a pod with these labels.
+    pub fn covering(&self, labels: &BTreeMap<String, String>) -> Vec<BudgetView> {
+        let covers = |selector: &LabelSelector| workloads::selects(selector, labels);
+        self.0.iter().filter(|(selector, _)| covers(selector)).map(|(_, budget)| budget.clone()).collect()
+    }
+}
+
+fn view(budget: &PodDisruptionBudget) -> Option<(LabelSelector, BudgetView)> {
+    let spec = budget.spec.as_ref()?;
+    let selector = spec.selector.clone()?;
+    let conditions = budget.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
+    let trouble = conditions.iter().find(|condition| condition.reason == "SyncFailed");
+    let number = |pick: fn(&PodDisruptionBudgetStatus) -> Option<i32>| {
+        budget.status.as_ref().and_then(pick).unwrap_or_default().into()
+    };
+    let view = BudgetView {
+        name: budget.name_any(),
+        healthy: number(|status| status.current_healthy),
+        needed: number(|status| status.desired_healthy),
+        allowed: number(|status| status.disruptions_allowed),
+        expected: number(|status| status.expected_pods),
+        sync_error: trouble.map(|condition| errors::one_line(&condition.message)).unwrap_or_default(),
+        has_integer_min_available: matches!(spec.min_available, Some(IntOrString::Int(_))),
+        always_allows_unhealthy: spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow"),
+    };
+    Some((selector, view))
+}

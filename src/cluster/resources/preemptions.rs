@@ -1,0 +1,61 @@
+//! Preemption victims, from the scheduler's events.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Event;
+use kube::api::ListParams;
+use kube::runtime::watcher::Config;
+use kube::{Api, Client};
+
+use crate::cluster::ClusterError;
+use crate::cluster::cache::reflector::Reflector;
+use crate::core::model::pod::PodUid;
+
+const PREEMPTED_SELECTOR: &str = "reason=Preempted";
+
+pub(crate) fn watch(client: &Client) -> Reflector<Event> {
+    Reflector::of(Api::<Event>::all(client.clone()), Config::default().fields(PREEMPTED_SELECTOR), |event| {
+        Some(event.clone())
+    })
+}
+
+pub(crate) async fn preempted(
+    client: &Client,
+    watched: Option<&Reflector<Event>>,
+    namespace: &str,
+    by: &[PodUid],
+    since: Timestamp,
+) -> Result<BTreeMap<PodUid, String>, ClusterError> {
+    let by = by.iter().map(|uid| &*uid.0).collect::<BTreeSet<_>>();
+    let fits = |event: &Event| {
+        event.metadata.creation_timestamp.as_ref().is_none_or(|at| at.0 >= since) && is_preempted_by(event, &by)
+    };
+    if let Some(watched) = watched
+        && let Some(events) = watched.list(fits).await
+    {
+        return Ok(events.iter().map(victim).collect());
+    }
+    let params = ListParams::default().fields(PREEMPTED_SELECTOR);
+    let events = match Api::<Event>::all(client.clone()).list(&params).await {
+        Err(kube::Error::Api(status)) if status.code == 403 => {
+            Api::<Event>::namespaced(client.clone(), namespace).list(&params).await
+        }
+        answer => answer,
+    };
+    let events = events.map_err(|error| ClusterError::of("cannot list preemption events", &error))?;
+    Ok(events.items.iter().filter(|event| fits(event)).map(victim).collect())
+}
+
+/// Whether one of `by` is the preemptor. It is the related object, and is named in `Preempted by pod UID on node …`.
+fn is_preempted_by(event: &Event, by: &BTreeSet<&str>) -> bool {
+    let related = event.related.as_ref().and_then(|related| related.uid.as_deref());
+    let mut words = event.message.as_deref().unwrap_or_default().split_whitespace();
+    related.is_some_and(|uid| by.contains(uid)) || words.any(|word| by.contains(word))
+}
+
+fn victim(event: &Event) -> (PodUid, String) {
+    let pod = &event.involved_object;
+    let name = format!("{}/{}", pod.namespace.as_deref().unwrap_or_default(), pod.name.as_deref().unwrap_or_default());
+    (PodUid::new(pod.uid.as_deref().unwrap_or(&name)), name)
+}

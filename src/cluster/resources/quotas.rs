@@ -1,0 +1,43 @@
+//! The limits and usage of a namespace's `ResourceQuota`s.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::ResourceQuota;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::api::ListParams;
+use kube::{Api, Client};
+
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::preflight::capacity::QuotaUsage;
+
+/// The quotas that apply to all long-running pods with requests; empty if unreadable. Quotas with other scopes are left
+/// to the server dry run.
+pub async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> {
+    let api = Api::<ResourceQuota>::namespaced(client.clone(), namespace);
+    let Ok(found) = api.list(&ListParams::default()).await else { return Vec::new() };
+    let quotas = found.items.into_iter().filter_map(|quota| {
+        let spec = quota.spec?;
+        let counts_all = |scope: &String| matches!(scope.as_str(), "NotTerminating" | "NotBestEffort");
+        let status = quota.status.unwrap_or_default();
+        (spec.scope_selector.is_none() && spec.scopes.iter().flatten().all(counts_all)).then(|| QuotaUsage {
+            name: quota.metadata.name.unwrap_or_default().into(),
+            hard: quota_resources(&status.hard.or(spec.hard).unwrap_or_default()),
+            used: quota_resources(&status.used.unwrap_or_default()),
+        })
+    });
+    quotas.collect()
+}
+
+/// `cpu` and `memory` are aliases for `requests.cpu` and `requests.memory`.
+fn quota_resources(list: &BTreeMap<String, Quantity>) -> Resources {
+    let mut out = Resources::default();
+    let names = |key: ResourceKey| [Some(key.path()), key.path().strip_prefix("requests.")];
+    for key in ResourceKey::ALL {
+        let text = names(key).into_iter().flatten().find_map(|name| list.get(name)).map(|quantity| &*quantity.0);
+        let cpu = |text| Millicores::parse(text).map(Millicores::get);
+        let memory = |text| Bytes::parse(text).map(Bytes::get);
+        out.set(key, text.and_then(|text| if key.is_cpu() { cpu(text) } else { memory(text) }.ok()));
+    }
+    out
+}

@@ -1,0 +1,338 @@
+//! Reads of workloads, their ReplicaSets and conflicting controllers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::apps::v1::ControllerRevision;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMeta};
+use kube::core::{Expression, Selector, SelectorExt};
+use kube::{Api, Client};
+use serde_json::json;
+
+use super::argo;
+use super::hpas::list_hpas;
+use crate::cluster::ClusterError;
+use crate::cluster::wire::convert::template_resources;
+use crate::cluster::wire::partial_pod::PartialResources;
+use crate::cluster::wire::partial_workload::{PartialWorkload, Status, api, resource};
+use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
+use crate::core::model::workload::{ConflictingController, RelatedWorkload, WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::persist::{ManagedBy, OperatorOwner, REVISION};
+
+/// The template revision label of StatefulSet and DaemonSet pods.
+const REVISION_HASH: &str = "controller-revision-hash";
+
+/// Reads a workload. `None` if it does not exist.
+pub async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+    if reference.kind == WorkloadKind::Rollout {
+        return argo::rollout(client, reference).await;
+    }
+    let Some(found) = get(client, reference).await? else { return Ok(None) };
+    let view = view(reference, &found);
+    Ok(Some(match reference.kind {
+        WorkloadKind::Deployment | WorkloadKind::Rollout => {
+            let sets = list_replica_sets(client, &view).await?;
+            with_replica_sets(view, sets)
+        }
+        WorkloadKind::StatefulSet => {
+            let is_paused = partition_holds_pods(&found);
+            let template_hash = found.status.and_then(|status| status.update_revision);
+            WorkloadView { template_hash, is_paused, ..view }
+        }
+        WorkloadKind::DaemonSet => {
+            let wanted = found.status.and_then(|status| u64::try_from(status.desired_number_scheduled?).ok());
+            let template_hash = newest_revision(client, &view).await;
+            WorkloadView { replicas: wanted.unwrap_or(1), template_hash, ..view }
+        }
+        WorkloadKind::ReplicaSet => with_owner(client, view, &found.metadata).await,
+        WorkloadKind::Job => view,
+    }))
+}
+
+/// Adds a ReplicaSet's owning workload to its view.
+async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> WorkloadView {
+    let owners = meta.owner_references.iter().flatten().filter(|owner| owner.controller == Some(true));
+    let owner = owners.filter_map(|owner| {
+        let kind = WorkloadKind::from_kind(&owner.kind).filter(|kind| kind.has_replica_sets())?;
+        Some(relative(&view.reference, kind, owner.name.clone(), owner.uid.clone()))
+    });
+    let related = owner.collect::<Vec<_>>();
+    let mut conflicting_controllers = view.conflicting_controllers;
+    if let [RelatedWorkload { reference: deployment, .. }] = &*related
+        && deployment.kind == WorkloadKind::Deployment
+    {
+        // The controller of the owning Deployment also conflicts with the ReplicaSet.
+        let found = get(client, deployment).await;
+        conflicting_controllers = found.ok().flatten().map(|found| owner_of(&found.metadata)).unwrap_or_default();
+    }
+    WorkloadView { conflicting_controllers, related, ..view }
+}
+
+/// The workload as JSON. `None` if it does not exist.
+pub async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
+    let resource = resource(reference.kind);
+    let api = Api::<DynamicObject>::namespaced_with(client.clone(), &reference.namespace, &resource);
+    let found = api.get_opt(&reference.name).await.map_err(|error| read_error(reference, &error))?;
+    Ok(found.as_ref().map(|found| json!(found).to_string()))
+}
+
+pub(crate) fn read_error(reference: &WorkloadRef, error: &kube::Error) -> ClusterError {
+    ClusterError::of(format!("cannot read {reference} in namespace {}", reference.namespace), error)
+}
+
+/// A `VerticalPodAutoscaler` as JSON. `None` if it does not exist. Uses `list`, the only verb that kapr's role grants.
+pub async fn read_vpa(client: &Client, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
+    let only = ListParams::default().fields(&format!("metadata.name={name}"));
+    let list = vpa_api(client, namespace).list(&only).await;
+    let list = list.map_err(|error| match error {
+        kube::Error::Api(status) if status.code == 404 => ClusterError::Unknown {
+            operation: format!("cannot read VerticalPodAutoscaler {name}"),
+            reason: "the CRD is not installed in this cluster".to_owned(),
+        },
+        error => ClusterError::of(format!("cannot read VerticalPodAutoscaler {name}"), &error),
+    })?;
+    let found = list.items.into_iter().find(|found| found.metadata.name.as_deref() == Some(name));
+    Ok(found.map(|mut found| {
+        // List items have no apiVersion or kind.
+        found.types = Some(TypeMeta {
+            api_version: "autoscaling.k8s.io/v1".to_owned(),
+            kind: "VerticalPodAutoscaler".to_owned(),
+        });
+        json!(found).to_string()
+    }))
+}
+
+fn vpa_api(client: &Client, namespace: &str) -> Api<DynamicObject> {
+    let kind = GroupVersionKind::gvk("autoscaling.k8s.io", "v1", "VerticalPodAutoscaler");
+    let resource = ApiResource::from_gvk_with_plural(&kind, "verticalpodautoscalers");
+    Api::namespaced_with(client.clone(), namespace, &resource)
+}
+
+/// The Deployments, `StatefulSets` and `DaemonSets` that match a label selector.
+pub async fn list_by_selector(
+    client: &Client,
+    namespace: &str,
+    selector: &str,
+) -> Result<Vec<WorkloadRef>, ClusterError> {
+    let params = ListParams::default().labels(selector);
+    let mut found = Vec::new();
+    for kind in [WorkloadKind::Deployment, WorkloadKind::StatefulSet, WorkloadKind::DaemonSet] {
+        let list = api::<Status>(client, kind, namespace).list_metadata(&params).await;
+        let list = list.map_err(|error| ClusterError::of(format!("cannot list {}s", kind.singular()), &error))?;
+        let names = list.items.into_iter().filter_map(|item| item.metadata.name);
+        found.extend(names.map(|name| WorkloadRef { kind, namespace: namespace.to_owned(), name }));
+    }
+    Ok(found)
+}
+
+async fn get(client: &Client, reference: &WorkloadRef) -> Result<Option<PartialWorkload>, ClusterError> {
+    let api = api(client, reference.kind, &reference.namespace);
+    api.get_opt(&reference.name).await.map_err(|error| read_error(reference, &error))
+}
+
+/// The ReplicaSets of a workload.
+pub(crate) async fn list_replica_sets(client: &Client, of: &WorkloadView) -> Result<Vec<ReplicaSetInfo>, ClusterError> {
+    let api = api(client, WorkloadKind::ReplicaSet, &of.reference.namespace);
+    let sets = api.list(&ListParams::default().labels(&of.selector)).await;
+    let sets = sets.map_err(|e| ClusterError::of(format!("cannot list the ReplicaSets of {}", of.reference), &e))?;
+    Ok(sets.items.iter().filter_map(ReplicaSetInfo::of).filter(|set| set.owner == of.uid).collect())
+}
+
+/// Converts a Deployment, without its ReplicaSets.
+pub(crate) fn deployment_view(found: &PartialWorkload) -> Option<WorkloadView> {
+    let (namespace, name) = (found.metadata.namespace.clone()?, found.metadata.name.clone()?);
+    Some(view(&WorkloadRef { kind: WorkloadKind::Deployment, namespace, name }, found))
+}
+
+/// The fields of a ReplicaSet that its owner's view needs.
+#[derive(Clone)]
+pub(crate) struct ReplicaSetInfo {
+    pub uid: String,
+    /// The UID of its controller.
+    pub owner: String,
+    name: String,
+    has_pods: bool,
+    revision: u64,
+    pub template_hash: Option<String>,
+    pub min_collision_count: Option<i64>,
+}
+
+impl ReplicaSetInfo {
+    pub(crate) fn of(set: &PartialWorkload) -> Option<Self> {
+        let (meta, hashes) = (&set.metadata, [ROLLOUT_HASH, "pod-template-hash"]);
+        let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))?;
+        Some(Self {
+            uid: meta.uid.clone()?,
+            owner: owner.uid.clone(),
+            name: meta.name.clone()?,
+            has_pods: set.spec.replicas != Some(0),
+            revision: revision_number(meta),
+            min_collision_count: (owner.kind == WorkloadKind::Rollout.name())
+                .then(|| argo::min_collision_count(meta))
+                .flatten(),
+            template_hash: hashes.iter().find_map(|name| meta.labels.as_ref()?.get(*name).cloned()),
+        })
+    }
+}
+
+pub(crate) fn with_replica_sets(view: WorkloadView, sets: Vec<ReplicaSetInfo>) -> WorkloadView {
+    let newest = sets.iter().max_by_key(|set| set.revision);
+    let template_hash = newest.and_then(|set| set.template_hash.clone());
+    let pod_owners = sets.iter().map(|set| set.uid.clone()).collect();
+    let with_pods = sets.into_iter().filter(|set| set.has_pods);
+    let relative = |set: ReplicaSetInfo| relative(&view.reference, WorkloadKind::ReplicaSet, set.name, set.uid);
+    let related = with_pods.map(relative).collect();
+    WorkloadView { template_hash, pod_owners, related, ..view }
+}
+
+fn relative(of: &WorkloadRef, kind: WorkloadKind, name: String, uid: String) -> RelatedWorkload {
+    RelatedWorkload { reference: WorkloadRef { kind, namespace: of.namespace.clone(), name }, uid }
+}
+
+/// Whether a partition holds pods at an older revision. Once all pods have the current revision, new pods get it
+/// regardless of the partition.
+fn partition_holds_pods(set: &PartialWorkload) -> bool {
+    let rolling = set.spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
+    let has_partition = rolling.and_then(|rolling| rolling.partition).unwrap_or(0) > 0;
+    let is_rolled_out = set.status.as_ref().is_some_and(|status| {
+        status.observed_generation == set.metadata.generation && status.current_revision == status.update_revision
+    });
+    has_partition && !is_rolled_out
+}
+
+fn owner_of(meta: &ObjectMeta) -> Vec<ConflictingController> {
+    OperatorOwner::of(&json!(meta)).map(ConflictingController::Owner).into_iter().collect()
+}
+
+fn is_owned_by(meta: &ObjectMeta, uid: &str) -> bool {
+    meta.owner_references.as_deref().unwrap_or_default().iter().any(|o| o.controller == Some(true) && o.uid == uid)
+}
+
+fn revision_number(meta: &ObjectMeta) -> u64 {
+    let text = meta.annotations.as_ref().and_then(|all| all.get("deployment.kubernetes.io/revision"));
+    text.and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
+/// The hash of a DaemonSet's latest revision. `None` if unreadable, which affects only `--only-current`.
+async fn newest_revision(client: &Client, view: &WorkloadView) -> Option<String> {
+    let api = Api::<ControllerRevision>::namespaced(client.clone(), &view.reference.namespace);
+    let revisions = api.list(&ListParams::default().labels(&view.selector)).await.ok()?;
+    let own = revisions.items.into_iter().filter(|revision| is_owned_by(&revision.metadata, &view.uid));
+    own.max_by_key(|revision| revision.revision)?.metadata.labels?.get(REVISION_HASH).cloned()
+}
+
+pub(crate) fn view<S: Clone>(reference: &WorkloadRef, found: &PartialWorkload<S>) -> WorkloadView {
+    let (meta, spec) = (&found.metadata, &found.spec);
+    let uid = meta.uid.clone().unwrap_or_default();
+    let template = spec.template.as_ref();
+    let pod = template.and_then(|template| template.spec.as_ref());
+    let of_pods = template.and_then(|template| template.metadata.as_ref());
+    let replicas = spec.replicas.or(spec.parallelism);
+    WorkloadView {
+        reference: reference.clone(),
+        pod_owners: BTreeSet::from([uid.clone()]),
+        uid,
+        terminating: meta.deletion_timestamp.is_some(),
+        replicas: replicas.and_then(|n| u64::try_from(n).ok()).unwrap_or(1),
+        template: pod.map(template_resources).unwrap_or_default(),
+        pod_level: pod.and_then(|pod| pod.resources.as_ref()).map(PartialResources::resources).unwrap_or_default(),
+        template_hash: meta.labels.as_ref().and_then(|labels| labels.get("pod-template-hash").cloned()),
+        selector: spec.selector.as_ref().map(selector_text).unwrap_or_default(),
+        revision_annotation: of_pods.and_then(|meta| meta.annotations.as_ref()?.get(REVISION).cloned()),
+        pod_labels: of_pods.and_then(|meta| meta.labels.clone()).unwrap_or_default(),
+        conflicting_controllers: owner_of(meta),
+        related: Vec::new(),
+        stale_hash: None,
+        is_paused: spec.paused == Some(true),
+        managed_by: ManagedBy::of(&json!(meta)),
+    }
+}
+
+/// Formats a selector as a `labelSelector` query parameter.
+fn selector_text(selector: &LabelSelector) -> String {
+    parse(selector).map(|selector| selector.to_string()).unwrap_or_default()
+}
+
+/// Whether a selector matches these labels. An invalid selector matches nothing; an empty one matches everything.
+pub fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
+    parse(selector).is_some_and(|selector| selector.matches(labels))
+}
+
+fn parse(selector: &LabelSelector) -> Option<Selector> {
+    let equals = selector.match_labels.clone().unwrap_or_default().into_iter();
+    let mut all = equals.map(|(key, value)| Expression::Equal(key, value)).collect::<Vec<_>>();
+    for wanted in selector.match_expressions.as_deref().unwrap_or_default() {
+        let (key, values) = (wanted.key.clone(), wanted.values.clone().unwrap_or_default().into_iter().collect());
+        all.push(match wanted.operator.as_str() {
+            "In" => Expression::In(key, values),
+            "NotIn" => Expression::NotIn(key, values),
+            "Exists" => Expression::Exists(key),
+            "DoesNotExist" => Expression::DoesNotExist(key),
+            _ => return None,
+        });
+    }
+    Some(all.into_iter().collect())
+}
+
+/// Other controllers that act on the same resources. Kinds that are unreadable or not installed are skipped.
+pub async fn conflicting_controllers(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
+    let mut rivals = list_hpas(client, reference)
+        .await
+        .unwrap_or_default()
+        .into_iter()
+        .map(ConflictingController::Hpa)
+        .collect::<Vec<_>>();
+    rivals.extend(conflicting_vpas(client, reference).await);
+    rivals
+}
+
+async fn conflicting_vpas(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
+    let Ok(list) = vpa_api(client, &reference.namespace).list(&ListParams::default()).await else {
+        return Vec::new();
+    };
+    list.items
+        .into_iter()
+        .filter_map(|vpa| {
+            let target = vpa.data.pointer("/spec/targetRef")?;
+            let ours = target.get("kind")?.as_str()? == reference.kind.name()
+                && target.get("name")?.as_str()? == reference.name;
+            // The default mode updates pods.
+            let mode = vpa.data.pointer("/spec/updatePolicy/updateMode").and_then(|m| m.as_str()).unwrap_or("Recreate");
+            ours.then(|| ConflictingController::Vpa {
+                name: vpa.metadata.name.unwrap_or_default(),
+                mode: mode.to_owned(),
+            })
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case::no_partition(0, 2, "old", false)]
+    #[case::some_are_kept_back(2, 2, "old", true)]
+    #[case::the_template_has_just_changed(2, 1, "new", true)]
+    #[case::all_have_the_template(2, 2, "new", false)]
+    fn a_partition_keeps_pods_at_an_older_template(
+        #[case] partition: i32,
+        #[case] observed: i64,
+        #[case] current: &str,
+        #[case] want: bool,
+    ) {
+        let set = json!({
+            "metadata": {"name": "db", "generation": 2},
+            "spec": {
+                "selector": {}, "serviceName": "db", "template": {},
+                "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": partition}},
+            },
+            "status": {
+                "replicas": 3, "observedGeneration": observed, "currentRevision": current, "updateRevision": "new",
+            },
+        });
+        assert_eq!(partition_holds_pods(&serde_json::from_value(set).unwrap()), want);
+    }
+}

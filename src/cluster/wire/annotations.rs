@@ -1,0 +1,97 @@
+//! The pod annotations that kapr uses. All others are dropped, because some contain whole manifests.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::de::{IgnoredAny, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+/// Marks the mirror pod of a static pod.
+const MIRROR: &str = "kubernetes.io/config.mirror";
+
+/// Set per container by a `VerticalPodAutoscaler` while its `startupBoost` is active.
+const VPA_BOOST_PREFIX: &str = "vpaCpuStartupBoost/";
+
+/// Set by kube-startup-cpu-boost. Contains the CPU values from before the boost.
+const CPU_BOOST_ANNOTATION: &str = "autoscaling.x-k8s.io/startup-cpu-boost";
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Annotations {
+    pub is_mirror: bool,
+    /// Containers with an active startup CPU boost.
+    pub boosted: Vec<Box<str>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct CpuBoost {
+    /// Absent in versions that remove the annotation when the boost ends.
+    #[serde(default)]
+    state: Option<Box<str>>,
+    #[serde(default, rename = "initCPURequests")]
+    requests: BTreeMap<Box<str>, Box<str>>,
+    #[serde(default, rename = "initCPULimits")]
+    limits: BTreeMap<Box<str>, Box<str>>,
+}
+
+/// The boosted containers. An unparsable annotation counts as no boost, because it will never be reverted.
+fn boosted(text: &str) -> Vec<Box<str>> {
+    let boost = serde_json::from_str::<CpuBoost>(text).ok();
+    let boost = boost.filter(|boost| boost.state.as_deref().is_none_or(|state| state == "Active"));
+    boost.into_iter().flat_map(|boost| boost.requests.into_keys().chain(boost.limits.into_keys())).collect()
+}
+
+impl<'de> Deserialize<'de> for Annotations {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(AnnotationsVisitor)
+    }
+}
+
+struct AnnotationsVisitor;
+
+impl<'de> Visitor<'de> for AnnotationsVisitor {
+    type Value = Annotations;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("annotations")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Annotations, A::Error> {
+        let mut found = Annotations::default();
+        while let Some(key) = map.next_key::<Cow<'de, str>>()? {
+            if key == CPU_BOOST_ANNOTATION {
+                found.boosted.extend(boosted(&map.next_value::<Cow<'de, str>>()?));
+                continue;
+            }
+            map.next_value::<IgnoredAny>()?;
+            found.is_mirror |= key == MIRROR;
+            found.boosted.extend(key.strip_prefix(VPA_BOOST_PREFIX).map(Into::into));
+        }
+        found.boosted.sort();
+        found.boosted.dedup();
+        Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[rstest]
+    #[case::no_boost("app", json!("x"), &[])]
+    #[case::by_an_autoscaler("vpaCpuStartupBoost/app", json!(r#"{"requests":{"cpu":"100m"},"limits":{}}"#), &["app"])]
+    #[case::by_cpu_boost(CPU_BOOST_ANNOTATION, json!(r#"{"initCPURequests":{"app":"1","log":"1"},"initCPULimits":{"app":"2"}}"#), &["app", "log"])]
+    #[case::active(CPU_BOOST_ANNOTATION, json!(r#"{"state":"Active","initCPULimits":{"app":"2"}}"#), &["app"])]
+    #[case::reverted(CPU_BOOST_ANNOTATION, json!(r#"{"state":"Reverted","initCPULimits":{"app":"2"}}"#), &[])]
+    #[case::unparsable(CPU_BOOST_ANNOTATION, json!("soon"), &[])]
+    fn detects_startup_boosts(#[case] key: &str, #[case] value: serde_json::Value, #[case] want: &[&str]) {
+        let text = json!({"note": "y", key: value}).to_string();
+        let found: Annotations = serde_json::from_str(&text).unwrap();
+        assert_eq!(found.boosted.iter().map(|name| &**name).collect::<Vec<_>>(), want);
+        assert!(!found.is_mirror);
+    }
+}

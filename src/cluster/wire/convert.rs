@@ -1,0 +1,204 @@
+//! Pure conversions from Kubernetes objects to core types, and from a resize to a patch. Differences between Kubernetes
+//! versions are handled here.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use serde_json::{Value, json};
+
+use super::partial_pod::{
+    Condition, Container, ContainerStatus, PartialPod, PartialResources, Quantities, Spec, State, StringInterner,
+};
+use crate::core::model::containers::Containers;
+use crate::core::model::pod::{
+    ContainerRole, ContainerState, ContainerTermination, ContainerView, PodPhase, PodUid, PodView, QosClass,
+    ResizeCondition, RestartsOn, UnresizablePod,
+};
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::{Amounts, ContainerResources, Resources};
+use crate::core::rollout::types::effect::Resize;
+
+/// Labels that identify a pod's template revision.
+const TEMPLATE_HASHES: [&str; 3] = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
+
+/// Converts a pod. `None` if it has no name, UID or spec, which an API server never returns.
+pub fn pod_view(pod: &PartialPod, names: &StringInterner) -> Option<PodView> {
+    let meta = &pod.metadata;
+    let spec = pod.spec.as_ref()?;
+    let status = pod.status.as_ref();
+    let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
+    let find = |kind: &str| conditions.iter().find(|c| &*c.kind == kind && &*c.status == "True");
+    let hash = meta.labels.as_ref().and_then(|labels| TEMPLATE_HASHES.iter().find_map(|name| labels.get(*name)));
+    let owner = meta.owner_references.as_deref().unwrap_or_default().iter().find(|o| o.controller == Some(true));
+    Some(PodView {
+        name: meta.name.clone()?,
+        uid: PodUid::new(meta.uid.as_deref()?),
+        resource_version: meta.resource_version.clone().unwrap_or_default(),
+        generation: meta.generation.unwrap_or_default(),
+        observed_generation: status.and_then(|status| status.observed_generation),
+        node: spec.node_name.as_deref().map(|node| names.intern(node)),
+        owner_uid: owner.map(|owner| names.intern(&owner.uid)),
+        created_at: meta.creation_timestamp,
+        template_hash: hash.map(|hash| names.intern(hash)),
+        phase: phase(status.and_then(|status| status.phase.as_deref())),
+        terminating: meta.deletion_timestamp.is_some(),
+        qos: qos(status.and_then(|status| status.qos_class.as_deref())),
+        // The default priority is 0.
+        preempts_below: Some(spec.priority.unwrap_or(0)).filter(|_| spec.preemption_policy.as_deref() != Some("Never")),
+        unresizable: unsupported_reason(pod),
+        pod_level: spec.resources.as_ref().map(PartialResources::resources).unwrap_or_default(),
+        // Without a transition time, the pod counts as always having been ready.
+        ready_since: find("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
+        resize_pending: find("PodResizePending").map(resize_condition),
+        resize_in_progress: find("PodResizeInProgress").map(resize_condition),
+        resized_by: meta.resized_by().map(|manager| names.intern(manager)),
+        containers: containers(pod, names),
+    })
+}
+
+fn phase(text: Option<&str>) -> PodPhase {
+    match text {
+        Some("Running") => PodPhase::Running,
+        Some("Succeeded") => PodPhase::Succeeded,
+        Some("Failed") => PodPhase::Failed,
+        Some("Pending") | None => PodPhase::Pending,
+        Some(_) => PodPhase::Unknown,
+    }
+}
+
+fn qos(text: Option<&str>) -> QosClass {
+    match text {
+        Some("Guaranteed") => QosClass::Guaranteed,
+        Some("BestEffort") => QosClass::BestEffort,
+        _ => QosClass::Burstable,
+    }
+}
+
+fn unsupported_reason(pod: &PartialPod) -> Option<UnresizablePod> {
+    let spec = pod.spec.as_ref()?;
+    if pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.is_mirror) {
+        Some(UnresizablePod::Mirror)
+    } else if spec.os.as_ref().is_some_and(|os| &*os.name == "windows") {
+        Some(UnresizablePod::Windows)
+    } else {
+        None
+    }
+}
+
+fn resize_condition(condition: &Condition) -> ResizeCondition {
+    ResizeCondition {
+        reason: condition.reason.clone().unwrap_or_default(),
+        message: condition.message.clone().unwrap_or_default(),
+        observed_generation: condition.observed_generation,
+        since: condition.last_transition_time,
+    }
+}
+
+fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
+    let Some(spec) = &pod.spec else { return Containers::default() };
+    let boosted = pod.metadata.annotations.as_ref().map(|all| &*all.boosted).unwrap_or_default();
+    let status = pod.status.as_ref();
+    let regular = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
+    let init = status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
+    let view = |position: usize, container: &Container, role: ContainerRole, statuses: &[ContainerStatus]| {
+        let status = statuses.iter().find(|status| status.name == container.name);
+        let is_boosted = boosted.contains(&container.name);
+        let seen = ContainerView { position, is_boosted, ..container_view(container, role, status) };
+        (names.intern(&container.name), seen)
+    };
+    let before = spec.init_containers.as_deref().unwrap_or_default().iter().enumerate().map(|(at, container)| {
+        view(at, container, if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }, init)
+    });
+    let main = spec.containers.as_deref().unwrap_or_default().iter().enumerate();
+    main.map(|(at, c)| view(at, c, ContainerRole::Regular, regular)).chain(before).collect()
+}
+
+fn container_view(container: &Container, role: ContainerRole, status: Option<&ContainerStatus>) -> ContainerView {
+    let restarts = |resource: &str| {
+        container
+            .resize_policy
+            .as_deref()
+            .unwrap_or_default()
+            .iter()
+            .any(|policy| &*policy.resource_name == resource && &*policy.restart_policy == "RestartContainer")
+    };
+    let end = |state: &State| {
+        state.terminated.as_ref().map(|end| ContainerTermination {
+            reason: end.reason.clone().unwrap_or_default(),
+            exit_code: end.exit_code,
+            finished_at: end.finished_at,
+        })
+    };
+    ContainerView {
+        role,
+        position: 0,
+        desired: container.resources.as_ref().map(PartialResources::resources).unwrap_or_default(),
+        allocated: status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts),
+        actual: status.and_then(|status| status.resources.as_ref()).map(PartialResources::resources),
+        fractions: container.resources.as_ref().map(PartialResources::fractions).unwrap_or_default(),
+        restarts_on: RestartsOn { cpu: restarts("cpu"), memory: restarts("memory") },
+        is_boosted: false,
+        restart_count: status.map_or(0, |status| u32::try_from(status.restart_count).unwrap_or_default()),
+        state: status.map_or(ContainerState::Unknown, |status| container_state(status, end)),
+        previous_termination: status.and_then(|status| status.last_state.as_ref()).and_then(end),
+    }
+}
+
+fn container_state(status: &ContainerStatus, end: impl Fn(&State) -> Option<ContainerTermination>) -> ContainerState {
+    let Some(state) = &status.state else { return ContainerState::Unknown };
+    if let Some(running) = &state.running {
+        return ContainerState::Running { since: running.started_at, ready: status.ready };
+    }
+    if let Some(end) = end(state) {
+        return ContainerState::Terminated(end);
+    }
+    state.waiting.as_ref().map_or(ContainerState::Unknown, |waiting| ContainerState::Waiting {
+        reason: waiting.reason.clone().unwrap_or_default(),
+    })
+}
+
+/// An API server never sends an unparsable quantity, so such a value is treated as absent.
+pub(crate) fn amounts(map: &BTreeMap<String, Quantity>) -> Amounts {
+    Amounts {
+        cpu: map.get("cpu").and_then(|q| Millicores::parse(&q.0).ok()),
+        memory: map.get("memory").and_then(|q| Bytes::parse(&q.0).ok()),
+    }
+}
+
+/// The resources of a template's containers and sidecars.
+pub(crate) fn template_resources(spec: &Spec) -> ContainerResources {
+    let sidecars = spec.init_containers.iter().flatten().filter(|container| container.is_sidecar());
+    let all = spec.containers.iter().flatten().chain(sidecars);
+    all.map(|c| (c.name.to_string(), c.resources.as_ref().map(PartialResources::resources).unwrap_or_default()))
+        .collect()
+}
+
+/// The strategic merge patch for a resize, with only the changed keys. The UID guards against a recreated pod of the
+/// same name (422 `field is immutable`).
+pub fn resize_patch(resize: &Resize) -> Value {
+    let list = |names: &[String]| {
+        let one = |name: &String| {
+            let changes = resize.changes.get(name)?;
+            Some(json!({"name": name, "resources": resources_json(changes)}))
+        };
+        names.iter().filter_map(one).collect::<Vec<Value>>()
+    };
+    let mut lists = BTreeMap::from([("containers", list(&resize.regular)), ("initContainers", list(&resize.sidecars))]);
+    lists.retain(|_, containers| !containers.is_empty());
+    let mut patch = json!({"metadata": {"uid": &*resize.uid.0}, "spec": lists});
+    if !resize.pod_level.is_empty() {
+        patch["spec"]["resources"] = resources_json(&resize.pod_level);
+    }
+    patch
+}
+
+/// Formats resources as a manifest's `resources` field.
+pub fn resources_json(block: &Resources) -> Value {
+    let mut out = serde_json::Map::new();
+    for (key, value) in block.present() {
+        let (half, resource) = key.path().split_once('.').expect("every path has two parts");
+        let half = out.entry(half).or_insert_with(|| json!({}));
+        half[resource] = json!(key.exact(value));
+    }
+    Value::Object(out)
+}

@@ -1,0 +1,251 @@
+//! The pod fields that kapr decodes from JSON or protobuf. Decoding only these keeps a page of 500 pods small.
+//! `translate.rs` converts them to core types.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use jiff::Timestamp;
+use serde::de::{Error as _, IgnoredAny};
+use serde::{Deserialize, Deserializer};
+
+use super::annotations::Annotations;
+use crate::cluster::FIELD_MANAGER;
+use crate::core::model::pod::FractionalBytes;
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::{Amounts, Resources};
+
+/// A partially decoded pod.
+#[derive(Clone, Debug, Deserialize)]
+pub struct PartialPod {
+    #[serde(default)]
+    pub(crate) metadata: Meta,
+    pub(crate) spec: Option<Spec>,
+    pub(crate) status: Option<Status>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Meta {
+    pub name: Option<Box<str>>,
+    pub namespace: Option<Box<str>>,
+    pub uid: Option<Box<str>>,
+    pub resource_version: Option<Box<str>>,
+    pub generation: Option<i64>,
+    #[serde(default, deserialize_with = "time")]
+    pub creation_timestamp: Option<Timestamp>,
+    pub deletion_timestamp: Option<IgnoredAny>,
+    pub labels: Option<BTreeMap<String, String>>,
+    pub annotations: Option<Annotations>,
+    pub owner_references: Option<Vec<Owner>>,
+    pub managed_fields: Option<Vec<ManagedFieldsEntry>>,
+}
+
+impl Meta {
+    /// The field manager of the latest resize. Timestamps are whole seconds; in a tie, the other client reacted to kapr.
+    pub(crate) fn resized_by(&self) -> Option<&str> {
+        let resizes =
+            self.managed_fields.iter().flatten().filter(|entry| entry.subresource.as_deref() == Some("resize"));
+        resizes.max_by_key(|entry| (entry.time, entry.manager.as_deref() != Some(FIELD_MANAGER)))?.manager.as_deref()
+    }
+}
+
+/// An entry of `managedFields`, without its field set.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct ManagedFieldsEntry {
+    manager: Option<Box<str>>,
+    #[serde(default, deserialize_with = "time")]
+    time: Option<Timestamp>,
+    subresource: Option<Box<str>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Owner {
+    #[serde(default)]
+    pub uid: Box<str>,
+    pub controller: Option<bool>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Spec {
+    pub node_name: Option<Box<str>>,
+    pub os: Option<Os>,
+    pub resources: Option<PartialResources>,
+    pub priority: Option<i32>,
+    pub preemption_policy: Option<Box<str>>,
+    pub containers: Option<Vec<Container>>,
+    pub init_containers: Option<Vec<Container>>,
+    pub overhead: Option<Quantities>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Os {
+    #[serde(default)]
+    pub name: Box<str>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Container {
+    pub name: Box<str>,
+    pub restart_policy: Option<Box<str>>,
+    pub resize_policy: Option<Vec<ResizePolicy>>,
+    pub resources: Option<PartialResources>,
+}
+
+impl Container {
+    /// Whether this init container is a native sidecar.
+    pub(crate) fn is_sidecar(&self) -> bool {
+        self.restart_policy.as_deref() == Some("Always")
+    }
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ResizePolicy {
+    #[serde(default)]
+    pub resource_name: Box<str>,
+    #[serde(default)]
+    pub restart_policy: Box<str>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Status {
+    pub phase: Option<Box<str>>,
+    pub observed_generation: Option<i64>,
+    pub qos_class: Option<Box<str>>,
+    #[serde(default, deserialize_with = "time")]
+    pub start_time: Option<Timestamp>,
+    pub conditions: Option<Vec<Condition>>,
+    pub container_statuses: Option<Vec<ContainerStatus>>,
+    pub init_container_statuses: Option<Vec<ContainerStatus>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Condition {
+    #[serde(rename = "type", default)]
+    pub kind: Box<str>,
+    #[serde(default)]
+    pub status: Box<str>,
+    pub reason: Option<Box<str>>,
+    pub message: Option<Box<str>>,
+    pub observed_generation: Option<i64>,
+    #[serde(default, deserialize_with = "time")]
+    pub last_transition_time: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ContainerStatus {
+    pub name: Box<str>,
+    #[serde(default)]
+    pub ready: bool,
+    #[serde(default)]
+    pub restart_count: i32,
+    pub state: Option<State>,
+    pub last_state: Option<State>,
+    pub allocated_resources: Option<Quantities>,
+    pub resources: Option<PartialResources>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct State {
+    pub running: Option<Running>,
+    pub waiting: Option<Waiting>,
+    pub terminated: Option<Terminated>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Running {
+    #[serde(default, deserialize_with = "time")]
+    pub started_at: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Waiting {
+    pub reason: Option<Box<str>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Terminated {
+    pub reason: Option<Box<str>>,
+    #[serde(default)]
+    pub exit_code: i32,
+    #[serde(default, deserialize_with = "time")]
+    pub finished_at: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct PartialResources {
+    requests: Option<Quantities>,
+    limits: Option<Quantities>,
+}
+
+/// CPU and memory quantities. An API server never sends an unparsable one, so such a value is treated as absent.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Quantities {
+    #[serde(default, deserialize_with = "cpu")]
+    cpu: Option<Millicores>,
+    /// The value, and whether a fractional byte was dropped.
+    #[serde(default, deserialize_with = "memory")]
+    memory: Option<(Bytes, bool)>,
+}
+
+fn cpu<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Millicores>, D::Error> {
+    let text = Option::<Cow<'de, str>>::deserialize(from)?;
+    Ok(text.and_then(|text| Millicores::parse(&text).ok()))
+}
+
+fn memory<'de, D: Deserializer<'de>>(from: D) -> Result<Option<(Bytes, bool)>, D::Error> {
+    let text = Option::<Cow<'de, str>>::deserialize(from)?;
+    Ok(text.and_then(|text| Bytes::parse_floor(&text).ok()))
+}
+
+/// Decodes a timestamp: a string in JSON, seconds in protobuf.
+fn time<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
+    if from.is_human_readable() {
+        return Option::deserialize(from);
+    }
+    let seconds = Option::<i64>::deserialize(from)?;
+    seconds.map(Timestamp::from_second).transpose().map_err(D::Error::custom)
+}
+
+impl Quantities {
+    pub(crate) fn amounts(&self) -> Amounts {
+        Amounts { cpu: self.cpu, memory: self.memory.map(|(memory, _)| memory) }
+    }
+}
+
+impl PartialResources {
+    /// The CPU and memory requests and limits. Other resources are ignored.
+    pub(crate) fn resources(&self) -> Resources {
+        let amounts = |side: &Option<Quantities>| side.as_ref().map(Quantities::amounts).unwrap_or_default();
+        Resources { requests: amounts(&self.requests), limits: amounts(&self.limits) }
+    }
+
+    pub(crate) fn fractions(&self) -> FractionalBytes {
+        let has = |side: &Option<Quantities>| side.as_ref().and_then(|side| side.memory).is_some_and(|(_, has)| has);
+        FractionalBytes { requests: has(&self.requests), limits: has(&self.limits) }
+    }
+}
+
+/// Interns strings that thousands of pods share: node names, owners, hashes and container names.
+#[derive(Clone, Debug, Default)]
+pub struct StringInterner(Arc<Mutex<BTreeSet<Arc<str>>>>);
+
+impl StringInterner {
+    pub(crate) fn intern(&self, word: &str) -> Arc<str> {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(same) = known.get(word) {
+            return Arc::clone(same);
+        }
+        let new = Arc::<str>::from(word);
+        known.insert(Arc::clone(&new));
+        new
+    }
+}

@@ -1,0 +1,70 @@
+//! The workload fields that kapr decodes, for all kinds. The full k8s-openapi types would increase binary size and
+//! build time.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use kube::api::{ApiResource, GroupVersionKind};
+use kube::core::Object;
+use kube::{Api, Client};
+use serde::Deserialize;
+
+use super::partial_pod;
+use crate::core::model::workload::WorkloadKind;
+
+/// Generic over the status, which differs for an Argo Rollout.
+pub(crate) type PartialWorkload<S = Status> = Object<Spec, S>;
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Spec {
+    pub replicas: Option<i32>,
+    /// A Job's equivalent of `replicas`.
+    pub parallelism: Option<i32>,
+    pub selector: Option<LabelSelector>,
+    pub template: Option<Template>,
+    pub paused: Option<bool>,
+    pub update_strategy: Option<UpdateStrategy>,
+    /// The workload whose template an Argo Rollout uses.
+    pub workload_ref: Option<RolloutWorkloadRef>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Template {
+    pub metadata: Option<ObjectMeta>,
+    pub spec: Option<partial_pod::Spec>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct UpdateStrategy {
+    pub rolling_update: Option<RollingUpdate>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct RollingUpdate {
+    pub partition: Option<i32>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct RolloutWorkloadRef {
+    pub kind: String,
+    pub name: String,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Status {
+    pub observed_generation: Option<i64>,
+    pub current_revision: Option<String>,
+    pub update_revision: Option<String>,
+    pub desired_number_scheduled: Option<i32>,
+}
+
+pub(crate) fn resource(kind: WorkloadKind) -> ApiResource {
+    let version = kind.api_version().rsplit('/').next().unwrap_or_default();
+    let named = GroupVersionKind::gvk(kind.group(), version, kind.name());
+    ApiResource::from_gvk_with_plural(&named, &format!("{}s", kind.singular()))
+}
+
+pub(crate) fn api<S: Clone>(client: &Client, kind: WorkloadKind, namespace: &str) -> Api<PartialWorkload<S>> {
+    Api::namespaced_with(client.clone(), namespace, &resource(kind))
+}

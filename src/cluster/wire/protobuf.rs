@@ -1,0 +1,370 @@
+//! A serde deserializer for Kubernetes protobuf, so that the same types decode JSON and protobuf. A schema maps field
+//! numbers to JSON names; other fields are skipped.
+
+use jiff::Timestamp;
+use serde::Deserialize;
+use serde::de::value::{BorrowedStrDeserializer, Error};
+use serde::de::{DeserializeSeed, Deserializer, Error as _, IntoDeserializer, MapAccess, SeqAccess, Visitor};
+use serde::forward_to_deserialize_any;
+
+/// The media type.
+pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
+/// The prefix of every Kubernetes protobuf body.
+const MAGIC: &[u8] = b"k8s\0";
+
+/// A field's type.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Text,
+    Number,
+    Bool,
+    /// A `Quantity`, decoded as a string.
+    Quantity,
+    Time,
+    Message(&'static [Field]),
+    List(&'static Self),
+    /// A map with string keys.
+    Map(&'static Self),
+}
+
+/// A field's number, JSON name and type.
+#[derive(Clone, Copy)]
+pub(crate) struct Field(pub u32, pub &'static str, pub Kind);
+
+/// Decodes an object from its `runtime.Unknown` envelope.
+pub(crate) fn read<'de, T: Deserialize<'de>>(body: &'de [u8], fields: &'static [Field]) -> Result<T, Error> {
+    T::deserialize(Value { kind: Kind::Message(fields), raw: object(body)?, more: None })
+}
+
+/// Splits a watch event into its type and its enveloped object.
+pub(crate) fn event(frame: &[u8]) -> Result<(&str, &[u8]), Error> {
+    let field = |message, number| find(message, number)?.ok_or_else(truncated);
+    Ok((field(frame, 1)?.text()?, field(field(frame, 2)?.bytes(), 1)?.bytes()))
+}
+
+/// Whether the body contains a complete object.
+pub(crate) fn has_complete_object(body: &[u8]) -> bool {
+    object(body).is_ok()
+}
+
+fn object(body: &[u8]) -> Result<Raw<'_>, Error> {
+    let mut rest = body.strip_prefix(MAGIC).ok_or_else(|| Error::custom("the response is not Kubernetes protobuf"))?;
+    while let Some((number, value)) = next(&mut rest)? {
+        if number == 2 {
+            return Ok(value);
+        }
+    }
+    Err(Error::custom("the response contains no object"))
+}
+
+#[derive(Clone, Copy)]
+enum Raw<'de> {
+    Number(u64),
+    Bytes(&'de [u8]),
+}
+
+impl<'de> Raw<'de> {
+    const fn bytes(self) -> &'de [u8] {
+        match self {
+            Self::Bytes(bytes) => bytes,
+            Self::Number(_) => &[],
+        }
+    }
+
+    fn text(self) -> Result<&'de str, Error> {
+        std::str::from_utf8(self.bytes()).map_err(Error::custom)
+    }
+
+    /// Go encodes unset fields as zero values, whereas JSON omits them.
+    const fn is_set(self, kind: Kind) -> bool {
+        match (self, kind) {
+            (Self::Number(number), _) => number != 0,
+            (Self::Bytes(bytes), Kind::Text | Kind::Time) => !bytes.is_empty(),
+            (Self::Bytes(_), _) => true,
+        }
+    }
+}
+
+fn truncated() -> Error {
+    Error::custom("the response is truncated")
+}
+
+fn take<'de>(rest: &mut &'de [u8], count: u64) -> Result<&'de [u8], Error> {
+    let count = usize::try_from(count).map_err(Error::custom)?;
+    let (taken, left) = rest.split_at_checked(count).ok_or_else(truncated)?;
+    *rest = left;
+    Ok(taken)
+}
+
+fn varint(rest: &mut &[u8]) -> Result<u64, Error> {
+    // Fast path for one-byte values.
+    if let [byte @ ..0x80, left @ ..] = *rest {
+        *rest = left;
+        return Ok((*byte).into());
+    }
+    let mut value = 0;
+    for place in 0..10 {
+        let (byte, left) = rest.split_first().ok_or_else(truncated)?;
+        *rest = left;
+        value |= u64::from(byte & 0x7f) << (7 * place);
+        if byte & 0x80 == 0 {
+            return Ok(value);
+        }
+    }
+    Err(Error::custom("varint is too long"))
+}
+
+/// The next field of a message.
+fn next<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Error> {
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    let head = varint(rest)?;
+    let value = match head & 7 {
+        0 => Raw::Number(varint(rest)?),
+        1 => Raw::Bytes(take(rest, 8)?),
+        2 => {
+            let length = varint(rest)?;
+            Raw::Bytes(take(rest, length)?)
+        }
+        5 => Raw::Bytes(take(rest, 4)?),
+        _ => return Err(Error::custom("unknown wire type")),
+    };
+    Ok(Some((u32::try_from(head >> 3).map_err(Error::custom)?, value)))
+}
+
+/// Finds a field by number, with a linear scan.
+fn find(message: &[u8], wanted: u32) -> Result<Option<Raw<'_>>, Error> {
+    let (mut rest, mut found) = (message, None);
+    while let Some((number, value)) = next(&mut rest)? {
+        if number == wanted {
+            found = Some(value);
+        }
+    }
+    Ok(found)
+}
+
+fn time(message: &[u8]) -> Result<Timestamp, Error> {
+    let number = |wanted| match find(message, wanted)? {
+        Some(Raw::Number(number)) => Ok(number.cast_signed()),
+        _ => Ok(0),
+    };
+    let nanos = i32::try_from(number(2)?).map_err(Error::custom)?;
+    Timestamp::new(number(1)?, nanos).map_err(Error::custom)
+}
+
+/// A field's encoded value.
+struct Value<'a, 'de> {
+    kind: Kind,
+    raw: Raw<'de>,
+    /// The remaining elements of a repeated field. Go encodes them contiguously.
+    more: Option<RemainingElements<'a, 'de>>,
+}
+
+struct RemainingElements<'a, 'de> {
+    number: u32,
+    rest: &'a mut &'de [u8],
+}
+
+impl<'de> RemainingElements<'_, 'de> {
+    fn next(&mut self) -> Result<Option<Raw<'de>>, Error> {
+        let mut rest = *self.rest;
+        let next = next(&mut rest)?.filter(|(number, _)| *number == self.number);
+        if next.is_some() {
+            *self.rest = rest;
+        }
+        Ok(next.map(|(_, value)| value))
+    }
+}
+
+impl<'de> Deserializer<'de> for Value<'_, 'de> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        let Self { kind, raw, more } = self;
+        match kind {
+            Kind::Text => visitor.visit_borrowed_str(raw.text()?),
+            Kind::Number | Kind::Bool => {
+                let Raw::Number(number) = raw else { return Err(Error::custom("expected a varint")) };
+                if matches!(kind, Kind::Bool) {
+                    visitor.visit_bool(number != 0)
+                } else {
+                    visitor.visit_i64(number.cast_signed())
+                }
+            }
+            Kind::Quantity => visitor.visit_borrowed_str(find(raw.bytes(), 1)?.map_or(Ok(""), Raw::text)?),
+            Kind::Time => visitor.visit_string(time(raw.bytes())?.to_string()),
+            Kind::Message(fields) => visitor.visit_map(Message { fields, rest: raw.bytes(), next: None }),
+            Kind::List(kind) => visitor.visit_seq(RepeatedAccess { kind: *kind, first: Some(raw), more, value: raw }),
+            Kind::Map(kind) => visitor.visit_map(RepeatedAccess { kind: *kind, first: Some(raw), more, value: raw }),
+        }
+    }
+
+    /// Decodes a timestamp as seconds, which avoids formatting and parsing thousands of strings.
+    fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.kind {
+            Kind::Time => visitor.visit_i64(time(self.raw.bytes())?.as_second()),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_enum(BorrowedStrDeserializer::new(self.raw.text()?))
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct
+        seq tuple tuple_struct map struct identifier
+    }
+}
+
+/// The known fields of a message.
+struct Message<'de> {
+    fields: &'static [Field],
+    rest: &'de [u8],
+    /// The field whose key was returned last.
+    next: Option<(Field, Raw<'de>)>,
+}
+
+impl<'de> MapAccess<'de> for Message<'de> {
+    type Error = Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
+        while let Some((number, value)) = next(&mut self.rest)? {
+            let known = self.fields.iter().find(|field| field.0 == number);
+            if let Some(field) = known.filter(|field| value.is_set(field.2)) {
+                self.next = Some((*field, value));
+                return seed.deserialize(field.1.into_deserializer()).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
+        let (Field(number, _, kind), raw) = self.next.take().ok_or_else(truncated)?;
+        let value =
+            seed.deserialize(Value { kind, raw, more: Some(RemainingElements { number, rest: &mut self.rest }) })?;
+        // Skip the remaining elements of a repeated field that the visitor ignored.
+        let mut more = RemainingElements { number, rest: &mut self.rest };
+        while more.next()?.is_some() {}
+        Ok(value)
+    }
+}
+
+/// A list or a map.
+struct RepeatedAccess<'a, 'de> {
+    kind: Kind,
+    first: Option<Raw<'de>>,
+    more: Option<RemainingElements<'a, 'de>>,
+    /// The value for the last map key.
+    value: Raw<'de>,
+}
+
+impl<'de> RepeatedAccess<'_, 'de> {
+    fn next(&mut self) -> Result<Option<Raw<'de>>, Error> {
+        match (self.first.take(), &mut self.more) {
+            (None, Some(more)) => more.next(),
+            (first, _) => Ok(first),
+        }
+    }
+}
+
+impl<'de> SeqAccess<'de> for RepeatedAccess<'_, 'de> {
+    type Error = Error;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
+        let Some(raw) = self.next()? else { return Ok(None) };
+        seed.deserialize(Value { kind: self.kind, raw, more: None }).map(Some)
+    }
+}
+
+impl<'de> MapAccess<'de> for RepeatedAccess<'_, 'de> {
+    type Error = Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
+        let Some(entry) = self.next()? else { return Ok(None) };
+        let key = find(entry.bytes(), 1)?.map_or(Ok(""), Raw::text)?;
+        self.value = find(entry.bytes(), 2)?.unwrap_or(Raw::Bytes(&[]));
+        seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
+        seed.deserialize(Value { kind: self.kind, raw: self.value, more: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::core::Status;
+
+    use super::*;
+    use crate::cluster::resources::nodes::node_pod;
+    use crate::cluster::wire::convert::pod_view;
+    use crate::cluster::wire::partial_pod::StringInterner;
+    use crate::cluster::wire::pod_schema::{ERROR_STATUS, PAGE};
+    use crate::cluster::wire::pods_api::Page;
+
+    /// Two pods from a real cluster in both encodings: a restarting pod with a sidecar, and an unschedulable one.
+    const PODS: &[u8] = include_bytes!("../../../tests/fixtures/wire/pods.pb");
+    const AS_JSON: &[u8] = include_bytes!("../../../tests/fixtures/wire/pods.json");
+
+    #[test]
+    fn protobuf_and_json_decode_to_the_same_pods() {
+        let (page, json): (Page, Page) = (read(PODS, PAGE).unwrap(), serde_json::from_slice(AS_JSON).unwrap());
+        let views = |page: &Page| {
+            let pods = page.items.as_ref().unwrap();
+            pods.iter().map(|pod| pod_view(pod, &StringInterner::default()).unwrap()).collect::<Vec<_>>()
+        };
+        assert_eq!(views(&page), views(&json));
+        assert_eq!(views(&page).len(), 2);
+        assert_eq!(page.metadata.resource_version, json.metadata.resource_version);
+    }
+
+    #[test]
+    fn protobuf_and_json_give_the_same_node_usage() {
+        let (page, json): (Page, Page) = (read(PODS, PAGE).unwrap(), serde_json::from_slice(AS_JSON).unwrap());
+        let tenants =
+            |page: Page| page.items.unwrap().iter().map(|pod| node_pod(pod, &[]).unwrap()).collect::<Vec<_>>();
+        let tenants = (tenants(page), tenants(json));
+        assert_eq!(tenants.0, tenants.1);
+        assert!(tenants.0.iter().all(|tenant| tenant.requests.cpu.is_some() && tenant.name.starts_with("fix/")));
+    }
+
+    #[test]
+    fn an_error_status_is_decoded() {
+        let body = b"k8s\0\x0a\x0c\x0a\x02v1\x12\x06Status\x12\x49\x0a\x06\x0a\0\x12\0\x1a\0\x12\x07Failure\x1a\x15pods \"none\" \
+            not found\"\x08NotFound*\x12\x0a\x04none\x12\0\x1a\x04pods(\x002\x000\x94\x03\x1a\0\"\0";
+        let status = read::<Status>(body, ERROR_STATUS).unwrap();
+        assert_eq!((status.code, &*status.message, status.is_not_found()), (404, "pods \"none\" not found", true));
+    }
+
+    #[test]
+    fn a_truncated_body_is_rejected() {
+        // Two empty fields follow the object.
+        for end in 0..PODS.len() - 4 {
+            assert!(!has_complete_object(&PODS[..end]) && read::<Page>(&PODS[..end], PAGE).is_err(), "{end} bytes");
+        }
+        assert!(has_complete_object(PODS));
+    }
+}

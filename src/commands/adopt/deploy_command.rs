@@ -1,0 +1,155 @@
+//! The deploy command of `adopt … -- COMMAND`, which applies the manifests while their workloads are held.
+
+use std::time::Duration;
+
+use futures::future::{Either, select};
+use tokio::process::Command as Process;
+use tokio::sync::watch;
+
+use crate::commands::session::{Session, warn, write_stderr};
+use crate::commands::ui::signals::{Signals, exit_with_signal};
+use crate::core::exit::Exit;
+use crate::core::model::resources::{ContainerResources, restrict_to_keys};
+use crate::core::model::workload::WorkloadRef;
+use crate::engine::DeployGate;
+use crate::error::{CommandError, CommandResult};
+use crate::render::rollout::wording::changes;
+
+/// How long after the command has ended to report that the manifests are still awaited.
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
+
+/// A workload that did not have to be held, with the values of its pods.
+pub type Unchanged<'a> = (&'a Session, WorkloadRef, ContainerResources);
+
+pub struct DeployCommand<'a> {
+    /// Empty with `--hold`, and when kapr patches the template itself.
+    command: &'a [String],
+    command_line: String,
+    is_running: watch::Sender<bool>,
+    /// The signal that releases all workloads.
+    stop: watch::Sender<Option<i32>>,
+}
+
+impl<'a> DeployCommand<'a> {
+    pub fn new(command: &'a [String]) -> Self {
+        let command_line = command.join(" ");
+        Self { command, command_line, is_running: watch::Sender::new(false), stop: watch::Sender::new(None) }
+    }
+
+    pub fn stopped(&self) -> watch::Receiver<Option<i32>> {
+        self.stop.subscribe()
+    }
+
+    /// Drives `work` and runs the command once all workloads are held. Returns each workload's result, and whether the
+    /// command ran.
+    pub async fn run_alongside(
+        &self,
+        work: impl Future<Output = Vec<CommandResult>> + Unpin,
+        doors: &[DeployGate],
+    ) -> (Vec<CommandResult>, CommandResult<bool>) {
+        let signals =
+            tokio::spawn(handle_signals(self.stop.clone(), self.is_running.subscribe(), self.command_line.clone()));
+        let ended = match select(work, Box::pin(self.run_when_held(doors))).await {
+            Either::Left((ends, brings)) => {
+                let is_adopted = ends.iter().all(|end| matches!(end, Ok(Exit::Done)));
+                if *self.is_running.borrow() && !is_adopted {
+                    let words = &self.command_line;
+                    warn(&[format!(
+                        "the workloads are released, but `{words}` is still running: what it applies now replaces the pods"
+                    )]);
+                }
+                (ends, brings.await)
+            }
+            Either::Right((brought, work)) => (self.finish_with_notice(work).await, brought),
+        };
+        signals.abort();
+        ended
+    }
+
+    /// Finishes `work`. Some commands only trigger a sync, so a longer wait is explained.
+    async fn finish_with_notice(&self, work: impl Future<Output = Vec<CommandResult>> + Unpin) -> Vec<CommandResult> {
+        match select(work, Box::pin(tokio::time::sleep(WAIT_NOTICE_DELAY))).await {
+            Either::Left((ends, _)) => ends,
+            Either::Right(((), work)) => {
+                if !self.command_line.is_empty() && self.stop.borrow().is_none() {
+                    write_stderr(&format!(
+                        "`{}` has ended; still waiting for the manifests. Ctrl-C releases the workloads\n",
+                        self.command_line
+                    ));
+                }
+                work.await
+            }
+        }
+    }
+
+    /// Runs the command; `false` if it was skipped. It may wait for the rollout, so it runs concurrently with the
+    /// adoptions.
+    async fn run_when_held(&self, doors: &[DeployGate]) -> CommandResult<bool> {
+        let Some((program, arguments)) = self.command.split_first() else { return Ok(true) };
+        let are_shut = !futures::future::join_all(doors.iter().map(DeployGate::ready)).await.contains(&false);
+        // The first workload may have been released before the last one was held.
+        if !are_shut || doors.iter().any(DeployGate::is_cancelled) || self.stop.borrow().is_some() {
+            doors.iter().for_each(DeployGate::cancel);
+            return Ok(false);
+        }
+        // Never killed, which could leave a release half upgraded. Ctrl-C in a terminal reaches it directly.
+        self.is_running.send_replace(true);
+        let ended = Process::new(program).args(arguments).status().await;
+        self.is_running.send_replace(false);
+        let failed = match ended {
+            Ok(status) if status.success() => return Ok(true),
+            Ok(status) => format!("{program} failed: {status}"),
+            Err(error) => format!("cannot run {program}: {error}"),
+        };
+        doors.iter().for_each(DeployGate::cancel);
+        Err(CommandError::from_message(Exit::Unexpected, failed)
+            .hint("check with `kubectl kapr status` what the command applied before it failed")
+            .hint("fix the command and run adopt again"))
+    }
+
+    /// The command's own exit code. `settled` are the workloads that were not held.
+    pub async fn result(&self, brought: CommandResult<bool>, settled: &[Unchanged<'_>]) -> CommandResult {
+        // A command that was interrupted together with kapr has not failed.
+        if let Some(signal) = *self.stop.borrow() {
+            return Ok(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
+        }
+        let words = &self.command_line;
+        if !brought? {
+            warn(&[format!(
+                "`{words}` was not run: a workload could not be held, so its pods would have been replaced"
+            )]);
+            return Ok(Exit::Done);
+        }
+        let mut exit = Exit::Done;
+        for (session, reference, had) in settled.iter().filter(|_| !self.command.is_empty()) {
+            let workload = session.find(reference).await?.filter(|now| !now.new_pods_have(had));
+            let Some(workload) = workload else { continue };
+            let now = restrict_to_keys(&workload.template, had);
+            let changes = changes(&now, std::slice::from_ref(had), "→").join("; ");
+            warn(&[format!(
+                "`{words}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
+            )]);
+            exit = Exit::PartiallyDone;
+        }
+        Ok(exit)
+    }
+}
+
+/// The first signal releases all workloads, but only after the command has ended: a manifest applied later would
+/// replace the pods. The second signal exits at once.
+async fn handle_signals(stop: watch::Sender<Option<i32>>, mut runs: watch::Receiver<bool>, words: String) {
+    let Ok(mut signals) = Signals::listen() else { return };
+    let first = signals.next().await;
+    if *runs.borrow() {
+        write_stderr(&format!("stopping when `{words}` has ended; a second signal stops at once\n"));
+    }
+    let ended = async { drop(runs.wait_for(|runs| !runs).await) };
+    let second = match select(Box::pin(ended), Box::pin(signals.next())).await {
+        Either::Left(((), second)) => {
+            stop.send_replace(Some(first));
+            second.await
+        }
+        Either::Right((second, _)) => second,
+    };
+    exit_with_signal(second, "stopped at once; `kubectl kapr status` names the workloads that are held")
+}

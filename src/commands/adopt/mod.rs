@@ -1,0 +1,366 @@
+//! `kubectl kapr adopt`: writes validated values into pod templates without replacing pods.
+
+pub mod deploy_command;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::{Args, ValueHint};
+use futures::future::join_all;
+use futures::stream::{StreamExt as _, iter};
+use jiff::{SignedDuration, Timestamp};
+use tokio::sync::{Semaphore, watch};
+
+use self::deploy_command::{DeployCommand, Unchanged};
+use super::args::formats;
+use super::args::global::{KubeFlags, OutputFlags};
+use super::args::policy::startup_mode;
+use super::args::recommendation::SourceArgs;
+use super::args::workload::{full_name, parse_all};
+use super::fleet::ContextsArg;
+use super::pipeline::Clusters;
+use super::pipeline::execute::{RunEnvironment, RunTask, execute_run_in, exit_of};
+use super::session::{Session, print, warn};
+use super::ui::confirm::confirm;
+use super::ui::screen::Screen;
+use crate::clock::Clock as _;
+use crate::core::adopt::preflight;
+use crate::core::adopt::request::AdoptRequest;
+use crate::core::exit::Exit;
+use crate::core::fleet::Parallel;
+use crate::core::journal::{Record, Run};
+use crate::core::lease::format_holder;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::consent::ConsentDecision;
+use crate::core::startup::StartupMode;
+use crate::core::startup::preflight::description;
+use crate::core::status::{LeaseHolder, command};
+use crate::engine::{Adoptable, DeployGate, lease_holder};
+use crate::error::{CommandError, CommandResult};
+use crate::render::adopt::AdoptReporter;
+use crate::render::rollout::wording::changes;
+use crate::render::term::mode::OutputFlag;
+use crate::render::term::text::plural;
+use crate::store::{RecordOwner, Store as _};
+
+/// Write validated values into the pod template without replacing pods
+///
+/// Running pods are kept, and new pods get the values. If git, Argo CD, Flux or Helm manages the manifest, the values
+/// must come from there: the command after `--` applies them while the workloads are held.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = super::help::examples::ADOPT)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub struct AdoptArgs {
+    /// The workloads, as TYPE/NAME or TYPE NAME
+    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
+    pub workload: Vec<String>,
+    /// Select the namespace's workloads that have these labels and a validated run
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "workload")]
+    pub selector: Option<String>,
+    /// The workloads of these recommendations: a file, directory, URL or -
+    ///
+    /// May be repeated. Workloads without a run are skipped.
+    #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath, conflicts_with = "selector")]
+    pub filename: Vec<String>,
+    /// Process the directory given with -f recursively
+    #[arg(short = 'R', long, requires = "filename")]
+    pub recursive: bool,
+    #[command(flatten)]
+    pub clusters: ContextsArg,
+    /// Change this many workloads at a time
+    ///
+    /// With --hold or COMMAND, a workload no longer counts once it is held.
+    #[arg(long, value_name = "N|auto", default_value = "16")]
+    pub parallel: Parallel,
+    /// Hold the workloads until another tool applies their manifests
+    #[arg(long, conflicts_with = "command")]
+    pub hold: bool,
+    /// Maximum time to hold the workloads
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::core::model::policy::parse_timeout)]
+    pub hold_timeout: Duration,
+    /// Check that a new pod can start with the values
+    ///
+    /// If it cannot, the run is rolled back. The pod must become ready within the run's --resize-timeout and stay ready for its
+    /// --min-ready. Without MODE: pod.
+    #[arg(long, num_args = 0..=1, default_missing_value = "pod", require_equals = true, value_name = "MODE", value_parser = startup_mode())]
+    pub verify_startup: Option<StartupMode>,
+    /// Keep the values even if pods have been OOM-killed or are crash-looping at them
+    #[arg(long)]
+    pub allow_unhealthy: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    /// The command that applies the manifests, such as `argocd app sync shop`
+    #[arg(last = true, value_name = "COMMAND")]
+    pub command: Vec<String>,
+}
+
+/// Preflight checks that run concurrently.
+const PREFLIGHTS: usize = 16;
+
+/// A workload that is to be adopted.
+struct AdoptTarget<'a> {
+    session: &'a Session,
+    /// The workload's name in the output.
+    label: String,
+    checked: Adoptable,
+}
+
+impl AdoptArgs {
+    const fn waits_for_manifest(&self) -> bool {
+        self.hold || !self.command.is_empty()
+    }
+
+    fn request(&self, now: Timestamp) -> AdoptRequest {
+        let until = now.checked_add(SignedDuration::try_from(self.hold_timeout).unwrap_or(SignedDuration::MAX));
+        AdoptRequest {
+            until: self.waits_for_manifest().then(|| until.unwrap_or(Timestamp::MAX)),
+            verify_startup: self.verify_startup,
+            allow_unhealthy: self.allow_unhealthy,
+        }
+    }
+}
+
+pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    formats::expect(&output.output, "adopt")?;
+    if args.command.is_empty() && std::env::args_os().next_back().is_some_and(|last| last == "--") {
+        return Err(CommandError::usage("expected the command that applies the manifests after --"));
+    }
+    let Clusters { sessions, is_partial } = if args.clusters.is_set() {
+        Clusters::open(&args.clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, "adopt")
+            .await?
+    } else {
+        Clusters::single(Session::open(kube, output, "adopt").await?)
+    };
+    if is_partial && args.waits_for_manifest() {
+        return Err(CommandError::refused("a context is unreachable, so the manifests would replace its pods")
+            .hint("retry, or remove it from --contexts"));
+    }
+    let (ready, unchanged) = preflight(args, &sessions).await?;
+    // The command runs even if no workload has to be held.
+    let proceeds = if ready.is_empty() { !args.command.is_empty() } else { confirm(&prompt(args, &ready), args.yes)? };
+    let floor = if is_partial { Exit::PartiallyDone } else { Exit::Done };
+    if !proceeds {
+        return Ok(floor);
+    }
+    let doors = ready.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
+    let (bringer, slots) =
+        (DeployCommand::new(&args.command), Semaphore::new(args.parallel.of(ready.len()).min(ready.len())));
+    let work = ready.into_iter().zip(&doors).map(|(one, gate)| {
+        let (slots, stop) = (&slots, bringer.stopped());
+        async move {
+            let slot = slots.acquire().await;
+            // A held workload frees its slot, because the command runs only when all are held.
+            let free_slot = async {
+                gate.ready().await;
+                drop(slot);
+            };
+            tokio::join!(Box::pin(adopt(args, one, gate, stop)), free_slot).0
+        }
+    });
+    let (ends, brought) = bringer.run_alongside(join_all(work), &doors).await;
+    // Reported before any workload's error, so that the user knows whether the command ran.
+    let brought = bringer.result(brought, &unchanged).await;
+    let worst = ends.into_iter().collect::<CommandResult<Vec<_>>>()?.into_iter().max().unwrap_or(Exit::Done);
+    Ok(worst.max(brought?).max(floor))
+}
+
+/// Checks every selected workload before any is changed. Returns those to adopt, and those whose template has the values already.
+async fn preflight<'a>(
+    args: &AdoptArgs,
+    sessions: &'a [Session],
+) -> CommandResult<(Vec<AdoptTarget<'a>>, Vec<Unchanged<'a>>)> {
+    let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
+        let checked = session.preflight().check_adoption(&reference, args.request(session.clock.now())).await;
+        if checked.is_err() {
+            expect_no_holder(session, &reference).await?;
+        }
+        let label = label(args, session, &reference);
+        let checked = checked.map_err(|error| match CommandError::from(error) {
+            error if args.clusters.is_set() => error.hint(format!("this is about {label}")),
+            error => error,
+        })?;
+        Ok::<_, CommandError>(AdoptTarget { session, label, checked })
+    };
+    let mut checks = iter(select(args, sessions).await?).map(check).buffered(PREFLIGHTS);
+    let (mut ready, mut unchanged) = (Vec::new(), Vec::new());
+    while let Some(one) = checks.next().await.transpose()? {
+        let Adoptable { workload, validated, new_pods, warnings } = &one.checked;
+        warn(&warnings.iter().map(|warning| format!("{}: {warning}", workload.reference)).collect::<Vec<_>>());
+        warn(&preflight::early_release_warnings(workload, &one.session.cluster.workload_manager));
+        let is_adopted =
+            workload.new_pods_have(&validated.target) && (validated.is_persisted || validated.new_run.is_some());
+        if is_adopted && *new_pods == 0 && args.verify_startup.is_none() {
+            let free = if args.waits_for_manifest() { ", so it is not held" } else { "" };
+            print(&format!("{} unchanged: the template has the values of its pods{free}\n", one.label))?;
+            unchanged.push((one.session, workload.reference.clone(), validated.target.clone()));
+        } else {
+            ready.push(one);
+        }
+    }
+    Ok((ready, unchanged))
+}
+
+fn context(session: &Session) -> &str {
+    session.connection.context.as_deref().unwrap_or("none")
+}
+
+/// Adds the context and the namespace where the selection may span several.
+fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String {
+    let context = args.clusters.is_set().then(|| format!("context {}", context(session)));
+    let namespace =
+        (workload.namespace != session.connection.namespace).then(|| format!("namespace {}", workload.namespace));
+    let place = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
+    if place.is_empty() { full_name(workload) } else { format!("{} ({place})", full_name(workload)) }
+}
+
+/// Fails with the lease holder, if there is one: that explains a refusal best.
+async fn expect_no_holder(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
+    let workload = session.workload(reference).await?;
+    let operator = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
+    let LeaseHolder::Held { identity, expired_age: None, .. } = operator else { return Ok(()) };
+    Err(CommandError::from_message(Exit::LeaseHeld, format!("{reference} is held by {}", format_holder(&identity)))
+        .hint(format!("to follow it: {}", command("status -w", reference)))
+        .hint(format!(
+            "if that process has died, this command takes over within a minute: {}",
+            command("resume", reference)
+        )))
+}
+
+async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
+    let mut selected = Vec::new();
+    for session in sessions {
+        let workloads = match &args.selector {
+            Some(selector) => by_selector(session, selector).await?,
+            None if args.workload.is_empty() && args.filename.is_empty() => {
+                return Err(CommandError::usage("name a workload, or several with -l SELECTOR or -f FILE"));
+            }
+            None if args.filename.is_empty() && sessions.len() == 1 => {
+                parse_all(&args.workload, &session.connection.namespace)?
+            }
+            None => with_a_run(args, session).await?,
+        };
+        selected.extend(workloads.into_iter().map(|workload| (session, workload)));
+    }
+    match (&args.selector, sessions.first().filter(|_| selected.is_empty())) {
+        (_, None) => Ok(selected),
+        (Some(selector), Some(session)) => {
+            let namespace = &session.connection.namespace;
+            let message =
+                format!("no workload in namespace {namespace:?} has the labels {selector} and a validated run");
+            Err(CommandError::refused(message).hint(format!("kubectl kapr status -n {namespace}")))
+        }
+        (None, Some(_)) => {
+            Err(CommandError::refused("none of these workloads has a run").hint("kubectl kapr status -A"))
+        }
+    }
+}
+
+async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<WorkloadRef>> {
+    let labelled = session.cluster.list_workloads(&session.connection.namespace, selector).await?;
+    let records = super::status::list_records(session, false).await?;
+    let is_validated = |record: &Record| record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some();
+    let found = records.into_iter().filter(|one| one.record.as_ref().is_ok_and(is_validated));
+    Ok(found.map(|one| one.workload).filter(|workload| labelled.contains(workload)).collect())
+}
+
+/// The named workloads that have a run in this cluster. A fleet rollout may have skipped some, and not every cluster has them all.
+async fn with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
+    let named = if args.filename.is_empty() {
+        parse_all(&args.workload, &session.connection.namespace)?
+    } else {
+        let (workload, filename) = (args.workload.clone(), args.filename.clone());
+        let source =
+            SourceArgs { workload, filename, recursive: args.recursive, checked: true, ..SourceArgs::default() };
+        source.read(&session.load_context(), None).await?.into_iter().map(|one| one.recommendation.workload).collect()
+    };
+    let has_run = |reference: WorkloadRef| async move {
+        let Some(workload) = session.find(&reference).await? else { return Ok((reference, false)) };
+        Ok::<_, CommandError>((reference, session.store.read(&RecordOwner::of(&workload)).await?.record.run.is_some()))
+    };
+    let (mut checks, mut found) = (iter(named).map(has_run).buffered(PREFLIGHTS), Vec::new());
+    while let Some((reference, has_run)) = checks.next().await.transpose()? {
+        if has_run {
+            found.push(reference);
+        } else {
+            warn(&[format!("{} has no run and is skipped", label(args, session, &reference))]);
+        }
+    }
+    Ok(found)
+}
+
+fn prompt(args: &AdoptArgs, ready: &[AdoptTarget<'_>]) -> String {
+    let one =
+        |AdoptTarget { label, checked: Adoptable { workload, validated, new_pods, .. }, .. }: &AdoptTarget<'_>| {
+            let changes = changes(&validated.target, std::slice::from_ref(&workload.template), "→").join("; ");
+            let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
+            format!("{label}: {changes}{}", if *new_pods == 0 { "" } else { &resizes })
+        };
+    let all = ready.iter().map(one).collect::<Vec<_>>().join(". ");
+    let distinct = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
+    let namespace = distinct(ready.iter().map(|one| one.checked.workload.reference.namespace.as_str()).collect());
+    let context = distinct(ready.iter().map(|one| context(one.session)).collect());
+    let held = humantime::format_duration(args.hold_timeout);
+    let how = if args.hold {
+        format!(" They are held until their manifests are applied, for at most {held}.")
+    } else if let Some(program) = args.command.first() {
+        format!(" They are held while {program} applies their manifests, for at most {held}.")
+    } else {
+        String::new()
+    };
+    let startup = args.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
+    format!(
+        "Write validated values into the templates in namespace {namespace} of context {context}, without replacing a pod. {all}.{how}{startup}"
+    )
+}
+
+async fn adopt(
+    args: &AdoptArgs,
+    one: AdoptTarget<'_>,
+    deploy_gate: &DeployGate,
+    stop: watch::Receiver<Option<i32>>,
+) -> CommandResult {
+    let AdoptTarget { session, label, checked: one } = one;
+    // Interrupted while it waited for a slot. The exit code comes from the signal.
+    if stop.borrow().is_some() {
+        deploy_gate.set_ready(false);
+        return Ok(Exit::Done);
+    }
+    let (reference, number) = (one.workload.reference.clone(), one.validated.run);
+    let request = args.request(session.clock.now());
+    let screen = match session.mode().output {
+        OutputFlag::Json => session.screen(crate::render::reporter),
+        OutputFlag::Text => Screen::new(Box::new(AdoptReporter::new(label, session.streams())), session.clock),
+    };
+    let is_in_template = one.workload.new_pods_have(&one.validated.target) && one.new_pods == 0;
+    let decide = move |record: &Record| {
+        let proven = preflight::adoptable_values(record, &reference)?;
+        if proven.run != number {
+            let message = format!("run {} of {reference} has started since the confirmation", proven.run);
+            return Err(CommandError::refused(message));
+        }
+        Ok(request.entries(record, proven, is_in_template))
+    };
+    let task = RunTask {
+        revision: one.validated.revision.clone(),
+        workload: one.workload,
+        read_at: None,
+        record: None,
+        confirmation: ConsentDecision::Yes,
+        decide: Box::new(decide),
+        command: None,
+        timeout: None,
+        metrics: None,
+        background: None,
+    };
+    let end =
+        execute_run_in(session, task, RunEnvironment { screen, deploy_gate, in_flight: None, stop: Some(stop) }).await;
+    let end = end.map(|result| exit_of(result.exit_code));
+    // A workload that has the values already needs no hold.
+    let is_done = matches!(end, Ok(Exit::Done));
+    deploy_gate.set_ready(is_done);
+    if !is_done {
+        deploy_gate.cancel();
+    }
+    end
+}

@@ -1,0 +1,44 @@
+//! The `-o` formats of each command, for help and validation.
+
+use super::global::{JSONPATH, OutputFormat};
+use crate::error::{CommandError, CommandResult};
+
+/// Formats of mutating commands, which stream events.
+const STREAMING: &[&str] = &["table", "wide", "json"];
+/// Formats of commands that print one document.
+const DOCUMENT: &[&str] = &["table", "wide", "json", "yaml", JSONPATH];
+
+/// Formats by command path. Commands that are not listed ignore `-o`.
+const FORMATS: &[(&str, &[&str])] = &[
+    ("rollout", STREAMING),
+    ("resume", STREAMING),
+    ("rollback", STREAMING),
+    ("abort", STREAMING),
+    ("evict", STREAMING),
+    ("respond", STREAMING),
+    ("demo", STREAMING),
+    ("adopt", &["table", "json"]),
+    ("plan", DOCUMENT),
+    ("status", &["table", "wide", "json", "yaml", "name", JSONPATH]),
+    ("history", DOCUMENT),
+    ("report", &["html", "markdown", "json", "yaml", JSONPATH]),
+    ("denied", DOCUMENT),
+    ("allow", &["table", "name"]),
+    ("persist status", DOCUMENT),
+    ("persist policy", &["table", "yaml"]),
+    ("persist clear", &["table", "name"]),
+    ("persist prune", &["table", "name"]),
+    ("job", &["table", "yaml"]),
+    ("commit", &["table", "json", "yaml"]),
+    ("check", &["table", "json", "yaml", JSONPATH]),
+];
+
+/// The formats of a command, such as `persist status`.
+pub fn of(command: &str) -> &'static [&'static str] {
+    FORMATS.iter().find(|(name, _)| *name == command).map_or(&[], |(_, formats)| formats)
+}
+
+/// Rejects a format that the command does not support.
+pub fn expect(output: &OutputFormat, command: &str) -> CommandResult<()> {
+    output.expect_one_of(of(command)).map_err(CommandError::usage)
+}

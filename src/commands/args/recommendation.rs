@@ -1,0 +1,328 @@
+//! The recommendation flags `-f`, `--set` and `--from`, shared by `rollout`, `plan` and `revision`.
+
+use std::io::{self, Read};
+use std::sync::{Mutex, PoisonError};
+
+use clap::{Args, ValueHint};
+
+use super::policy::PolicyFlags;
+use super::workload::parse;
+use crate::cluster::Cluster as _;
+use crate::cluster::resources::hpas::list_hpas;
+use crate::cluster::resources::names;
+use crate::commands::session::{Session, write_stderr};
+use crate::core::exit::Exit;
+use crate::core::model::policy::Policy;
+use crate::core::model::recommendation::{Recommendation, is_valid_name};
+use crate::core::model::resources::{ContainerResources, format_values, set_flags};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::RunSpec;
+use crate::core::preflight::hpa::{AutoscaledValues, exclude_autoscaled};
+use crate::core::preflight::recommender;
+use crate::core::status::command;
+use crate::error::{CommandError, CommandResult};
+use crate::render::term::text::sanitize;
+use crate::source::set::names_no_container;
+use crate::source::{LoadedRecommendation, Origin, SourceScope, Sources, document, from_set, load};
+
+/// The source of the recommendations.
+#[derive(Args, Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags and loader options")]
+pub struct SourceArgs {
+    /// The workload, such as deployment/web
+    ///
+    /// As TYPE/NAME or TYPE NAME. Optional with -f, because the recommendation names it.
+    #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::workloads))]
+    pub workload: Vec<String>,
+    /// File, directory, URL or - with recommendations
+    ///
+    /// May be repeated.
+    #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath)]
+    pub filename: Vec<String>,
+    /// Process the directory used in -f, --filename recursively
+    #[arg(short = 'R', long)]
+    pub recursive: bool,
+    /// Read the values from an autoscaler, as vpa/NAME
+    ///
+    /// Uses the recommendation of a VerticalPodAutoscaler in the cluster.
+    #[arg(long, value_name = "TYPE/NAME")]
+    pub from: Option<String>,
+    /// New values: requests.cpu=250m,limits.memory=256Mi
+    ///
+    /// If the workload has several containers, prefix the container name: app=requests.cpu=250m. Repeat the flag for
+    /// each container.
+    #[arg(long, value_name = "VALUES", add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::values))]
+    pub set: Vec<String>,
+    /// Fail instead of skipping unusable entries of a report or list
+    #[arg(long)]
+    pub strict: bool,
+    /// Whether the caller validates container names against the workload.
+    #[arg(skip)]
+    pub checked: bool,
+    /// Suppresses notices about skipped entries, which were already printed.
+    #[arg(skip)]
+    pub quiet: bool,
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub struct RecommendationArgs {
+    #[command(flatten)]
+    pub source: SourceArgs,
+    #[command(flatten)]
+    pub policy: PolicyFlags,
+}
+
+impl SourceArgs {
+    /// Whether no source was given.
+    pub fn is_empty(&self) -> bool {
+        self.filename.is_empty() && self.set.is_empty() && self.from.is_none()
+    }
+
+    /// Loads at least one recommendation. With a session, a recommender's output is fitted to the workload.
+    pub async fn read(
+        &self,
+        here: &SourceScope,
+        session: Option<&Session>,
+    ) -> CommandResult<Vec<LoadedRecommendation>> {
+        let namespace = &here.namespace;
+        let named = if self.workload.is_empty() { None } else { Some(parse(&self.workload, namespace)?) };
+        let mut wanted = self.read_any(here, named.as_ref(), session).await?;
+        wanted.retain(|one| named.as_ref().is_none_or(|named| *named == one.recommendation.workload));
+        if wanted.is_empty() {
+            let named = named.map(|named| named.to_string()).unwrap_or_default();
+            return Err(CommandError::usage(format!(
+                "no recommendation was found for {named} in namespace {namespace:?}"
+            )));
+        }
+        let Some(session) = session else { return Ok(wanted) };
+        let (mut fitted, mut refused) = (Vec::with_capacity(wanted.len()), None);
+        let are_many = named.is_none() && wanted.len() > 1;
+        for mut one in wanted {
+            let is_one_of_many = one.advice.is_some() && are_many && !self.strict;
+            match fit(&mut one, session, self.notice()).await {
+                Ok(()) => fitted.push(one),
+                Err(error) if is_one_of_many && error.exit == Exit::Refused => {
+                    (self.notice())(&format!("skipped from {}: {}", one.origin, error.error));
+                    refused.get_or_insert(error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        match refused {
+            Some(error) if fitted.is_empty() => Err(error),
+            _ => Ok(fitted),
+        }
+    }
+
+    fn notice(&self) -> fn(&str) {
+        if self.quiet { |_| {} } else { |text| write_stderr(&format!("{}\n", sanitize(text))) }
+    }
+
+    async fn read_any(
+        &self,
+        scope: &SourceScope,
+        named: Option<&WorkloadRef>,
+        session: Option<&Session>,
+    ) -> CommandResult<Vec<LoadedRecommendation>> {
+        let namespace = &scope.namespace;
+        match (self.filename.as_slice(), self.set.as_slice(), &self.from) {
+            ([], [], None) => {
+                let message = "no recommendation was given: pass a file with -f, or values with --set";
+                let workload = named.map_or_else(|| "deployment/web".to_owned(), ToString::to_string);
+                let values = "--set app=requests.cpu=250m,limits.memory=256Mi";
+                Err(CommandError::usage(message)
+                    .hint(format!("such as: kubectl kapr plan {workload} -n {namespace} {values}")))
+            }
+            ([], set, None) => {
+                let workload = named.cloned().ok_or_else(|| {
+                    CommandError::usage("--set needs the workload: write TYPE/NAME, such as deployment/web")
+                })?;
+                Ok(vec![from_set(&with_container_names(set, &workload, session).await?, workload)?])
+            }
+            ([], [], Some(from)) => from_cluster(from, namespace, session).await,
+            (files, [], None) => {
+                let sources = Sources {
+                    files,
+                    recursive: self.recursive,
+                    notice: self.notice(),
+                    scope,
+                    validates_containers: self.checked || session.is_some(),
+                    strict: self.strict,
+                    named,
+                };
+                Ok(load(&sources, &mut ReplayedStdin::default()).await?)
+            }
+            _ => Err(CommandError::usage("-f, --set and --from are mutually exclusive")),
+        }
+    }
+}
+
+/// Adds the container name to `--set` values that omit it, if the workload has only one container.
+async fn with_container_names(
+    set: &[String],
+    workload: &WorkloadRef,
+    session: Option<&Session>,
+) -> CommandResult<Vec<String>> {
+    let Some(nameless) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
+    let Some(session) = session else {
+        let message = format!("--set {nameless:?} names no container, and this command cannot look it up in a cluster");
+        return Err(CommandError::usage(message).hint(format!("with the container app: --set app={nameless}")));
+    };
+    // Fails with a helpful error if the workload does not exist.
+    session.workload(workload).await?;
+    let containers = names::containers(&session.connection, workload).await?;
+    let [only] = containers.as_slice() else {
+        let message = format!("--set {nameless:?} names no container, and {workload} has {}", containers.join(", "));
+        let first = containers.first().map_or("app", String::as_str);
+        return Err(CommandError::usage(message).hint(format!("such as: --set {first}={nameless}")));
+    };
+    let named = |text: &String| if names_no_container(text) { format!("{only}={text}") } else { text.clone() };
+    Ok(set.iter().map(named).collect())
+}
+
+/// Replays standard input from the start, so that each cluster reads the same recommendations.
+#[derive(Default)]
+struct ReplayedStdin {
+    read: usize,
+}
+
+impl Read for ReplayedStdin {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        static CAME: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+        let mut came = CAME.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = if self.read < came.len() {
+            (&came[self.read..]).read(into)?
+        } else {
+            let count = io::stdin().read(into)?;
+            came.extend_from_slice(&into[..count]);
+            count
+        };
+        self.read += count;
+        Ok(count)
+    }
+}
+
+/// Loads `--from`, with the same parser as for files.
+async fn from_cluster(
+    from: &str,
+    namespace: &str,
+    session: Option<&Session>,
+) -> CommandResult<Vec<LoadedRecommendation>> {
+    const TYPES: [&str; 3] = ["vpa", "verticalpodautoscaler", "verticalpodautoscalers"];
+    let name = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_valid_name(name, 253));
+    let Some((_, name)) = name else {
+        return Err(CommandError::usage(format!("--from {from:?}: write vpa/NAME")));
+    };
+    let Some(session) = session else {
+        return Err(CommandError::usage("--from requires a cluster, and this command runs offline")
+            .hint(format!("save `kubectl get vpa {name} -o yaml` to a file and pass it with -f")));
+    };
+    let text = session.cluster.vpa(namespace, name).await.map_err(|error| {
+        CommandError::from(error).hint("without a VerticalPodAutoscaler: pass a file with -f, or values with --set")
+    })?;
+    let text = text.ok_or_else(|| {
+        CommandError::refused(format!("VerticalPodAutoscaler {name:?} not found in namespace {namespace:?}"))
+            .hint(format!("kubectl get vpa -n {namespace}"))
+    })?;
+    // Omit the position, which is meaningless in a single line of JSON.
+    let refused = |why: &str| CommandError::refused(format!("vpa/{name}: {why}"));
+    let found = document::read(&format!("vpa/{name}"), &text, namespace);
+    let found = found.map_err(|diagnostic| refused(diagnostic.message()))?;
+    match found.unusable.first() {
+        Some(unusable) => Err(refused(&unusable.error.text)),
+        None => Ok(found.recommendations),
+    }
+}
+
+/// Fits a recommender's output to the workload's containers and the namespace's `LimitRange`s.
+async fn fit(one: &mut LoadedRecommendation, session: &Session, say: fn(&str)) -> CommandResult<()> {
+    let Some(advice) = one.advice.take() else { return Ok(()) };
+    let workload = session.workload(&one.recommendation.workload).await?;
+    let (origin, reference) = (&one.origin, &workload.reference);
+    let advised = one.recommendation.containers();
+    let mut have = workload.template.clone();
+    if advised.keys().any(|name| !have.contains_key(name)) {
+        have.extend(injected(session, &workload).await?);
+    }
+    let named = |there: bool, all: &ContainerResources| {
+        let names = advised.keys().filter(|name| all.contains_key(*name) == there).cloned();
+        names.collect::<Vec<_>>()
+    };
+    let gone = named(false, &have);
+    if !gone.is_empty() {
+        say(&format!("skipped from {origin}: containers that {reference} does not have: {}", gone.join(", ")));
+    }
+    let mut added = named(false, &workload.template);
+    added.retain(|name| have.contains_key(name));
+    if !added.is_empty() {
+        let added = added.join(", ");
+        say(&format!(
+            "{added} is in the pods of {reference} and not in its template: new pods get their values from its injector"
+        ));
+    }
+    let mut advised = advised.clone();
+    if advice.caps_to_limit_range {
+        // If the range is unreadable, the server dry run reports violations instead.
+        let range = session.cluster.limit_range(&reference.namespace).await.unwrap_or_default();
+        have = range.with_defaults(&have);
+        let (fitted, changed) = range.cap(&advised, &have, &advice.proportional_limits);
+        if !changed.is_empty() {
+            let changed = changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let namespace = &reference.namespace;
+            say(&format!("{origin} fitted to the limits of namespace {namespace}, as the autoscaler does: {changed}"));
+        }
+        advised = fitted;
+    }
+    let mut advised = advice.adapt(&advised, &have);
+    skip_hpa_requests(session, origin, reference, &mut advised, say).await?;
+    one.recommendation = Recommendation::new(workload.reference.clone(), advised)
+        .map_err(|error| CommandError::refused(format!("{}: {error}", one.origin)))?;
+    Ok(())
+}
+
+/// Drops and reports the requests that an HPA scales on. Fails if nothing remains.
+async fn skip_hpa_requests(
+    session: &Session,
+    origin: &Origin,
+    reference: &WorkloadRef,
+    advised: &mut ContainerResources,
+    say: fn(&str),
+) -> CommandResult<()> {
+    let scalers = list_hpas(&session.connection.read, reference).await.unwrap_or_else(|error| {
+        say(&format!("cannot determine whether an autoscaler scales {reference} on what {origin} recommends: {error}"));
+        Vec::new()
+    });
+    let Some(AutoscaledValues { values, by }) = exclude_autoscaled(&scalers, advised) else { return Ok(()) };
+    let anyway = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
+    let values = format_values(&values);
+    if advised.is_empty() {
+        let message = format!("{by} scales {reference} on all that {origin} recommends: {values}");
+        return Err(CommandError::refused(message).hint(anyway));
+    }
+    say(&format!("skipped from {origin}: {values}, because {by} scales {reference} on it; {anyway}"));
+    Ok(())
+}
+
+/// The resources of injected containers, which are in the pods but not in the template.
+pub async fn injected(session: &Session, workload: &WorkloadView) -> CommandResult<ContainerResources> {
+    let pods = session.cluster.pods(workload).await?.pods;
+    Ok(recommender::injected(&workload.template, pods.iter().filter(|pod| workload.owns(pod))))
+}
+
+impl RecommendationArgs {
+    /// Loads at least one recommendation and resolves its policy from flags, file and defaults.
+    pub async fn read(&self, here: &SourceScope, session: Option<&Session>) -> CommandResult<Vec<RunSpec>> {
+        let flags = self.policy.patch();
+        let wanted = self.source.read(here, session).await?;
+        let spec = wanted.into_iter().map(|one| RunSpec {
+            policy: flags.apply_to(one.policy.apply_to(Policy::default())),
+            recommendation: one.recommendation,
+            origin: one.origin.to_string(),
+        });
+        let spec = spec.collect::<Vec<_>>();
+        match spec.iter().find_map(|one| one.policy.analysis.validation_error()) {
+            Some(diagnostic) => Err(CommandError::usage(format!("analysis: {diagnostic}"))),
+            None => Ok(spec),
+        }
+    }
+}

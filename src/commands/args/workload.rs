@@ -1,0 +1,134 @@
+//! Workload arguments in kubectl's `TYPE/NAME` or `TYPE NAME` form.
+
+use clap::Args;
+
+use crate::commands::help::suggestions::UNDO;
+use crate::core::model::recommendation::is_valid_name;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::persist::owner::managed_type_error;
+use crate::error::CommandError;
+
+/// The workload on the command line.
+#[derive(Args, Clone, Debug)]
+pub struct WorkloadArg {
+    /// The workload, as TYPE/NAME or TYPE NAME; types are deployment, statefulset, daemonset, replicaset, job and rollout
+    #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required = true, add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::workloads))]
+    pub workload: Vec<String>,
+}
+
+/// An optional workload. Omitting it selects all.
+#[derive(Args, Clone, Debug, Default)]
+pub struct OptionalWorkloadArg {
+    /// The workload, as TYPE/NAME or TYPE NAME; defaults to all in the namespace
+    #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::workloads))]
+    pub workload: Vec<String>,
+}
+
+impl WorkloadArg {
+    pub fn resolve(&self, namespace: &str) -> Result<WorkloadRef, CommandError> {
+        parse(&self.workload, namespace)
+    }
+}
+
+impl OptionalWorkloadArg {
+    pub fn resolve(&self, namespace: &str) -> Result<Option<WorkloadRef>, CommandError> {
+        if self.workload.is_empty() { Ok(None) } else { parse(&self.workload, namespace).map(Some) }
+    }
+}
+
+/// The workload as kubectl prints it: `deployment.apps/web`.
+pub fn full_name(workload: &WorkloadRef) -> String {
+    format!("{}.{}/{}", workload.kind.singular(), workload.kind.group(), workload.name)
+}
+
+/// Parses `TYPE/NAME…` or `TYPE NAME…`, dropping duplicates.
+pub fn parse_all(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, CommandError> {
+    let (kind, names) = match words {
+        [kind, names @ ..] if !names.is_empty() && !kind.contains('/') => (Some(kind), names),
+        _ => (None, words),
+    };
+    let mut found = Vec::new();
+    for name in names {
+        let one = parse(&kind.into_iter().chain([name]).cloned().collect::<Vec<_>>(), namespace)?;
+        if !found.contains(&one) {
+            found.push(one);
+        }
+    }
+    Ok(found)
+}
+
+/// Parses one workload.
+pub fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandError> {
+    if words.first().is_some_and(|word| word == "undo") {
+        return Err(CommandError::usage(UNDO));
+    }
+    let nameless = || {
+        let words = words.join(" ");
+        CommandError::usage(format!("{words:?} names no workload: write TYPE/NAME, such as deployment/web"))
+    };
+    let (kind, name) = match words {
+        [one] => one.split_once('/').ok_or_else(nameless)?,
+        [kind, name] if !name.contains('/') => (kind.as_str(), name.as_str()),
+        _ => return Err(nameless()),
+    };
+    if matches!(kind, "pod" | "pods" | "po") {
+        return Err(CommandError::usage(format!("{name:?} is a pod: specify the workload that owns it"))
+            .hint(format!("to find it: kubectl describe pod {name} | grep 'Controlled By'")));
+    }
+    let known = WorkloadKind::parse(kind);
+    if let Some(error) = managed_type_error(kind, name).filter(|_| known.is_none()) {
+        return Err(error.into());
+    }
+    let known = known.ok_or_else(|| {
+        let message = format!(
+            "{kind:?} cannot be resized in place: known types are deployment, statefulset, daemonset, replicaset, job and rollout"
+        );
+        CommandError::usage(message)
+    })?;
+    if name.is_empty() || name.contains('/') {
+        return Err(nameless());
+    }
+    if !is_valid_name(name, 253) {
+        return Err(CommandError::usage(format!(
+            "{name:?} is not a valid name: lower-case letters, digits, '-' and '.' only, at most 253 characters"
+        )));
+    }
+    Ok(WorkloadRef { kind: known, namespace: namespace.to_owned(), name: name.to_owned() })
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    fn read(text: &str) -> Result<String, String> {
+        let words = text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        parse(&words, "shop").map(|w| format!("{} {}", w.namespace, w)).map_err(|e| e.error.to_string())
+    }
+
+    #[rstest]
+    #[case("deploy/web", "shop deployment/web")]
+    #[case("deployments.apps/web", "shop deployment/web")]
+    #[case("sts web", "shop statefulset/web")]
+    #[case("DaemonSet/agent", "shop daemonset/agent")]
+    #[case("jobs.batch/import", "shop job/import")]
+    fn accepts_kubectl_forms(#[case] text: &str, #[case] want: &str) {
+        assert_eq!(read(text).unwrap(), want);
+    }
+
+    #[rstest]
+    #[case("web")]
+    #[case("deploy/")]
+    #[case("cronjob/x")]
+    #[case("deploy/a/b")]
+    #[case("deploy a/b")]
+    #[case("deploy/..")]
+    #[case("deploy/WEB")]
+    #[case("deploy/a\u{1b}[2J")]
+    #[case("deploy/a%2fb")]
+    #[case("deploy/a?dryRun=All")]
+    fn rejects_invalid_forms(#[case] text: &str) {
+        assert!(read(text).is_err(), "{text:?} was accepted");
+    }
+}

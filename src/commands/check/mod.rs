@@ -1,0 +1,359 @@
+//! `kubectl kapr check`: read-only checks of a rollout's prerequisites.
+
+pub mod metrics;
+pub mod permissions;
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::{PossibleValue, TypedValueParser};
+use jiff::SignedDuration;
+use serde::Serialize;
+use serde_json::json;
+
+use self::metrics::metrics_group;
+use self::permissions::{namespace_check, permissions_group};
+use super::args::analysis::PrometheusFlags;
+use super::args::global::{KubeFlags, OutputFlags, OutputFormat, choice};
+use super::ui::printer::document;
+use crate::cluster::client::connection::{Connection, Invocation};
+use crate::cluster::client::environment::Environment;
+use crate::cluster::discovery::{ServerVersion, server_version, serves_resize};
+use crate::cluster::errors::OperationError;
+use crate::cluster::rbac::{RbacFeature, grant_yaml, user_name};
+use crate::core::exit::Exit;
+use crate::error::CommandResult;
+use crate::render::term::text::sanitize;
+
+/// Check that the cluster, your permissions and this machine are ready for a rollout
+///
+/// Changes nothing. ✖ blocks a rollout; ‼ makes it less safe or disables a feature. Exits with 7 if there is a ✖,
+/// otherwise 0.
+#[derive(Args, Clone, Debug, Default)]
+pub struct CheckArgs {
+    /// Print only the RBAC manifests that grant the permissions a feature is missing
+    #[arg(long, value_name = "FOR", value_parser = purposes(), num_args = 0..=1, require_equals = true, default_missing_value = "rollout")]
+    pub grant: Option<RbacFeature>,
+    #[command(flatten)]
+    pub prometheus: PrometheusFlags,
+}
+
+/// The values of `--grant`.
+fn grant_parser() -> impl TypedValueParser<Value = RbacFeature> {
+    choice([
+        (PossibleValue::new("rollout"), RbacFeature::Rollout),
+        (PossibleValue::new("evict"), RbacFeature::Evict),
+        (PossibleValue::new("persist"), RbacFeature::Persist),
+        (PossibleValue::new("adopt"), RbacFeature::Adopt),
+        (PossibleValue::new("verify-startup"), RbacFeature::VerifyStartup),
+    ])
+}
+
+/// The result of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Status {
+    Pass,
+    /// A rollout works, with limitations.
+    Warn,
+    /// A rollout would be refused.
+    Fail,
+}
+
+impl Status {
+    fn mark(self) -> &'static str {
+        match self {
+            Self::Pass => "✔",
+            Self::Warn => "‼",
+            Self::Fail => "✖",
+        }
+    }
+}
+
+/// One line of the report.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Check {
+    /// A stable ID for scripts and documentation.
+    pub id: String,
+    pub status: Status,
+    pub text: String,
+    /// The next step. Always set unless the check passed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
+}
+
+impl Check {
+    pub fn pass(id: impl Into<String>, text: impl Into<String>) -> Self {
+        Self { id: id.into(), status: Status::Pass, text: text.into(), hint: None }
+    }
+
+    pub fn warn(id: impl Into<String>, text: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { id: id.into(), status: Status::Warn, text: text.into(), hint: Some(hint.into()) }
+    }
+
+    pub fn fail(id: impl Into<String>, text: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { id: id.into(), status: Status::Fail, text: text.into(), hint: Some(hint.into()) }
+    }
+}
+
+/// A section of the report.
+#[derive(Clone, Debug, Serialize)]
+pub struct Group {
+    pub name: &'static str,
+    pub checks: Vec<Check>,
+}
+
+/// The results of all checks.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Report {
+    pub kind: &'static str,
+    pub success: bool,
+    /// The exit code of the command.
+    pub exit_code: u8,
+    pub groups: Vec<Group>,
+    /// RBAC manifests for the permissions that the `--grant` feature is missing. The default feature is rollout.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub grant: Option<String>,
+}
+
+impl Report {
+    fn new(groups: Vec<Group>, grant: Option<String>) -> Self {
+        let success = !groups.iter().flat_map(|group| &group.checks).any(|check| check.status == Status::Fail);
+        Self { kind: "Check", success, exit_code: exit(success).code(), groups, grant }
+    }
+}
+
+fn exit(success: bool) -> Exit {
+    if success { Exit::Done } else { Exit::Refused }
+}
+
+/// Runs the checks and prints the report.
+pub async fn run(args: &CheckArgs, kube: &KubeFlags, output: &OutputFlags, out: &mut dyn Write) -> CommandResult {
+    let invocation = Invocation { command: "kubectl kapr check".to_owned(), ..Invocation::default() };
+    let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
+    let metrics = metrics_group(&connection, &args.prometheus).await;
+    let report = report(&connection, metrics, args.grant.unwrap_or(RbacFeature::Rollout)).await;
+    if args.grant.is_some() {
+        out.write_all(report.grant.as_deref().unwrap_or_default().as_bytes())?;
+    } else if output.output == OutputFormat::Json {
+        let text = serde_json::to_string_pretty(&report).map_err(io::Error::from)?;
+        writeln!(out, "{}", crate::render::term::text::sanitize_json(&text))?;
+    } else if let Some(text) = document(&output.output, || json!(report))? {
+        out.write_all(text.as_bytes())?;
+    } else {
+        write_table(&report, out)?;
+    }
+    Ok(exit(report.success))
+}
+
+/// Checks the cluster and this machine.
+async fn report(connection: &Connection, metrics: Group, grant_for: RbacFeature) -> Report {
+    let (server, version) = server_group(connection).await;
+    let mut groups = vec![server];
+    let mut grant = None;
+    if let Some(version) = version {
+        let (rights, missing) = permissions_group(connection, version.supports_persistence(), grant_for).await;
+        groups.push(rights);
+        if !missing.is_empty() {
+            let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
+            grant = Some(grant_yaml(&missing, &connection.namespace, &user));
+        }
+        groups.push(metrics);
+    }
+    groups.push(machine_group(connection));
+    Report::new(groups, grant)
+}
+
+/// Checks the API server. Also returns its version if it is reachable.
+async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>) {
+    let mut checks = Vec::new();
+    let version = match server_version(&connection.read).await {
+        Err(failure) => {
+            let hint = "check the context and the network, and that you are logged in: kubectl cluster-info";
+            checks.push(Check::fail("server-reachable", failure.to_string(), hint));
+            None
+        }
+        Ok(version) => {
+            checks.push(Check::pass("server-reachable", connection_summary(connection)));
+            let text = format!("server version {version}");
+            checks.push(if version.supports_resize() {
+                Check::pass("server-version", text)
+            } else {
+                Check::fail("server-version", text, "resizing running pods needs Kubernetes 1.33 or newer")
+            });
+            checks.extend(namespace_check(connection).await);
+            checks.push(resize_check(serves_resize(&connection.read).await));
+            if !version.supports_persistence() {
+                let hint = "it requires Kubernetes 1.36; on older versions, use the output of kubectl kapr export";
+                checks.push(Check::warn("server-persistence", "--persist is not supported on this version", hint));
+            }
+            Some(version)
+        }
+    };
+    (Group { name: "cluster", checks }, version)
+}
+
+fn connection_summary(connection: &Connection) -> String {
+    let context = connection.context.as_ref().map(|name| format!("context {name}, ")).unwrap_or_default();
+    format!("{context}server {}, namespace {}, user {}", connection.server_url, connection.namespace, connection.user)
+}
+
+fn resize_check(served: Result<bool, OperationError>) -> Check {
+    const ID: &str = "resize-served";
+    match served {
+        Ok(true) => Check::pass(ID, "the server supports pods/resize"),
+        Ok(false) => Check::fail(
+            ID,
+            "the server does not support pods/resize",
+            "the feature gate InPlacePodVerticalScaling must be on in the API server and on the nodes",
+        ),
+        Err(failure) => {
+            Check::warn(ID, failure.to_string(), "without discovery, this is not known until the first resize")
+        }
+    }
+}
+
+/// Lookback windows and settle times are tens of seconds, so a larger skew shifts them noticeably.
+const TOLERATED_SKEW: SignedDuration = SignedDuration::from_secs(5);
+
+fn machine_group(connection: &Connection) -> Group {
+    let mut checks = Vec::new();
+    if let Some(skew) = connection.clock_skew() {
+        checks.push(skew_check(skew));
+    }
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    checks.push(shadow_check(&shadowing_plugins(std::env::split_paths(&path))));
+    Group { name: "this machine", checks }
+}
+
+fn skew_check(skew: SignedDuration) -> Check {
+    const ID: &str = "clock-skew";
+    let seconds = skew.abs().as_secs();
+    if skew.abs() <= TOLERATED_SKEW {
+        return Check::pass(ID, "the clocks of this machine and the server agree");
+    }
+    let side = if skew.is_negative() { "ahead of" } else { "behind" };
+    let text = format!("the clock of this machine is {seconds} s {side} the server's");
+    Check::warn(ID, text, "synchronize it (NTP); until then kapr adds the skew to every settle time")
+}
+
+/// Finds plugins that shadow a subcommand: for `kubectl kapr rollout`, kubectl tries `kubectl-kapr-rollout` first.
+fn shadowing_plugins(path: impl Iterator<Item = PathBuf>) -> BTreeSet<PathBuf> {
+    let mut found = BTreeSet::new();
+    for directory in path {
+        let Ok(entries) = std::fs::read_dir(directory) else { continue };
+        for entry in entries.flatten() {
+            let name = entry.file_name();
+            if name.to_string_lossy().starts_with("kubectl-kapr-") && is_executable(&entry.path()) {
+                found.insert(entry.path());
+            }
+        }
+    }
+    found
+}
+
+#[cfg(unix)]
+fn is_executable(path: &Path) -> bool {
+    use std::os::unix::fs::PermissionsExt as _;
+    std::fs::metadata(path).is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)
+}
+
+#[cfg(not(unix))]
+fn is_executable(path: &Path) -> bool {
+    path.is_file()
+}
+
+fn shadow_check(found: &BTreeSet<PathBuf>) -> Check {
+    const ID: &str = "plugin-shadowed";
+    if found.is_empty() {
+        return Check::pass(ID, "no other plugin shadows a kapr subcommand");
+    }
+    let files: Vec<String> = found.iter().map(|path| path.display().to_string()).collect();
+    let text = format!("kubectl runs {} instead of the kapr subcommand of that name", files.join(", "));
+    Check::warn(ID, text, "remove it from PATH, or put a flag first: kubectl kapr -n NAMESPACE ...")
+}
+
+fn write_table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
+    for group in &report.groups {
+        writeln!(out, "{}\n{}", group.name, "-".repeat(group.name.len()))?;
+        for check in &group.checks {
+            writeln!(out, "{} {}", check.status.mark(), sanitize(&check.text))?;
+            if let Some(hint) = &check.hint {
+                writeln!(out, "    {} [{}]", sanitize(hint), check.id)?;
+            }
+        }
+        writeln!(out)?;
+    }
+    if let Some(grant) = &report.grant {
+        writeln!(
+            out,
+            "An administrator can grant the missing permissions with these manifests (`kubectl kapr check --grant`):\n"
+        )?;
+        for line in grant.lines() {
+            writeln!(out, "{}", sanitize(line))?;
+        }
+        writeln!(out)?;
+    }
+    let verdict = if report.success { "A rollout would be allowed." } else { "A rollout would be refused." };
+    writeln!(out, "{verdict}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_executables_with_our_prefix_shadow() {
+        let dir = tempfile::tempdir().unwrap();
+        let put = |name: &str, mode: u32| {
+            use std::os::unix::fs::PermissionsExt as _;
+            let path = dir.path().join(name);
+            std::fs::write(&path, "").unwrap();
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
+            path
+        };
+        put("kubectl-kapr", 0o755);
+        put("kubectl-kapr-notes", 0o644);
+        put("kubectl-other", 0o755);
+        let shadow = put("kubectl-kapr-rollout", 0o755);
+        let path = [dir.path().to_owned(), "/no/such/folder".into()];
+        let found = shadowing_plugins(path.into_iter());
+        assert_eq!(found, BTreeSet::from([shadow.clone()]));
+        let check = shadow_check(&found);
+        assert_eq!(check.status, Status::Warn);
+        assert!(check.text.contains(&shadow.display().to_string()));
+    }
+
+    #[test]
+    fn skew_is_reported_relative_to_the_server() {
+        assert_eq!(skew_check(SignedDuration::from_secs(-2)).status, Status::Pass);
+        let behind = skew_check(SignedDuration::from_secs(90));
+        assert_eq!(behind.status, Status::Warn);
+        assert_eq!(behind.text, "the clock of this machine is 90 s behind the server's");
+        let ahead = skew_check(SignedDuration::from_secs(-90));
+        assert_eq!(ahead.text, "the clock of this machine is 90 s ahead of the server's");
+    }
+
+    #[test]
+    fn the_table_names_hint_and_id() {
+        let checks =
+            vec![Check::pass("a", "fine"), Check::warn("b", "odd", "do this"), Check::fail("c", "bad", "do that")];
+        let report = Report::new(vec![Group { name: "cluster", checks }], None);
+        let mut out = Vec::new();
+        write_table(&report, &mut out).unwrap();
+        insta::assert_snapshot!(String::from_utf8(out).unwrap(), @r"
+        cluster
+        -------
+        ✔ fine
+        ‼ odd
+            do this [b]
+        ✖ bad
+            do that [c]
+
+        A rollout would be refused.
+        ");
+    }
+}

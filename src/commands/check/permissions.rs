@@ -1,0 +1,193 @@
+//! The namespace and permission checks of `check`.
+
+use super::{Check, Group};
+use crate::cluster::client::connection::Connection;
+use crate::cluster::discovery::{namespace_exists, served_versions};
+use crate::cluster::rbac::{Permission, RbacFeature, missing_permissions, permissions_for};
+use crate::core::preflight::error::PreflightError;
+use crate::render::preflight;
+
+/// Checks that the namespace exists, because cluster-wide permissions also pass for one that does not.
+///
+/// Skipped if the user cannot read namespaces: such a user's permissions come from a Role in the namespace.
+pub(crate) async fn namespace_check(connection: &Connection) -> Option<Check> {
+    const ID: &str = "namespace-exists";
+    let namespace = &connection.namespace;
+    match namespace_exists(&connection.read, namespace).await {
+        Ok(None) => None,
+        Ok(Some(true)) => Some(Check::pass(ID, format!("namespace {namespace} exists"))),
+        Ok(Some(false)) => {
+            let error = PreflightError::NamespaceNotFound(namespace.clone());
+            Some(Check::fail(ID, error.to_string(), preflight::hints(&error).concat()))
+        }
+        Err(failure) => Some(Check::warn(ID, failure.to_string(), "cannot verify that the namespace exists")),
+    }
+}
+
+/// Checks the permissions of every feature. Also returns those that `grant_for` is missing.
+pub(crate) async fn permissions_group(
+    connection: &Connection,
+    persistence: bool,
+    grant_for: RbacFeature,
+) -> (Group, Vec<Permission>) {
+    let mut purposes = vec![RbacFeature::Rollout, RbacFeature::Adopt, RbacFeature::Evict, RbacFeature::VerifyStartup];
+    if persistence {
+        purposes.push(RbacFeature::Persist);
+    }
+    let mut checks = Vec::new();
+    let mut missing = Vec::new();
+    let absent = absent_groups(connection).await;
+    for purpose in purposes {
+        let mut permissions = permissions_for(purpose);
+        // Permissions for an API that is not served are irrelevant.
+        permissions.retain(|permission| !absent.contains(&permission.group));
+        match missing_permissions(&connection.read, &connection.namespace, &permissions).await {
+            Ok(denied) => {
+                checks.extend(feature_checks(purpose, &denied, &connection.namespace));
+                if purpose == grant_for {
+                    missing.extend(denied);
+                }
+            }
+            Err(failure) => {
+                let id = format!("rights-{}", feature_name(purpose));
+                let hint = "a missing permission will fail the first request that needs it";
+                checks.push(Check::warn(id, failure.to_string(), hint));
+            }
+        }
+    }
+    (Group { name: "rights", checks }, missing)
+}
+
+/// The optional API groups that this server does not serve.
+async fn absent_groups(connection: &Connection) -> Vec<&'static str> {
+    let mut absent = Vec::new();
+    for group in ["lifecycle.k8s.io", "autoscaling.k8s.io"] {
+        if !served_versions(&connection.read, group).await.is_ok_and(|found| !found.is_empty()) {
+            absent.push(group);
+        }
+    }
+    absent
+}
+
+fn feature_name(purpose: RbacFeature) -> &'static str {
+    match purpose {
+        RbacFeature::Rollout => "rollout",
+        RbacFeature::Analyze => "analyze",
+        RbacFeature::Evict => "evict",
+        RbacFeature::Persist => "persist",
+        RbacFeature::Adopt => "adopt",
+        RbacFeature::VerifyStartup => "verify-startup",
+    }
+}
+
+/// For rollout, one check per resource with missing permissions. For an optional feature, a single check.
+fn feature_checks(purpose: RbacFeature, denied: &[Permission], namespace: &str) -> Vec<Check> {
+    let name = feature_name(purpose);
+    let id = format!("rights-{name}");
+    let required: Vec<Permission> = denied.iter().copied().filter(|permission| permission.required).collect();
+    if purpose == RbacFeature::Rollout {
+        let all = format!("every permission that a rollout in namespace {namespace} needs");
+        let mut checks: Vec<Check> = required.is_empty().then(|| Check::pass(id, all)).into_iter().collect();
+        checks.extend(by_resource(denied).into_iter().map(|(text, permission)| missing_check(&text, permission)));
+        return checks;
+    }
+    let hint = format!("`kubectl kapr check -n {namespace} --grant={name}` prints the RBAC manifests");
+    let named = |permissions: &[Permission]| {
+        by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
+    };
+    if !required.is_empty() {
+        let text = format!("you may not {name} in namespace {namespace}: no permission to {}", named(&required));
+        vec![Check::warn(id, text, hint)]
+    } else if !denied.is_empty() {
+        let text = format!(
+            "you may {name} in namespace {namespace}, but with limitations: no permission to {}",
+            named(denied)
+        );
+        vec![Check::warn(id, text, hint)]
+    } else {
+        vec![Check::pass(id, format!("you may {name} in namespace {namespace}"))]
+    }
+}
+
+fn missing_check(text: &str, permission: Permission) -> Check {
+    let resource = permission.resource_path().replace('/', "-");
+    let text = format!("no permission to {text}");
+    let hint = format!("needed to {}", permission.why);
+    if permission.required {
+        Check::fail(format!("right-{resource}"), text, hint)
+    } else {
+        Check::warn(format!("right-{resource}-optional"), text, hint)
+    }
+}
+
+/// Groups permissions by resource, as in `get, watch pods`. Also returns the first permission of each group.
+fn by_resource(permissions: &[Permission]) -> Vec<(String, Permission)> {
+    let mut lines: Vec<(Vec<&str>, Permission)> = Vec::new();
+    for permission in permissions {
+        let same = |other: &Permission| {
+            (other.group, other.resource_path(), other.required)
+                == (permission.group, permission.resource_path(), permission.required)
+        };
+        match lines.iter_mut().find(|(_, first)| same(first)) {
+            Some((verbs, _)) => verbs.push(permission.verb),
+            None => lines.push((vec![permission.verb], *permission)),
+        }
+    }
+    lines.into_iter().map(|(verbs, first)| (format!("{} {}", verbs.join(", "), first.target()), first)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Status;
+    use super::*;
+
+    fn some(purpose: RbacFeature, wanted: &[&str]) -> Vec<Permission> {
+        permissions_for(purpose)
+            .into_iter()
+            .filter(|permission| wanted.contains(&permission.to_string().as_str()))
+            .collect()
+    }
+
+    #[test]
+    fn a_missing_required_permission_fails_and_an_optional_one_warns() {
+        let denied = some(RbacFeature::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
+        let checks = feature_checks(RbacFeature::Rollout, &denied, "shop");
+        let seen: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
+        assert_eq!(
+            seen,
+            [
+                ("right-pods", Status::Fail),
+                ("right-pods-resize", Status::Fail),
+                ("right-nodes-optional", Status::Warn),
+                ("right-pods-optional", Status::Warn)
+            ]
+        );
+        assert_eq!(checks[0].text, "no permission to get, watch pods");
+        assert!(checks.iter().all(|check| check.hint.is_some()));
+    }
+
+    #[test]
+    fn optional_features_only_warn() {
+        for (purpose, permission) in
+            [(RbacFeature::Evict, "create pods/eviction"), (RbacFeature::Persist, "patch deployments.apps")]
+        {
+            let checks = feature_checks(purpose, &some(purpose, &[permission]), "shop");
+            assert_eq!(checks.len(), 1);
+            assert_eq!(checks[0].status, Status::Warn);
+            assert!(checks[0].text.contains(permission), "{}", checks[0].text);
+        }
+    }
+
+    #[test]
+    fn missing_graceful_eviction_permissions_suggest_a_grant() {
+        let denied =
+            some(RbacFeature::Evict, &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"]);
+        let checks = feature_checks(RbacFeature::Evict, &denied, "shop");
+        assert_eq!(
+            checks[0].text,
+            "you may evict in namespace shop, but with limitations: \
+             no permission to get evictions.lifecycle.k8s.io; patch evictions.lifecycle.k8s.io/status"
+        );
+        assert!(checks[0].hint.as_ref().unwrap().contains("kubectl kapr check -n shop --grant=evict"));
+    }
+}

@@ -1,0 +1,361 @@
+//! `kubectl kapr commit`: writes validated values to the manifests in a git work tree, one commit per workload.
+
+pub mod output;
+pub mod planner;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, ValueHint};
+
+use self::output::{self as commit_result, CommitItem};
+use self::planner::{Planner, interrupted};
+use super::args::formats;
+use super::args::workload::parse_all;
+use super::export::values_paths;
+use super::session::{Session, warn, write_stderr};
+use super::status::history::read_workload_record;
+use super::status::{list_records, none_recorded};
+use super::ui::confirm::confirm;
+use super::ui::progress;
+use super::ui::signals::Signals;
+use super::validated_values::{add_defaulted_requests, drop_injected_sidecars, recheck_pods, validated_values};
+use crate::core::evidence::recheck;
+use crate::core::exit::Exit;
+use crate::core::journal::Record;
+use crate::core::model::workload::WorkloadRef;
+use crate::error::{CommandError, CommandResult};
+use crate::render::commit_message::CommitEvidence;
+use crate::render::term::text::plural;
+use crate::repository::error::PlacementError;
+use crate::repository::git::{Git, GitError, Write};
+use crate::repository::{Choice, Placement, Repository, Tools};
+
+/// Commit validated values to a git repository, one commit per workload
+///
+/// Finds the manifest, patch or Helm values behind each workload, starting from its Argo CD, Flux or Helm owner, and writes
+/// the values of its last validated run. Each edit is verified with kubectl kustomize and helm template: the workload gets the
+/// values, and nothing else changes in any environment. Other changes in the work tree are not committed. Never pushes.
+#[derive(Args, Clone, Debug, Default)]
+#[command(after_help = super::help::examples::COMMIT)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
+pub struct CommitArgs {
+    /// The workloads, as TYPE/NAME… or TYPE NAME…; by default, all in the namespace with a validated run
+    #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
+    pub workloads: Vec<String>,
+    /// All workloads with a validated run, in all namespaces
+    #[arg(short = 'A', long, conflicts_with = "workloads")]
+    pub all_namespaces: bool,
+    /// A directory in the git work tree
+    #[arg(long, value_name = "DIR", default_value = ".", value_hint = ValueHint::DirPath)]
+    pub repo: PathBuf,
+    /// The manifest, patch or directory to use when several sources match
+    #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    pub file: Option<PathBuf>,
+    /// The Helm values file to edit; saved in .kapr.yaml for this environment
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with = "file")]
+    pub values_file: Option<PathBuf>,
+    /// The path of a container's resources in that file, as CONTAINER=PATH; may be repeated
+    #[arg(long, value_name = "CONTAINER=PATH", requires = "values_file")]
+    pub values_path: Vec<String>,
+    /// Refuse an edit that cannot be verified by rendering
+    #[arg(long)]
+    pub strict: bool,
+    /// Allow an edit that also changes other environments, or other containers that use the same Helm key
+    #[arg(long)]
+    pub allow_shared: bool,
+    /// Do not download charts or remote kustomize bases
+    #[arg(long)]
+    pub offline: bool,
+    /// Timeout for each run of kubectl kustomize or helm
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = crate::core::model::policy::parse_timeout)]
+    pub render_timeout: Duration,
+    /// Print the changes as a diff without committing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Commit the values even if pods have been OOM-killed or are crash-looping at them
+    #[arg(long)]
+    pub allow_unhealthy: bool,
+    /// Do not prompt for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+}
+
+pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
+    formats::expect(&session.output.output, "commit")?;
+    if args.values_file.is_some() && parse_all(&args.workloads, "")?.len() != 1 {
+        return Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME"));
+    }
+    let git = Git::open(&args.repo).await.map_err(|error| {
+        CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
+    })?;
+    let choice = choice(args, &git)?;
+    let (mut items, some_refused) = selected(args, session).await?;
+    if items.is_empty() && some_refused {
+        return Err(CommandError::refused("nothing was committed: every workload was skipped"));
+    }
+    if items.is_empty() {
+        write_stderr(&format!(
+            "nothing to commit: {}, or none was validated\n",
+            none_recorded(session, args.all_namespaces)
+        ));
+    }
+    // From here on, signals are handled so that scratch files are removed and the work tree is restored.
+    let mut signals = Signals::listen()?;
+    let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..Tools::default() };
+    let opening = Planner::open(session, &git, choice, tools, &mut signals);
+    let planner = progress::during(session.mode(), "reading the repository", None, opening).await?;
+    let total = Some(items.len());
+    let planning = plan(args, session, &git, &planner, &mut items, &mut signals);
+    let some_skipped = progress::during(session.mode(), "rendering", total, planning).await?;
+    let exit = if some_skipped || some_refused { Exit::PartiallyDone } else { Exit::Done };
+    if args.dry_run {
+        commit_result::print(session, &git, &items, || commit_result::diff(&git, &items))?;
+        return Ok(exit);
+    }
+    let count = items.iter().filter(|item| !item.placement.changes.is_empty()).count();
+    if count == 0 {
+        commit_result::print(session, &git, &items, String::new)?;
+        return Ok(exit);
+    }
+    let branch = git.branch().await;
+    let place = branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |branch| format!("branch {branch}"));
+    if !args.yes {
+        write_stderr(&items.iter().map(CommitItem::plan).collect::<String>());
+        let question = format!("This makes {} on {place} of {}.", plural(count, "commit"), git.root.display());
+        if !prompt(question, &mut signals).await? {
+            return Ok(Exit::Done);
+        }
+    }
+    let done = commit(session, &git, &planner, &mut items, &mut signals).await;
+    commit_result::print(session, &git, &items, || commit_result::lines(&items))?;
+    done?;
+    write_stderr(&commit_result::next(&items, branch.as_deref(), git.default_branch().await.as_deref()));
+    Ok(exit)
+}
+
+/// Prompts on another thread, because reading stdin would not return on a handled signal.
+async fn prompt(question: String, signals: &mut Signals) -> CommandResult<bool> {
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || sender.send(confirm(&question, false)).is_ok());
+    tokio::select! {
+        signal = signals.next() => Err(interrupted(signal, "interrupted; nothing was committed")),
+        answer = answer => answer.unwrap_or(Ok(false)),
+    }
+}
+
+/// Resolves the path flags, which are relative to `--repo`, against the root of the work tree.
+fn choice(args: &CommitArgs, git: &Git) -> CommandResult<Choice> {
+    let path = |given: &PathBuf| {
+        let failed = |error: std::io::Error| {
+            let error = anyhow::Error::new(error).context(format!("cannot find {}", given.display()));
+            CommandError::new(Exit::Usage, error).hint("paths are relative to --repo, or to the current directory")
+        };
+        let (path, root) = (args.repo.join(given).canonicalize().map_err(failed)?, git.root.canonicalize()?);
+        let inside = path.strip_prefix(&root).map_err(|_| {
+            CommandError::usage(format!("{} is not in the work tree {}", given.display(), root.display()))
+        })?;
+        Ok::<_, CommandError>(slashes(inside))
+    };
+    Ok(Choice {
+        file: args.file.as_ref().map(path).transpose()?,
+        values_file: args.values_file.as_ref().map(path).transpose()?,
+        values_paths: values_paths(&args.values_path)?,
+        allow_shared: args.allow_shared,
+        strict: args.strict,
+    })
+}
+
+fn slashes(path: &Path) -> String {
+    path.iter().map(|key| key.to_string_lossy()).collect::<Vec<_>>().join("/")
+}
+
+/// The selected workloads with their validated values, and whether any was skipped.
+async fn selected(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<CommitItem>, bool)> {
+    let (mut items, mut some_refused) = (Vec::new(), false);
+    for workload in parse_all(&args.workloads, &session.connection.namespace)? {
+        let record = read_workload_record(session, &workload).await?.record;
+        items.push(item(args, session, &workload, &record).await?);
+    }
+    if !args.workloads.is_empty() {
+        return Ok((items, some_refused));
+    }
+    for one in list_records(session, args.all_namespaces).await? {
+        let made = match &one.record {
+            Ok(record) if record.validated().is_some() => item(args, session, &one.workload, record).await,
+            Ok(_) => continue,
+            Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
+        };
+        some_refused |= made.is_err();
+        match made {
+            Ok(item) => items.push(item),
+            Err(error) => warn(&[format!("{} is skipped: {:#}", named(&one.workload), error.error)]),
+        }
+    }
+    Ok((items, some_refused))
+}
+
+async fn item(
+    args: &CommitArgs,
+    session: &Session,
+    workload: &WorkloadRef,
+    record: &Record,
+) -> CommandResult<CommitItem> {
+    let (mut recommendation, run) = validated_values(workload, record)?;
+    let unhealthy = match recheck_pods(session, workload, record).await {
+        Err(_) if args.allow_unhealthy => Vec::new(),
+        pods => pods.map_err(|error| error.hint("--allow-unhealthy commits without the health recheck"))?,
+    };
+    if let Some(refusal) = recheck::refusal(workload, record, &unhealthy) {
+        if !args.allow_unhealthy {
+            return Err(refusal.into());
+        }
+        warn(&[refusal.to_string()]);
+    }
+    let evidence = CommitEvidence::new(workload, &run, record, &unhealthy);
+    let found = drop_injected_sidecars(session, &mut recommendation).await?;
+    if let Some(found) = &found {
+        // With --allow-unhealthy, the pods need not be readable.
+        let added = add_defaulted_requests(session, found, &mut recommendation).await;
+        added.or_else(|error| if args.allow_unhealthy { Ok(()) } else { Err(error) })?;
+    }
+    let delivery = found.as_ref().and_then(|found| found.managed_by);
+    let is_adopted = found.is_some_and(|found| found.new_pods_have(recommendation.containers()));
+    Ok(CommitItem {
+        recommendation,
+        evidence,
+        is_adopted,
+        delivery,
+        synced_branch: None,
+        placement: Placement::default(),
+        commit: None,
+    })
+}
+
+fn named(workload: &WorkloadRef) -> String {
+    format!("{workload} in {}", workload.namespace)
+}
+
+/// Plans the edit for each workload and keeps those that have one. A refusal is an error for a workload that was named;
+/// otherwise the workload is skipped. Returns whether any was skipped.
+async fn plan(
+    args: &CommitArgs,
+    session: &Session,
+    git: &Git,
+    planner: &Planner,
+    items: &mut Vec<CommitItem>,
+    signals: &mut Signals,
+) -> CommandResult<bool> {
+    let (mut some_skipped, mut elsewhere) = (false, Vec::new());
+    for mut item in std::mem::take(items) {
+        let (name, placement) =
+            (named(&item.recommendation.workload), planner.place(session, &mut item, signals).await?);
+        progress::advance();
+        let placement = match placement {
+            Ok(placement) => reject_dirty(git, placement.files.keys()).await.map(|()| placement),
+            // A repository need not contain everything that runs in a cluster.
+            Err(PlacementError::Absent { .. }) if args.workloads.is_empty() => {
+                elsewhere.push(name);
+                continue;
+            }
+            Err(error) => Err(refusal(error, &item)),
+        };
+        match placement {
+            Ok(placement) => {
+                if placement.changes.is_empty() {
+                    write_stderr(&format!("{name}: git already has the validated values\n"));
+                }
+                let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
+                let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));
+                warn(&unverified.chain(shared).collect::<Vec<_>>());
+                planner.update(|repository| repository.apply(placement.files.clone()));
+                items.push(CommitItem { placement, ..item });
+            }
+            Err(error) if args.workloads.is_empty() => {
+                some_skipped = true;
+                let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
+                warn(&[format!("{name} is skipped: {:#}{hint}", error.error)]);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    if !elsewhere.is_empty() {
+        write_stderr(&format!("no tracked file produces {}\n", elsewhere.join(", ")));
+    }
+    Ok(some_skipped)
+}
+
+/// Adds the values to a refusal, so that the user can enter them by hand.
+fn refusal(error: PlacementError, item: &CommitItem) -> CommandError {
+    let values = item.recommendation.containers().iter().map(|(name, values)| format!("{name}: {values}"));
+    CommandError::from(error).hint(format!("the validated values are {}", values.collect::<Vec<_>>().join("; ")))
+}
+
+/// Refuses files with uncommitted changes, which would become part of the commit.
+async fn reject_dirty(git: &Git, files: impl Iterator<Item = &String>) -> CommandResult<()> {
+    let files = files.map(String::as_str).collect::<BTreeSet<_>>();
+    let dirty = if files.is_empty() { Vec::new() } else { git.dirty(&files).await? };
+    let Some(first) = dirty.first() else { return Ok(()) };
+    let message = format!("{} has uncommitted changes", dirty.join(", "));
+    Err(CommandError::refused(message).hint(format!("commit or stash them first: git stash push -- {first}")))
+}
+
+/// Commits each workload in turn, and stops at the first failure.
+async fn commit(
+    session: &Session,
+    git: &Git,
+    planner: &Planner,
+    items: &mut [CommitItem],
+    signals: &mut Signals,
+) -> CommandResult<()> {
+    planner.update(Repository::reset);
+    let mut commits = 0;
+    for item in items.iter_mut().filter(|item| !item.placement.changes.is_empty()) {
+        let name = named(&item.recommendation.workload);
+        let failed = move |error: CommandError| {
+            let exit = if commits == 0 { error.exit } else { Exit::PartiallyDone };
+            CommandError { exit, ..error }.hint(format!("the files of {name} are unchanged"))
+        };
+        // A hook may have reformatted a file in an earlier commit.
+        if commits > 0 && item.placement.before.iter().any(|(file, text)| git.read(file).as_ref() != Some(text)) {
+            item.placement = planner.place(session, item, signals).await?.map_err(|error| failed(error.into()))?;
+        }
+        let placement = &item.placement;
+        if placement.files.is_empty() {
+            continue;
+        }
+        let changes = placement.changes.iter().map(|change| format!("{}: {}", change.container, change.describe()));
+        let context = session.connection.context.as_deref();
+        let message = item.evidence.message(&changes.collect::<Vec<_>>(), context, placement.unverified.as_deref());
+        let (done, signal) = write(git, placement, &message, signals).await;
+        commits += usize::from(done.is_ok());
+        if let Some(signal) = signal {
+            item.commit = done.ok();
+            return Err(interrupted(signal, format!("stopped after {}", plural(commits, "commit"))));
+        }
+        item.commit = Some(done.map_err(|error| failed(error.into()))?);
+        let written = placement.files.keys().map(|file| (file.clone(), git.read(file).unwrap_or_default()));
+        planner.update(|repository| repository.apply(written.collect()));
+    }
+    Ok(())
+}
+
+/// Runs one commit to completion, and returns any signal that arrived meanwhile.
+async fn write(
+    git: &Git,
+    placement: &Placement,
+    message: &str,
+    signals: &mut Signals,
+) -> (Result<String, GitError>, Option<i32>) {
+    let before = |file: &String| placement.before.get(file).map(String::as_str);
+    let writes =
+        placement.files.iter().map(|(file, after)| Write { file, before: before(file), after }).collect::<Vec<_>>();
+    let mut work = Box::pin(git.commit(&writes, message));
+    tokio::select! {
+        // If the signal also killed git, report the signal.
+        biased;
+        signal = signals.next() => (work.await, Some(signal)),
+        done = &mut work => (done, None),
+    }
+}

@@ -1,0 +1,129 @@
+//! The planning phase of `commit`: reads each workload's live owner and runs the search for its edit off the async runtime.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde_json::Value;
+
+use super::output::CommitItem;
+use crate::cluster::owners;
+use crate::commands::session::Session;
+use crate::commands::ui::signals::Signals;
+use crate::core::exit::Exit;
+use crate::core::model::workload::WorkloadRef;
+use crate::error::{CommandError, CommandResult};
+use crate::repository::error::PlacementError;
+use crate::repository::files::Files;
+use crate::repository::git::Git;
+use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
+use crate::repository::{Choice, Placement, Renderer, Repository, Tools};
+
+pub(crate) struct Planner {
+    repository: Arc<Mutex<Repository>>,
+    choice: Choice,
+    tools: Tools,
+    cluster: Option<String>,
+}
+
+pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
+    CommandError::from_message(if signal == 2 { Exit::Interrupted } else { Exit::Terminated }, message)
+}
+
+/// Runs blocking work. A signal stops the renderer and waits for the work, so that the scratch directory is removed.
+async fn blocking<T: Send + 'static>(
+    tools: &Tools,
+    signals: &mut Signals,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> CommandResult<T> {
+    let mut task = tokio::task::spawn_blocking(work);
+    tokio::select! {
+        // Ctrl-C also kills the renderer, which must not count as a failed render.
+        biased;
+        signal = signals.next() => {
+            tools.cancelled.store(true, Ordering::Relaxed);
+            drop(task.await);
+            Err(interrupted(signal, "interrupted while rendering"))
+        }
+        result = &mut task => result.map_err(|error| CommandError::new(Exit::Unexpected, error)),
+    }
+}
+
+impl Planner {
+    pub async fn open(
+        session: &Session,
+        git: &Git,
+        choice: Choice,
+        tools: Tools,
+        signals: &mut Signals,
+    ) -> CommandResult<Self> {
+        let (root, names, remotes) = (git.root.clone(), git.files().await?, git.remotes().await);
+        let renderer = Renderer::new(tools.clone())?;
+        let repository =
+            blocking(&tools, signals, move || Repository::new(Files::read(&root, names), renderer, &remotes)).await?;
+        let cluster = owners::cluster_id(&session.connection).await;
+        Ok(Self { repository: Arc::new(Mutex::new(repository)), choice, tools, cluster })
+    }
+
+    pub fn update(&self, change: impl FnOnce(&mut Repository)) {
+        change(&mut self.repository.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    /// The outer error ends the command; the inner one concerns only this workload.
+    pub async fn place(
+        &self,
+        session: &Session,
+        item: &mut CommitItem,
+        signals: &mut Signals,
+    ) -> CommandResult<Result<Placement, PlacementError>> {
+        let live = tokio::select! {
+            signal = signals.next() => return Err(interrupted(signal, "interrupted")),
+            live = self.live(session, &item.recommendation.workload) => live?,
+        };
+        item.synced_branch = live.synced_branch().map(str::to_owned);
+        let (repository, wanted, choice) = (self.repository.clone(), item.recommendation.clone(), self.choice.clone());
+        let work = move || {
+            let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
+            repository.place(&wanted.workload, &live, wanted.containers(), &choice)
+        };
+        blocking(&self.tools, signals, work).await
+    }
+
+    async fn live(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<LiveSource> {
+        let text = session.cluster.manifest(workload).await?.unwrap_or_default();
+        let object = serde_json::from_str::<Value>(&text).unwrap_or_default();
+        let uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
+        let mut live =
+            LiveSource { workload: object, cluster: self.cluster.clone().unwrap_or(uid), ..LiveSource::default() };
+        let owner = live.owner();
+        if let Some(owner) = &owner {
+            live.owners.extend(owner_object(session, owner).await);
+            let parent = live.owners.first().filter(|_| owner.kind == OwnerKind::HelmRelease).and_then(GitOpsOwner::of);
+            if let Some(parent) = parent {
+                live.owners.extend(owner_object(session, &parent).await);
+            }
+        }
+        // Flux stores a release in the namespace of its HelmRelease, and Helm in the release's own.
+        let storage = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
+        let annotated = live.workload["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str();
+        let flux = owner
+            .as_ref()
+            .filter(|owner| owner.kind == OwnerKind::HelmRelease)
+            .and_then(|one| one.namespace.as_deref());
+        // A workload that moved to Argo CD or a Flux Kustomization may keep the annotations of a stale release.
+        let is_helm = owner.as_ref().is_none_or(|owner| owner.kind == OwnerKind::HelmRelease);
+        if let Some((name, namespace)) = live.release_name().zip(storage.or(flux).or(annotated)).filter(|_| is_helm) {
+            live.release = owners::helm_release(&session.connection, namespace, name).await;
+        }
+        Ok(live)
+    }
+}
+
+async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Option<Value> {
+    for version in owner.kind.versions() {
+        let kind = [owner.kind.group(), version, owner.kind.kind()];
+        if let Some(object) = owners::object(&session.connection, kind, owner.namespace.as_deref(), &owner.name).await {
+            return Some(object);
+        }
+    }
+    None
+}

@@ -1,0 +1,222 @@
+//! Shell completion candidates from the kubeconfig and the cluster. Completion never writes, and any failure yields an
+//! empty list.
+
+use std::ffi::OsStr;
+use std::time::Duration;
+
+use clap::{Args as _, Command, FromArgMatches as _};
+use clap_complete::CompletionCandidate;
+
+use crate::cluster::client::connection::{ConnectOptions, Connection, Invocation};
+use crate::cluster::client::environment::{Environment, PluginTerminal};
+use crate::cluster::client::kubeconfig::{self, MergedKubeconfig};
+use crate::cluster::client::kubeconfig_entries::KubeconfigEntries;
+use crate::cluster::resources::names;
+use crate::commands::args::global::KubeFlags;
+use crate::commands::args::workload::parse;
+use crate::core::model::resources::ResourceKey;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+
+/// The names for `--context`.
+pub fn contexts() -> Vec<CompletionCandidate> {
+    from_kubeconfig(|loaded| loaded.contexts)
+}
+
+/// The names for `--cluster`.
+pub fn clusters() -> Vec<CompletionCandidate> {
+    from_kubeconfig(|loaded| loaded.clusters)
+}
+
+/// The names for `--user`.
+pub fn users() -> Vec<CompletionCandidate> {
+    from_kubeconfig(|loaded| loaded.users)
+}
+
+/// The names for `--namespace`.
+pub fn namespaces() -> Vec<CompletionCandidate> {
+    candidates(from_cluster(names::namespaces))
+}
+
+/// `deployment/web` and the like, for `TYPE/NAME`.
+pub fn workloads(typed: &OsStr) -> Vec<CompletionCandidate> {
+    matching_prefix(from_cluster(names::workloads), &typed.to_string_lossy())
+}
+
+/// Pods and workloads, for `evict`.
+pub fn pods(typed: &OsStr) -> Vec<CompletionCandidate> {
+    let both = async |connection: Connection| {
+        let (mut pods, workloads) = tokio::join!(names::pods(connection.clone()), names::workloads(connection));
+        pods.extend(workloads);
+        pods
+    };
+    matching_prefix(from_cluster(both), &typed.to_string_lossy())
+}
+
+/// `app=`, then `app=requests.cpu=`, for `--set`.
+pub fn values(typed: &OsStr) -> Vec<CompletionCandidate> {
+    let typed = typed.to_string_lossy();
+    let containers = async |connection: Connection| {
+        let words = std::env::args().skip_while(|word| word != "--").skip(2).collect::<Vec<_>>();
+        let Some(workload) = find_workload(&words, &connection.namespace) else { return Vec::new() };
+        names::containers(&connection, &workload).await.unwrap_or_default()
+    };
+    let containers = if typed.contains('=') { Vec::new() } else { from_cluster(containers) };
+    candidates(set_completions(&typed, &containers))
+}
+
+/// The workload on the command line.
+fn find_workload(words: &[String], namespace: &str) -> Option<WorkloadRef> {
+    let found = |words: &[String]| parse(words, namespace).ok();
+    words.windows(1).find_map(found).or_else(|| words.windows(2).find_map(found))
+}
+
+/// Completes a `--set` value: first a container, then each unused key.
+fn set_completions(typed: &str, containers: &[String]) -> Vec<String> {
+    let keys = ResourceKey::ALL.map(ResourceKey::path);
+    let begins_with_key = typed.split('=').next().is_some_and(|word| keys.contains(&word));
+    let container = if begins_with_key { None } else { typed.find('=') };
+    let start = typed.rfind(',').or(container).map_or(0, |at| at + 1);
+    let (before, word) = typed.split_at(start);
+    let free = keys.into_iter().filter(|key| !before.contains(&format!("{key}=")) && key.starts_with(word));
+    let named = containers.iter().map(String::as_str).filter(|name| name.starts_with(word)).collect::<Vec<_>>();
+    let next = if named.is_empty() { free.collect() } else { named };
+    next.into_iter().map(|next| format!("{before}{next}=")).collect()
+}
+
+/// Filters names by the typed prefix. A typed alias is kept (`deploy/` completes to `deploy/web`), because shells
+/// discard candidates with a different prefix.
+fn matching_prefix(names: Vec<String>, typed: &str) -> Vec<CompletionCandidate> {
+    let kind = typed.split('/').next().unwrap_or_default();
+    let is_meant = |full: &str| match WorkloadKind::parse(kind) {
+        Some(kind) => kind.singular() == full,
+        None => full == "pod" && ["po", "pods"].contains(&kind),
+    };
+    let spell = |name: String| match name.split_once('/') {
+        Some((full, rest)) if !full.starts_with(kind) && is_meant(full) || typed.contains('/') && is_meant(full) => {
+            format!("{kind}/{rest}")
+        }
+        _ => name,
+    };
+    candidates(names.into_iter().map(spell).filter(|name| name.starts_with(typed)).collect())
+}
+
+fn candidates(names: Vec<String>) -> Vec<CompletionCandidate> {
+    names.into_iter().map(CompletionCandidate::new).collect()
+}
+
+fn from_kubeconfig(which: impl FnOnce(MergedKubeconfig) -> KubeconfigEntries) -> Vec<CompletionCandidate> {
+    let loaded = kubeconfig::load(&typed(std::env::args()), &Environment::from_process());
+    candidates(loaded.map(which).unwrap_or_default().names().map(str::to_owned).collect())
+}
+
+/// Timeout for cluster lookups, during which the shell is blocked.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(900);
+
+fn from_cluster<F: Future<Output = Vec<String>>>(ask: impl FnOnce(Connection) -> F) -> Vec<String> {
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
+    let asking = async {
+        let invocation = Invocation { command: "kubectl kapr completion".to_owned(), ..Invocation::default() };
+        let environment = Environment { plugin_terminal: PluginTerminal::Silent, ..Environment::from_process() };
+        match Connection::open(typed(std::env::args()), environment, invocation).await {
+            Ok(connection) => ask(connection).await,
+            Err(_) => Vec::new(),
+        }
+    };
+    let answer = runtime.block_on(async { tokio::time::timeout(LOOKUP_TIMEOUT, asking).await });
+    // Do not wait for a credential plugin that is still running.
+    runtime.shutdown_background();
+    answer.unwrap_or_default()
+}
+
+/// Parses the connection flags from a partial command line.
+fn typed(line: impl Iterator<Item = String>) -> ConnectOptions {
+    let command = KubeFlags::augment_args(Command::new("kubectl-kapr").ignore_errors(true));
+    let words = only_flags_of(&command, line.skip_while(|word| word != "--").skip(2));
+    let flags = command
+        .try_get_matches_from(std::iter::once("kubectl-kapr".to_owned()).chain(words))
+        .and_then(|found| KubeFlags::from_arg_matches(&found));
+    flags.map(|flags| flags.connect_options()).unwrap_or_default()
+}
+
+/// Keeps only the flags of `command` and their values, because clap stops at the first unknown flag.
+fn only_flags_of(command: &Command, mut words: impl Iterator<Item = String>) -> Vec<String> {
+    let mut kept = Vec::new();
+    while let Some(word) = words.next() {
+        let (name, has_value) = word.split_once('=').map_or((word.as_str(), false), |(name, _)| (name, true));
+        let long = name.strip_prefix("--");
+        let short = name.strip_prefix('-').filter(|_| long.is_none()).and_then(|rest| rest.chars().next());
+        let known = command
+            .get_arguments()
+            .find(|arg| (long.is_some() && arg.get_long() == long) || (short.is_some() && arg.get_short() == short));
+        let Some(arg) = known else { continue };
+        let complete = has_value || arg.is_require_equals_set() || (short.is_some() && name.len() > 2);
+        let value = if complete { None } else { words.next() };
+        kept.push(word);
+        kept.extend(value);
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case("kubectl-kapr -- kubectl-kapr rollout --context c -n shop dep")]
+    #[case("kubectl-kapr -- kubectl-kapr --context=c rollout deploy/x --steps 1 -nshop --unknown y")]
+    #[case("kubectl-kapr -- kubectl-kapr --context c -n shop rollout --from vpa --user")]
+    fn flags_on_the_line_are_found(#[case] line: &str) {
+        let options = typed(line.split(' ').map(ToOwned::to_owned));
+        assert_eq!(options.context.as_deref(), Some("c"), "{line}");
+        assert_eq!(options.namespace.as_deref(), Some("shop"), "{line}");
+    }
+
+    #[rstest]
+    #[case("", &["deployment/web", "statefulset/db", "pod/web-1"])]
+    #[case("dep", &["deployment/web"])]
+    #[case("deployment/w", &["deployment/web"])]
+    #[case("deploy/", &["deploy/web"])]
+    #[case("deployments.apps/", &["deployments.apps/web"])]
+    #[case("sts", &["sts/db"])]
+    #[case("po/", &["po/web-1"])]
+    #[case("job/", &[])]
+    fn names_are_offered_as_they_are_being_typed(#[case] typed: &str, #[case] want: &[&str]) {
+        let names = ["deployment/web", "statefulset/db", "pod/web-1"].map(str::to_owned).to_vec();
+        let offered = matching_prefix(names, typed).iter().map(|one| one.get_value().to_owned()).collect::<Vec<_>>();
+        assert_eq!(offered, want);
+    }
+
+    #[rstest]
+    #[case("", &["app", "log"], &["app=", "log="])]
+    #[case("a", &["app", "log"], &["app="])]
+    #[case("", &[], &["requests.cpu=", "requests.memory=", "limits.cpu=", "limits.memory="])]
+    #[case("req", &["app"], &["requests.cpu=", "requests.memory="])]
+    #[case("requests.cpu=", &[], &[])]
+    #[case("app=", &[], &["app=requests.cpu=", "app=requests.memory=", "app=limits.cpu=", "app=limits.memory="])]
+    #[case("app=requests.cpu=250m,requests.", &[], &["app=requests.cpu=250m,requests.memory="])]
+    #[case("requests.cpu=1,limits.c", &[], &["requests.cpu=1,limits.cpu="])]
+    fn containers_are_offered_and_then_their_keys(
+        #[case] typed: &str,
+        #[case] containers: &[&str],
+        #[case] want: &[&str],
+    ) {
+        let containers = containers.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
+        assert_eq!(set_completions(typed, &containers), want);
+    }
+
+    #[rstest]
+    #[case("rollout deploy/web --set", Some("deployment/web"))]
+    #[case("rollout -n shop sts db --set", Some("statefulset/db"))]
+    #[case("rollout --from vpa/web --set", None)]
+    fn the_workload_on_the_line_is_found(#[case] line: &str, #[case] want: Option<&str>) {
+        let words = line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        assert_eq!(find_workload(&words, "shop").map(|found| found.to_string()).as_deref(), want);
+    }
+
+    #[test]
+    fn an_empty_line_has_none() {
+        assert!(typed(std::iter::once("kubectl-kapr".to_owned())).context.is_none());
+    }
+}

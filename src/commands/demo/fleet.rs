@@ -1,0 +1,73 @@
+//! `demo --scenario fleet`: twelve workloads, one of which crashes with its new values.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use super::{DemoCluster, finish_demo};
+use crate::commands::args::global::OutputFlags;
+use crate::commands::args::policy::PolicyFlags;
+use crate::commands::args::recommendation::{RecommendationArgs, SourceArgs};
+use crate::commands::fleet::FleetArgs;
+use crate::commands::pipeline::Clusters;
+use crate::commands::rollout::RolloutArgs;
+use crate::commands::session::write_stderr_wrapped;
+use crate::core::exit::Exit;
+use crate::core::fleet::{MaxFailed, Parallel};
+use crate::error::CommandResult;
+use crate::sandbox::SandboxConfig;
+
+const WORKLOADS: usize = 12;
+/// The index of the workload that crashes.
+const BAD: usize = 7;
+
+pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
+    let (manifest, report, pods) = manifests();
+    let stage = DemoCluster::open(SandboxConfig::default(), &manifest, pods, "12 deployments").await?;
+    let file = stage.folder().join("report.yaml");
+    std::fs::write(&file, report)?;
+    write_stderr_wrapped(
+        "\nA recommender reports that twelve deployments request twice the CPU they need. One of them crashes with less.\n\n\
+         On a real cluster you would run:\n\n    \
+         kubectl kapr rollout -f report.yaml --parallel 4 --max-failed 1 \\\n        --steps 50%,100% --pause 1s --min-ready 3s\n\n",
+    );
+    let session = stage.session(output).await?;
+    let policy = PolicyFlags {
+        steps: "50%,100%".parse().ok(),
+        pause: Some(Duration::from_secs(1)),
+        min_ready: Some(Duration::from_secs(3)),
+        ..PolicyFlags::default()
+    };
+    let source = SourceArgs { filename: vec![file.display().to_string()], ..SourceArgs::default() };
+    let fleet =
+        FleetArgs { parallel: Some(Parallel::Count(4)), max_failed: Some(MaxFailed::Count(1)), ..FleetArgs::default() };
+    let args =
+        RolloutArgs { wanted: RecommendationArgs { source, policy }, fleet, yes: true, ..RolloutArgs::default() };
+    let exit = Box::pin(crate::commands::rollout::run_in(&args, &Clusters::single(session))).await?;
+    let epilogue = "The one that crashed was rolled back, and its values are denied until you allow them. The others continued, and \
+                    rerunning the command would skip them.";
+    finish_demo("rollout", epilogue, exit, Exit::PartiallyDone)
+}
+
+/// The manifests, the recommendations and the total pod count.
+fn manifests() -> (String, String, usize) {
+    let mut manifest = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n".to_owned();
+    let (mut report, mut pods) = (String::new(), 0);
+    for number in 0..WORKLOADS {
+        let replicas = 2 + number % 4;
+        pods += replicas;
+        let knobs = if number == BAD { "{sandbox.kapr.dev/crash-after-resize: 1s}" } else { "{}" };
+        let _ = write!(
+            manifest,
+            "---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: web-{number}, namespace: shop}}\nspec:\n  replicas: \
+             {replicas}\n  selector: {{matchLabels: {{app: web-{number}}}}}\n  template:\n    metadata: {{labels: {{app: web-{number}}}, \
+             annotations: {knobs}}}\n    spec: {{containers: [{{name: app, image: 'example.com/web:1', resources: {{requests: {{cpu: \
+             200m}}}}}}]}}\n"
+        );
+        let _ = write!(
+            report,
+            "---\napiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {{kind: Deployment, name: web-{number}}}\n  \
+             containers: [{{name: app, requests: {{cpu: 100m}}}}]\n"
+        );
+    }
+    (manifest, report, pods)
+}

@@ -1,0 +1,297 @@
+//! `kubectl kapr demo`: a rollout on the embedded cluster, offline and in under a minute.
+
+pub mod evict;
+pub mod fleet;
+pub mod scenarios;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+
+use self::evict as demo_evict;
+use self::fleet as demo_fleet;
+use self::scenarios::{BATCH, Scenario, Script, WEB};
+use super::args::analysis::{AnalysisFlags, PrometheusFlags};
+use super::args::global::{KubeFlags, OutputFlags};
+use super::args::policy::PolicyFlags;
+use super::args::recommendation::{RecommendationArgs, SourceArgs};
+use super::args::workload::OptionalWorkloadArg;
+use super::rollout::{self, RolloutArgs};
+use super::session::{Session, write_stderr_wrapped};
+use super::status::{self, StatusArgs};
+use super::ui::signals;
+use crate::cluster::FIELD_MANAGER;
+use crate::core::exit::Exit;
+use crate::core::startup::StartupMode;
+use crate::error::{CommandError, CommandResult};
+use crate::sandbox::{Behaviour, Sandbox, SandboxConfig, SandboxServer};
+
+/// Watch a rollout on an embedded cluster; no cluster or network required
+///
+/// Starts a simulated API server, controllers and kubelets in this process and runs the real `rollout` against them
+/// over HTTP. Explains each stage and shows the equivalent command for a real cluster.
+#[derive(Args, Clone, Debug, Default)]
+pub struct DemoArgs {
+    /// The scenario to run
+    #[arg(long, value_name = "NAME", value_enum, default_value_t)]
+    pub scenario: Scenario,
+}
+
+/// Demo timings: short, but slow enough to follow.
+const PAUSE: Duration = Duration::from_secs(3);
+const MIN_READY: Duration = Duration::from_secs(2);
+const STEPS: &str = "10%,25%,100%";
+const LOOKBACK: Duration = Duration::from_secs(12);
+const COLLECTION_LAG: Duration = Duration::from_secs(2);
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
+
+pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
+    tokio::spawn(signals::exit_demo_on_signal());
+    if args.scenario == Scenario::Fleet {
+        return demo_fleet::run(output).await;
+    }
+    let Some(script) = args.scenario.script() else { return demo_evict::run(output).await };
+    let stage = DemoCluster::build(&script, args.scenario).await?;
+    write_stderr_wrapped(&format!(
+        "\n{}\n\nOn a real cluster you would run:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
+        script.intro,
+        script.values,
+        match args.scenario {
+            Scenario::Persist => " \\\n        --persist=AdmissionOnNextPodTemplateChange",
+            Scenario::Startup => " --verify-startup",
+            Scenario::Adopt => " \\\n        --persist=adopt",
+            scenario if scenario.analyses() => {
+                " \\\n        --analyze cpu-throttling --prometheus-url https://prometheus.example.com"
+            }
+            _ => "",
+        }
+    ));
+    if args.scenario.analyses() {
+        stage.gather_metrics().await;
+    }
+    let clusters = super::pipeline::Clusters::single(stage.session(output).await?);
+    if args.scenario == Scenario::Deferred {
+        tokio::spawn(free_capacity(stage.sandbox.clone()));
+    }
+    if args.scenario == Scenario::NoData {
+        tokio::spawn(stop_scraping(stage.sandbox.clone()));
+    }
+    let before = stage.pods();
+    let exit = rollout::run_in(&rollout_args(&script, args.scenario, &stage), &clusters).await?;
+    if args.scenario == Scenario::Persist && exit == Exit::Done {
+        stage.deploy().await?;
+        let workload = OptionalWorkloadArg { workload: vec!["deployment/web".to_owned()] };
+        status::run(&StatusArgs { workload, ..StatusArgs::default() }, &clusters.sessions[0]).await?;
+    }
+    if args.scenario == Scenario::Adopt && exit == Exit::Done {
+        stage.apply_again(&before).await?;
+    }
+    finish_demo("rollout", script.epilogue, exit, script.expected)
+}
+
+/// Prints the epilogue and checks the exit code against the expected one.
+pub(super) fn finish_demo(what: &str, epilogue: &str, exit: Exit, expected: Exit) -> CommandResult {
+    let scenarios = Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+    let scenarios = scenarios.map(|value| value.get_name().to_owned()).collect::<Vec<_>>().join(", ");
+    write_stderr_wrapped(&format!(
+        "\n{epilogue}\nThe exit code of `{what}` was {}. The embedded cluster has shut down. Try the commands above on your own cluster, or on \
+         `kubectl kapr sandbox`. Other scenarios (--scenario NAME):\n{scenarios}.\n",
+        exit.code()
+    ));
+    if exit == expected {
+        return Ok(Exit::Done);
+    }
+    let message = format!("the {what} exited with {}, expected {}", exit.code(), expected.code());
+    Err(CommandError::from_message(Exit::Unexpected, message))
+}
+
+fn rollout_args(script: &Script, scenario: Scenario, stage: &DemoCluster) -> RolloutArgs {
+    let policy = PolicyFlags {
+        steps: STEPS.parse().ok(),
+        pause: Some(PAUSE),
+        min_ready: Some(MIN_READY),
+        persist: scenario.persist(),
+        verify_startup: (scenario == Scenario::Startup).then_some(StartupMode::Pod),
+        analysis: if scenario.analyses() { analysis(stage) } else { AnalysisFlags::default() },
+        ..PolicyFlags::default()
+    };
+    let source = SourceArgs {
+        workload: vec!["deployment/web".to_owned()],
+        set: vec![script.values.to_owned()],
+        ..SourceArgs::default()
+    };
+    let wanted = RecommendationArgs { source, policy };
+    RolloutArgs { wanted, yes: true, reason: Some("demo".to_owned()), ..RolloutArgs::default() }
+}
+
+/// Short analysis windows. The embedded Prometheus scrapes every second, and its counters lag by one second.
+fn analysis(stage: &DemoCluster) -> AnalysisFlags {
+    AnalysisFlags {
+        analyze: "cpu-throttling".parse().ok().map(|evaluator| vec![evaluator]),
+        lookback: Some(LOOKBACK),
+        collection_lag: Some(COLLECTION_LAG),
+        analysis_timeout: Some(Duration::from_secs(10)),
+        prometheus: PrometheusFlags {
+            prometheus_url: Some(format!("http://{}/prometheus", stage.served.address())),
+            ..PrometheusFlags::default()
+        },
+        ..AnalysisFlags::default()
+    }
+}
+
+/// The embedded cluster of a demo, served on a loopback port.
+pub(super) struct DemoCluster {
+    pub(super) sandbox: Sandbox,
+    /// The HTTP server, stopped on drop.
+    served: SandboxServer,
+    folder: PathBuf,
+}
+
+impl DemoCluster {
+    async fn build(script: &Script, scenario: Scenario) -> CommandResult<Self> {
+        let behaviour = Behaviour {
+            start_delay: Duration::from_millis(200),
+            actuation_delay: Duration::from_millis(700),
+            ..Behaviour::default()
+        };
+        let config = SandboxConfig { nodes: script.nodes.clone(), behaviour, ..SandboxConfig::default() };
+        let limit = if script.cpu_limit.is_empty() { String::new() } else { format!("cpu: {}, ", script.cpu_limit) };
+        let mut manifest = WEB.replace("ANNOTATIONS", script.annotations).replace("LIMIT", &limit);
+        if scenario == Scenario::Deferred {
+            manifest.push_str(BATCH);
+        }
+        Self::open(config, &manifest, 11, "deployment/web").await
+    }
+
+    /// Starts a cluster and waits until the app `web` has `pods` ready pods.
+    pub(super) async fn open(config: SandboxConfig, manifest: &str, pods: usize, what: &str) -> CommandResult<Self> {
+        let failed = |what: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {what}"));
+        let sandbox = Sandbox::start(config).await;
+        sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
+        sandbox.apply_yaml(manifest).await.map_err(|error| failed(&format!("refused its manifest: {error:?}")))?;
+        let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == pods).await;
+        ready.map_err(|_| failed("did not get its pods ready"))?;
+        let served = sandbox.serve(([127, 0, 0, 1], 0).into()).await?;
+        let folder = std::env::temp_dir().join(format!("kapr-demo-{}", std::process::id()));
+        std::fs::create_dir_all(&folder)?;
+        served.write_kubeconfig(&folder.join("kubeconfig"))?;
+        write_stderr_wrapped(&format!(
+            "An embedded cluster is up at http://{}, with {pods} pods of {what} in namespace shop.\n",
+            served.address()
+        ));
+        Ok(Self { sandbox, served, folder })
+    }
+
+    pub(super) fn folder(&self) -> &std::path::Path {
+        &self.folder
+    }
+
+    /// Waits for one lookback window of samples, which the analysis needs as its baseline.
+    async fn gather_metrics(&self) {
+        let wait = LOOKBACK + COLLECTION_LAG;
+        write_stderr_wrapped(&format!(
+            "The embedded Prometheus collects pod metrics for {}s first.\n\n",
+            wait.as_secs()
+        ));
+        tokio::time::sleep(wait).await;
+    }
+
+    /// The UIDs of the pods.
+    fn pods(&self) -> BTreeSet<String> {
+        let view = self.sandbox.view();
+        let pods = view.list("pods", "shop").into_iter();
+        pods.filter_map(|pod| pod["metadata"]["uid"].as_str().map(str::to_owned)).collect()
+    }
+
+    /// Applies a manifest with the adopted value, and checks that no pod is replaced.
+    async fn apply_again(&self, before: &BTreeSet<String>) -> CommandResult<()> {
+        write_stderr_wrapped(
+            "\nNow the manifest is updated with the new value and applied:\n\n    \
+             kubectl apply -f web.yaml\n\n",
+        );
+        self.patch(r#"{"name":"app","resources":{"requests":{"cpu":"250m"}}}"#).await?;
+        tokio::time::sleep(PAUSE).await;
+        if self.pods() != *before {
+            return Err(CommandError::from_message(Exit::Unexpected, "the embedded cluster has replaced pods"));
+        }
+        write_stderr_wrapped(
+            "Nothing rolls out: these are still the 11 pods from the beginning, and none was restarted.\n",
+        );
+        Ok(())
+    }
+
+    /// Patches the template's container.
+    async fn patch(&self, container: &str) -> CommandResult<()> {
+        let path = "/apis/apps/v1/namespaces/shop/deployments/web";
+        let body = format!(r#"{{"spec":{{"template":{{"spec":{{"containers":[{container}]}}}}}}}}"#);
+        let applied = self.sandbox.request("PATCH", path, "application/strategic-merge-patch+json", body.into()).await;
+        let failed = |error| format!("the embedded cluster refused the manifest: {error:?}");
+        applied.map_err(|error| CommandError::from_message(Exit::Unexpected, failed(error)))?;
+        Ok(())
+    }
+
+    /// Deploys a new image with the old CPU request, as a manifest from Git would.
+    async fn deploy(&self) -> CommandResult<()> {
+        write_stderr_wrapped(
+            "\nNow version 2 is deployed. Its manifest still requests 100m:\n\n    \
+             kubectl apply -f web.yaml\n\n",
+        );
+        self.patch(r#"{"name":"app","image":"example.com/web:2","resources":{"requests":{"cpu":"100m"}}}"#).await?;
+        let failed = |what: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {what}"));
+        let rolled = self.sandbox.wait_until(Duration::from_mins(1), |view| {
+            let pods = view.list("pods", "shop");
+            let new = pods.iter().filter(|pod| pod["spec"]["containers"][0]["image"] == "example.com/web:2").count();
+            new == 11 && pods.len() == 11 && view.ready_pods("shop", "web") == 11
+        });
+        rolled.await.map_err(|_| failed("did not finish the deploy"))?;
+        write_stderr_wrapped(
+            "Its 11 pods have been replaced, as with any deploy. They were created with these values:\n\n",
+        );
+        Ok(())
+    }
+
+    pub(super) async fn session(&self, output: &OutputFlags) -> CommandResult<Session> {
+        let kube = KubeFlags {
+            kubeconfig: Some(self.folder.join("kubeconfig")),
+            namespace: Some("shop".to_owned()),
+            field_manager: FIELD_MANAGER.to_owned(),
+            ..KubeFlags::default()
+        };
+        let mut session = Session::open(&kube, output, "demo").await?;
+        session.is_embedded = true;
+        Ok(session)
+    }
+}
+
+impl Drop for DemoCluster {
+    fn drop(&mut self) {
+        // Best effort: a leftover temporary directory is harmless.
+        let _ = std::fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Stops the scrapes once a pod has its new limit.
+async fn stop_scraping(sandbox: Sandbox) {
+    let resized = sandbox.wait_until(Duration::from_mins(2), |view| {
+        view.list("pods", "shop").iter().any(|pod| pod["spec"]["containers"][0]["resources"]["limits"]["cpu"] == "500m")
+    });
+    if resized.await.is_ok() {
+        sandbox.prometheus(|prometheus| prometheus.scraped_until = Some(jiff::Timestamp::now()));
+    }
+}
+
+/// Scales down the other workload after a resize has been deferred for a few seconds.
+async fn free_capacity(sandbox: Sandbox) {
+    let deferred = sandbox.wait_until(Duration::from_mins(2), |view| {
+        view.list("pods", "shop").iter().any(|pod| pod["status"]["conditions"].to_string().contains("Deferred"))
+    });
+    if deferred.await.is_err() {
+        return;
+    }
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let path = "/apis/apps/v1/namespaces/shop/deployments/batch/scale";
+    let body = r#"{"spec":{"replicas":0}}"#.into();
+    let _ = sandbox.request("PATCH", path, "application/merge-patch+json", body).await;
+}

@@ -1,0 +1,28 @@
+//! Cleanup of `EvictionRequest`s left by crashed processes.
+
+use crate::cluster::KubeLifecycle;
+use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
+use crate::commands::session::Session;
+use crate::core::eviction::objects::{RequestView, Target};
+use crate::core::eviction::selection::orphaned_requests;
+use crate::core::eviction::write::{EvictionObjectRef, Write};
+
+/// Deletes this operator's orphaned requests whose pod is gone, except for `targets`, which the eviction handles.
+/// Errors are ignored; the next `evict` retries.
+pub(crate) async fn delete_orphaned_requests(session: &Session, lifecycle: &KubeLifecycle, targets: &[Target]) {
+    let namespace = &session.connection.namespace;
+    let Ok(requests) = lifecycle.requests(namespace).await else { return };
+    for request in orphaned_requests(&requests, &[], &session.holder.operator) {
+        if !targets.contains(&request.target) && is_gone(lifecycle, namespace, request).await {
+            let request = EvictionObjectRef { version: None, ..request.into() };
+            let _ = lifecycle.write(namespace, &Write::DeleteRequest { request }).await;
+        }
+    }
+}
+
+/// Whether no pod has the target's name and UID.
+async fn is_gone(lifecycle: &KubeLifecycle, namespace: &str, request: &RequestView) -> bool {
+    let selection = TargetPodFilter { labels: String::new(), name: Some(request.target.name.to_string()) };
+    let pods = lifecycle.targets(namespace, &selection).await;
+    pods.is_ok_and(|pods| pods.iter().all(|pod| pod.target.uid != request.target.uid))
+}

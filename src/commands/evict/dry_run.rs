@@ -1,0 +1,200 @@
+//! `evict --dry-run`: each pod's responders and PDBs.
+
+use serde_json::json;
+
+use super::selection::SelectedPods;
+use crate::cluster::eviction::Lifecycle;
+use crate::cluster::resources::pdbs::PdbList;
+use crate::cluster::{ClusterError, KubeLifecycle, WriteMode};
+use crate::commands::rollout::DryRun;
+use crate::commands::session::{Session, write_stderr};
+use crate::commands::ui::printer::show;
+use crate::core::eviction::event::{BudgetView, Mode};
+use crate::core::eviction::evictor::EvictResponse;
+use crate::core::eviction::objects::TargetPod;
+use crate::core::eviction::order::{EVICTOR, Responder, in_order};
+use crate::error::CommandResult;
+use crate::render::term::table::{Column, Table, TruncateAt};
+
+/// The evictor is every pod's last responder, so only `-o wide` lists it.
+const COLUMNS: &[Column] = &[
+    Column::new("POD"),
+    Column::wide("NODE"),
+    Column::non_empty("RESPONDERS"),
+    Column::new("BUDGETS"),
+    Column::non_empty("ANSWER"),
+];
+
+/// Truncation order for wide rows: the API server's message, responders, PDBs, then pod names.
+const CUTS: &[(usize, TruncateAt)] =
+    &[(4, TruncateAt::End), (2, TruncateAt::End), (3, TruncateAt::End), (0, TruncateAt::Middle)];
+
+/// One pod of the plan.
+struct Row {
+    pod: TargetPod,
+    responders: Vec<Responder>,
+    /// The PDBs that select the pod, or the error from listing them.
+    budgets: Result<Vec<BudgetView>, String>,
+    /// The result of the server dry run, if any.
+    answer: Option<EvictResponse>,
+}
+
+pub(crate) async fn print_plan(
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    chosen: &SelectedPods,
+    mode: Mode,
+    dry_run: DryRun,
+) -> CommandResult {
+    let rows = rows(session, lifecycle, chosen, mode, dry_run).await?;
+    let plan = || json!({"kind": "EvictionPlan", "warnings": chosen.warnings, "pods": rows.iter().map(Row::json).collect::<Vec<_>>()});
+    let text = |wide, columns| {
+        if rows.is_empty() {
+            write_stderr("no pod to evict\n");
+            return String::new();
+        }
+        table(&rows, wide, columns)
+    };
+    show(session, plan, text)
+}
+
+async fn rows(
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    chosen: &SelectedPods,
+    mode: Mode,
+    dry_run: DryRun,
+) -> Result<Vec<Row>, ClusterError> {
+    let namespace = &session.connection.namespace;
+    let all = PdbList::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
+    let mut rows = Vec::new();
+    for target in &chosen.targets {
+        let Some(pod) = chosen.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
+        let own = if mode == Mode::Api { &[][..] } else { &pod.responders };
+        let responders = in_order(own);
+        let budgets = all.as_ref().map(|all| all.covering(&pod.labels)).map_err(Clone::clone);
+        let answer = match dry_run {
+            DryRun::Server => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
+            DryRun::None | DryRun::Client => None,
+        };
+        rows.push(Row { pod, responders, budgets, answer });
+    }
+    Ok(rows)
+}
+
+fn table(rows: &[Row], wide: bool, columns: usize) -> String {
+    let mut table = Table::new(COLUMNS, wide);
+    for row in rows {
+        table.row(row.cells(wide));
+    }
+    table.fit(columns, CUTS);
+    table.to_string()
+}
+
+impl Row {
+    fn answer_text(&self) -> String {
+        match &self.answer {
+            None => String::new(),
+            Some(EvictResponse::Accepted) => "would be deleted".to_owned(),
+            Some(EvictResponse::Gone) => "is gone".to_owned(),
+            Some(EvictResponse::Refused { message, .. } | EvictResponse::Denied { message }) => message.clone(),
+        }
+    }
+
+    fn cells(&self, wide: bool) -> [String; 5] {
+        let shown = self.responders.iter().map(|responder| &*responder.name).filter(|name| wide || *name != EVICTOR);
+        let responders = or_dash(shown.collect::<Vec<_>>().join(", "));
+        let node = self.pod.node.as_deref().unwrap_or_default().to_owned();
+        let is_tight = self.budgets.iter().flatten().any(|budget| budget.allowed <= 0);
+        let answer = match &self.answer {
+            // The BUDGETS column already explains the rejection.
+            Some(EvictResponse::Refused { .. }) if is_tight && !wide => "blocked".to_owned(),
+            _ => or_dash(self.answer_text()),
+        };
+        [self.pod.target.name.to_string(), node, responders, self.budget_text(), answer]
+    }
+
+    fn budget_text(&self) -> String {
+        let word = |budget: &BudgetView| {
+            let BudgetView { name, healthy, needed, allowed, sync_error, .. } = budget;
+            if !sync_error.is_empty() {
+                return format!("{name}: {sync_error}");
+            }
+            format!("{name}: {allowed} allowed, {healthy} healthy of {needed} needed")
+        };
+        match &self.budgets {
+            Ok(budgets) => budgets.iter().map(word).collect::<Vec<_>>().join("; "),
+            Err(message) => format!("not known: {message}"),
+        }
+    }
+
+    fn json(&self) -> serde_json::Value {
+        json!({
+            "name": self.pod.target.name,
+            "uid": self.pod.target.uid,
+            "node": self.pod.node,
+            "responders": self.responders,
+            "budgets": self.budgets.as_ref().ok(),
+            "budgetsUnknown": self.budgets.as_ref().err(),
+            "answer": self.answer.as_ref().map(|_| self.answer_text()),
+        })
+    }
+}
+
+/// The table hides a column that has only dashes.
+fn or_dash(cell: String) -> String {
+    if cell.is_empty() { "-".to_owned() } else { cell }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::core::eviction::objects::Target;
+    use crate::core::model::pod::PodUid;
+
+    fn row(
+        name: &str,
+        own: &[Responder],
+        budgets: Result<Vec<BudgetView>, String>,
+        answer: Option<EvictResponse>,
+    ) -> Row {
+        let pod = TargetPod {
+            target: Target { name: name.into(), uid: PodUid::new(name) },
+            version: "1".into(),
+            node: Some("node-a".into()),
+            owner_uid: None,
+            controller: None,
+            job: None,
+            empty_dirs: Vec::new(),
+            unschedulable: None,
+            labels: BTreeMap::new(),
+            ready: true,
+            terminated: None,
+            deleting_at: None,
+            has_finalizers: false,
+            responders: own.to_vec(),
+            has_scheduling_group: false,
+        };
+        Row { pod, responders: in_order(own), budgets, answer }
+    }
+
+    fn web() -> BudgetView {
+        BudgetView { name: "web".to_owned(), healthy: 3, needed: 3, allowed: 0, expected: 3, ..BudgetView::default() }
+    }
+
+    #[test]
+    fn a_plan_fits_the_terminal_and_leaves_out_what_says_nothing() {
+        let names = ["web-7d4b9c6f5-abcde", "web-7d4b9c6f5-fghij"];
+        let plain = names.map(|name| row(name, &[], Ok(vec![web()]), None));
+        let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
+        let answer = Some(EvictResponse::Refused { message, retry_after: None });
+        let moves = Responder { name: "a.example.com/move".into(), priority: 1000 };
+        let asked = [row(names[0], &[moves], Ok(vec![web()]), answer), row(names[1], &[], Ok(Vec::new()), None)];
+        let unknown = [row(names[0], &[], Err("cannot list PodDisruptionBudgets: forbidden".to_owned()), None)];
+        let shown =
+            [table(&plain, false, 80), table(&asked, false, 80), table(&asked, true, 500), table(&unknown, false, 80)];
+        insta::assert_snapshot!(shown.join("\n"));
+    }
+}

@@ -1,0 +1,56 @@
+//! Warnings about what an eviction loses for good: `emptyDir` data, bare pods and Jobs.
+
+use std::collections::BTreeMap;
+
+use crate::cluster::resources::jobs;
+use crate::commands::session::Session;
+use crate::core::eviction::job::JobView;
+use crate::core::eviction::objects::TargetPod;
+use crate::render::term::text;
+
+/// Maximum number of names in a warning.
+pub(crate) const MAX_NAMES: usize = 5;
+
+/// One warning per kind of loss.
+pub(crate) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<String> {
+    let running = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
+    let mut out = pod_warnings(&running);
+    let mut of_jobs = BTreeMap::<&str, Vec<&TargetPod>>::new();
+    for pod in running {
+        if let Some(job) = &pod.job {
+            of_jobs.entry(job).or_default().push(pod);
+        }
+    }
+    for (name, pods) in of_jobs {
+        match jobs::read(&session.connection.read, &session.connection.namespace, name).await {
+            Ok(job) => out.extend(job.and_then(|job| job_failure_warning(name, &job, &pods))),
+            Err(error) => out.push(format!("Cannot determine whether job/{name} will fail: {error}.")),
+        }
+    }
+    out
+}
+
+pub(crate) fn names(pods: &[&TargetPod]) -> String {
+    text::list(pods.iter().map(|pod| &*pod.target.name), MAX_NAMES)
+}
+
+fn pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
+    let those = |is_meant: fn(&TargetPod) -> bool| {
+        let meant = pods.iter().copied().filter(|pod| is_meant(pod)).collect::<Vec<_>>();
+        (!meant.is_empty()).then(|| names(&meant))
+    };
+    let scratch =
+        those(|pod| !pod.empty_dirs.is_empty()).map(|names| format!("The data in emptyDir volumes is lost: {names}."));
+    let alone = those(|pod| pod.owner_uid.is_none())
+        .map(|names| format!("These pods have no controller and will not be recreated: {names}."));
+    scratch.into_iter().chain(alone).collect()
+}
+
+fn job_failure_warning(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option<String> {
+    let count = i64::try_from(pods.len()).unwrap_or(i64::MAX);
+    job.fails_if_evicting(count).then(|| {
+        let JobView { backoff_limit, failed, .. } = job;
+        let so_far = if *failed > 0 { format!(", {failed} failed before") } else { String::new() };
+        format!("job/{name} will fail (backoffLimit {backoff_limit}{so_far}): {}.", names(pods))
+    })
+}

@@ -1,0 +1,272 @@
+//! `kubectl kapr evict`: graceful pod eviction that respects responders and PDBs.
+
+pub mod budget_warnings;
+pub mod cleanup;
+pub mod dry_run;
+pub mod loss_warnings;
+pub mod selection;
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use jiff::Timestamp;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use self::budget_warnings as evict_budgets;
+use self::cleanup as evict_leftovers;
+use self::loss_warnings as evict_losses;
+use self::selection::{self as evict_choice, SelectedPods};
+use super::args::formats;
+use super::pipeline::execute::exit_of;
+use super::rollout::DryRun;
+use super::session::{ServerClock, Session, warn, write_stderr};
+use super::ui::confirm::confirm;
+use super::ui::signals;
+use crate::cluster::KubeLifecycle;
+use crate::cluster::client::connection::Connection;
+use crate::cluster::eviction::Lifecycle as _;
+use crate::cluster::eviction::permissions::permissions_to_evict;
+use crate::cluster::rbac::missing_permissions;
+use crate::core::eviction::event::{Event, Mode};
+use crate::core::eviction::outcome::EvictStopReason;
+use crate::core::eviction::requester::PodEviction;
+use crate::core::exit::Exit;
+use crate::core::preflight::PermissionPurpose;
+use crate::core::rollout::types::event::Level;
+use crate::engine::eviction::{EvictionRunner, EvictionSpec};
+use crate::error::{CommandError, CommandResult};
+use crate::render::eviction::reporter;
+
+/// Evict pods gracefully, respecting responders and disruption budgets
+///
+/// Requests each pod's eviction through lifecycle.k8s.io, shows responder progress, and waits until the pod is gone. If
+/// the cluster has the API but no controllers for it, kapr acts as the controllers. Without the API, kapr uses the
+/// eviction subresource. Ctrl-C withdraws pending evictions.
+#[derive(Args, Clone, Debug, Default)]
+#[command(after_help = super::help::examples::EVICT)]
+pub struct EvictArgs {
+    /// Pods to evict, or a workload to evict all of its pods
+    ///
+    /// Accepts pod/NAME…, pod NAME… or TYPE/NAME.
+    #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::pods))]
+    pub what: Vec<String>,
+    /// Label selector of the pods to evict
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "what", value_parser = evict_choice::selector)]
+    pub selector: Option<String>,
+    /// Only pods not at the last run's values
+    ///
+    /// Evicts the workload's pods that differ from the recommendation of the active run, or of the last successful one.
+    #[arg(long, requires = "what")]
+    pub off_target: bool,
+    /// Eviction mode: request, drive or api
+    ///
+    /// request relies on the cluster's controllers, drive acts as the controllers, and api skips responders.
+    #[arg(
+        long,
+        value_name = "MODE",
+        value_enum,
+        default_value_t,
+        hide_default_value = true,
+        hide_possible_values = true
+    )]
+    pub mode: ModeFlag,
+    /// Maximum number of unavailable pods
+    ///
+    /// Includes evicted pods whose replacement is not ready yet.
+    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
+    pub max_unavailable: u32,
+    /// Withdraw pending evictions after this long
+    #[arg(long, value_name = "DURATION", value_parser = crate::core::model::policy::parse_timeout)]
+    pub timeout: Option<Duration>,
+    /// Skip the confirmation prompt
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Preview without evicting: client or server
+    ///
+    /// Shows each pod's responders and disruption budgets. server also sends a dry-run eviction to the API server.
+    #[arg(
+        long,
+        value_name = "MODE",
+        value_enum,
+        default_value_t,
+        hide_default_value = true,
+        hide_possible_values = true
+    )]
+    pub dry_run: DryRun,
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ModeFlag {
+    /// Detect from the cluster
+    #[default]
+    Auto,
+    Request,
+    Drive,
+    Api,
+}
+
+pub async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
+    formats::expect(&session.output.output, "evict")?;
+    let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
+    let way = resolve_mode(args.mode, session, &lifecycle).await?;
+    let mut chosen = evict_choice::select_pods(args, session, &lifecycle, way.mode).await?;
+    chosen.warnings.extend(evict_losses::warnings(session, &chosen.pods).await);
+    chosen.warnings.extend(evict_budgets::warnings(session, &chosen.pods, way.mode).await);
+    if args.dry_run != DryRun::None {
+        warn(&chosen.warnings);
+        return self::dry_run::print_plan(session, &lifecycle, &chosen, way.mode, args.dry_run).await;
+    }
+    if chosen.targets.is_empty() {
+        if way.mode != Mode::Api {
+            evict_leftovers::delete_orphaned_requests(session, &lifecycle, &[]).await;
+        }
+        // JSON consumers expect a result event.
+        if session.output.output.name() == "json" {
+            return execute(args, session, &lifecycle, way, chosen).await;
+        }
+        warn(&chosen.warnings);
+        write_stderr("no pod to evict\n");
+        return Ok(Exit::Done);
+    }
+    if args.yes {
+        warn(&chosen.warnings);
+    }
+    if !confirm(&confirmation_prompt(args, session, &chosen), args.yes)? {
+        return Ok(Exit::Done);
+    }
+    if way.mode != Mode::Api {
+        evict_leftovers::delete_orphaned_requests(session, &lifecycle, &chosen.targets).await;
+    }
+    execute(args, session, &lifecycle, way, chosen).await
+}
+
+/// The initial mode, and whether drive mode is available as a fallback.
+struct ResolvedEvictMode {
+    mode: Mode,
+    fallback: Result<(), String>,
+}
+
+async fn resolve_mode(
+    flag: ModeFlag,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+) -> CommandResult<ResolvedEvictMode> {
+    let is_served = flag != ModeFlag::Api && lifecycle.is_served().await?;
+    let mode = match flag {
+        ModeFlag::Auto if !is_served => Mode::Api,
+        ModeFlag::Request | ModeFlag::Drive if !is_served => {
+            return Err(CommandError::refused("the cluster does not serve lifecycle.k8s.io/v1alpha1")
+                .hint("requires Kubernetes 1.37 or later with that API and the EvictionRequestAPI feature gate enabled")
+                .hint("--mode api evicts without responders"));
+        }
+        ModeFlag::Auto | ModeFlag::Request => Mode::Request,
+        ModeFlag::Drive => Mode::Drive,
+        ModeFlag::Api => Mode::Api,
+    };
+    let namespace = &session.connection.namespace;
+    session.preflight().require_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
+    if flag != ModeFlag::Auto || mode != Mode::Request {
+        let leaves_it = || Err("--mode request does not fall back to drive mode".to_owned());
+        return Ok(ResolvedEvictMode { mode, fallback: if flag == ModeFlag::Request { leaves_it() } else { Ok(()) } });
+    }
+    let missing = missing_permissions(&session.connection.read, namespace, &permissions_to_evict(Mode::Drive)).await?;
+    let mode = Mode::initial(is_served, session.version.minor, missing.is_empty());
+    if missing.is_empty() {
+        return Ok(ResolvedEvictMode { mode, fallback: Ok(()) });
+    }
+    let names = missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let reason = format!("drive mode lacks permissions ({names}); --mode api evicts without responders");
+    Ok(ResolvedEvictMode { mode, fallback: Err(reason) })
+}
+
+fn confirmation_prompt(args: &EvictArgs, session: &Session, chosen: &SelectedPods) -> String {
+    let names = chosen.targets.iter().map(|target| &*target.name);
+    let count = chosen.targets.len();
+    let question = format!(
+        "Evict {} of {} in namespace {} of context {}, {} at a time: {}.",
+        crate::render::term::text::plural(count, "pod"),
+        chosen.description,
+        session.connection.namespace,
+        session.connection.context.as_deref().unwrap_or("none"),
+        args.max_unavailable,
+        crate::render::term::text::list(names, 10),
+    );
+    std::iter::once(question).chain(chosen.warnings.iter().cloned()).collect::<Vec<_>>().join(" ")
+}
+
+async fn execute(
+    args: &EvictArgs,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    way: ResolvedEvictMode,
+    chosen: SelectedPods,
+) -> CommandResult {
+    let screen = session.screen(reporter);
+    let (send, stops) = mpsc::unbounded_channel();
+    let operator = session.holder.operator.clone();
+    let requests = chosen.targets.iter().map(|target| PodEviction::new(target.clone(), &operator).request_name);
+    let abort_message = match way.mode {
+        Mode::Api => "stopped at once".to_owned(),
+        Mode::Request | Mode::Drive => {
+            let command = withdraw_command(&session.connection, &requests.collect::<Vec<_>>());
+            format!("stopped at once; withdraw the remaining requests with: {command}")
+        }
+    };
+    let message = "withdrawing: canceling active responders; a second signal stops at once".to_owned();
+    let notice = Event::Notice { level: Level::Info, message };
+    let stop = move |signal| drop(send.send(EvictStopReason::Interrupted { signal }));
+    let signals = tokio::spawn(signals::forward(screen.clone(), notice, stop, abort_message));
+    let clock = ServerClock(session.connection.clone());
+    let by = EvictionRunner {
+        lifecycle,
+        clock: &clock,
+        namespace: session.connection.namespace.clone(),
+        operator,
+        context: session.connection.context.clone(),
+    };
+    let intention = EvictionSpec {
+        targets: chosen.targets,
+        mode: way.mode,
+        fallback: way.fallback,
+        max_unavailable: usize::try_from(args.max_unavailable).ok(),
+        deadline: args.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
+        stops,
+    };
+    let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
+    let result = screen.during(Box::pin(by.evict(intention, &mut events))).await;
+    signals.abort();
+    screen.finish()?;
+    Ok(exit_of(result.exit_code))
+}
+
+/// A self-contained kubectl command that withdraws these requests.
+fn withdraw_command(connection: &Connection, requests: &[Box<str>]) -> String {
+    let context = connection.context.as_ref().map_or(String::new(), |name| format!(" --context {}", shell_quote(name)));
+    let namespace = &connection.namespace;
+    format!("kubectl delete{context} -n {namespace} --ignore-not-found evictionrequests {}", requests.join(" "))
+}
+
+/// Quotes a word for the shell if needed.
+pub(super) fn shell_quote(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/@=+".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', "'\\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::shell_quote;
+
+    #[rstest]
+    #[case("arn:aws:eks:eu-west-1:1:cluster/prod", "arn:aws:eks:eu-west-1:1:cluster/prod")]
+    #[case("my cluster", "'my cluster'")]
+    #[case("a'; rm -r x", r"'a'\''; rm -r x'")]
+    fn words_are_quoted_for_the_shell(#[case] word: &str, #[case] want: &str) {
+        assert_eq!(shell_quote(word), want);
+    }
+}

@@ -1,0 +1,216 @@
+//! Resolution of the `evict` arguments to pods.
+
+use std::collections::BTreeSet;
+
+use super::EvictArgs;
+use crate::clock::Clock as _;
+use crate::cluster::eviction::{Lifecycle, TargetPodFilter};
+use crate::cluster::{Cluster as _, KubeLifecycle};
+use crate::commands::args::workload;
+use crate::commands::session::Session;
+use crate::core::eviction::event::Mode;
+use crate::core::eviction::objects::{ControllerRef, Target, TargetPod};
+use crate::core::eviction::replacements;
+use crate::core::eviction::selection;
+use crate::core::model::resources::contains_values;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::preflight::stale_template_error;
+use crate::core::status::{LeaseHolder, command};
+use crate::error::{CommandError, CommandResult};
+use crate::store::{RecordOwner, Store as _};
+
+/// The selected pods.
+pub(crate) struct SelectedPods {
+    pub targets: Vec<Target>,
+    /// The targets that still exist.
+    pub pods: Vec<TargetPod>,
+    /// The selection, for display: `deployment/web`, `the selector app=web`.
+    pub description: String,
+    /// Warnings about the effects of evicting these pods.
+    pub warnings: Vec<String>,
+}
+
+impl SelectedPods {
+    fn new(targets: Vec<Target>, mut pods: Vec<TargetPod>, description: String, warnings: Vec<String>) -> Self {
+        pods.retain(|pod| targets.contains(&pod.target));
+        Self { targets, pods, description, warnings }
+    }
+}
+
+/// Rejects an empty selector, such as an unset shell variable, which would match every pod.
+pub(crate) fn selector(text: &str) -> Result<String, &'static str> {
+    if text.trim().is_empty() {
+        Err("an empty selector would match every pod in the namespace")
+    } else {
+        Ok(text.to_owned())
+    }
+}
+
+pub(crate) async fn select_pods(
+    args: &EvictArgs,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    mode: Mode,
+) -> CommandResult<SelectedPods> {
+    if let Some(selector) = &args.selector {
+        let selection = TargetPodFilter { labels: selector.clone(), name: None };
+        let pods = lifecycle.targets(&session.connection.namespace, &selection).await?;
+        let of = format!("the selector {selector}");
+        let targets = selection::all(&pods);
+        let warnings = warnings_about(session, &pods, &targets).await;
+        return Ok(SelectedPods::new(targets, pods, of, warnings));
+    }
+    match names(&args.what)? {
+        Some(names) if args.off_target => {
+            let message = format!("--off-target requires a workload, not pod/{}", names.join(", pod/"));
+            Err(CommandError::usage(message))
+        }
+        Some(names) => by_name(&names, session, lifecycle, mode).await,
+        None => {
+            let kind = args.what[0].split('/').next().unwrap_or_default();
+            if WorkloadKind::parse(kind).is_none() {
+                let known =
+                    "use pod/NAME, or a deployment, statefulset, daemonset, replicaset, job or rollout as TYPE/NAME";
+                return Err(CommandError::usage(format!("{kind:?} is not a supported resource type: {known}")));
+            }
+            let reference = workload::parse(&args.what, &session.connection.namespace)?;
+            of_workload(args, &reference, session, lifecycle).await
+        }
+    }
+}
+
+/// Parses `pod/NAME…` and `pod NAME…`. Returns `None` if the arguments name a workload.
+fn names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
+    let is_pod = |kind: &str| ["pod", "pods", "po"].contains(&kind.to_ascii_lowercase().as_str());
+    let Some(first) = words.first() else {
+        return Err(CommandError::usage("specify the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME"));
+    };
+    let names = match first.split_once('/') {
+        None if is_pod(first) => words[1..].to_vec(),
+        Some((kind, _)) if is_pod(kind) => {
+            let name = |word: &String| {
+                let name = word.split_once('/').filter(|(kind, _)| is_pod(kind)).map(|(_, name)| name.to_owned());
+                name.ok_or_else(|| CommandError::usage(format!("{word:?} is not a pod: use pod/NAME")))
+            };
+            words.iter().map(name).collect::<CommandResult<Vec<_>>>()?
+        }
+        _ => return Ok(None),
+    };
+    if let Some(bad) = names.iter().find(|name| !crate::core::model::recommendation::is_valid_name(name, 253)) {
+        return Err(CommandError::usage(format!("{bad:?} is not a valid pod name")));
+    }
+    if names.is_empty() {
+        return Err(CommandError::usage("specify the pods: pod/NAME"));
+    }
+    Ok(Some(names))
+}
+
+async fn by_name(
+    names: &[String],
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    mode: Mode,
+) -> CommandResult<SelectedPods> {
+    let namespace = &session.connection.namespace;
+    let name = if let [only] = names { Some(only.clone()) } else { None };
+    let selection = TargetPodFilter { labels: String::new(), name };
+    let pods = lifecycle.targets(namespace, &selection).await?;
+    let requests = if mode == Mode::Api { Vec::new() } else { lifecycle.requests(namespace).await? };
+    let selection::ResolvedPodNames { targets, replaced } =
+        selection::by_name(names, &pods, &requests, &session.holder.operator, session.clock.now()).map_err(
+            |missing| {
+                let message = format!("pod {} not found in namespace {namespace:?}", missing.join(", "));
+                CommandError::refused(message).hint(format!("kubectl get pods -n {namespace}"))
+            },
+        )?;
+    let mut warnings = warnings_about(session, &pods, &targets).await;
+    warnings.extend(replaced.iter().map(|pod| {
+        let name = &pod.name;
+        format!("the pod {name} of the interrupted eviction is gone; a new pod has its name and is skipped: run the command again to evict it")
+    }));
+    Ok(SelectedPods::new(targets, pods, format!("{} named", names.len()), warnings))
+}
+
+async fn of_workload(
+    args: &EvictArgs,
+    reference: &WorkloadRef,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+) -> CommandResult<SelectedPods> {
+    let workload = session.workload(reference).await?;
+    let selection = TargetPodFilter { labels: workload.selector.clone(), name: None };
+    let pods = lifecycle.targets(&reference.namespace, &selection).await?;
+    let own = |pod: &TargetPod| pod.owner_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner));
+    let pods = pods.into_iter().filter(own).collect::<Vec<_>>();
+    let mut targets = selection::all(&pods);
+    if !args.off_target {
+        let warnings = warnings(session, &workload, &targets).await;
+        return Ok(SelectedPods::new(targets, pods, reference.to_string(), warnings));
+    }
+    let record = session.journal(&workload).await?.record;
+    let run = replacements::effective_run(&record).ok_or_else(|| {
+        let message = format!("no run of {reference} is active or has succeeded: --off-target has no target");
+        CommandError::refused(message).hint(command("history", reference))
+    })?;
+    let views = session.cluster.pods(&workload).await?.pods;
+    targets = selection::off_target(targets, &views, &run.target);
+    if let Some(values) =
+        replacements::replacement_differences(&workload, &record, &run.target).filter(|_| !targets.is_empty())
+    {
+        let message = format!("the template of {reference} has {values}: replacement pods would also be off target");
+        let next = if record.active().is_some() { "status" } else { "export" };
+        return Err(CommandError::refused(message)
+            .hint("apply the recommendation to the template, which also replaces the pods")
+            .hint(command(next, reference)));
+    }
+    // Values that an admission policy sets on new pods do not depend on the template.
+    let is_given = record.new_pod_overrides().is_some_and(|given| contains_values(given, &run.target));
+    if !targets.is_empty()
+        && !is_given
+        && let Some(error) = stale_template_error(&workload)
+    {
+        return Err(error.into());
+    }
+    let of = format!("{reference} that are not at revision {}", run.revision);
+    Ok(SelectedPods::new(targets, pods, of, Vec::new()))
+}
+
+/// [`warnings`] for the workloads that own the selected pods.
+async fn warnings_about(session: &Session, pods: &[TargetPod], chosen: &[Target]) -> Vec<String> {
+    let uids = chosen.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
+    let workload = |pod: &'_ TargetPod| match &pod.controller {
+        Some(ControllerRef::Workload(workload)) => Some(workload.clone()),
+        Some(ControllerRef::Other(_)) | None => None,
+    };
+    let workloads = pods.iter().filter(|pod| uids.contains(&pod.target.uid)).filter_map(workload);
+    let mut out = Vec::new();
+    for workload in workloads.collect::<BTreeSet<_>>() {
+        if let Ok(Some(workload)) = session.cluster.workload(&workload).await {
+            out.extend(warnings(session, &workload, chosen).await);
+        }
+    }
+    out
+}
+
+/// Warnings about resized values that replacement pods will lack. Best effort: eviction does not require the record.
+async fn warnings(session: &Session, workload: &WorkloadView, chosen: &[Target]) -> Vec<String> {
+    let subject = RecordOwner::of(workload);
+    let (stored, lease, pods) =
+        tokio::join!(session.store.read(&subject), session.store.read_lease(&subject), session.cluster.pods(workload));
+    let mut pods = pods.map(|listing| listing.pods).unwrap_or_default();
+    let uids = chosen.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
+    pods.retain(|pod| uids.contains(&pod.uid));
+    let operator = LeaseHolder::of(lease.unwrap_or_default(), session.clock.now());
+    stored.map(|stored| replacements::warnings(workload, &stored.record, &operator, &pods)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::selector;
+
+    #[test]
+    fn a_blank_selector_is_refused() {
+        assert_eq!(selector("app=web"), Ok("app=web".to_owned()));
+        assert!(selector("").is_err() && selector(" ").is_err());
+    }
+}

@@ -1,0 +1,144 @@
+//! The kubectl-style examples in each command's help. A test parses all of them.
+
+pub(crate) const ROLLOUT: &str = "Examples:
+  # More CPU for the pods of a deployment: 10%, 25%, 50%, then all of them
+  kubectl kapr rollout deployment/web -n shop --set requests.cpu=250m
+
+  # One pod, then half of them, then all, with shorter pauses
+  kubectl kapr rollout deployment/web --set app=requests.cpu=250m \\
+      --steps 1,50%,100% --pause 10s
+
+  # Apply a VerticalPodAutoscaler's recommendation, checking CPU throttling
+  kubectl kapr rollout deployment/web --from vpa/web --analyze cpu-throttling \\
+      --prometheus-service monitoring/prometheus:9090
+
+  # From a file, in a pipeline, with one JSON event per line
+  kubectl kapr rollout -f web.yaml --yes -o json";
+
+pub(crate) const PLAN: &str = "Examples:
+  # Show each pod's verdict, the steps, and any irreversible changes
+  kubectl kapr plan deployment/web -n shop --set requests.cpu=250m
+
+  # Exit with 10 if there are changes to make
+  kubectl kapr plan -f web.yaml --exit-code";
+
+pub(crate) const JOB: &str = "Examples:
+  # Roll out a report from inside the cluster, ten workloads at a time
+  kubectl kapr job -f krr.json --parallel 10 --max-failed 5% \\
+      --image registry.example.com/kubectl-kapr:0.1.0 | kubectl apply -f -";
+
+pub(crate) const STATUS: &str = "Examples:
+  # Show a deployment's run and the resources of its pods
+  kubectl kapr status deployment/web -n shop
+
+  # Watch until the run ends
+  kubectl kapr status deployment/web -w
+
+  # List every workload that has a record
+  kubectl kapr status -A";
+
+pub(crate) const REPORT: &str = "Examples:
+  # Write an HTML report of a deployment's last run
+  kubectl kapr report deployment/web -n shop > report.html
+
+  # Report the cost savings of all workloads
+  kubectl kapr report -A --cpu-price 25 --memory-price 3 --currency EUR \\
+      > report.html
+
+  # Write Markdown for a pull request
+  kubectl kapr report deployment/web -n shop -o markdown";
+
+pub(crate) const ROLLBACK: &str = "Examples:
+  # Restore the values that the pods had before the last run
+  kubectl kapr rollback deployment/web -n shop";
+
+pub(crate) const ADOPT: &str = "Examples:
+  # Write the validated values to the template without replacing pods
+  kubectl kapr adopt deployment/web -n shop
+
+  # With GitOps: pause pod replacement while Argo CD syncs both workloads
+  kubectl kapr adopt deployment/web deployment/api -n shop \\
+      -- argocd app sync shop
+
+  # The same workloads and clusters as the rollout before it
+  kubectl kapr adopt -f recommendations/ --contexts eu,us
+
+  # Pause pod replacement until another tool applies the manifest
+  kubectl kapr adopt deployment/web -n shop --hold --hold-timeout 5m";
+
+pub(crate) const EVICT: &str = "Examples:
+  # Evict two pods, one at a time
+  kubectl kapr evict pod/web-1 pod/web-2 -n shop
+
+  # Show the responders and blockers without evicting anything
+  kubectl kapr evict deployment/web --dry-run=server
+
+  # Evict pods by label, two at a time, for at most ten minutes
+  kubectl kapr evict -l app=web --max-unavailable 2 --timeout 10m";
+
+pub(crate) const RESPOND: &str = "Examples:
+  # Run a script before the eviction of each pod that names this responder
+  kubectl kapr respond -n shop --name acme.io/backup --exec ./backup.sh
+
+  # Call an HTTP endpoint instead, in all namespaces
+  kubectl kapr respond -A --name acme.io/traffic --http https://drain.acme.io";
+
+pub(crate) const PERSIST: &str = "Examples:
+  # Show whether and how the values are persisted
+  kubectl kapr persist status deployment/web -n shop
+
+  # Print the policies as YAML, for an administrator to apply
+  kubectl kapr persist policy deployment/web
+
+  # Remove the policies
+  kubectl kapr persist clear deployment/web";
+
+pub(crate) const EXPORT: &str = "Examples:
+  # Export the last validated values as a kustomize component
+  kubectl kapr export deployment/web -n shop
+
+  # As a patch for kubectl patch
+  kubectl kapr export deployment/web --format strategic
+
+  # Values for a chart, from a recommendation file; needs no cluster
+  kubectl kapr export -f web.yaml --format helm-values \\
+      --values-path app=web.resources";
+
+pub(crate) const COMMIT: &str = "Examples:
+  # Commit a deployment's validated values to the current repository
+  kubectl kapr commit deployment/web -n shop
+
+  # Preview the changes for all validated workloads as a diff
+  kubectl kapr commit -A --repo ~/gitops --dry-run
+
+  # In CI, refuse any edit that cannot be verified by rendering
+  kubectl kapr commit -n shop --strict --yes
+
+  # Name the Helm values if they are not found; saved in .kapr.yaml
+  kubectl kapr commit deployment/web --values-file web/values.yaml \\
+      --values-path app=web.resources";
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use crate::commands::{Cli, command};
+
+    #[test]
+    fn every_example_is_a_command_line() {
+        let mut count = 0;
+        for command in command().get_subcommands() {
+            let Some(examples) = command.get_before_long_help() else { continue };
+            let widest = examples.to_string().lines().map(str::len).max();
+            assert!(widest <= Some(80), "{examples}");
+            let joined = examples.to_string().replace("\\\n", " ");
+            for line in joined.lines().map(str::trim).filter(|line| line.starts_with("kubectl ")) {
+                let words = line.split(['|', '>']).next().unwrap_or_default().split_whitespace().skip(1);
+                assert_eq!(words.clone().nth(1), Some(command.get_name()), "{line}");
+                Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{line}: {error}"));
+                count += 1;
+            }
+        }
+        assert!(count >= 16, "only {count} examples");
+    }
+}

@@ -1,0 +1,112 @@
+//! The layout of `-h` and `--help`: description, examples, then flags. `-h` fits on one screen.
+
+pub mod examples;
+pub mod reference;
+pub mod suggestions;
+
+use clap::builder::Resettable;
+use clap::{Arg, Command};
+
+use super::args::formats;
+
+/// The help template, with examples before usage and flags.
+const PAGE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
+
+/// The flags that `-h` shows for commands with too many for one screen. `--help` shows all.
+const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
+    ("rollout", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "yes", "dry_run", OUTPUT]),
+    ("plan", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "exit_code", OUTPUT]),
+    ("job", &["workload", "filename", "set", "image", "parallel", "max_failed", "steps", "analyze", "timeout", OUTPUT]),
+    ("revision", &["workload", "filename", "set", "canonical"]),
+];
+
+const OUTPUT: &str = "output";
+
+/// Applies the help layout to every subcommand.
+pub fn with_help_layout(command: Command) -> Command {
+    let output = command.get_arguments().find(|arg| arg.get_id() == OUTPUT).cloned();
+    command.mut_subcommands(|subcommand| {
+        let path = subcommand.get_name().to_owned();
+        apply_layout(subcommand, &path, output.as_ref())
+    })
+}
+
+fn apply_layout(command: Command, path: &str, output: Option<&Arg>) -> Command {
+    let mut command = examples_first(command).help_template(PAGE).args(output.map(|arg| output_flag(arg, path)));
+    if let Some((_, short_flags)) = SHORT_HELP_FLAGS.iter().find(|(name, _)| *name == path) {
+        command = command.mut_args(|arg| {
+            let is_rare = !short_flags.contains(&arg.get_id().as_str());
+            arg.hide_short_help(is_rare)
+        });
+    }
+    command.mut_subcommands(|subcommand| {
+        let path = format!("{path} {}", subcommand.get_name());
+        apply_layout(subcommand, &path, output)
+    })
+}
+
+/// A copy of `-o` that lists this command's formats. It overrides the global flag.
+fn output_flag(output: &Arg, path: &str) -> Arg {
+    let formats = formats::of(path);
+    output.clone().hide(formats.is_empty()).help(format!("Format: {}", formats.join(", ")))
+}
+
+/// Moves the examples before the flags. `-h` shows only the first.
+fn examples_first(command: Command) -> Command {
+    let Some(examples) = command.get_after_help().map(ToString::to_string) else { return command };
+    let first = examples.split("\n\n").next().unwrap_or_default().to_owned();
+    command.after_help(Resettable::Reset).before_help(first).before_long_help(examples)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::builder::StyledStr;
+    use insta::assert_snapshot;
+    use rstest::rstest;
+
+    use crate::commands::command;
+
+    fn help(name: &str, render: impl Fn(&mut clap::Command) -> StyledStr) -> String {
+        let mut tree = command().term_width(80);
+        tree.build();
+        render(tree.find_subcommand_mut(name).unwrap()).to_string()
+    }
+
+    #[rstest]
+    #[case("rollout", 24)]
+    #[case("plan", 24)]
+    #[case("evict", 24)]
+    #[case("revision", 24)]
+    #[case("job", 40)]
+    #[case("status", 40)]
+    fn the_short_help_fits_on_a_screen(#[case] name: &str, #[case] lines: usize) {
+        let help = help(name, clap::Command::render_help);
+        assert!(help.lines().count() < lines, "{} lines:\n{help}", help.lines().count());
+        assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
+    }
+
+    #[test]
+    fn an_example_comes_first_and_then_ten_flags() {
+        assert_snapshot!(help("rollout", clap::Command::render_help));
+    }
+
+    #[test]
+    fn the_long_help_has_every_flag_under_a_heading() {
+        let help = help("rollout", clap::Command::render_long_help);
+        for heading in ["Examples:", "Options:", "Run options:", "Analysis options:", "Connection options:"] {
+            assert!(help.contains(&format!("\n{heading}\n")), "{heading} is not in {help}");
+        }
+        for flag in ["--max-in-flight", "--supersede", "--prometheus-url", "--kubeconfig", "--waves"] {
+            assert!(help.contains(flag), "{flag} is not in {help}");
+        }
+    }
+
+    #[rstest]
+    #[case("rollout", "Format: table, wide, json\n")]
+    #[case("plan", "Format: table, wide, json, yaml, jsonpath=TEMPLATE\n")]
+    #[case("allow", "Format: table, name\n")]
+    fn the_help_of_a_command_has_its_own_formats(#[case] name: &str, #[case] want: &str) {
+        let help = help(name, clap::Command::render_help);
+        assert!(help.contains(want) && !help.contains("One of"), "{help}");
+    }
+}

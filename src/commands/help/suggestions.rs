@@ -1,0 +1,103 @@
+//! Suggestions for verbs from other tools. Edit distance alone would suggest `sandbox` for `undo`.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+
+use crate::commands::{Cli, Command};
+
+pub(crate) const UNDO: &str = "`kubectl kapr rollback` reverts the last run";
+const PAUSE: &str = "Ctrl-C pauses a run, and `kubectl kapr resume` continues it";
+const ROLLOUT: &str = "`kubectl kapr rollout` resizes the pods of a workload";
+
+/// Verbs of kubectl and other tools, with their kapr equivalents.
+const VERBS: &[(&str, &str)] = &[
+    ("undo", UNDO),
+    ("revert", UNDO),
+    ("restore", UNDO),
+    ("pause", PAUSE),
+    ("stop", PAUSE),
+    ("continue", "`kubectl kapr resume` continues a run"),
+    ("cancel", "`kubectl kapr abort` ends a run, and `kubectl kapr rollback` reverts it"),
+    ("apply", ROLLOUT),
+    ("resize", ROLLOUT),
+    ("set", ROLLOUT),
+    ("diff", "`kubectl kapr plan` shows what a rollout would do"),
+    ("get", "`kubectl kapr status` shows the status of all workloads"),
+    ("describe", "`kubectl kapr status` shows the status of a workload"),
+    ("logs", "`kubectl kapr history` lists past runs"),
+    ("drain", "`kubectl kapr evict` evicts pods"),
+    ("delete", "`kubectl kapr evict` evicts pods"),
+];
+
+/// The read-only `kubectl rollout` subcommands, which are top-level commands in kapr.
+const ROLLOUT_ALIASES: [&str; 2] = ["status", "history"];
+
+/// Rewrites `rollout status …` to `status …`, and likewise for `history`. `None` if that does not apply.
+pub fn without_rollout(words: &[OsString], read: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
+    let is_meant = match read.map(|cli| &cli.command) {
+        Ok(Command::Rollout(args)) => {
+            args.wanted.source.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
+        }
+        Ok(_) => false,
+        Err(_) => true,
+    };
+    let is_pair = |pair: &[OsString]| pair[0] == "rollout" && ROLLOUT_ALIASES.iter().any(|verb| pair[1] == **verb);
+    let at = words.windows(2).position(is_pair).filter(|_| is_meant)?;
+    Some([&words[..at], &words[at + 1..]].concat())
+}
+
+/// Replaces clap's suggestion if the unknown subcommand is another tool's verb.
+pub fn with_tip(mut error: clap::Error) -> clap::Error {
+    if error.kind() != ErrorKind::InvalidSubcommand {
+        return error;
+    }
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else { return error };
+    if let Some((_, tip)) = VERBS.iter().find(|(verb, _)| verb == word) {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*tip).into()]));
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case("undo", "tip: `kubectl kapr rollback` reverts the last run", "sandbox")]
+    #[case("pause", "tip: Ctrl-C pauses a run, and `kubectl kapr resume` continues it", "status")]
+    #[case("rolout", "'rollout'", "rollback")]
+    fn foreign_verbs_suggest_the_kapr_equivalent(#[case] word: &str, #[case] want: &str, #[case] not: &str) {
+        let error = crate::commands::command().try_get_matches_from(["kubectl-kapr", word]).unwrap_err();
+        let shown = with_tip(error).to_string();
+        assert!(shown.contains(want) && !shown.contains(not), "{shown}");
+    }
+
+    #[rstest]
+    #[case("kapr rollout status deployment/web", Some("status"))]
+    #[case("kapr rollout status deployment web -w", Some("status"))]
+    #[case("kapr -n shop rollout history deploy/web -o yaml", Some("history"))]
+    #[case("kapr rollout status", Some("status"))]
+    #[case::a_namespace_of_that_name("kapr -n rollout status deploy/web", Some("status"))]
+    #[case("kapr rollout deploy/web --set requests.cpu=1", Some("rollout"))]
+    #[case("kapr rollout status deploy/web --nonsense", None)]
+    fn rollout_status_and_history_are_aliases(#[case] line: &str, #[case] want: Option<&str>) {
+        let read = crate::commands::parse(line.split(' ')).ok().map(|cli| match cli.command {
+            Command::Status(args) => ("status", args.workload.workload),
+            Command::History(args) => ("history", args.workload.workload),
+            Command::Rollout(args) => ("rollout", args.wanted.source.workload),
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(read.as_ref().map(|(verb, _)| *verb), want);
+        assert!(read.is_none_or(|(_, words)| words.is_empty() || words.concat().ends_with("web")));
+    }
+
+    #[test]
+    fn foreign_verbs_are_not_subcommands() {
+        let command = crate::commands::command();
+        assert!(VERBS.iter().all(|(verb, _)| command.find_subcommand(verb).is_none()));
+    }
+}

@@ -1,0 +1,71 @@
+//! The check before local credentials are sent to a Prometheus that a record or a downloaded recommendation names.
+
+use std::sync::LazyLock;
+
+use super::Warn;
+use crate::commands::session::Session;
+use crate::commands::ui::confirm::{can_prompt, confirm};
+use crate::core::analysis::policy::AnalysisPolicy;
+use crate::core::analysis::source::PrometheusSource;
+use crate::core::model::workload::WorkloadRef;
+use crate::error::{CommandError, CommandResult};
+use crate::metrics::Metrics;
+use crate::metrics::trust::{TrustStore, credential_uses, flags};
+
+static TRUSTED: LazyLock<TrustStore> = LazyLock::new(|| TrustStore::new(std::env::home_dir()));
+
+/// What the user has said about Prometheus on this command line.
+#[derive(Clone, Copy)]
+pub struct CredentialGuard<'a> {
+    pub session: &'a Session,
+    /// The settings from flags or from a local file.
+    pub named: Option<&'a PrometheusSource>,
+    /// `--yes` never confirms a destination.
+    pub yes: bool,
+    pub warn: Warn<'a>,
+}
+
+impl CredentialGuard<'_> {
+    /// The Prometheus client for the analysis of a run, if it needs one.
+    pub fn metrics(self, analysis: &AnalysisPolicy, workload: &WorkloadRef) -> CommandResult<Option<Box<dyn Metrics>>> {
+        (self.warn)(analysis.prometheus.inline_secret_warning().as_slice());
+        let metrics = self.session.preflight().metrics(analysis, &workload.namespace);
+        let metrics = metrics.map_err(|error| CommandError::refused(error.to_string()))?;
+        if metrics.is_some() {
+            self.authorize(&analysis.prometheus, &format!("the record of {workload}"))?;
+        }
+        Ok(metrics)
+    }
+
+    /// Passes if the user has named or confirmed each credential together with its destination, now or earlier.
+    pub fn authorize(self, source: &PrometheusSource, origin: &str) -> CommandResult<()> {
+        let uses = |source| credential_uses(source, self.named, &self.session.connection.server_url);
+        let (all, named) = (uses(source), self.named.map(uses).unwrap_or_default());
+        let untrusted = all.iter().filter(|one| !named.contains(one) && !TRUSTED.contains(one));
+        let credentials = untrusted.map(|one| one.credential.as_str()).collect::<Vec<_>>().join(", ");
+        if let Some(first) = all.first().filter(|_| !credentials.is_empty()) {
+            let unverified = if source.insecure_skip_tls_verify { " without TLS verification" } else { "" };
+            let transfer = format!("{credentials} from this machine to {}{unverified}", first.destination);
+            let prompt = format!("Send {transfer}? The settings come from {origin}, which others may be able to edit.");
+            if self.yes || !can_prompt() || !confirm(&prompt, false)? {
+                let flags = flags(source).iter().map(|flag| shell_quoted(flag)).collect::<Vec<_>>().join(" ");
+                return Err(CommandError::refused(format!(
+                    "{origin} would send {transfer}, which you have not confirmed"
+                ))
+                .hint(format!("if you trust this destination, add: {flags}")));
+            }
+        }
+        if let Some(error) = all.iter().filter_map(|one| TRUSTED.insert(one).err()).next_back() {
+            (self.warn)(&[format!(
+                "cannot write to ~/.kube/kapr, so resume will need the Prometheus flags again: {error}"
+            )]);
+        }
+        Ok(())
+    }
+}
+
+/// The text comes from an untrusted source and is meant to be pasted into a shell.
+fn shell_quoted(word: &str) -> String {
+    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_=:/.,@%".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}

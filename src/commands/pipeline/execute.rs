@@ -1,0 +1,196 @@
+//! Executes one run, with its reporter and signal handling.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use jiff::Timestamp;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use crate::cluster::KubeLifecycle;
+use crate::commands::session::{ServerClock, Session};
+use crate::commands::ui::confirm::expect_confirmed_holder;
+use crate::commands::ui::screen::Screen;
+use crate::commands::ui::signals;
+use crate::core::exit::Exit;
+use crate::core::journal::{Entry, Record};
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::consent::ConsentDecision;
+use crate::core::rollout::types::event::{Event, Level};
+use crate::core::rollout::types::observation::Command;
+use crate::core::rollout::types::outcome::RunResult;
+use crate::core::status::command;
+use crate::engine::eviction::EvictionTasks;
+use crate::engine::{DeployGate, InFlightByNode, RunRequest, Runner};
+use crate::error::CommandResult;
+use crate::metrics::Metrics;
+use crate::render::{eviction, reporter};
+use crate::store::StoredRecord;
+
+/// Returns the first entries to record, or refuses, given the record as read under the lease.
+pub type Decide<'a> = Box<dyn Fn(&Record) -> CommandResult<Vec<Entry>> + Send + Sync + 'a>;
+
+/// A run to execute.
+pub struct RunTask<'a> {
+    pub workload: WorkloadView,
+    /// When `workload` was read; `None` forces a new read.
+    pub read_at: Option<Instant>,
+    /// The record as preflight read it.
+    pub record: Option<StoredRecord>,
+    /// The user's answer to the prompt.
+    pub confirmation: ConsentDecision,
+    pub revision: Revision,
+    pub decide: Decide<'a>,
+    /// The first input of the state machine: roll back or abort.
+    pub command: Option<Command>,
+    pub timeout: Option<Duration>,
+    pub metrics: Option<Box<dyn Metrics>>,
+    pub background: Option<BackgroundTask<'a>>,
+}
+
+/// A background task that is cancelled when the run ends.
+pub type BackgroundTask<'a> = Box<dyn FnOnce(RunHandle) -> BoxFuture<'a, ()> + Send + 'a>;
+
+/// A background task's handle to its run.
+pub struct RunHandle {
+    commands: mpsc::UnboundedSender<Command>,
+    screen: Screen,
+}
+
+impl RunHandle {
+    /// Adds a notice to the run's output.
+    pub fn notice(&self, message: String) {
+        self.screen.report_now(&Event::Notice { level: Level::Info, message });
+    }
+
+    /// Does nothing if the run has ended.
+    pub fn send(&self, command: Command) {
+        let _ = self.commands.send(command);
+    }
+}
+
+/// The parts of a run's environment that differ between a single run, a fleet and `adopt`.
+pub struct RunEnvironment<'a> {
+    pub screen: Screen,
+    pub deploy_gate: &'a DeployGate,
+    /// Resizes in flight across all runs of this process.
+    pub in_flight: Option<&'a InFlightByNode>,
+    /// A signal shared by all runs of this process. Without it, the run installs its own handler.
+    pub stop: Option<watch::Receiver<Option<i32>>>,
+}
+
+/// Executes a single run and returns its exit code.
+pub async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult {
+    let (screen, gate) = (session.screen(reporter), DeployGate::default());
+    let result =
+        execute_run_in(session, task, RunEnvironment { screen, deploy_gate: &gate, in_flight: None, stop: None })
+            .await?;
+    Ok(exit_of(result.exit_code))
+}
+
+pub async fn execute_run_in(
+    session: &Session,
+    task: RunTask<'_>,
+    stage: RunEnvironment<'_>,
+) -> CommandResult<RunResult> {
+    let RunEnvironment { screen, deploy_gate, in_flight, stop } = stage;
+    let (send, commands) = mpsc::unbounded_channel();
+    let running = RunHandle { commands: send.clone(), screen: screen.clone() };
+    let reference = task.workload.reference.clone();
+    let signals = match stop {
+        None => tokio::spawn(forward_signals(send, screen.clone(), reference.clone())),
+        Some(stop) => tokio::spawn(forward_shared_signal(send, stop)),
+    };
+    let evictions = eviction_tasks(session, &screen, &reference.namespace);
+    let operator = Runner {
+        deploy_gate,
+        in_flight,
+        evictor: Some(&evictions),
+        cluster: &session.cluster,
+        store: &session.store,
+        clock: &session.clock,
+        metrics: task.metrics.as_deref(),
+        holder: &session.holder,
+        server_minor: session.version.minor,
+        context: session.connection.context.clone(),
+    };
+    let takes_over = matches!(task.confirmation, ConsentDecision::TakeOver(_));
+    let intention = RunRequest {
+        workload: task.workload,
+        read_at: task.read_at,
+        cached_record: task.record,
+        decide: Box::new(move |record, rival| {
+            expect_confirmed_holder(&task.confirmation, rival, &reference)?;
+            (task.decide)(record)
+        }),
+        initial_command: task.command,
+        commands,
+        deadline: task.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
+        supersede: takes_over.then_some(task.revision),
+    };
+    let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
+    // Boxed because it is the largest future of the program.
+    let operating = Box::pin(operator.run(intention, &mut events));
+    let beside = async {
+        if let Some(beside) = task.background {
+            beside(running).await;
+        }
+        std::future::pending::<Infallible>().await
+    };
+    let outcome = screen.during(async {
+        let outcome = tokio::select! {
+            biased;
+            outcome = operating => outcome,
+            never = beside => match never {},
+        };
+        evictions.finish().await;
+        outcome
+    });
+    let outcome = outcome.await;
+    signals.abort();
+    let finished = screen.finish();
+    let result = outcome?;
+    finished?;
+    Ok(result)
+}
+
+pub fn exit_of(code: u8) -> Exit {
+    Exit::ALL.into_iter().find(|exit| exit.code() == code).unwrap_or(Exit::Unexpected)
+}
+
+async fn forward_shared_signal(run: mpsc::UnboundedSender<Command>, mut stop: watch::Receiver<Option<i32>>) {
+    if let Ok(Some(signal)) = stop.wait_for(Option::is_some).await.map(|signal| *signal) {
+        let _ = run.send(Command::Interrupt { signal });
+    }
+}
+
+/// Stops the run gracefully at the first signal, and exits at the second. That is safe because the record and the lease
+/// are in the cluster.
+async fn forward_signals(run: mpsc::UnboundedSender<Command>, screen: Screen, workload: WorkloadRef) {
+    let message = "stopping after the requests in flight; a second signal stops at once";
+    let notice = Event::Notice { level: Level::Info, message: message.to_owned() };
+    let stop = move |signal| drop(run.send(Command::Interrupt { signal }));
+    let (resume, rollback) = (command("resume", &workload), command("rollback", &workload));
+    let exit_message = format!("stopped at once; resume with `{resume}`, or undo with `{rollback}`");
+    signals::forward(screen, notice, stop, exit_message).await;
+}
+
+/// Evicts pods that cannot be resized in place, in the background, and reports blockers in the run's output.
+fn eviction_tasks(session: &Session, screen: &Screen, namespace: &str) -> EvictionTasks<KubeLifecycle> {
+    let screen = screen.clone();
+    EvictionTasks {
+        lifecycle: KubeLifecycle::new(&session.connection, &session.field_manager),
+        clock: Arc::new(ServerClock(session.connection.clone())),
+        namespace: namespace.to_owned(),
+        operator: session.holder.operator.clone(),
+        on_event: Arc::new(move |at, event| {
+            if let Some(message) = eviction::notice(event) {
+                screen.event(at, &Event::Notice { level: Level::Info, message });
+            }
+        }),
+        tasks: Mutex::default(),
+    }
+}

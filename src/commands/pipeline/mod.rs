@@ -1,0 +1,199 @@
+//! The stages that `rollout`, `resume`, `rollback` and `abort` share: connect, preflight, confirm, execute.
+//!
+//! A command resolves its arguments to targets. They run one after another, or `fleet` schedules them; either way, each
+//! passes through [`Target::preflight`] just before it starts.
+
+pub mod credentials;
+pub mod execute;
+
+use futures::future::join_all;
+
+use self::execute::{BackgroundTask, RunTask, execute_run};
+use super::args::global::{KubeFlags, OutputFlags};
+use super::args::workload::full_name;
+use super::control::ControlRequest;
+use super::fleet::FleetArgs;
+use super::rollout::{self, RolloutArgs};
+use super::session::{Session, print, warn};
+use super::ui::confirm::confirm_takeover;
+use super::ui::progress;
+use crate::core::exit::Exit;
+use crate::core::fleet::Waves;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::RunSpec;
+use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
+use crate::error::{CommandError, CommandResult};
+
+/// The clusters that a command works on.
+pub struct Clusters {
+    pub sessions: Vec<Session>,
+    /// A requested cluster was skipped.
+    pub is_partial: bool,
+}
+
+impl Clusters {
+    /// Connects to the contexts of a fleet, or else to the current context. Skips clusters without in-place resize.
+    pub async fn connect(
+        fleet: Option<&FleetArgs>,
+        kube: &KubeFlags,
+        output: &OutputFlags,
+        verb: &str,
+    ) -> CommandResult<Self> {
+        let mut clusters = match fleet {
+            None => Self::single(Session::open(kube, output, verb).await?),
+            Some(fleet) => {
+                Self::open(&fleet.contexts(), kube, output, verb).await.map_err(|error| match fleet.waves {
+                    Some(Waves::Contexts(_)) => error
+                        .hint("--waves takes contexts such as staging,eu, or shares of the workloads such as 10%,100%"),
+                    _ => error,
+                })?
+            }
+        };
+        if let [only] = &clusters.sessions[..] {
+            only.require_resize_support()?;
+        }
+        let connected = clusters.sessions.len();
+        clusters.sessions.retain(|session| {
+            session
+                .require_resize_support()
+                .inspect_err(|error| warn_skipped(session.connection.context.as_deref(), error))
+                .is_ok()
+        });
+        if clusters.sessions.is_empty() {
+            return Err(CommandError::refused("none of these clusters can resize pods in place"));
+        }
+        clusters.is_partial |= clusters.sessions.len() < connected;
+        Ok(clusters)
+    }
+
+    pub fn single(session: Session) -> Self {
+        Self { sessions: vec![session], is_partial: false }
+    }
+
+    /// Connects to all contexts concurrently and skips the unreachable ones. `None` is the current context.
+    pub async fn open(
+        contexts: &[Option<String>],
+        kube: &KubeFlags,
+        output: &OutputFlags,
+        verb: &str,
+    ) -> CommandResult<Self> {
+        let open = |context: &Option<String>| {
+            let kube = KubeFlags { context: context.clone().or_else(|| kube.context.clone()), ..kube.clone() };
+            async move { Session::open(&kube, output, verb).await }
+        };
+        let (mut sessions, mut failed) = (Vec::new(), Vec::new());
+        let opened = join_all(contexts.iter().map(open));
+        let opened = progress::during(Session::mode_of(output), "connecting", None, opened).await;
+        for (context, opened) in contexts.iter().zip(opened) {
+            match opened {
+                Ok(session) => {
+                    session.connection.enable_response_cache();
+                    sessions.push(session);
+                }
+                Err(error) => failed.push((context, error)),
+            }
+        }
+        if sessions.is_empty() {
+            return Err(failed.swap_remove(0).1);
+        }
+        for (context, error) in &failed {
+            warn_skipped(context.as_deref(), error);
+        }
+        Ok(Self { sessions, is_partial: !failed.is_empty() })
+    }
+}
+
+pub fn warn_skipped(context: Option<&str>, error: &CommandError) {
+    warn(&[format!("skipped context {}: {:#}", context.unwrap_or("none"), error.error)]);
+}
+
+/// One operation on one workload in one cluster.
+pub struct Target<'a> {
+    pub session: &'a Session,
+    pub operation: Operation<'a>,
+}
+
+pub enum Operation<'a> {
+    Rollout(&'a RolloutArgs, Box<RunSpec>),
+    Control(ControlRequest<'a>, WorkloadRef),
+}
+
+/// Receives warnings: stderr, or the fleet's event stream.
+pub type Warn<'a> = &'a (dyn Fn(&[String]) + Sync);
+
+/// The result of preflight checks that did not refuse the operation.
+pub enum Preflight {
+    Ready(Box<Prepared>),
+    /// Every eligible pod already has the values.
+    Unchanged,
+    /// There is no run to act on: an error for a single workload, a success in a fleet.
+    NothingToDo(CommandError),
+}
+
+/// An operation that awaits confirmation.
+pub struct Prepared {
+    pub task: RunTask<'static>,
+    pub prompt: String,
+    /// Appended to the prompt, or printed if there is none.
+    pub warnings: Vec<String>,
+}
+
+impl Target<'_> {
+    pub fn workload(&self) -> &WorkloadRef {
+        match &self.operation {
+            Operation::Rollout(_, spec) => &spec.recommendation.workload,
+            Operation::Control(_, workload) => workload,
+        }
+    }
+
+    pub const fn consent(&self) -> ConsentFlags {
+        match &self.operation {
+            Operation::Rollout(args, _) => ConsentFlags { yes: args.yes, supersede: args.supersede },
+            Operation::Control(request, _) => request.consent(),
+        }
+    }
+
+    pub async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
+        match &self.operation {
+            Operation::Rollout(args, spec) => rollout::preflight(self.session, args, spec, warn).await,
+            Operation::Control(request, workload) => request.preflight(self.session, workload, warn).await,
+        }
+    }
+
+    /// Runs the target with its own prompt and live view.
+    pub async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult {
+        let (session, consent) = (self.session, self.consent());
+        let preflight = progress::during(session.mode(), "planning", None, self.preflight(&warn)).await?;
+        let Prepared { task, prompt, warnings } = match preflight {
+            Preflight::Ready(prepared) => *prepared,
+            Preflight::NothingToDo(reason) => return Err(reason),
+            Preflight::Unchanged => {
+                print(&format!("{} unchanged: every eligible pod has these values\n", full_name(self.workload())))?;
+                return Ok(Exit::Done);
+            }
+        };
+        if consent.yes {
+            warn(&warnings);
+        }
+        let prompt = warnings.iter().fold(prompt, |prompt, warning| {
+            format!("{prompt} Note: {warning}{}", if warning.ends_with('?') { "" } else { "." })
+        });
+        match confirm_takeover(session, &task.workload, &prompt, consent).await? {
+            ConsentDecision::No => Ok(Exit::Done),
+            confirmation => execute_run(session, RunTask { confirmation, background, ..task }).await,
+        }
+    }
+}
+
+/// Runs the targets one after another, and stops at the first that does not succeed.
+pub async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
+    let mut worst = Exit::Done;
+    for target in targets {
+        let exit = Box::pin(target.run(None)).await?;
+        worst = worst.max(exit);
+        if !matches!(exit, Exit::Done | Exit::PartiallyDone) {
+            break;
+        }
+    }
+    Ok(worst)
+}

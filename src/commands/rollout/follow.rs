@@ -1,0 +1,90 @@
+//! `rollout --follow`: polls the recommendation source during a run, and supersedes the run when it changes.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use super::RolloutArgs;
+use crate::commands::pipeline::execute::{BackgroundTask, RunHandle};
+use crate::commands::session::Session;
+use crate::core::exit::Exit;
+use crate::core::preflight::RunSpec;
+use crate::core::rollout::types::observation::Command;
+use crate::engine::preflight::PreflightDepth;
+use crate::error::{CommandError, CommandResult};
+
+/// The polling interval. Recommenders write at most once a minute.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A recommendation that is newer than the one being rolled out.
+type NewerRecommendation = Mutex<Option<RunSpec>>;
+
+/// Rejects sources that cannot change or cannot be read twice.
+pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
+    let source = &args.wanted.source;
+    if !source.set.is_empty() || source.filename.iter().any(|file| file == "-") {
+        return Err(CommandError::usage("--follow requires a source that can change: a file, a URL, or --from"));
+    }
+    if recommendations != 1 {
+        let message = format!("--follow requires one workload, but there are recommendations for {recommendations}");
+        return Err(CommandError::usage(message).hint("name it as TYPE/NAME"));
+    }
+    Ok(())
+}
+
+/// Returns once the source has changed and the run has been told to stop.
+async fn follow(args: &RolloutArgs, session: &Session, current: &RunSpec, newer: &NewerRecommendation, run: RunHandle) {
+    let mut last_error = String::new();
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        match poll_source(args, session, current).await {
+            Ok(None) => last_error.clear(),
+            Ok(Some(next)) => {
+                let (origin, revision) = (&next.origin, next.revision());
+                run.notice(format!("{origin} now recommends revision {revision}: superseding this run"));
+                *newer.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(next);
+                run.send(Command::Supersede { by: session.holder.operator.clone() });
+                return;
+            }
+            // The source may be half written or briefly missing, so the run continues.
+            Err(error) => {
+                let text = format!("cannot follow the recommendation: {:#}", error.error);
+                if text != last_error {
+                    run.notice(text.clone());
+                    last_error = text;
+                }
+            }
+        }
+    }
+}
+
+/// The workload's recommendation, if it has changed and passes preflight.
+async fn poll_source(args: &RolloutArgs, session: &Session, current: &RunSpec) -> CommandResult<Option<RunSpec>> {
+    // No prompt may interrupt the run.
+    let mut args = RolloutArgs { yes: true, ..args.clone() };
+    args.wanted.source.quiet = true;
+    let all = args.load(session).await?;
+    let workload = &current.recommendation.workload;
+    let next = all.into_iter().find(|one| one.recommendation.workload == *workload);
+    let Some(next) = next.filter(|next| next.recommendation != current.recommendation) else { return Ok(None) };
+    // Do not stop a healthy run for a recommendation that would be rejected.
+    let facts = session.preflight().check(&next, PreflightDepth::Run).await?;
+    match facts.errors(&next).into_iter().next() {
+        Some(first) => Err(first.into()),
+        None => Ok(Some(next)),
+    }
+}
+
+/// Starts a new run whenever the source changes during the current one. The first confirmation covers all of them.
+pub async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec) -> CommandResult {
+    let mut args = args.clone();
+    loop {
+        let newer = NewerRecommendation::default();
+        let poll: BackgroundTask<'_> = Box::new(|run| Box::pin(follow(&args, session, &spec, &newer, run)));
+        let exit = Box::pin(args.target(session, spec.clone()).run(Some(poll))).await?;
+        match newer.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner) {
+            Some(next) if matches!(exit, Exit::Done | Exit::PartiallyDone | Exit::LeaseHeld) => spec = next,
+            _ => return Ok(exit),
+        }
+        args.yes = true;
+    }
+}

@@ -1,0 +1,220 @@
+//! `kubectl kapr rollout`.
+
+pub mod follow;
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use tokio::time::Instant;
+
+use self::follow as commands_follow;
+use super::args::formats;
+use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
+use super::args::recommendation::RecommendationArgs;
+use super::fleet::{self, FleetArgs};
+use super::pipeline::credentials::CredentialGuard;
+use super::pipeline::execute::RunTask;
+use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped};
+use super::plan;
+use super::session::{Session, warn};
+use crate::core::exit::Exit;
+use crate::core::persist::Persist;
+use crate::core::preflight::consent::ConsentDecision;
+use crate::core::preflight::start_decision::StartDecision;
+use crate::core::preflight::{PreflightReport, RunSpec, first_entries};
+use crate::core::startup::preflight::description;
+use crate::core::status::command;
+use crate::engine::preflight::PreflightDepth;
+use crate::error::{CommandError, CommandResult};
+use crate::render::plan as plan_view;
+use crate::source::is_url;
+use crate::store::StoredRecord;
+
+/// Roll out a recommendation to the running pods of a workload as a canary
+///
+/// Resizes a few pods in place, waits until pod status shows the new values, checks readiness, pauses, and continues with
+/// more pods. Any failure rolls back every resized pod. If the values caused the failure, the revision is denied. Running
+/// the command again with the same recommendation resumes the run, from any machine.
+#[derive(Args, Clone, Debug, Default)]
+#[command(after_help = super::help::examples::ROLLOUT)]
+pub struct RolloutArgs {
+    #[command(flatten)]
+    pub wanted: RecommendationArgs,
+    /// Take over from another process that holds the workload's lease
+    #[arg(long, help_heading = DEFAULT_HEADING)]
+    pub supersede: bool,
+    /// Poll the source during the run, and restart when its recommendation changes
+    #[arg(long, help_heading = DEFAULT_HEADING)]
+    pub follow: bool,
+    /// A reason to store with the run
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "TEXT")]
+    pub reason: Option<String>,
+    /// Stop after this long; the run can be resumed
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::model::policy::parse_timeout)]
+    pub timeout: Option<Duration>,
+    /// Skip the confirmation prompt
+    #[arg(short, long, help_heading = DEFAULT_HEADING)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub fleet: FleetArgs,
+    /// Only print the plan: client or server
+    ///
+    /// With server, the resize also passes through the API server's admission control.
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "MODE", value_enum, default_value_t, hide_default_value = true, hide_possible_values = true)]
+    pub dry_run: DryRun,
+    /// `plan --history`.
+    #[arg(skip)]
+    pub history: Option<Duration>,
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DryRun {
+    #[default]
+    None,
+    Client,
+    Server,
+}
+
+impl RolloutArgs {
+    /// The fleet flags, if any was given.
+    pub fn fleet(&self) -> Option<&FleetArgs> {
+        self.fleet.is_set().then_some(&self.fleet)
+    }
+
+    /// Loads the recommendations for each cluster. Also returns whether a cluster was skipped.
+    pub async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, bool)> {
+        let (mut targets, mut is_partial) = (Vec::new(), clusters.is_partial);
+        for session in &clusters.sessions {
+            match self.load(session).await {
+                Ok(specs) => targets.extend(specs.into_iter().map(|spec| self.target(session, spec))),
+                Err(error) if clusters.sessions.len() > 1 && matches!(error.exit, Exit::Refused | Exit::Unexpected) => {
+                    warn_skipped(session.connection.context.as_deref(), &error);
+                    is_partial = true;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((targets, is_partial))
+    }
+
+    /// Loads the recommendations for one cluster. A downloaded one may only use credentials that the user confirms.
+    pub async fn load(&self, session: &Session) -> CommandResult<Vec<RunSpec>> {
+        let specs = self.wanted.read(&session.load_context(), Some(session)).await?;
+        for spec in specs.iter().filter(|spec| spec.policy.queries_prometheus() || self.history.is_some()) {
+            let guard = self.guard(session, spec, &warn);
+            if guard.named.is_none() {
+                guard.authorize(&spec.policy.analysis.prometheus, &spec.origin)?;
+            }
+        }
+        Ok(specs)
+    }
+
+    pub fn guard<'a>(&self, session: &'a Session, spec: &'a RunSpec, warn: Warn<'a>) -> CredentialGuard<'a> {
+        // Any Prometheus flag replaces all Prometheus settings of the recommendation.
+        let is_named = !is_url(&spec.origin) || self.wanted.policy.analysis.prometheus.source().is_some();
+        CredentialGuard { session, named: is_named.then_some(&spec.policy.analysis.prometheus), yes: self.yes, warn }
+    }
+
+    pub fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
+        Target { session, operation: Operation::Rollout(self, Box::new(spec)) }
+    }
+}
+
+pub async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    formats::expect(&output.output, "rollout")?;
+    if args.follow && args.fleet.is_set() {
+        return Err(CommandError::usage("--follow takes one workload and no fleet flags"));
+    }
+    run_in(args, &Clusters::connect(args.fleet(), kube, output, "rollout").await?).await
+}
+
+pub async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
+    let (targets, is_partial) = args.resolve(clusters).await?;
+    if args.follow {
+        commands_follow::expect_followable(args, targets.len())?;
+    }
+    match &targets[..] {
+        _ if args.fleet.is_set() => {
+            Box::pin(fleet::run(targets, clusters, fleet::Options::rollout(args, is_partial))).await
+        }
+        _ if args.dry_run != DryRun::None => plan::print_each(&targets).await.map(|_| Exit::Done),
+        [Target { session, operation: Operation::Rollout(_, spec) }] if args.follow => {
+            commands_follow::run(args, session, (**spec).clone()).await
+        }
+        _ => run_in_sequence(&targets).await,
+    }
+}
+
+pub async fn preflight(
+    session: &Session,
+    args: &RolloutArgs,
+    spec: &RunSpec,
+    warn: Warn<'_>,
+) -> CommandResult<Preflight> {
+    let read_at = Some(Instant::now());
+    let (facts, version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
+    warn(&facts.warnings);
+    if let Some(first) = facts.errors(spec).into_iter().next() {
+        return Err(first.into());
+    }
+    if !facts.has_work(spec) {
+        if spec.policy.verify_startup.is_some() {
+            let again = command("adopt --verify-startup", &spec.recommendation.workload);
+            warn(&[format!("the startup check passed in the last run and was not repeated; to repeat it: {again}")]);
+        }
+        return Ok(Preflight::Unchanged);
+    }
+    let reference = spec.recommendation.workload.clone();
+    let metrics = args.guard(session, spec, warn).metrics(&facts.analysis(spec), &reference)?;
+    if let StartDecision::Resume(run) = facts.start_decision(spec)
+        && run.started.policy != facts.policy(spec).for_record()
+    {
+        warn(&[format!("run {} keeps the settings it was started with", run.started.run)]);
+    }
+    let (prompt, warnings) = (prompt(session, spec, &facts), facts.prompt_warnings(spec));
+    let start = facts.start(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
+    let task = RunTask {
+        workload: facts.workload,
+        read_at,
+        record: Some(StoredRecord { record: facts.record, version }),
+        confirmation: ConsentDecision::No,
+        revision: spec.revision(),
+        decide: Box::new(move |record| Ok(first_entries(record, &reference, &start)?)),
+        command: None,
+        timeout: args.timeout,
+        metrics,
+        background: None,
+    };
+    Ok(Preflight::Ready(Box::new(Prepared { task, prompt, warnings })))
+}
+
+fn prompt(session: &Session, spec: &RunSpec, facts: &PreflightReport) -> String {
+    let (action, policy) = match facts.start_decision(spec) {
+        StartDecision::Resume(run) => (format!("Resume run {} of", run.started.run), &run.started.policy),
+        StartDecision::Supersede(run) => (format!("Supersede run {} of", run.started.run), &spec.policy),
+        StartDecision::Start | StartDecision::Denied(_) => ("Resize pods of".to_owned(), &spec.policy),
+    };
+    let context = session.connection.context.as_deref().unwrap_or("none");
+    let (workload, plan) = (&spec.recommendation.workload, &facts.plan);
+    let steps = plan.steps.iter().map(|step| step.pods.to_string()).collect::<Vec<_>>().join(", ");
+    let changes = plan_view::changes(spec.recommendation.containers(), plan);
+    let persistence = match policy.persist {
+        Persist::None => "",
+        Persist::Adopt => " Then the pod template is updated without replacing any pod.",
+        Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => " Then an admission policy keeps the values.",
+    };
+    let startup = policy.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
+    let minimum = plan.min_duration(&spec.policy);
+    let time = if minimum.is_zero() {
+        String::new()
+    } else {
+        format!(" That takes at least {}.", humantime::format_duration(minimum))
+    };
+    format!(
+        "{action} {workload} in namespace {} of context {context}: {} on {} of {} pods (after each step: {steps}).{persistence}{startup}{time}",
+        workload.namespace,
+        changes.join("; "),
+        plan.to_change(),
+        plan.pods.len(),
+    )
+}

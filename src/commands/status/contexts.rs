@@ -1,0 +1,69 @@
+//! `status` and `history` with `--contexts`. A cluster that fails is reported and skipped.
+
+use super::StatusArgs;
+use super::history::{self, HistoryArgs};
+use crate::commands::args::global::{KubeFlags, OutputFlags};
+use crate::commands::fleet::ContextsArg;
+use crate::commands::pipeline::Clusters;
+use crate::commands::session::{Session, print, warn};
+use crate::core::exit::Exit;
+use crate::error::{CommandError, CommandResult};
+
+pub async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    if args.watch {
+        return Err(CommandError::usage("-w follows one cluster at a time: use --context"));
+    }
+    let Clusters { sessions, is_partial } = open(&args.clusters, kube, output, "status").await?;
+    if args.workload.workload.is_empty() {
+        let exit = super::list(args, &sessions).await?;
+        return Ok(if is_partial { Exit::PartiallyDone } else { exit });
+    }
+    show_each(&sessions, is_partial, async |session| super::run(args, session).await).await
+}
+
+pub async fn history(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    let Clusters { sessions, is_partial } = open(&args.clusters, kube, output, "history").await?;
+    let show = async |session: &Session| {
+        if let "table" | "wide" = session.output.output.name() {
+            print(&format!("context {}\n", session.connection.context.as_deref().unwrap_or("none")))?;
+        }
+        history::run(args, session).await
+    };
+    show_each(&sessions, is_partial, show).await
+}
+
+async fn open(clusters: &ContextsArg, kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Clusters> {
+    Clusters::open(&clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, verb).await
+}
+
+async fn show_each(
+    sessions: &[Session],
+    is_partial: bool,
+    show: impl AsyncFn(&Session) -> CommandResult,
+) -> CommandResult {
+    let (mut failed, mut is_first) = (Vec::new(), true);
+    for session in sessions {
+        if !std::mem::take(&mut is_first) {
+            print(if session.output.output.name() == "yaml" { "---\n" } else { "\n" })?;
+        }
+        if let Err(error) = show(session).await {
+            warn_failed(session, &error);
+            failed.push(error);
+        }
+    }
+    Ok(combined_exit(failed, sessions)?.max(if is_partial { Exit::PartiallyDone } else { Exit::Done }))
+}
+
+pub fn warn_failed(session: &Session, error: &CommandError) {
+    let context = session.connection.context.as_deref().unwrap_or_default();
+    warn(&[format!("context {context}: {:#}", error.error)]);
+}
+
+/// Fails only if every cluster failed.
+pub fn combined_exit(mut failed: Vec<CommandError>, sessions: &[Session]) -> CommandResult {
+    match failed.pop() {
+        None => Ok(Exit::Done),
+        Some(last) if failed.len() + 1 == sessions.len() => Err(last),
+        Some(_) => Ok(Exit::PartiallyDone),
+    }
+}

@@ -1,0 +1,125 @@
+//! `kubectl kapr history`: the runs of a workload, or the details of one run.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use clap::Args;
+
+use super::{list_records, none_recorded, not_found};
+use crate::clock::Clock;
+use crate::commands::args::formats;
+use crate::commands::args::workload::OptionalWorkloadArg;
+use crate::commands::fleet::ContextsArg;
+use crate::commands::session::{Session, warn, write_stderr};
+use crate::commands::ui::printer::show;
+use crate::core::journal::Record;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::status::LeaseHolder;
+use crate::core::status::history::history_entries;
+use crate::engine::lease_holder;
+use crate::error::{CommandError, CommandResult};
+use crate::render::status::history;
+use crate::render::status::list::StatusRow;
+use crate::store::{RecordOwner, Store, Version};
+
+/// Show the runs of a workload: what changed, who ran it, when, why, and the outcome
+///
+/// The last ten finished runs are retained. With --run, shows the old and new values, the step timings and the evidence
+/// for a failure. Without a workload, lists all runs in the namespace, newest first. Changes no pod.
+#[derive(Args, Clone, Debug)]
+pub struct HistoryArgs {
+    #[command(flatten)]
+    pub workload: OptionalWorkloadArg,
+    /// Show the details of this run
+    #[arg(long, value_name = "N")]
+    pub run: Option<u32>,
+    #[command(flatten)]
+    pub clusters: ContextsArg,
+}
+
+pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
+    formats::expect(&session.output.output, "history")?;
+    let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
+        return if args.run.is_none() {
+            list_all_runs(session).await
+        } else {
+            Err(CommandError::usage("--run requires a workload: specify TYPE/NAME"))
+        };
+    };
+    let WorkloadRecord { record, holder } = read_workload_record(session, &reference).await?;
+    let now = session.clock.now();
+    let mut chapters = history_entries(&record, &holder, now);
+    if let Some(number) = args.run {
+        let known = chapters.iter().map(|chapter| chapter.summary.started.run.to_string()).collect::<Vec<_>>();
+        chapters.retain(|chapter| chapter.summary.started.run == number);
+        if chapters.is_empty() {
+            let kept = if known.is_empty() {
+                "none is recorded".to_owned()
+            } else {
+                format!("recorded runs are {}", known.join(", "))
+            };
+            return Err(CommandError::refused(format!("{reference} has no run {number}: {kept}")));
+        }
+    }
+    let table = |wide: bool, columns| match (args.run, chapters.first()) {
+        (_, None) => {
+            write_stderr(&format!("no run of {reference} is recorded\n"));
+            String::new()
+        }
+        (Some(_), Some(one)) => {
+            let columns = if wide { usize::MAX } else { columns };
+            history::detail(&reference, one, &record, columns, now)
+        }
+        (None, Some(_)) => history::table(&chapters, wide, columns, now),
+    };
+    show(session, || history::json(session.connection.context.as_deref(), &reference, &chapters, &record), table)
+}
+
+/// Lists every run in the namespace. An unreadable record only causes a warning.
+async fn list_all_runs(session: &Session) -> CommandResult {
+    let (now, mut records, mut all) = (session.clock.now(), BTreeMap::new(), Vec::new());
+    for StatusRow { workload, record, holder, .. } in list_records(session, false).await? {
+        match record {
+            Ok(record) => {
+                let chapters = history_entries(&record, &holder, now);
+                all.extend(chapters.into_iter().map(|chapter| (workload.clone(), chapter)));
+                records.insert(workload, record);
+            }
+            Err(reason) => warn(&[format!("the record of {workload} cannot be read: {reason}")]),
+        }
+    }
+    all.sort_by_key(|(_, chapter)| Reverse(chapter.summary.at));
+    let context = session.connection.context.as_deref();
+    let table = |wide, columns| {
+        if all.is_empty() {
+            write_stderr(&format!("{}\n", none_recorded(session, false)));
+            return String::new();
+        }
+        history::table_of_all(&all, wide, columns, now)
+    };
+    show(session, || history::json_of_all(context, &all, &records), table)
+}
+
+/// The record and lease holder of a workload, which may have been deleted.
+pub struct WorkloadRecord {
+    pub record: Record,
+    pub holder: LeaseHolder,
+}
+
+/// Reads the record, with a notice if its workload was deleted. Fails if neither exists.
+pub async fn read_workload_record(session: &Session, reference: &WorkloadRef) -> CommandResult<WorkloadRecord> {
+    let Some(workload) = session.find(reference).await? else {
+        let records = session.store.list(Some(&reference.namespace)).await?;
+        let left = records.into_iter().find(|(subject, _)| subject.workload == *reference);
+        let Some((_, stored)) = left else { return Err(not_found(session, reference).await) };
+        write_stderr(&format!("{reference} was deleted; showing its remaining record\n"));
+        return Ok(WorkloadRecord { record: stored?.record, holder: LeaseHolder::Vacant });
+    };
+    let subject = RecordOwner::of(&workload);
+    let stored = session.store.read(&subject).await?;
+    if matches!(stored.version, Version::Foreign { .. }) {
+        write_stderr(&format!("ignoring the record of an earlier {reference} that was deleted\n"));
+    }
+    let holder = lease_holder(session.store.read_lease(&subject).await, session.clock.now());
+    Ok(WorkloadRecord { record: stored.record, holder })
+}

@@ -1,0 +1,167 @@
+//! `kubectl kapr status`: the lease holder, run and pod resources of a workload, or a list of all records.
+
+pub mod contexts;
+pub mod history;
+pub mod watch;
+
+use clap::Args;
+use futures::future::join_all;
+
+use self::contexts::{combined_exit, warn_failed};
+use self::watch as status_watch;
+use super::args::formats;
+use super::args::global::OutputFormat;
+use super::args::workload::{OptionalWorkloadArg, full_name};
+use super::fleet::ContextsArg;
+use super::session::{Session, write_stderr};
+use super::ui::printer::{columns, show};
+use crate::clock::Clock;
+use crate::core::exit::Exit;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::status::Status;
+use crate::engine::{StatusReader, lease_holder};
+use crate::error::{CommandError, CommandResult};
+use crate::render::status::json;
+use crate::render::status::list::{self, StatusRow};
+use crate::render::status::workload::{self, StatusView};
+use crate::store::{KubeStore, Store};
+
+/// Show the status of a workload's run and the resources of its pods
+///
+/// Lists each pod's state in the run and its template, spec, allocated and actual resources. Without a workload, lists
+/// every record in the namespace. Changes no pod.
+#[derive(Args, Clone, Debug, Default)]
+#[command(after_help = super::help::examples::STATUS)]
+pub struct StatusArgs {
+    #[command(flatten)]
+    pub workload: OptionalWorkloadArg,
+    /// Watch for changes until the run ends
+    #[arg(short, long)]
+    pub watch: bool,
+    /// List records across all namespaces
+    #[arg(short = 'A', long)]
+    pub all_namespaces: bool,
+    #[command(flatten)]
+    pub clusters: ContextsArg,
+}
+
+pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
+    formats::expect(&session.output.output, "status")?;
+    let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
+        return if args.watch {
+            status_watch::watch_records(session, args.all_namespaces).await
+        } else {
+            list(args, std::slice::from_ref(session)).await
+        };
+    };
+    if args.all_namespaces {
+        return Err(CommandError::usage("-A cannot be used with a workload name"));
+    }
+    let reader = reader(session);
+    let Some(workload) = session.find(&reference).await? else {
+        let left = reader.get_deleted(&reference).await?;
+        let Some(status) = left else { return Err(not_found(session, &reference).await) };
+        return print_status(session, &status);
+    };
+    let status = reader.get(&workload).await?;
+    if args.watch && status.record.active().is_some() {
+        return status_watch::watch_workload(session, &reader, workload).await;
+    }
+    print_status(session, &status)
+}
+
+/// The read-only status client.
+pub fn reader(session: &Session) -> StatusReader<'_, crate::cluster::KubeCluster, KubeStore> {
+    StatusReader {
+        cluster: &session.cluster,
+        store: &session.store,
+        clock: &session.clock,
+        server_minor: session.version.minor,
+    }
+}
+
+/// The not-found error for the workload.
+pub async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandError {
+    match session.workload(reference).await {
+        Err(error) => error,
+        Ok(_) => CommandError::from_message(Exit::Unexpected, format!("{reference} was just recreated; try again")),
+    }
+}
+
+/// Prints the status in the requested format.
+fn print_status(session: &Session, status: &Status) -> CommandResult {
+    let view = StatusView { context: session.connection.context.as_deref(), status, now: session.clock.now() };
+    let text = |wide, columns| match session.output.output {
+        OutputFormat::Name => name_line(&status.workload),
+        _ => workload::table(&view, wide, columns),
+    };
+    show(session, || json::json(&view), text)
+}
+
+fn name_line(workload: &WorkloadRef) -> String {
+    format!("{}\n", full_name(workload))
+}
+
+/// Lists the records of one or more clusters in one table.
+pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
+    let first = &sessions[0];
+    formats::expect(&first.output.output, "status")?;
+    let (mut all, mut failed) = (Vec::new(), Vec::new());
+    let asked = join_all(sessions.iter().map(|session| list_records(session, args.all_namespaces))).await;
+    for (session, found) in sessions.iter().zip(asked) {
+        let context = session.connection.context.clone().filter(|_| sessions.len() > 1);
+        match found {
+            Ok(found) => all.extend(found.into_iter().map(|one| StatusRow { context: context.clone(), ..one })),
+            Err(error) if sessions.len() > 1 => {
+                warn_failed(session, &error);
+                failed.push(error);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let exit = combined_exit(failed, sessions)?;
+    let listed = all;
+    let text = |_, _| {
+        if first.output.output == OutputFormat::Name {
+            return listed.iter().map(|one| name_line(&one.workload)).collect();
+        }
+        if listed.is_empty() {
+            write_stderr(&format!("{}\n", none_recorded(first, args.all_namespaces)));
+            return String::new();
+        }
+        table(first, &listed, args.all_namespaces)
+    };
+    show(first, || list::json(&listed), text)?;
+    Ok(exit)
+}
+
+/// The message for an empty list.
+pub fn none_recorded(session: &Session, all: bool) -> String {
+    let place = if all { String::new() } else { format!(" in namespace {:?}", session.connection.namespace) };
+    format!("no runs are recorded{place}")
+}
+
+pub fn table(session: &Session, listed: &[StatusRow], all: bool) -> String {
+    let wide = session.output.output.name() == "wide";
+    list::table(listed, all, wide, columns(), session.clock.now())
+}
+
+/// Every record, with the lease of those that have an unfinished run.
+pub async fn list_records(session: &Session, all: bool) -> CommandResult<Vec<StatusRow>> {
+    let namespace = (!all).then_some(session.connection.namespace.as_str());
+    let records = session.store.list(namespace).await?;
+    let rows = records.into_iter().map(|(subject, stored)| async move {
+        let busy = stored.as_ref().is_ok_and(|stored| stored.record.active().is_some());
+        let lease = if busy { session.store.read_lease(&subject).await } else { Ok(None) };
+        let holder = lease_holder(lease, session.clock.now());
+        let record = match stored {
+            Ok(stored) => Ok(stored.record),
+            Err(crate::store::StoreError::Unreadable { reason, .. }) => Err(reason),
+            Err(error) => Err(error.to_string()),
+        };
+        StatusRow { context: None, workload: subject.workload, record, holder }
+    });
+    let mut listed = join_all(rows).await;
+    listed.sort_by(|a, b| a.workload.cmp(&b.workload));
+    Ok(listed)
+}

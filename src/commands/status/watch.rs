@@ -1,0 +1,161 @@
+//! `kubectl kapr status -w`: watches a run that another process drives, using the same reporters as `rollout`.
+
+use std::io::IsTerminal;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use crate::commands::args::global::OutputFormat;
+use crate::commands::session::{Session, print, write_stderr};
+use crate::commands::ui::printer;
+use crate::commands::ui::screen::Screen;
+use crate::core::exit::Exit;
+use crate::core::model::workload::WorkloadView;
+use crate::core::status::Status;
+use crate::core::status::watch::{RunWatcher, WatchedWorkload};
+use crate::engine::StatusReader;
+use crate::error::{CommandError, CommandResult};
+use crate::render::status::json;
+use crate::render::status::list;
+use crate::render::status::workload::StatusView;
+use crate::render::term::mode::Progress;
+use crate::render::{Streams, reporter};
+use crate::store::KubeStore;
+
+/// How often the records are listed.
+const LIST_INTERVAL: Duration = Duration::from_secs(2);
+
+type KubeReader<'a> = StatusReader<'a, crate::cluster::KubeCluster, KubeStore>;
+
+/// Watches one workload until its run ends.
+pub async fn watch_workload(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
+    match session.output.output {
+        OutputFormat::Json | OutputFormat::Yaml => watch_as_documents(session, reader, workload).await,
+        OutputFormat::Table | OutputFormat::Wide => watch_as_events(session, reader, workload).await,
+        _ => Err(CommandError::usage("-w requires -o table, json or yaml")),
+    }
+}
+
+/// One document for each change.
+async fn watch_as_documents(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
+    let (context, yaml) = (session.connection.context.as_deref(), session.output.output == OutputFormat::Yaml);
+    let mut printed = None;
+    let mut failed = None;
+    let mut show = |status: &Status, now: Timestamp, _: Option<&WorkloadView>| {
+        let view = StatusView { context, status, now };
+        let mut compared = json::json(&view);
+        // A lease renewal is not a change.
+        compared.fields["holder"]["renewedAt"] = Value::Null;
+        let compared = Sha256::digest(compared.to_compact_json());
+        if printed.replace(compared) != Some(compared) {
+            let value = json::json(&view);
+            let text = if yaml {
+                printer::yaml(&value).map(|text| format!("---\n{text}"))
+            } else {
+                Ok(value.to_compact_json())
+            };
+            if let Err(error) = text.and_then(|text| print(&text)) {
+                failed = Some(error);
+                return ControlFlow::Break(());
+            }
+        }
+        if status.record.active().is_none() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    let ended = until_interrupt(Box::pin(reader.watch(workload, &mut show))).await?;
+    failed.map_or(Ok(ended), Err)
+}
+
+/// Shows the same view as the process that drives the run.
+async fn watch_as_events(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
+    let screen = screen(session);
+    let mut watched = WatchedWorkload {
+        workload: workload.reference.clone(),
+        context: session.connection.context.clone(),
+        template: workload.template.clone(),
+    };
+    let mut follow = RunWatcher::default();
+    let mut lost = None;
+    let mut show = |status: &Status, now: Timestamp, workload: Option<&WorkloadView>| {
+        if let Some(workload) = workload {
+            watched.template.clone_from(&workload.template);
+        }
+        let (Some(run), Some(seen)) = (&status.record.run, &status.inspection) else {
+            lost = Some(status.gone.clone().unwrap_or_else(|| "the record is gone".to_owned()));
+            return ControlFlow::Break(());
+        };
+        for (at, event) in follow.events_since_last(&watched, run, seen, now) {
+            screen.event(at, &event);
+        }
+        if follow.is_over() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    let ended = screen.during(until_interrupt(Box::pin(reader.watch(workload, &mut show)))).await;
+    let finished = screen.finish();
+    if let Some(why) = lost {
+        write_stderr(&format!("{}\n", crate::render::term::text::sanitize(&why)));
+    }
+    let exit = ended?;
+    finished?;
+    Ok(exit)
+}
+
+/// A live view if stdout is a terminal; otherwise one line per change on stdout.
+fn screen(session: &Session) -> Screen {
+    let mut mode = session.mode();
+    let mut streams = Streams { stdout: Box::new(std::io::stdout()), watching: true, ..session.streams() };
+    if mode.progress == Progress::Plain || !std::io::stdout().is_terminal() && mode.progress == Progress::Live {
+        mode.progress = Progress::Plain;
+        streams.stderr = Box::new(std::io::stdout());
+    }
+    Screen::new(reporter(mode, streams), session.clock)
+}
+
+/// Watches until Ctrl-C. No cleanup is needed.
+async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine::EngineError>>) -> CommandResult {
+    tokio::select! {
+        ended = watching => ended.map(|()| Exit::Done).map_err(Into::into),
+        _ = tokio::signal::ctrl_c() => Ok(Exit::Interrupted),
+    }
+}
+
+/// Lists the records of one or all namespaces, then prints each one that changes.
+pub async fn watch_records(session: &Session, all: bool) -> CommandResult {
+    let mut printed = std::collections::BTreeMap::new();
+    let (mut first, mut waits) = (true, false);
+    loop {
+        let mut listed = super::list_records(session, all).await?;
+        listed.retain(|one| {
+            let value = list::item(one);
+            printed.insert(one.workload.clone(), value.clone()) != Some(value)
+        });
+        if first && listed.is_empty() && !std::mem::replace(&mut waits, true) {
+            write_stderr(&format!("{}; waiting for one (Ctrl-C to stop)\n", super::none_recorded(session, all)));
+        }
+        if !listed.is_empty() {
+            print(&rows(session, &listed, all, first)?)?;
+            first = false;
+        }
+        tokio::select! {
+            () = tokio::time::sleep(LIST_INTERVAL) => {}
+            _ = tokio::signal::ctrl_c() => return Ok(Exit::Interrupted),
+        }
+    }
+}
+
+fn rows(session: &Session, listed: &[list::StatusRow], all: bool, first: bool) -> CommandResult<String> {
+    match session.output.output {
+        OutputFormat::Json => Ok(listed.iter().flat_map(|one| [list::item(one).to_string(), "\n".into()]).collect()),
+        OutputFormat::Yaml => Err(CommandError::usage("-w without a workload requires -o table, wide or json")),
+        OutputFormat::Table
+        | OutputFormat::Wide
+        | OutputFormat::Name
+        | OutputFormat::JsonPath(_)
+        | OutputFormat::Html
+        | OutputFormat::Markdown => {
+            let table = super::table(session, listed, all);
+            Ok(if first { table } else { table.split_inclusive('\n').skip(1).collect() })
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The confirmation prompt, including consent to take over from another lease holder.
+
+use std::io::{self, BufRead, IsTerminal};
+
+use jiff::Timestamp;
+
+use crate::clock::Clock as _;
+use crate::commands::session::{Session, write_stderr, write_stderr_wrapped};
+use crate::core::exit::Exit;
+use crate::core::lease::{LeaseView, format_holder};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
+use crate::core::status::command;
+use crate::error::{CommandError, CommandResult};
+use crate::store::{RecordOwner, Store as _};
+
+/// Prompts for confirmation unless `--yes` was given, and fails without a terminal. `what` names the context,
+/// namespace, workload and counts. Returns `false` after telling the user that nothing was changed.
+pub fn confirm(what: &str, yes: bool) -> CommandResult<bool> {
+    if yes {
+        return Ok(true);
+    }
+    if !can_prompt() {
+        return Err(CommandError::usage(format!("confirmation requires a terminal or --yes: {what}"))
+            .hint("pass --yes to skip the confirmation"));
+    }
+    super::progress::clear();
+    write_stderr_wrapped(&format!("{}\nContinue? [y/N] ", crate::render::term::text::sanitize(what)));
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    let confirmed = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
+    if !confirmed {
+        write_stderr("cancelled; this request changed nothing\n");
+    }
+    Ok(confirmed)
+}
+
+/// Prompts for confirmation, naming the workload's lease holder if there is one.
+pub async fn confirm_takeover(
+    session: &Session,
+    workload: &WorkloadView,
+    what: &str,
+    consent: ConsentFlags,
+) -> CommandResult<ConsentDecision> {
+    let lease = if consent.yes { None } else { session.store.read_lease(&RecordOwner::of(workload)).await? };
+    let question = lease
+        .as_ref()
+        .and_then(|lease| describe_holder(lease, session.clock.now()))
+        .map_or_else(|| what.to_owned(), |rival| format!("{what} {rival}"));
+    let answer = confirm(&question, consent.yes)?;
+    Ok(consent.resolve(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
+}
+
+/// Fails if the current `holder` is not the one that the user agreed to take over from.
+pub fn expect_confirmed_holder(
+    agreed: &ConsentDecision,
+    holder: Option<&str>,
+    workload: &WorkloadRef,
+) -> CommandResult<()> {
+    match holder.filter(|holder| !agreed.may_supersede(holder)) {
+        None => Ok(()),
+        Some(holder) => {
+            let message =
+                format!("{workload} is now held by {}, which the prompt did not mention", format_holder(holder));
+            Err(CommandError::from_message(Exit::LeaseHeld, message)
+                .hint(format!("to follow it: {}", command("status -w", workload)))
+                .hint("to stop it and take over: rerun the command"))
+        }
+    }
+}
+
+/// Describes the lease holder, if any.
+fn describe_holder(lease: &LeaseView, now: Timestamp) -> Option<String> {
+    let who = format_holder(lease.holder.as_deref()?);
+    let since = lease.since().map(|since| format!(" since {since}")).unwrap_or_default();
+    Some(match lease.last_seen(now) {
+        None => format!("It is held by {who}{since}, which will be asked to stop first."),
+        Some(heard) => format!("It is held by {who}, {heard}."),
+    })
+}
+
+pub fn can_prompt() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::lease::LEASE_DURATION;
+
+    #[test]
+    fn the_prompt_describes_live_and_stale_holders() {
+        let at = |time: &str| format!("2026-12-01T{time}Z").parse::<Timestamp>().unwrap();
+        let lease = |holder: Option<&str>| LeaseView {
+            holder: holder.map(str::to_owned),
+            version: "1".to_owned(),
+            duration: LEASE_DURATION,
+            acquired_at: Some("2026-12-01T08:00:00Z".parse().unwrap()),
+            renewed_at: Some("2026-12-01T08:10:00Z".parse().unwrap()),
+        };
+        assert_eq!(describe_holder(&lease(None), at("08:10:20")), None);
+        assert_eq!(
+            describe_holder(&lease(Some("ann@desk:4711:0f1e")), at("08:10:20")).unwrap(),
+            "It is held by ann@desk (pid 4711) since 2026-12-01 08:00:00Z, which will be asked to stop first."
+        );
+        assert_eq!(
+            describe_holder(&lease(Some("ann@desk:4711:0f1e")), at("11:10:00")).unwrap(),
+            "It is held by ann@desk (pid 4711), last seen 3h ago."
+        );
+    }
+}

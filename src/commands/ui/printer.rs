@@ -1,0 +1,95 @@
+//! Output of read-only commands: JSON, YAML, jsonpath or text.
+
+use std::borrow::Cow;
+use std::io::{self, IsTerminal, Write};
+
+use crate::commands::args::global::OutputFormat;
+use crate::commands::session::{Session, print};
+use crate::core::exit::Exit;
+use crate::error::{CommandError, CommandResult};
+use crate::render::format::document::Document;
+use crate::render::format::jsonpath;
+use crate::render::term::text::{sanitize, sanitize_json, wrap_hanging_lines};
+
+/// Prints `value` in the selected format, or `text` for table formats. `text` receives whether `-o wide` is set and the
+/// terminal width. If there is nothing to show, it reports that on stderr and returns an empty string.
+pub fn show<'a, D: Into<Document<'a>>>(
+    session: &Session,
+    value: impl FnOnce() -> D,
+    text: impl FnOnce(bool, usize) -> String,
+) -> CommandResult {
+    let format = &session.output.output;
+    let text = document(format, value)?.unwrap_or_else(|| text(format.name() == "wide", columns()));
+    print(&text)?;
+    Ok(Exit::Done)
+}
+
+/// Serializes the value. `None` for human-readable formats.
+pub fn document<'a, D: Into<Document<'a>>>(
+    format: &OutputFormat,
+    value: impl FnOnce() -> D,
+) -> CommandResult<Option<String>> {
+    match format {
+        OutputFormat::Json => Ok(Some(escaped(&value().into()))),
+        OutputFormat::Yaml => yaml(&value().into()).map(Some),
+        OutputFormat::JsonPath(template) => {
+            let text = jsonpath::print(template, &value().into().to_value());
+            text.map(|text| Some(escape_controls(&text)))
+                .map_err(|why| CommandError::usage(format!("-o jsonpath: {why}")))
+        }
+        OutputFormat::Table | OutputFormat::Wide | OutputFormat::Name | OutputFormat::Html | OutputFormat::Markdown => {
+            Ok(None)
+        }
+    }
+}
+
+/// Escapes control characters, except the tabs and newlines that a template may add.
+fn escape_controls(text: &str) -> String {
+    let line = |line: &str| line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t");
+    text.split('\n').map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Serializes as JSON with terminal control characters escaped.
+fn escaped(value: &Document<'_>) -> String {
+    let text = value.to_pretty_json();
+    if let Cow::Owned(escaped) = sanitize_json(&text) { escaped } else { text }
+}
+
+pub fn yaml(value: &Document<'_>) -> CommandResult<String> {
+    let text = serde_saphyr::to_string(value).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+    // If the YAML contains control characters, print escaped JSON, which is also valid YAML.
+    let plain = text.lines().all(|line| sanitize(line) == line);
+    Ok(if plain { text } else { escaped(value) })
+}
+
+/// The writer for a run's summary. Lines are wrapped only on a terminal.
+pub fn summary_out(format: &OutputFormat) -> Box<dyn Write + Send> {
+    match (format, columns()) {
+        (OutputFormat::Json, _) | (_, usize::MAX) => Box::new(io::stdout()),
+        (_, columns) => Box::new(WrappingWriter { columns }),
+    }
+}
+
+/// Word-wraps stdout. Each write must consist of whole lines.
+struct WrappingWriter {
+    columns: usize,
+}
+
+impl Write for WrappingWriter {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        io::stdout().write_all(wrap_hanging_lines(&String::from_utf8_lossy(text), self.columns).as_bytes())?;
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stdout().flush()
+    }
+}
+
+/// The width of stdout. Unlimited if it is not a terminal, so piped output is never truncated.
+pub fn columns() -> usize {
+    if !io::stdout().is_terminal() {
+        return usize::MAX;
+    }
+    terminal_size::terminal_size_of(io::stdout()).map_or(80, |(columns, _)| usize::from(columns.0))
+}

@@ -1,0 +1,75 @@
+//! A spinner or progress bar on stderr for waits that have no live view: connecting, planning and history queries.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use tokio::time::{Instant, interval_at};
+
+use crate::render::TICK;
+use crate::render::term::mode::{Mode, Progress};
+
+/// Shorter waits show nothing.
+const DELAY: Duration = Duration::from_secs(1);
+
+/// There is one stderr, so there is at most one bar.
+static CURRENT: Mutex<Option<ProgressBar>> = Mutex::new(None);
+
+fn current() -> MutexGuard<'static, Option<ProgressBar>> {
+    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Shows `message` on a terminal while `work` runs, with a bar if there is a `total`. Nested calls show nothing.
+pub async fn during<T>(mode: Mode, message: &'static str, total: Option<usize>, work: impl Future<Output = T>) -> T {
+    let mut work = Box::pin(work);
+    if mode.progress != Progress::Live || current().is_some() {
+        return work.await;
+    }
+    let template = if total.is_some() {
+        "{spinner} {msg} {bar:20} {pos}/{len} ({elapsed})"
+    } else {
+        "{spinner} {msg} ({elapsed})"
+    };
+    let style = ProgressStyle::with_template(template).expect("the template is valid");
+    let bar = ProgressBar::with_draw_target(total.map(|total| total as u64), ProgressDrawTarget::hidden());
+    *current() = Some(bar.with_style(style).with_message(message).with_finish(ProgressFinish::AndClear));
+    let mut ticks = interval_at(Instant::now() + DELAY, TICK);
+    loop {
+        tokio::select! {
+            result = &mut work => {
+                clear();
+                return result;
+            }
+            _ = ticks.tick() => draw(),
+        }
+    }
+}
+
+fn draw() {
+    if let Some(bar) = &*current() {
+        if bar.is_hidden() {
+            bar.set_draw_target(ProgressDrawTarget::stderr());
+        }
+        bar.tick();
+    }
+}
+
+/// Counts one item of the total as done.
+pub fn advance() {
+    if let Some(bar) = &*current() {
+        bar.inc(1);
+    }
+}
+
+/// Removes the bar, as before a prompt.
+pub fn clear() {
+    current().take();
+}
+
+/// Hides the bar while `print` writes to stderr.
+pub fn suspend(print: impl FnOnce()) {
+    match &*current() {
+        Some(bar) => bar.suspend(print),
+        None => print(),
+    }
+}

@@ -1,0 +1,72 @@
+//! A reporter shared by a command, its redraw timer and its signal handler.
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use jiff::Timestamp;
+
+use crate::clock::{Clock, SystemClock};
+use crate::core::rollout::types::event::Event;
+use crate::render::{Reporter, TICK};
+
+pub struct Screen<E = Event> {
+    reporter: Arc<Mutex<Box<dyn Reporter<E>>>>,
+    clock: SystemClock,
+    /// Whether the cluster runs inside this process.
+    is_embedded: bool,
+}
+
+impl<E> Clone for Screen<E> {
+    fn clone(&self) -> Self {
+        Self { reporter: Arc::clone(&self.reporter), clock: self.clock, is_embedded: self.is_embedded }
+    }
+}
+
+impl<E: 'static> Screen<E> {
+    pub fn new(reporter: Box<dyn Reporter<E>>, clock: SystemClock) -> Self {
+        Self { reporter: Arc::new(Mutex::new(reporter)), clock, is_embedded: false }
+    }
+
+    /// Marks the cluster as ending with this process.
+    #[must_use]
+    pub fn embedded(self, is_embedded: bool) -> Self {
+        Self { is_embedded, ..self }
+    }
+
+    pub const fn is_embedded(&self) -> bool {
+        self.is_embedded
+    }
+
+    /// Locks the reporter. Poisoning is ignored, because it must still restore the terminal after a panic.
+    pub fn lock(&self) -> MutexGuard<'_, Box<dyn Reporter<E>>> {
+        self.reporter.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn event(&self, at: Timestamp, event: &E) {
+        self.lock().event(at, event);
+    }
+
+    /// Reports an event with the current time.
+    pub fn report_now(&self, event: &E) {
+        self.event(self.clock.now(), event);
+    }
+
+    /// Redraws periodically while `work` runs.
+    pub async fn during<T>(&self, work: impl Future<Output = T>) -> T {
+        let screen = self.clone();
+        let ticking = tokio::spawn(async move {
+            let mut interval = tokio::time::interval(TICK);
+            loop {
+                interval.tick().await;
+                screen.lock().tick(screen.clock.now());
+            }
+        });
+        let done = work.await;
+        ticking.abort();
+        done
+    }
+
+    pub fn finish(&self) -> io::Result<()> {
+        self.lock().finish()
+    }
+}

@@ -1,0 +1,134 @@
+//! Signal handling: the first signal requests a graceful stop, and the second exits immediately.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::screen::Screen;
+use crate::commands::session::write_stderr;
+use crate::render::term::text::sanitize;
+
+/// On the first signal, reports `notice` and calls `stop`. On the second, prints `exit_message` and exits.
+pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), exit_message: String) {
+    let Ok(mut signals) = Signals::listen() else { return };
+    let first = signals.next().await;
+    if screen.is_embedded() {
+        end(&screen, first, EMBEDDED_EXIT_MESSAGE);
+    }
+    screen.report_now(&notice);
+    stop(first);
+    let second = signals.next().await;
+    end(&screen, second, &exit_message)
+}
+
+/// The exit message for an embedded cluster, where a graceful stop has nothing to save.
+const EMBEDDED_EXIT_MESSAGE: &str =
+    "stopped; the embedded cluster was part of this process and is gone; no real cluster was changed";
+
+/// Exits the demo on a signal, even between runs.
+pub async fn exit_demo_on_signal() {
+    let Ok(mut signals) = Signals::listen() else { return };
+    let signal = signals.next().await;
+    // Give an active run time to restore the terminal and exit first.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    exit_with_signal(signal, EMBEDDED_EXIT_MESSAGE)
+}
+
+fn end<E: 'static>(screen: &Screen<E>, signal: i32, exit_message: &str) -> ! {
+    // Hold the lock, so that nothing draws over the exit message.
+    let mut reporter = screen.lock();
+    let _ = reporter.finish();
+    exit_with_signal(signal, exit_message)
+}
+
+/// Prints a message and exits with the signal's exit code.
+pub(crate) fn exit_with_signal(signal: i32, exit_message: &str) -> ! {
+    write_stderr(&format!("{}\n", sanitize(exit_message)));
+    std::process::exit(128 + if signal == 1 { 15 } else { signal })
+}
+
+/// Signals within this interval count as one, because `timeout` signals both the process and its group.
+const DEBOUNCE: Duration = Duration::from_millis(500);
+
+/// A debounced stream of termination signals.
+pub(crate) struct Signals {
+    source: Source,
+    last: Option<Instant>,
+}
+
+impl Signals {
+    pub(crate) fn listen() -> std::io::Result<Self> {
+        Ok(Self { source: Source::listen()?, last: None })
+    }
+
+    /// Waits for the next signal and returns its number.
+    pub(crate) async fn next(&mut self) -> i32 {
+        loop {
+            let signal = self.source.next().await;
+            let now = Instant::now();
+            if is_new(self.last, now) {
+                self.last = Some(now);
+                return signal;
+            }
+        }
+    }
+}
+
+fn is_new(last: Option<Instant>, now: Instant) -> bool {
+    last.is_none_or(|last| now - last >= DEBOUNCE)
+}
+
+#[cfg(unix)]
+struct Source {
+    interrupt: tokio::signal::unix::Signal,
+    terminate: tokio::signal::unix::Signal,
+    hangup: tokio::signal::unix::Signal,
+}
+
+#[cfg(unix)]
+impl Source {
+    fn listen() -> std::io::Result<Self> {
+        use tokio::signal::unix::{SignalKind, signal};
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+            hangup: signal(SignalKind::hangup())?,
+        })
+    }
+
+    async fn next(&mut self) -> i32 {
+        tokio::select! {
+            _ = self.interrupt.recv() => 2,
+            _ = self.terminate.recv() => 15,
+            _ = self.hangup.recv() => 1,
+        }
+    }
+}
+
+#[cfg(not(unix))]
+struct Source;
+
+#[cfg(not(unix))]
+impl Source {
+    fn listen() -> std::io::Result<Self> {
+        Ok(Self)
+    }
+
+    async fn next(&mut self) -> i32 {
+        let _ = tokio::signal::ctrl_c().await;
+        2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rapid_signals_count_as_one() {
+        let first = Instant::now();
+        assert!(is_new(None, first));
+        assert!(!is_new(Some(first), first + Duration::from_millis(20)));
+        assert!(is_new(Some(first), first + Duration::from_secs(1)));
+    }
+}

@@ -1,0 +1,117 @@
+//! Sharing of stderr between the live view and a credential plugin. While the plugin runs, the view is cleared; it is
+//! then redrawn below the plugin's output.
+
+use std::io::{self, Write};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::render::term::live::RESTORE;
+
+#[derive(Clone)]
+pub struct Terminal(Arc<Mutex<State>>);
+
+struct State {
+    to: Box<dyn Write + Send>,
+    /// Whether a view is on screen.
+    drawn: bool,
+    suspended: bool,
+}
+
+impl Default for Terminal {
+    fn default() -> Self {
+        Self::over(Box::new(io::stderr()))
+    }
+}
+
+impl Terminal {
+    fn over(to: Box<dyn Write + Send>) -> Self {
+        Self(Arc::new(Mutex::new(State { to, drawn: false, suspended: false })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Suspends or resumes the live view.
+    pub fn set_suspended(&self, lent: bool) {
+        let mut state = self.lock();
+        if lent && state.drawn {
+            // Write errors mean that the terminal is gone, so there is nothing to restore.
+            let _ = state.to.write_all(RESTORE.as_bytes()).and_then(|()| state.to.flush());
+            state.drawn = false;
+        }
+        state.suspended = lent;
+    }
+}
+
+/// Writes are dropped while suspended. This is safe, because the live view always writes whole frames.
+impl Write for Terminal {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        let mut state = self.lock();
+        if !state.suspended {
+            state.to.write_all(text)?;
+            state.drawn = text != RESTORE.as_bytes();
+        }
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.lock().to.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::rollout::types::event::Event;
+    use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+    use crate::render::term::live::Live;
+    use crate::render::term::sink::Sink;
+    use crate::render::{Reporter as _, TICK};
+
+    /// An emulated terminal that the view and a plugin both write to.
+    #[derive(Clone)]
+    struct Screen(Arc<Mutex<vt100::Parser>>);
+
+    impl Write for Screen {
+        fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+            self.0.lock().unwrap().process(text);
+            Ok(text.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    impl Screen {
+        fn text(&self) -> String {
+            self.0.lock().unwrap().screen().contents()
+        }
+    }
+
+    #[test]
+    fn the_view_is_suspended_for_a_prompt_and_redrawn_below_it() {
+        let mut screen = Screen(Arc::new(Mutex::new(vt100::Parser::new(10, 80, 0))));
+        let terminal = Terminal::over(Box::new(screen.clone()));
+        let mut live = Live::new(Sink::new(Box::new(terminal.clone())), Box::new(|| Some((80, 10))), false);
+        let mut now = jiff::Timestamp::UNIX_EPOCH;
+        let reason = WaitReason::Lease { workload: "deployment/web".to_owned(), holder: "eve".to_owned() };
+        live.event(now, &Event::Waiting { on: Some(WaitingOn { reason, since: now, until: None }) });
+        let view = screen.text();
+        assert!(view.contains("deployment/web"), "{view}");
+
+        terminal.set_suspended(true);
+        assert_eq!(screen.text().trim(), "");
+        assert!(!screen.0.lock().unwrap().screen().hide_cursor());
+        screen.write_all(b"Password for ann: ").unwrap();
+        now += jiff::SignedDuration::from_secs(60);
+        live.tick(now);
+        assert_eq!(screen.text().trim_end(), "Password for ann:");
+        screen.write_all(b"\r\n").unwrap();
+
+        terminal.set_suspended(false);
+        live.tick(now + TICK * 20);
+        let after = screen.text();
+        assert!(after.starts_with("Password for ann: \n") && after.matches("deployment/web").count() == 1, "{after}");
+    }
+}

@@ -1,0 +1,97 @@
+//! The values of a workload's last validated run, for `commit`, `export` and `inject`.
+
+use super::args::recommendation::injected;
+use super::session::{Session, warn, write_stderr};
+use crate::clock::Clock as _;
+use crate::core::adopt::with_live_requests;
+use crate::core::evidence::recheck::{self, UnhealthyPod};
+use crate::core::exit::Exit;
+use crate::core::journal::{Record, Validated};
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::persist::with_earlier;
+use crate::core::status::command;
+use crate::error::{CommandError, CommandResult};
+
+/// The values as a recommendation, and the run that validated them.
+pub fn validated_values<'a>(
+    workload: &WorkloadRef,
+    record: &'a Record,
+) -> CommandResult<(Recommendation, Validated<'a>)> {
+    let Some(run) = record.validated() else {
+        return Err(CommandError::refused(format!("{workload} has no validated run in its record"))
+            .hint(command("history", workload)));
+    };
+    if let Some(denial) = record.denial(&run.started.revision) {
+        return Err(CommandError::refused(format!(
+            "run {} of {workload} was validated, but run {} denied its values: {}",
+            run.started.run, denial.run, denial.cause
+        ))
+        .hint(command("denied", workload)));
+    }
+    let values = with_earlier(&run.started.target, &run.baselines, &record.left_on_pods());
+    let made = Recommendation::new(workload.clone(), values);
+    Ok((made.map_err(|error| CommandError::new(Exit::Unexpected, error))?, run))
+}
+
+/// Drops injected sidecars, which are not in the workload's manifest. Returns the workload if it exists.
+pub async fn drop_injected_sidecars(
+    session: &Session,
+    one: &mut Recommendation,
+) -> CommandResult<Option<WorkloadView>> {
+    let Some(found) = session.find(&one.workload).await? else { return Ok(None) };
+    let mut wanted = one.containers().clone();
+    if wanted.keys().all(|name| found.template.contains_key(name)) {
+        return Ok(Some(found));
+    }
+    let added = injected(session, &found).await?;
+    let names = wanted.keys().filter(|name| added.contains_key(*name)).cloned().collect::<Vec<_>>();
+    if names.is_empty() {
+        return Ok(Some(found));
+    }
+    let (workload, names) = (&found.reference, names.join(", "));
+    let message = format!(
+        "the template of {workload} has no {names}: it is injected into each new pod, for example by a service mesh"
+    );
+    wanted.retain(|name, _| !added.contains_key(name));
+    if wanted.is_empty() {
+        return Err(CommandError::refused(message).hint("set its resources in the injector's configuration"));
+    }
+    write_stderr(&format!("left out: {message}; set its resources there\n"));
+    *one = Recommendation::new(workload.clone(), wanted).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+    Ok(Some(found))
+}
+
+/// Adds the requests that the API server would otherwise default to the new limits, as `adopt` does.
+pub async fn add_defaulted_requests(
+    session: &Session,
+    workload: &WorkloadView,
+    one: &mut Recommendation,
+) -> CommandResult<()> {
+    let pods = session.cluster.cached_pods(workload).await?;
+    let values =
+        with_live_requests(one.containers().clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
+    *one = Recommendation::new(one.workload.clone(), values)
+        .map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+    Ok(())
+}
+
+/// Reads the pods again and returns those that have crashed at the validated values.
+pub async fn recheck_pods(
+    session: &Session,
+    workload: &WorkloadRef,
+    record: &Record,
+) -> CommandResult<Vec<UnhealthyPod>> {
+    let Some(workload) = session.find(workload).await? else { return Ok(Vec::new()) };
+    let pods = session.cluster.cached_pods(&workload).await?;
+    Ok(recheck::since_validation(record, pods.iter().filter(|pod| workload.owns(pod)), session.clock.now()))
+}
+
+/// The health recheck for commands that only print the values.
+pub async fn warn_if_unhealthy(session: &Session, workload: &WorkloadRef, record: &Record) {
+    let warning = match recheck_pods(session, workload, record).await {
+        Ok(pods) => recheck::describe(&pods),
+        Err(error) => Some(format!("pod health was not rechecked: {:#}", error.error)),
+    };
+    warn(warning.map(|warning| format!("{workload}: {warning}")).as_slice());
+}

@@ -1,0 +1,290 @@
+//! The observed state of a workload during an adoption: its template, update strategy, ReplicaSets and pods.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::canonical::canonical;
+use super::{Adoption, argo};
+use crate::core::model::pod::PodView;
+use crate::core::model::workload::WorkloadKind;
+use crate::core::persist::{ResourceBlock, TemplateResources};
+
+/// A partition above every possible ordinal.
+pub(super) const HOLD_PARTITION: i64 = i32::MAX as i64;
+
+/// The annotation in which client-side apply stores the manifest.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// The label that the Deployment controller adds to a ReplicaSet's template.
+const HASH: &str = "pod-template-hash";
+
+/// A workload and everything that determines whether its pods are replaced.
+#[derive(Clone, Debug)]
+pub struct WorkloadSnapshot {
+    pub kind: WorkloadKind,
+    /// The object as the API server returns it.
+    pub workload: Value,
+    /// Empty unless the workload is a Deployment or a Rollout.
+    pub replica_sets: Vec<ReplicaSet>,
+    /// The `controller-revision-hash` of the current template of a StatefulSet or DaemonSet.
+    pub update_revision: Option<String>,
+    /// The pods of a StatefulSet or DaemonSet that are not terminating.
+    pub pods: Vec<PodView>,
+}
+
+/// A ReplicaSet of a Deployment or a Rollout.
+#[derive(Clone, Debug)]
+pub struct ReplicaSet(pub Value);
+
+impl WorkloadSnapshot {
+    pub fn uid(&self) -> &str {
+        self.workload["metadata"]["uid"].as_str().unwrap_or_default()
+    }
+
+    pub fn generation(&self) -> Option<i64> {
+        self.workload["metadata"]["generation"].as_i64()
+    }
+
+    pub(super) fn resource_version(&self) -> &Value {
+        &self.workload["metadata"]["resourceVersion"]
+    }
+
+    /// Whether the controller has observed the current generation.
+    pub(super) fn is_observed(&self) -> bool {
+        let status = &self.workload["status"];
+        let seen = status["observedGeneration"].as_i64().or_else(|| argo::observed_generation(status));
+        seen.is_some() && seen >= self.workload["metadata"]["generation"].as_i64()
+    }
+
+    /// Whether the controller counts every pod as updated. Its cache may lag, so an earlier release would replace the
+    /// pods.
+    pub(super) fn are_pods_updated(&self) -> bool {
+        let number = |field: &str| self.workload["status"][field].as_i64().unwrap_or(0);
+        let (updated, all) = match self.kind {
+            WorkloadKind::DaemonSet => ("updatedNumberScheduled", "currentNumberScheduled"),
+            WorkloadKind::Deployment
+            | WorkloadKind::StatefulSet
+            | WorkloadKind::ReplicaSet
+            | WorkloadKind::Job
+            | WorkloadKind::Rollout => ("updatedReplicas", "replicas"),
+        };
+        // A terminating pod counts in the total of a StatefulSet or DaemonSet, but never as updated.
+        let covers_live_pods = !self.kind.has_replica_sets()
+            && usize::try_from(number(updated)).is_ok_and(|count| count >= self.pods.len());
+        self.is_observed() && (number(updated) == number(all) || covers_live_pods)
+    }
+
+    /// Whether a StatefulSet has exactly its desired pods, all ready. Only then does its `currentRevision` advance.
+    pub(super) fn is_complete(&self) -> bool {
+        let desired = self.workload["spec"]["replicas"].as_u64().unwrap_or(1);
+        self.workload["status"]["replicas"].as_u64().unwrap_or(0) == desired
+            && self.pods.len() as u64 == desired
+            && self.pods.iter().all(PodView::is_ready)
+    }
+
+    pub(super) fn strategy(&self) -> &Value {
+        &self.workload["spec"]["updateStrategy"]
+    }
+
+    /// Whether a template change would replace no pod.
+    pub fn is_held(&self) -> bool {
+        match self.kind {
+            WorkloadKind::Deployment | WorkloadKind::Rollout => self.workload["spec"]["paused"] == true,
+            WorkloadKind::StatefulSet => {
+                self.strategy()["type"] == "OnDelete"
+                    || self.strategy()["rollingUpdate"]["partition"].as_i64() == Some(HOLD_PARTITION)
+            }
+            WorkloadKind::DaemonSet => self.strategy()["type"] == "OnDelete",
+            WorkloadKind::ReplicaSet | WorkloadKind::Job => true,
+        }
+    }
+
+    /// Whether this adoption holds the workload. `OnDelete` may be the user's own strategy.
+    pub(super) fn is_held_for(&self, adoption: &Adoption) -> bool {
+        let partition = |strategy: &Value| strategy["rollingUpdate"]["partition"].as_i64();
+        match self.kind {
+            WorkloadKind::Deployment | WorkloadKind::Rollout => self.is_held(),
+            WorkloadKind::StatefulSet => partition(self.strategy()) == Some(HOLD_PARTITION),
+            WorkloadKind::DaemonSet => self.is_held() && adoption.strategy["type"] != "OnDelete",
+            WorkloadKind::ReplicaSet | WorkloadKind::Job => false,
+        }
+    }
+
+    /// The current strategy without the hold. Other changes made to it in the meantime are kept.
+    pub(super) fn strategy_without_hold(&self, adoption: &Adoption) -> Value {
+        let (mut strategy, before) = (self.strategy().clone(), &adoption.strategy);
+        if self.kind == WorkloadKind::DaemonSet {
+            strategy["type"] = before["type"].clone();
+            if strategy["rollingUpdate"].is_null() {
+                strategy["rollingUpdate"] = before["rollingUpdate"].clone();
+            }
+        } else {
+            strategy["rollingUpdate"]["partition"] = before["rollingUpdate"]["partition"].clone();
+        }
+        without_empty_fields(strategy)
+    }
+
+    /// The field that holds the workload, if its manifest sets it too. Applying that manifest would release the
+    /// workload.
+    pub fn hold_field_in_manifest(&self) -> Option<&'static str> {
+        let field = match self.kind {
+            WorkloadKind::Deployment | WorkloadKind::Rollout => "spec.paused",
+            WorkloadKind::StatefulSet => "spec.updateStrategy.rollingUpdate.partition",
+            WorkloadKind::DaemonSet => "spec.updateStrategy.type",
+            WorkloadKind::ReplicaSet | WorkloadKind::Job => return None,
+        };
+        let meta = &self.workload["metadata"];
+        let applied = meta["annotations"][LAST_APPLIED].as_str();
+        let applied = applied.and_then(|text| serde_json::from_str::<Value>(text).ok());
+        let is_applied = applied.is_some_and(|manifest| has_field(&manifest, field, ""));
+        let owners = meta["managedFields"].as_array().into_iter().flatten();
+        let mut owners = owners.filter(|owner| owner["operation"] == "Apply");
+        (is_applied || owners.any(|owner| has_field(&owner["fieldsV1"], field, "f:"))).then_some(field)
+    }
+
+    pub fn template(&self) -> Option<TemplateResources> {
+        TemplateResources::of(&self.workload)
+    }
+
+    pub(super) fn template_digest(&self, touched: &BTreeMap<String, ResourceBlock>) -> String {
+        template_digest(&self.workload["spec"]["template"], touched)
+    }
+
+    /// ReplicaSets with desired or existing pods.
+    pub(super) fn active_replica_sets(&self) -> impl Iterator<Item = &ReplicaSet> {
+        self.replica_sets.iter().filter(|set| set.has_pods())
+    }
+
+    /// The ReplicaSet that has the pods, or else the newest one.
+    pub(super) fn current_replica_set(&self) -> Option<&ReplicaSet> {
+        self.active_replica_sets().next().or_else(|| self.replica_sets.iter().max_by_key(|set| set.revision()))
+    }
+
+    /// Pods that are labeled with an older revision.
+    pub(super) fn outdated_pods(&self) -> impl Iterator<Item = &PodView> {
+        self.pods.iter().filter(|pod| pod.template_hash.as_deref() != self.update_revision.as_deref())
+    }
+}
+
+impl ReplicaSet {
+    pub(super) fn name(&self) -> &str {
+        self.0["metadata"]["name"].as_str().unwrap_or_default()
+    }
+
+    pub(super) fn meta(&self, field: &str) -> &Value {
+        &self.0["metadata"][field]
+    }
+
+    fn has_pods(&self) -> bool {
+        self.0["spec"]["replicas"].as_i64() != Some(0) || self.0["status"]["replicas"].as_i64().unwrap_or(0) > 0
+    }
+
+    fn revision(&self) -> u64 {
+        let text = self.meta("annotations")["deployment.kubernetes.io/revision"].as_str();
+        text.and_then(|text| text.parse().ok()).unwrap_or_default()
+    }
+
+    /// Whether it has this template, which makes it the Deployment's current ReplicaSet.
+    pub(super) fn has_template(
+        &self,
+        template: &TemplateResources,
+        rest_of_it: &str,
+        touched: &BTreeMap<String, ResourceBlock>,
+    ) -> bool {
+        self.differs_only_in_resources(rest_of_it, touched) && self.has_resources_of(template, touched)
+    }
+
+    pub(super) fn differs_only_in_resources(
+        &self,
+        rest_of_it: &str,
+        touched: &BTreeMap<String, ResourceBlock>,
+    ) -> bool {
+        template_digest(&self.0["spec"]["template"], touched) == rest_of_it
+    }
+
+    pub(super) fn has_resources_of(
+        &self,
+        template: &TemplateResources,
+        touched: &BTreeMap<String, ResourceBlock>,
+    ) -> bool {
+        let own = TemplateResources::of(&self.0);
+        let same = |name: &String| match (own.as_ref().and_then(|own| own.get(name)), template.get(name)) {
+            (Some(own), Some(block)) => own.is_same(block),
+            _ => false,
+        };
+        touched.keys().all(same)
+    }
+}
+
+/// Whether `object` has the dotted path `field`, with `prefix` before each key.
+fn has_field(object: &Value, field: &str, prefix: &str) -> bool {
+    let found = field.split('.').try_fold(object, |object, key| object.get(format!("{prefix}{key}")));
+    found.is_some_and(|value| !value.is_null())
+}
+
+/// A template without the resources of these containers, and without the label that the Deployment controller adds.
+pub(super) fn without_resources(template: &Value, touched: &BTreeMap<String, ResourceBlock>) -> Value {
+    let mut rest = template.clone();
+    if let Some(labels) = rest.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
+        labels.remove(HASH);
+    }
+    for list in ["/spec/containers", "/spec/initContainers"] {
+        for container in rest.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+            if container["name"].as_str().is_some_and(|name| touched.contains_key(name)) {
+                container["resources"] = json!({});
+            }
+        }
+    }
+    rest
+}
+
+/// A digest of [`without_resources`] that ignores empty fields.
+pub(super) fn template_digest(template: &Value, touched: &BTreeMap<String, ResourceBlock>) -> String {
+    digest(without_empty_fields(without_resources(template, touched)))
+}
+
+/// A digest of [`without_resources`] that changes whenever the workload's controller would see a change.
+pub(super) fn exact_template_digest(
+    kind: WorkloadKind,
+    template: &Value,
+    touched: &BTreeMap<String, ResourceBlock>,
+) -> String {
+    let mut rest = without_resources(template, touched);
+    // Some API server versions write `creationTimestamp: null`.
+    if let Some(metadata) = rest.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.remove("creationTimestamp");
+    }
+    digest(if kind == WorkloadKind::Rollout { canonical(rest) } else { rest })
+}
+
+fn digest(mut value: Value) -> String {
+    value.sort_all_objects();
+    let digest = Sha256::digest(value.to_string());
+    digest.iter().take(16).fold(String::new(), |mut hex, byte| {
+        let _ = write!(hex, "{byte:02x}");
+        hex
+    })
+}
+
+/// Removes null and empty fields.
+fn without_empty_fields(value: Value) -> Value {
+    let says = |value: &Value| match value {
+        Value::Null => false,
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+        Value::Bool(_) | Value::Number(_) | Value::String(_) => true,
+    };
+    match value {
+        Value::Object(fields) => {
+            let fields = fields.into_iter().map(|(key, value)| (key, without_empty_fields(value)));
+            // Sorted, so that the digest does not depend on the server's key order.
+            let fields = fields.filter(|(_, value)| says(value)).collect::<BTreeMap<_, _>>();
+            Value::Object(fields.into_iter().collect())
+        }
+        Value::Array(items) => Value::Array(items.into_iter().map(without_nothing).collect()),
+        value @ (Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_)) => value,
+    }
+}

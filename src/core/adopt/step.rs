@@ -1,0 +1,274 @@
+//! The next write of an adoption, derived from the observed state.
+//!
+//! | kind | first, in one write | then | last |
+//! |---|---|---|---|
+//! | Deployment | pause and patch the template | patch its ReplicaSet | resume |
+//! | Rollout | the same | the same, delete the duplicate ReplicaSet and retire the old hash | resume |
+//! | StatefulSet | set a partition above every ordinal and patch the template | relabel the pods | restore the strategy |
+//! | DaemonSet | set `OnDelete` and patch the template | relabel the pods | restore the strategy |
+//!
+//! A crash in between leaves a held workload with the validated template. Released by hand, it rolls out to those values.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::snapshot::{HOLD_PARTITION, ReplicaSet, WorkloadSnapshot};
+use super::{Adoption, argo, has_resources};
+use crate::core::model::pod::PodView;
+use crate::core::model::workload::WorkloadKind;
+use crate::core::persist::{ResourceBlock, TemplateResources};
+
+/// The label that ties a pod of a StatefulSet or DaemonSet to its revision.
+const REVISION_HASH: &str = "controller-revision-hash";
+
+pub(super) const RELEASED_EARLY: &str = "it was released by a user or by its manifest";
+
+/// The next step of an adoption.
+#[derive(Clone, PartialEq, Debug)]
+pub enum AdoptionStep {
+    /// Independent writes; read the state again afterwards.
+    Write(Vec<AdoptionWrite>),
+    Wait(AdoptionWait),
+    /// The template has the values, the pods are up to date, and the workload is released.
+    Done,
+    /// The workload is released and a normal rollout replaces its pods, for this reason.
+    NormalRollout(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AdoptionWait {
+    /// The workload's controller.
+    Controller,
+    /// The manifest that another tool applies.
+    Manifest,
+}
+
+/// One JSON patch, or a deletion.
+#[derive(Clone, PartialEq, Debug)]
+pub enum AdoptionWrite {
+    Workload(Value),
+    /// The status subresource of a Rollout.
+    Status(Value),
+    ReplicaSet {
+        name: String,
+        patch: Value,
+    },
+    /// Deletes an empty ReplicaSet with the new template, which the controller would prefer to the edited one.
+    DeleteReplicaSet {
+        name: String,
+        uid: String,
+        version: String,
+    },
+    Pod {
+        name: String,
+        patch: Value,
+    },
+}
+
+pub fn next_step(adoption: &Adoption, seen: &WorkloadSnapshot) -> AdoptionStep {
+    let Some(template) = seen.template() else {
+        return release_for_rollout(adoption, seen, "its template cannot be read".to_owned());
+    };
+    let same_rest = adoption.is_otherwise_unchanged(seen.kind, &seen.workload);
+    if same_rest && has_resources(&template, &adoption.desired) {
+        return settle(adoption, seen, &template);
+    }
+    if !same_rest || !has_resources(&template, &adoption.previous) {
+        let what = if same_rest { "the resources to other values" } else { "more than the validated values" };
+        return release_for_rollout(adoption, seen, format!("its manifest changes {what}"));
+    }
+    match (adoption.manifest_deadline, seen.is_held()) {
+        // The tool that applied the template would apply it again, so it stays.
+        (Some(_), _) if adoption.is_undo => settle(adoption, seen, &template),
+        (Some(_), true) => AdoptionStep::Wait(AdoptionWait::Manifest),
+        (Some(_), false) if *seen.strategy() != adoption.strategy => {
+            AdoptionStep::NormalRollout("its update strategy was changed".to_owned())
+        }
+        (Some(_), false) => AdoptionStep::Write(vec![patch(seen, vec![hold(seen)])]),
+        (None, is_held) => {
+            let holds = (!is_held).then(|| hold(seen));
+            AdoptionStep::Write(vec![patch(
+                seen,
+                holds.into_iter().chain(resource_operations(&template, &adoption.desired)).collect(),
+            )])
+        }
+    }
+}
+
+/// The writes to try as a dry run before anything changes: the first one, and the edit of the ReplicaSet that follows it.
+pub fn dry_run_writes(adoption: &Adoption, seen: &WorkloadSnapshot) -> Vec<AdoptionWrite> {
+    let AdoptionStep::Write(mut writes) = next_step(adoption, seen) else { return Vec::new() };
+    writes.retain(|write| matches!(write, AdoptionWrite::Workload(_)));
+    let set = if seen.kind == WorkloadKind::Rollout {
+        argo::replica_set_in_status(seen, "stableRS")
+    } else {
+        seen.current_replica_set()
+    };
+    writes.extend(set.and_then(|set| patch_set(set, &adoption.desired, None)));
+    writes
+}
+
+/// The next write that releases the workload with its current template; `None` once it is released.
+fn release(adoption: &Adoption, seen: &WorkloadSnapshot) -> Option<AdoptionWrite> {
+    argo::retire_hash(seen).or_else(|| end_hold(adoption, seen))
+}
+
+pub fn end_hold(adoption: &Adoption, seen: &WorkloadSnapshot) -> Option<AdoptionWrite> {
+    seen.is_held_for(adoption).then(|| {
+        let operation = match seen.kind {
+            WorkloadKind::Deployment | WorkloadKind::Rollout => json!({"op": "remove", "path": "/spec/paused"}),
+            WorkloadKind::StatefulSet | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
+                json!({"op": "add", "path": "/spec/updateStrategy", "value": seen.strategy_without_hold(adoption)})
+            }
+        };
+        patch(seen, vec![operation])
+    })
+}
+
+pub(super) fn release_for_rollout(adoption: &Adoption, seen: &WorkloadSnapshot, why: String) -> AdoptionStep {
+    release(adoption, seen).map_or(AdoptionStep::NormalRollout(why), |write| AdoptionStep::Write(vec![write]))
+}
+
+pub(super) fn finish(adoption: &Adoption, seen: &WorkloadSnapshot) -> AdoptionStep {
+    match release(adoption, seen) {
+        Some(write) => AdoptionStep::Write(vec![write]),
+        // `kubectl rollout status` would still wait.
+        None if !seen.is_observed() => AdoptionStep::Wait(AdoptionWait::Controller),
+        None => AdoptionStep::Done,
+    }
+}
+
+/// The template has the values: makes the controller count the pods as up to date.
+fn settle(adoption: &Adoption, seen: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
+    match seen.kind {
+        WorkloadKind::Deployment => settle_replica_sets(adoption, seen, template),
+        WorkloadKind::Rollout => argo::settle(adoption, seen, template),
+        WorkloadKind::StatefulSet | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
+            settle_pods(adoption, seen)
+        }
+    }
+}
+
+/// The Deployment controller finds its ReplicaSet by comparing templates.
+fn settle_replica_sets(adoption: &Adoption, seen: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
+    let touched = &adoption.desired;
+    let rest = &adoption.template_digest;
+    let Some(current) = seen.current_replica_set() else { return finish(adoption, seen) };
+    if seen.active_replica_sets().count() > 1 && !seen.is_held() {
+        return AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned());
+    }
+    if seen.active_replica_sets().count() > 1 || !current.differs_only_in_resources(rest, touched) {
+        return release_for_rollout(adoption, seen, "its pods belong to another template".to_owned());
+    }
+    let is_settled = current.has_template(template, rest, touched);
+    if !seen.is_held() {
+        return if is_settled {
+            finish(adoption, seen)
+        } else {
+            AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned())
+        };
+    }
+    let is_twin = |set: &&ReplicaSet| set.name() != current.name() && set.has_template(template, rest, touched);
+    let mut writes = seen.replica_sets.iter().filter(is_twin).map(delete_replica_set).collect::<Vec<_>>();
+    if !is_settled {
+        let Some(write) = copy_resources(current, template, touched, None) else { return finish(adoption, seen) };
+        writes.push(write);
+    }
+    if !writes.is_empty() {
+        return AdoptionStep::Write(writes);
+    }
+    if seen.are_pods_updated() { finish(adoption, seen) } else { AdoptionStep::Wait(AdoptionWait::Controller) }
+}
+
+/// Copies the template's resources to a ReplicaSet. `also` is one more operation for the same patch.
+pub(super) fn copy_resources(
+    set: &ReplicaSet,
+    template: &TemplateResources,
+    touched: &BTreeMap<String, ResourceBlock>,
+    also: Option<Value>,
+) -> Option<AdoptionWrite> {
+    let now = touched.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
+    patch_set(set, &now, also)
+}
+
+fn patch_set(set: &ReplicaSet, want: &BTreeMap<String, ResourceBlock>, also: Option<Value>) -> Option<AdoptionWrite> {
+    let own = TemplateResources::of(&set.0)?;
+    let patch =
+        with_resource_version(set.meta("resourceVersion"), resource_operations(&own, want).chain(also).collect());
+    Some(AdoptionWrite::ReplicaSet { name: set.name().to_owned(), patch })
+}
+
+pub(super) fn delete_replica_set(set: &ReplicaSet) -> AdoptionWrite {
+    let text = |field| set.meta(field).as_str().unwrap_or_default().to_owned();
+    AdoptionWrite::DeleteReplicaSet { name: text("name"), uid: text("uid"), version: text("resourceVersion") }
+}
+
+/// The StatefulSet and DaemonSet controllers go by each pod's revision label.
+fn settle_pods(adoption: &Adoption, seen: &WorkloadSnapshot) -> AdoptionStep {
+    let Some(newest) = seen.update_revision.as_ref().filter(|_| seen.is_observed()) else {
+        return AdoptionStep::Wait(AdoptionWait::Controller);
+    };
+    if seen.outdated_pods().next().is_some() {
+        if !seen.is_held() {
+            return AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned());
+        }
+        return AdoptionStep::Write(seen.outdated_pods().map(|pod| relabel(pod, newest)).collect());
+    }
+    // Until `currentRevision` advances, a recreated pod gets the old revision and is replaced later.
+    let status = &seen.workload["status"];
+    let follows = seen.kind == WorkloadKind::StatefulSet && seen.strategy()["type"] != "OnDelete";
+    let is_behind = follows && status["currentRevision"] != status["updateRevision"] && seen.is_complete();
+    if seen.is_held() && (is_behind || !seen.are_pods_updated()) {
+        return AdoptionStep::Wait(AdoptionWait::Controller);
+    }
+    finish(adoption, seen)
+}
+
+fn relabel(pod: &PodView, hash: &str) -> AdoptionWrite {
+    let operations = json!([
+        {"op": "test", "path": "/metadata/uid", "value": *pod.uid.0},
+        {"op": "add", "path": format!("/metadata/labels/{REVISION_HASH}"), "value": hash},
+    ]);
+    AdoptionWrite::Pod { name: pod.name.to_string(), patch: operations }
+}
+
+fn hold(seen: &WorkloadSnapshot) -> Value {
+    let value = match seen.kind {
+        WorkloadKind::Deployment | WorkloadKind::Rollout => {
+            return json!({"op": "add", "path": "/spec/paused", "value": true});
+        }
+        WorkloadKind::StatefulSet => {
+            let mut strategy = seen.strategy().clone();
+            strategy["rollingUpdate"]["partition"] = HOLD_PARTITION.into();
+            strategy
+        }
+        WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => json!({"type": "OnDelete"}),
+    };
+    json!({"op": "add", "path": "/spec/updateStrategy", "value": value})
+}
+
+/// JSON patch operations that replace the containers' `resources`.
+fn resource_operations<'a>(
+    template: &'a TemplateResources,
+    want: &'a BTreeMap<String, ResourceBlock>,
+) -> impl Iterator<Item = Value> + 'a {
+    template.containers.iter().filter_map(|one| {
+        let list = if one.init { "initContainers" } else { "containers" };
+        let path = format!("/spec/template/spec/{list}/{}/resources", one.position);
+        Some(json!({"op": "add", "path": path, "value": want.get(&one.name)?}))
+    })
+}
+
+fn patch(seen: &WorkloadSnapshot, operations: Vec<Value>) -> AdoptionWrite {
+    AdoptionWrite::Workload(with_resource_version(seen.resource_version(), operations))
+}
+
+/// Adds a `resourceVersion` precondition: the API server returns 409 if the object has changed.
+pub(super) fn with_resource_version(version: &Value, operations: Vec<Value>) -> Value {
+    let guard = json!({"op": "add", "path": "/metadata/resourceVersion", "value": version});
+    Value::Array([vec![guard], operations].concat())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,218 @@
+//! The next write for each state, with the controllers' reactions set by hand. `tests/it/contract/templates.rs` and
+//! `tests/it/e2e/adopt.rs` cover the controllers themselves.
+
+use jiff::Timestamp;
+use serde_json::json;
+
+use super::*;
+use crate::core::adopt::plan::{AdoptionPlan, plan_adoption};
+use crate::core::testing::{containers, pod};
+
+const OLD: &str = "20m";
+const NEW: &str = "30m";
+
+fn template(cpu: &str, image: &str) -> Value {
+    json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [
+        {"name": "side", "image": "side:1", "resources": {}},
+        {"name": "app", "image": image, "resources": {"requests": {"cpu": cpu}}},
+    ]}})
+}
+
+fn replica_set(name: &str, cpu: &str, replicas: u32) -> ReplicaSet {
+    let mut template = template(cpu, "web:1");
+    template["metadata"]["labels"]["pod-template-hash"] = name.into();
+    let annotations = json!({"deployment.kubernetes.io/revision": "1"});
+    ReplicaSet(json!({
+        "metadata": {"name": name, "uid": name, "resourceVersion": "5", "annotations": annotations},
+        "spec": {"replicas": replicas, "template": template}, "status": {"replicas": replicas},
+    }))
+}
+
+fn deployment(cpu: &str) -> WorkloadSnapshot {
+    WorkloadSnapshot {
+        kind: WorkloadKind::Deployment,
+        workload: json!({
+            "metadata": {"uid": "w", "resourceVersion": "7", "generation": 2},
+            "spec": {"template": template(cpu, "web:1")},
+            "status": {"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3},
+        }),
+        replica_sets: vec![replica_set("web-1", OLD, 3)],
+        update_revision: Some("1".into()),
+        pods: Vec::new(),
+    }
+}
+
+fn adoption(seen: &WorkloadSnapshot) -> Adoption {
+    match plan_adoption(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
+        AdoptionPlan::Adoption(adoption) => *adoption,
+        other @ (AdoptionPlan::NotObserved | AdoptionPlan::Refused(_)) => panic!("{other:?}"),
+    }
+}
+
+/// The paths and values that a patch writes, without its preconditions.
+fn operations(write: &AdoptionWrite) -> Vec<(String, Value)> {
+    let (AdoptionWrite::Workload(patch) | AdoptionWrite::ReplicaSet { patch, .. } | AdoptionWrite::Pod { patch, .. }) =
+        write
+    else {
+        return Vec::new();
+    };
+    let all = patch.as_array().unwrap().iter();
+    let all = all.filter(|one| one["path"] != "/metadata/resourceVersion" && one["op"] != "test");
+    all.map(|one| (one["path"].as_str().unwrap().to_owned(), one["value"].clone())).collect()
+}
+
+fn written(next: AdoptionStep) -> Vec<(String, Value)> {
+    let AdoptionStep::Write(writes) = next else { panic!("{next:?}") };
+    writes.iter().flat_map(operations).collect()
+}
+
+#[test]
+fn a_deployment_is_paused_and_patched_before_its_replica_set() {
+    let mut seen = deployment(OLD);
+    let adoption = adoption(&seen);
+    let block = json!({"requests": {"cpu": NEW}});
+    let path = "/spec/template/spec/containers/1/resources".to_owned();
+    assert_eq!(
+        written(next_step(&adoption, &seen)),
+        [("/spec/paused".to_owned(), true.into()), (path.clone(), block.clone())],
+        "in one write"
+    );
+    seen.workload["spec"]["paused"] = true.into();
+    seen.workload["spec"]["template"] = template(NEW, "web:1");
+    seen.workload["status"]["updatedReplicas"] = 0.into();
+    // The controller would prefer an older ReplicaSet with the same template.
+    seen.replica_sets.push(replica_set("web-0", NEW, 0));
+    let AdoptionStep::Write(writes) = next_step(&adoption, &seen) else { panic!("nothing to write") };
+    let forgotten = AdoptionWrite::DeleteReplicaSet { name: "web-0".into(), uid: "web-0".into(), version: "5".into() };
+    assert_eq!(writes[0], forgotten);
+    assert_eq!(operations(&writes[1]), [(path, block)]);
+    seen.replica_sets = vec![replica_set("web-1", NEW, 3)];
+    assert_eq!(
+        next_step(&adoption, &seen),
+        AdoptionStep::Wait(AdoptionWait::Controller),
+        "resuming now would replace every pod"
+    );
+    seen.workload["status"]["updatedReplicas"] = 3.into();
+    assert_eq!(written(next_step(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)]);
+    seen.workload["spec"]["paused"] = Value::Null;
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Done);
+}
+
+#[test]
+fn a_manifest_that_changes_more_is_a_normal_rollout() {
+    let mut seen = deployment(OLD);
+    let adoption = Adoption { manifest_deadline: Some(Timestamp::MAX), ..adoption(&seen) };
+    assert_eq!(written(next_step(&adoption, &seen)), [("/spec/paused".to_owned(), true.into())]);
+    seen.workload["spec"]["paused"] = true.into();
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Wait(AdoptionWait::Manifest));
+    for (cpu, image) in [(NEW, "web:2"), ("40m", "web:1")] {
+        let mut seen = seen.clone();
+        seen.workload["spec"]["template"] = template(cpu, image);
+        assert_eq!(written(next_step(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)], "{cpu} {image}");
+        seen.workload["spec"]["paused"] = Value::Null;
+        assert!(matches!(next_step(&adoption, &seen), AdoptionStep::NormalRollout(_)), "{cpu} {image}");
+    }
+}
+
+#[test]
+fn quantities_are_compared_by_value() {
+    let mut seen = deployment(OLD);
+    let adoption = adoption(&seen);
+    seen.workload["spec"]["template"] = template("0.03", "web:1");
+    seen.replica_sets = vec![replica_set("web-1", NEW, 3)];
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Done);
+}
+
+fn set(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
+    let mut one = pod(&[("app", "requests.cpu=30m")]);
+    one.template_hash = Some("old".into());
+    let mut seen = deployment(OLD);
+    seen.workload["spec"]["updateStrategy"] = strategy;
+    seen.workload["status"] = json!({"observedGeneration": 2, "replicas": 1, "updatedReplicas": 1,
+        "currentNumberScheduled": 1, "updatedNumberScheduled": 1, "currentRevision": "old", "updateRevision": "old"});
+    WorkloadSnapshot { kind, replica_sets: Vec::new(), update_revision: Some("old".into()), pods: vec![one], ..seen }
+}
+
+#[rstest::rstest]
+#[case::stateful_set(
+    WorkloadKind::StatefulSet,
+    json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 1}}),
+    json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 2_147_483_647, "maxUnavailable": 1}})
+)]
+#[case::daemon_set(
+    WorkloadKind::DaemonSet,
+    json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}),
+    json!({"type": "OnDelete"})
+)]
+fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] was: Value, #[case] held: Value) {
+    let mut seen = set(kind, was.clone());
+    let adoption = adoption(&seen);
+    let strategy = "/spec/updateStrategy".to_owned();
+    assert_eq!(written(next_step(&adoption, &seen))[0], (strategy.clone(), held.clone()));
+    seen.workload["spec"]["updateStrategy"] = held;
+    seen.workload["spec"]["template"] = template(NEW, "web:1");
+    seen.workload["metadata"]["generation"] = 3.into();
+    assert_eq!(
+        next_step(&adoption, &seen),
+        AdoptionStep::Wait(AdoptionWait::Controller),
+        "its new hash is not known yet"
+    );
+    seen.workload["status"]["observedGeneration"] = 3.into();
+    seen.update_revision = Some("new".into());
+    let label = "/metadata/labels/controller-revision-hash".to_owned();
+    assert_eq!(written(next_step(&adoption, &seen)), [(label, "new".into())]);
+    seen.pods[0].template_hash = Some("new".into());
+    assert_eq!(written(next_step(&adoption, &seen)), [(strategy, was.clone())]);
+    seen.workload["spec"]["updateStrategy"] = was;
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Done);
+}
+
+#[rstest::rstest]
+#[case(deployment(OLD))]
+#[case(set(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"})))]
+fn an_added_empty_struct_is_a_normal_rollout(#[case] mut seen: WorkloadSnapshot) {
+    let adoption = adoption(&seen);
+    seen.workload["spec"]["template"] = template(NEW, "web:1");
+    seen.workload["spec"]["template"]["spec"]["containers"][1]["securityContext"] = json!({});
+    let AdoptionStep::NormalRollout(why) = next_step(&adoption, &seen) else { panic!("adopted") };
+    assert!(why.contains("more than the"), "{why}");
+}
+
+#[test]
+fn a_record_without_the_exact_digest_can_be_resumed() {
+    let seen = deployment(OLD);
+    let adoption = Adoption { exact_template_digest: None, ..adoption(&seen) };
+    assert_eq!(written(next_step(&adoption, &seen))[0], ("/spec/paused".to_owned(), true.into()));
+}
+
+#[rstest::rstest]
+#[case(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate", "rollingUpdate": {"partition": HOLD_PARTITION}}))]
+#[case(WorkloadKind::DaemonSet, json!({"type": "OnDelete"}))]
+fn a_terminating_pod_does_not_block_the_release(#[case] kind: WorkloadKind, #[case] held: Value) {
+    let mut seen = set(kind, json!({"type": "RollingUpdate"}));
+    let adoption = adoption(&seen);
+    seen.workload["spec"] = json!({"replicas": 1, "updateStrategy": held, "template": template(NEW, "web:1")});
+    (seen.update_revision, seen.pods[0].template_hash) = (Some("new".into()), Some("new".into()));
+    seen.workload["status"] = json!({"observedGeneration": 2, "replicas": 2, "currentNumberScheduled": 2, "currentRevision": "old", "updateRevision": "new"});
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Wait(AdoptionWait::Controller));
+    seen.workload["status"]["updatedReplicas"] = 1.into();
+    seen.workload["status"]["updatedNumberScheduled"] = 1.into();
+    assert_eq!(
+        written(next_step(&adoption, &seen)),
+        [("/spec/updateStrategy".to_owned(), json!({"type": "RollingUpdate"}))]
+    );
+}
+
+#[test]
+fn the_dry_run_detects_a_mutated_replica_set() {
+    let seen = deployment(OLD);
+    let adoption = adoption(&seen);
+    let writes = dry_run_writes(&adoption, &seen);
+    let [AdoptionWrite::Workload(_), write @ AdoptionWrite::ReplicaSet { .. }] = &writes[..] else {
+        panic!("{writes:?}")
+    };
+    let mut answer = replica_set("web-1", NEW, 3).0;
+    assert!(!adoption.is_mutated_by_admission(&seen, write, &answer));
+    answer["spec"]["template"]["spec"]["enableServiceLinks"] = false.into();
+    assert!(adoption.is_mutated_by_admission(&seen, write, &answer));
+}

@@ -1,0 +1,47 @@
+//! The requests that a run sends to the engine during an adoption, and their results.
+
+use jiff::Timestamp;
+
+use super::Adoption;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+
+/// One operation on a workload's template.
+#[derive(Clone, PartialEq, Debug)]
+pub struct AdoptionOrder {
+    pub workload: WorkloadRef,
+    pub uid: String,
+    pub task: AdoptionTask,
+    /// The validated values.
+    pub values: ContainerResources,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub enum AdoptionTask {
+    /// Plan the adoption. `until` is the deadline for a manifest that another tool applies.
+    Plan { until: Option<Timestamp> },
+    /// Plan to undo a finished adoption.
+    PlanUndo(Adoption),
+    /// Carry out a recorded plan.
+    Perform(Adoption),
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub enum AdoptionOutcome {
+    /// The plan, to be recorded and then carried out.
+    Planned(Box<Adoption>),
+    /// The template has no values to undo.
+    NothingToUndo,
+    /// The template has the desired values, and no pod was replaced.
+    Done,
+    /// The workload is released and a normal rollout replaces its pods. `has_values`: the template has the values.
+    NormalRollout { why: String, has_values: bool },
+    /// An undo could not finish, so the workload was released as it is. `has_values`: the template has the old values.
+    Released { why: String, has_values: bool },
+    /// Refused before any change.
+    Refused(String),
+    /// Cannot continue; the workload may still be held.
+    Stuck(String),
+    /// The manifest was not applied before the deadline or a cancellation.
+    ManifestNotApplied,
+}

@@ -1,0 +1,277 @@
+//! One measurement: the query, its samples and the verdict. Self-contained, so that it can be displayed and recorded.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::compare::{Comparison, ComparisonSamples, Fails};
+use super::decimal::Decimal;
+use super::evaluator::{Evaluator, EvaluatorRules, QuerySet, read_samples};
+use super::expected::{AnalysisGroup, ExpectedPods};
+use super::gate::ServerTiming;
+use super::policy::AnalysisPolicy;
+use super::sample::{PodSample, SampleState};
+use super::series::QueryResult;
+use super::verdict::{AggregationRule, Verdict, judge};
+use super::window::{SeriesIndex, Window};
+use crate::core::model::policy::duration_text;
+
+/// Maximum pod samples stored per measurement, so that a measurement of 5,000 pods fits the record.
+const MAX_RECORDED_PODS: usize = 40;
+
+/// The result of running one evaluator once.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Measurement {
+    pub evaluator: String,
+    /// Evaluation time, which is the end of the window.
+    pub at: Timestamp,
+    #[serde(with = "duration_text")]
+    pub lookback: Duration,
+    pub outcome: MeasurementOutcome,
+    /// Empty if no query was needed.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub query: String,
+    pub threshold: Decimal,
+    pub canary: GroupStats,
+    /// Empty without a control group.
+    #[serde(default, skip_serializing_if = "GroupStats::is_empty")]
+    pub control: GroupStats,
+    /// Canary pods, worst first. May be truncated; `canary.pods` has the full count.
+    pub pods: Vec<PodMeasurement>,
+    /// Server warnings and evaluator notes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remarks: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "outcome", rename_all_fields = "camelCase")]
+pub enum MeasurementOutcome {
+    Judged(Verdict),
+    /// The query failed, or its response was unreadable.
+    Error {
+        message: String,
+        /// A retry will not help, as with an invalid query or a missing permission.
+        #[serde(rename = "lasting")]
+        permanent: bool,
+    },
+}
+
+/// Summary statistics of the canary or control group.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GroupStats {
+    pub pods: usize,
+    /// Pod counts by state name.
+    pub states: BTreeMap<String, usize>,
+    /// Mean of the measured pods.
+    pub mean: Option<Decimal>,
+    /// Baseline mean of the group's pods that have one.
+    #[serde(rename = "past")]
+    pub baseline: Option<Decimal>,
+    /// Canary pods above their cutoff.
+    #[serde(default)]
+    pub failing: usize,
+}
+
+/// One canary pod's result in a measurement.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PodMeasurement {
+    #[serde(flatten)]
+    pub sample: PodSample,
+    #[serde(rename = "past")]
+    pub baseline: Option<Decimal>,
+    /// The pod's cutoff: the highest of threshold, control group and baseline.
+    #[serde(rename = "line")]
+    pub cutoff: Option<Decimal>,
+    pub fails: Fails,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub capped: bool,
+}
+
+/// One evaluator's query results: current, and baseline if requested.
+#[derive(Clone, Copy, Debug)]
+pub struct EvaluatorResults<'a> {
+    pub current: &'a QueryResult,
+    pub baseline: Option<(Timestamp, &'a QueryResult)>,
+}
+
+impl GroupStats {
+    pub fn is_empty(&self) -> bool {
+        self.pods == 0
+    }
+
+    fn of<'a>(samples: impl Iterator<Item = &'a PodSample> + Clone, past: &[PodSample]) -> Self {
+        let mut states = BTreeMap::<String, usize>::new();
+        let mut pods = 0;
+        for sample in samples.clone() {
+            *states.entry(sample.state.name().to_owned()).or_default() += 1;
+            pods += 1;
+        }
+        let value = |sample: &PodSample| Some(sample.state.measured()?.value);
+        let measured = samples.clone().filter_map(value);
+        let uids = samples.map(|sample| &sample.uid).collect::<std::collections::BTreeSet<_>>();
+        let past = past.iter().filter(|sample| uids.contains(&sample.uid)).filter_map(value);
+        Self { pods, states, mean: Decimal::mean(measured), baseline: Decimal::mean(past), failing: 0 }
+    }
+
+    /// Counts of pods that lack an expected value, by state.
+    pub fn unknown(&self) -> impl Iterator<Item = (&str, usize)> {
+        const KNOWN: [&str; 4] = ["Measured", "Idle", "NotApplicable", "Gone"];
+        self.states.iter().map(|(name, n)| (name.as_str(), *n)).filter(|(name, _)| !KNOWN.contains(name))
+    }
+}
+
+impl Measurement {
+    /// Judges the query results.
+    pub fn new(
+        policy: &AnalysisPolicy,
+        evaluator: &dyn Evaluator,
+        question: &QuerySet,
+        expected: &ExpectedPods,
+        answers: EvaluatorResults<'_>,
+        server: &ServerTiming,
+    ) -> Self {
+        let rules = evaluator.rules();
+        let window = Window {
+            end: question.at,
+            lookback: policy.lookback,
+            interval: server.interval,
+            lag: policy.collection_lag,
+        };
+        let now = negate_if_below(read_samples(evaluator, expected, answers.current, &window), &rules);
+        let past = answers.baseline.map_or_else(Vec::new, |(at, answer)| {
+            negate_if_below(read_samples(evaluator, expected, answer, &Window { end: at, ..window }), &rules)
+        });
+        let judging = if rules.below {
+            EvaluatorRules { threshold: Decimal::ZERO.minus(rules.threshold), ..rules.clone() }
+        } else {
+            rules.clone()
+        };
+        let evidence = ComparisonSamples { current: &now, baseline: &past };
+        let comparison = Comparison::new(&judging, evidence);
+        let partial = !answers.current.warnings.is_empty();
+        let rule = AggregationRule { aggregation: policy.aggregation, percent: policy.percent };
+        let verdict = judge(rule, &comparison, evidence, partial);
+        let pods = pod_measurements(&comparison, &now, &rules);
+        let failing = pods.iter().filter(|pod| pod.fails == Fails::Yes).count();
+        let (shown, shown_past) = (negate_if_below(now, &rules), negate_if_below(past, &rules));
+        let tally = |group| GroupStats::of(shown.iter().filter(move |sample| sample.group == group), &shown_past);
+        let mut remarks = answers.current.warnings.clone();
+        remarks.extend(evaluator.remarks(expected, &SeriesIndex::new(answers.current)));
+        Self {
+            evaluator: evaluator.name(),
+            at: question.at,
+            lookback: policy.lookback,
+            outcome: MeasurementOutcome::Judged(verdict),
+            query: merge_queries(&question.queries),
+            threshold: rules.threshold,
+            canary: GroupStats { failing, ..tally(AnalysisGroup::Canary) },
+            control: if rules.margin.is_some() { tally(AnalysisGroup::Control) } else { GroupStats::default() },
+            pods,
+            remarks,
+        }
+    }
+
+    /// A measurement whose query failed.
+    pub fn error(
+        policy: &AnalysisPolicy,
+        evaluator: &dyn Evaluator,
+        question: &QuerySet,
+        message: String,
+        permanent: bool,
+    ) -> Self {
+        Self {
+            evaluator: evaluator.name(),
+            at: question.at,
+            lookback: policy.lookback,
+            outcome: MeasurementOutcome::Error { message, permanent },
+            query: merge_queries(&question.queries),
+            threshold: evaluator.rules().threshold,
+            canary: GroupStats::default(),
+            control: GroupStats::default(),
+            pods: Vec::new(),
+            remarks: Vec::new(),
+        }
+    }
+
+    /// A copy for the record, truncated to the worst pods.
+    pub fn for_record(&self) -> Self {
+        let mut kept = self.clone();
+        kept.pods.truncate(MAX_RECORDED_PODS);
+        kept
+    }
+
+    pub const fn verdict(&self) -> Option<&Verdict> {
+        match &self.outcome {
+            MeasurementOutcome::Judged(verdict) => Some(verdict),
+            MeasurementOutcome::Error { .. } => None,
+        }
+    }
+}
+
+/// Negates the samples of a `below` rule so that it can be judged as an `above` rule. Applying it twice restores them.
+fn negate_if_below(mut samples: Vec<PodSample>, rules: &EvaluatorRules) -> Vec<PodSample> {
+    if rules.below {
+        for sample in &mut samples {
+            negate(sample);
+        }
+    }
+    samples
+}
+
+fn negate(sample: &mut PodSample) {
+    if let SampleState::Measured(measured) = &mut sample.state {
+        measured.value = Decimal::ZERO.minus(measured.value);
+    }
+}
+
+fn pod_measurements(comparison: &Comparison<'_>, now: &[PodSample], rules: &EvaluatorRules) -> Vec<PodMeasurement> {
+    let back = |value: Decimal| if rules.below { Decimal::ZERO.minus(value) } else { value };
+    let judged = comparison.judged.iter().map(|pod| PodMeasurement {
+        sample: pod.sample.clone(),
+        baseline: pod.baseline.map(|past| back(past.value)),
+        cutoff: Some(back(pod.cutoff)),
+        fails: pod.fails,
+        capped: pod.capped,
+    });
+    let left = now
+        .iter()
+        .filter(|sample| {
+            sample.group == AnalysisGroup::Canary && sample.state.class() == super::sample::SampleClass::Excluded
+        })
+        .map(|sample| PodMeasurement {
+            sample: sample.clone(),
+            baseline: None,
+            cutoff: None,
+            fails: Fails::No,
+            capped: false,
+        });
+    let mut pods = judged.chain(left).collect::<Vec<_>>();
+    // Worst first: failing, then unknown, then by value and name.
+    let value = |pod: &PodMeasurement| pod.sample.state.measured().map(|measured| measured.value);
+    pods.sort_by(|a, b| (b.fails, value(b)).cmp(&(a.fails, value(a))).then_with(|| a.sample.name.cmp(&b.sample.name)));
+    if rules.below {
+        for pod in &mut pods {
+            negate(&mut pod.sample);
+        }
+    }
+    pods
+}
+
+/// Merges per-metric queries into one equivalent query that users can run themselves.
+fn merge_queries(queries: &[String]) -> String {
+    let parts = queries.iter().filter_map(|query| query.split_once('{')).collect::<Vec<_>>();
+    match parts.first() {
+        Some((_, rest))
+            if queries.len() > 1 && parts.len() == queries.len() && parts.iter().all(|(_, r)| r == rest) =>
+        {
+            let names = parts.iter().map(|(name, _)| *name).collect::<Vec<_>>().join("|");
+            format!("{{__name__=~\"{names}\",{rest}")
+        }
+        _ => queries.join("; "),
+    }
+}

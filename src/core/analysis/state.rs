@@ -1,0 +1,388 @@
+//! The analysis state machine: from measurements to a decision.
+//!
+//! A failure must repeat in non-overlapping windows, because overlapping ones share their noise: a measurement 2 s
+//! after a false failure confirmed it in 80 to 93 of 100 cases, one a full window later in 5. Errors and inconclusive
+//! results never count as a pass and never deny a revision.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::evaluator::{Evaluator, QuerySet};
+use super::gate::{ServerTiming, SettleGate, settle_time};
+use super::measurement::{Measurement, MeasurementOutcome};
+use super::policy::{AnalysisPolicy, OnInconclusive};
+use super::selector::SeriesSelector;
+use super::verdict::{InconclusiveReason, Verdict};
+use crate::core::backoff::Backoff;
+use crate::core::time::{after, elapsed};
+
+/// Consecutive errors before the analysis is inconclusive.
+pub const MAX_ERRORS: u32 = 4;
+
+/// The limit on consecutive errors bounds the delay.
+const QUERY_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::MAX };
+
+/// Minimum interval after an inconclusive measurement.
+const MIN_REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The analysis state of one step. Rebuilt by replaying the recorded measurements and resumes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AnalysisState {
+    /// When the step's pause ended.
+    pub began: Timestamp,
+    /// Measurements that changed the state, oldest first.
+    #[serde(rename = "looks")]
+    pub measurements: Vec<Measurement>,
+    /// By evaluator.
+    pub progress: BTreeMap<String, EvaluatorState>,
+    /// Time of the first measurement, where the timeout starts.
+    pub open_since: Option<Timestamp>,
+    /// Consecutive errors.
+    pub errors: u32,
+    /// Time of the last measurement, whatever its result.
+    pub last_at: Option<Timestamp>,
+}
+
+/// The state of one evaluator.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct EvaluatorState {
+    /// End times of the non-overlapping failed windows since the last pass.
+    pub failed: Vec<Timestamp>,
+    pub settled: Option<EvaluatorResult>,
+    /// Set if the last measurement was inconclusive or an error.
+    #[serde(rename = "doubt")]
+    pub undecided: Option<UndecidedReason>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum EvaluatorResult {
+    Passed,
+    Skipped,
+    Failed,
+}
+
+/// Why the last measurement gave no pass or fail.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum UndecidedReason {
+    Inconclusive(InconclusiveReason),
+    Error(String),
+    /// A permanent error, such as an invalid query or a missing permission.
+    #[serde(rename = "lasting")]
+    PermanentError(String),
+}
+
+impl fmt::Display for UndecidedReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Inconclusive(why) => why.fmt(f),
+            Self::Error(message) | Self::PermanentError(message) => write!(f, "query failed: {message}"),
+        }
+    }
+}
+
+/// The next action of the analysis.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum AnalysisAction {
+    /// Wait until `until`, or until the pods change if it is `None`.
+    Wait {
+        until: Option<Timestamp>,
+        why: AnalysisWait,
+    },
+    /// Query these evaluators, by index in the policy's list.
+    Query(Vec<usize>),
+    Conclude(AnalysisDecision),
+}
+
+/// What the analysis is waiting for.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(tag = "for", rename_all_fields = "camelCase")]
+pub enum AnalysisWait {
+    /// The settle gate, and the pod it waits for longest.
+    Gate { pod: Option<Box<str>> },
+    /// A second window that does not overlap the failed one.
+    #[serde(rename = "SecondLook")]
+    Confirmation { evaluator: String },
+    /// The interval after an inconclusive measurement.
+    #[serde(rename = "AnotherLook")]
+    Remeasure { evaluator: String, why: String },
+    /// The backoff after an error.
+    Retry { errors: u32, message: String },
+}
+
+/// The result of the analysis.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "decision", rename_all_fields = "camelCase")]
+pub enum AnalysisDecision {
+    /// Every evaluator passed or did not apply; `skipped` names the latter.
+    Pass { skipped: Vec<String> },
+    /// Enough windows failed: roll back and deny the revision.
+    Fail { evaluator: String },
+    /// No verdict; `action` comes from `--on-inconclusive`. The revision is not denied.
+    Inconclusive { evaluator: String, why: String, action: OnInconclusive },
+}
+
+impl AnalysisState {
+    pub const fn new(began: Timestamp) -> Self {
+        Self { began, measurements: Vec::new(), progress: BTreeMap::new(), open_since: None, errors: 0, last_at: None }
+    }
+
+    /// Handles a resume or takeover: keeps the measurements, and resets the timeout and the error count.
+    pub fn resumed(&mut self, at: Timestamp) {
+        self.began = self.began.max(at);
+        self.open_since = None;
+        self.errors = 0;
+        self.last_at = None;
+        for progress in self.progress.values_mut() {
+            progress.undecided = None;
+        }
+    }
+
+    /// Whether the measurement should be recorded. Repeats of the same error or inconclusive reason are not.
+    pub fn should_record(&self, measurement: &Measurement) -> bool {
+        let last = self.progress.get(&measurement.evaluator).and_then(|progress| progress.undecided.as_ref());
+        match &measurement.outcome {
+            MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => true,
+            MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {
+                !matches!(last, Some(UndecidedReason::Inconclusive(output)) if std::mem::discriminant(output) == std::mem::discriminant(why))
+            }
+            MeasurementOutcome::Error { .. } => {
+                !matches!(last, Some(UndecidedReason::Error(_) | UndecidedReason::PermanentError(_)))
+            }
+        }
+    }
+
+    /// Applies one round of measurements, one per queried evaluator.
+    pub fn apply_round(&mut self, policy: &AnalysisPolicy, evaluators: &[Box<dyn Evaluator>], round: Vec<Measurement>) {
+        let mut errors = false;
+        for measurement in round {
+            let needed = evaluators.iter().find(|evaluator| evaluator.name() == measurement.evaluator);
+            let needed = needed.map_or(policy.looks, |evaluator| evaluator.rules().required_failures);
+            errors |= matches!(measurement.outcome, MeasurementOutcome::Error { .. });
+            self.open_since = self.open_since.or(Some(measurement.at));
+            self.last_at = self.last_at.max(Some(measurement.at));
+            let news = self.should_record(&measurement);
+            self.progress.entry(measurement.evaluator.clone()).or_default().apply(&measurement, needed);
+            if news {
+                self.measurements.push(measurement);
+            }
+        }
+        self.errors = if errors { self.errors + 1 } else { 0 };
+    }
+
+    /// The next action. `evaluators` are the policy's, in order.
+    pub fn next(
+        &self,
+        policy: &AnalysisPolicy,
+        evaluators: &[Box<dyn Evaluator>],
+        server: &ServerTiming,
+        gate: &SettleGate,
+        now: Timestamp,
+    ) -> AnalysisAction {
+        let names = evaluators.iter().map(|evaluator| evaluator.name()).collect::<Vec<_>>();
+        let settled = |name: &String| self.progress.get(name).and_then(|progress| progress.settled);
+        if let Some(evaluator) = names.iter().find(|name| settled(name) == Some(EvaluatorResult::Failed)) {
+            return AnalysisAction::Conclude(AnalysisDecision::Fail { evaluator: evaluator.clone() });
+        }
+        let open = names.iter().enumerate().filter(|(_, name)| settled(name).is_none()).collect::<Vec<_>>();
+        if open.is_empty() {
+            let skipped =
+                names.iter().filter(|name| settled(name) == Some(EvaluatorResult::Skipped)).cloned().collect();
+            return AnalysisAction::Conclude(AnalysisDecision::Pass { skipped });
+        }
+        if let Some((name, doubt @ UndecidedReason::PermanentError(_))) = self.worst_undecided(&open) {
+            return AnalysisAction::Conclude(self.inconclusive(policy, name, doubt.to_string()));
+        }
+        if let Some((name, UndecidedReason::Error(message))) = self.worst_undecided(&open)
+            && self.errors >= MAX_ERRORS
+        {
+            let why = format!("query failed {MAX_ERRORS} times in a row: {message}");
+            return AnalysisAction::Conclude(self.inconclusive(policy, name, why));
+        }
+        if let Some(last) = self.last_at
+            && self.errors > 0
+        {
+            let retry = after(last, QUERY_BACKOFF.delay(self.errors - 1));
+            if now < retry {
+                let message = self.worst_undecided(&open).map(|(_, doubt)| doubt.to_string()).unwrap_or_default();
+                return AnalysisAction::Wait {
+                    until: Some(retry),
+                    why: AnalysisWait::Retry { errors: self.errors, message },
+                };
+            }
+        }
+        if !gate.is_open(now) {
+            return self.next_while_closed(policy, server, gate, &open, now);
+        }
+        self.next_while_open(policy, server, &open, now)
+    }
+
+    /// The next action while the gate is closed: wait, or time out if the pods never settle.
+    fn next_while_closed(
+        &self,
+        policy: &AnalysisPolicy,
+        server: &ServerTiming,
+        gate: &SettleGate,
+        open: &[(usize, &String)],
+        now: Timestamp,
+    ) -> AnalysisAction {
+        let deadline = self.deadline(policy, server, open);
+        let pod = gate.last.as_ref().map(|(pod, _)| pod.clone());
+        if now >= deadline {
+            let name = open.first().map(|(_, name)| (*name).clone()).unwrap_or_default();
+            let pod = pod.unwrap_or_default();
+            let why = format!("timed out waiting for pod {pod} to settle: it must stay at target, running and ready");
+            return AnalysisAction::Conclude(self.inconclusive(policy, &name, why));
+        }
+        let until = Some(gate.opens.map_or(deadline, |opens| opens.min(deadline)));
+        AnalysisAction::Wait { until, why: AnalysisWait::Gate { pod } }
+    }
+
+    fn next_while_open(
+        &self,
+        policy: &AnalysisPolicy,
+        server: &ServerTiming,
+        open: &[(usize, &String)],
+        now: Timestamp,
+    ) -> AnalysisAction {
+        let mut due = Vec::new();
+        let mut earliest: Option<(Timestamp, AnalysisWait)> = None;
+        for (place, name) in open {
+            let (at, why) = self.due(policy, server, name);
+            if now >= at {
+                due.push(*place);
+            } else if earliest.as_ref().is_none_or(|(first, _)| at < *first) {
+                earliest = Some((at, why));
+            }
+        }
+        let deadline = self.deadline(policy, server, open);
+        let asked = self.last_at.is_some() && self.open_since.is_some();
+        if asked
+            && now >= deadline
+            && let Some((name, doubt)) = self.worst_undecided(open)
+        {
+            return AnalysisAction::Conclude(self.inconclusive(policy, name, doubt.to_string()));
+        }
+        match earliest {
+            Some((until, why)) if due.is_empty() => AnalysisAction::Wait { until: Some(until), why },
+            Some(_) | None => AnalysisAction::Query(due),
+        }
+    }
+
+    /// When this evaluator's next measurement is due.
+    fn due(&self, policy: &AnalysisPolicy, server: &ServerTiming, name: &str) -> (Timestamp, AnalysisWait) {
+        let progress = self.progress.get(name);
+        let second = progress.and_then(|progress| progress.failed.last()).map(|failed| after(*failed, policy.lookback));
+        let doubt = progress.and_then(|progress| progress.undecided.as_ref());
+        // Wait a full window after a value above the threshold that cannot be compared. Frequent retries would
+        // eventually pass on noise.
+        let pace = match doubt {
+            Some(UndecidedReason::Inconclusive(
+                InconclusiveReason::NoControl { .. } | InconclusiveReason::ControlAlsoRose,
+            )) => policy.lookback,
+            Some(_) | None => server.interval.max(MIN_REPEAT_INTERVAL),
+        };
+        let repeat = self.last_at.map(|last| after(last, pace));
+        match (second, repeat.filter(|_| doubt.is_some())) {
+            (Some(second), repeat) if repeat.is_none_or(|repeat| repeat <= second) => {
+                (second, AnalysisWait::Confirmation { evaluator: name.to_owned() })
+            }
+            (_, Some(repeat)) => {
+                let why = doubt.map(UndecidedReason::to_string).unwrap_or_default();
+                (repeat, AnalysisWait::Remeasure { evaluator: name.to_owned(), why })
+            }
+            (_, None) => (Timestamp::MIN, AnalysisWait::Gate { pod: None }),
+        }
+    }
+
+    /// The deadline: the timeout counts from when the first measurement, or a confirming one, became possible.
+    fn deadline(&self, policy: &AnalysisPolicy, server: &ServerTiming, open: &[(usize, &String)]) -> Timestamp {
+        let start = self.open_since.unwrap_or_else(|| after(self.began, settle_time(policy, server)));
+        let second = open
+            .iter()
+            .filter_map(|(_, name)| self.progress.get(*name)?.failed.last())
+            .map(|failed| after(*failed, policy.lookback));
+        after(second.fold(start, Timestamp::max), policy.analysis_timeout)
+    }
+
+    /// The worst problem among undecided evaluators: permanent error, then transient error, then inconclusive.
+    fn worst_undecided<'a>(&'a self, open: &[(usize, &'a String)]) -> Option<(&'a String, &'a UndecidedReason)> {
+        let warnings = open.iter().filter_map(|(_, name)| Some((*name, self.progress.get(*name)?.undecided.as_ref()?)));
+        warnings.min_by_key(|(_, doubt)| match doubt {
+            UndecidedReason::PermanentError(_) => 0,
+            UndecidedReason::Error(_) => 1,
+            UndecidedReason::Inconclusive(_) => 2,
+        })
+    }
+
+    #[expect(clippy::unused_self, reason = "a method like the other decision steps")]
+    fn inconclusive(&self, policy: &AnalysisPolicy, evaluator: &str, why: String) -> AnalysisDecision {
+        AnalysisDecision::Inconclusive { evaluator: evaluator.to_owned(), why, action: policy.on_inconclusive }
+    }
+
+    /// How long the analysis has been running.
+    pub fn age(&self, now: Timestamp) -> Duration {
+        elapsed(self.began, now)
+    }
+}
+
+impl EvaluatorState {
+    fn apply(&mut self, measurement: &Measurement, needed: u8) {
+        self.undecided = None;
+        match &measurement.outcome {
+            // Earlier failures did not repeat, so they were noise.
+            MeasurementOutcome::Judged(Verdict::Pass) => {
+                self.failed.clear();
+                self.settled = Some(EvaluatorResult::Passed);
+            }
+            MeasurementOutcome::Judged(Verdict::Skipped) => self.settled = Some(EvaluatorResult::Skipped),
+            MeasurementOutcome::Judged(Verdict::Fail) => {
+                let disjoint =
+                    self.failed.last().is_none_or(|last| elapsed(*last, measurement.at) >= measurement.lookback);
+                if disjoint {
+                    self.failed.push(measurement.at);
+                }
+                if self.failed.len() >= usize::from(needed) {
+                    self.settled = Some(EvaluatorResult::Failed);
+                }
+            }
+            MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {
+                self.undecided = Some(UndecidedReason::Inconclusive(why.clone()))
+            }
+            MeasurementOutcome::Error { message, permanent: false } => {
+                self.undecided = Some(UndecidedReason::Error(message.clone()))
+            }
+            MeasurementOutcome::Error { message, permanent: true } => {
+                self.undecided = Some(UndecidedReason::PermanentError(message.clone()))
+            }
+        }
+    }
+}
+
+/// The queries of one round: a current set per selected evaluator, and a baseline set if its rules are relative.
+/// Evaluators that read only pod status get an empty set.
+pub fn build_queries(
+    evaluators: &[Box<dyn Evaluator>],
+    asked: &[usize],
+    selector: &SeriesSelector<'_>,
+    now: Timestamp,
+    before: Option<Timestamp>,
+) -> Vec<QuerySet> {
+    let mut out = Vec::new();
+    for evaluator in asked.iter().filter_map(|place| evaluators.get(*place)) {
+        let queries = evaluator.queries(selector);
+        let question = QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false };
+        if let Some(before) = before.filter(|_| evaluator.rules().margin.is_some() && !question.queries.is_empty()) {
+            out.push(QuerySet { at: before, is_baseline: true, ..question.clone() });
+        }
+        out.push(question);
+    }
+    out
+}

@@ -1,0 +1,181 @@
+//! Availability of the selected pods' workloads, for `--max-unavailable`.
+
+use std::collections::BTreeMap;
+
+use super::objects::{ControllerRef, TargetPod};
+use crate::core::model::pod::PodUid;
+
+/// Counts of pods that are or will soon be unavailable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct UnavailablePods {
+    /// Desired replicas that are not ready.
+    pub missing: usize,
+    /// Evictions in flight.
+    pub in_flight: usize,
+    /// Evictions in flight whose pod is still ready, and so not counted in `missing`.
+    pub in_flight_ready: usize,
+}
+
+impl UnavailablePods {
+    /// Whether one more eviction may start within `max_unavailable`. Evicting an unready pod costs no availability.
+    pub const fn allows(self, is_ready: bool, max_unavailable: usize) -> bool {
+        self.in_flight < max_unavailable && (!is_ready || self.missing + self.in_flight_ready < max_unavailable)
+    }
+
+    /// Counts one more eviction in flight.
+    pub fn add(&mut self, is_ready: bool) {
+        self.in_flight += 1;
+        self.in_flight_ready += usize::from(is_ready);
+    }
+}
+
+/// One pod of a workload.
+#[derive(Debug)]
+struct TrackedPod {
+    name: Box<str>,
+    is_ready: bool,
+    /// Neither terminating nor terminated.
+    is_active: bool,
+    has_node: bool,
+    unschedulable: Option<Box<str>>,
+}
+
+/// The pods of one workload.
+#[derive(Debug, Default)]
+struct WorkloadPods {
+    pods: BTreeMap<PodUid, TrackedPod>,
+    /// The workload's desired replicas, if known.
+    desired: Option<usize>,
+    /// The highest number of ready pods observed.
+    peak_ready: usize,
+}
+
+impl WorkloadPods {
+    fn ready(&self) -> usize {
+        self.pods.values().filter(|pod| pod.is_ready).count()
+    }
+
+    /// Updates the counts after a pod change.
+    fn update_counts(&mut self) {
+        let ready = self.ready();
+        self.peak_ready = self.peak_ready.max(ready);
+        // The workload may have scaled up since it was read.
+        self.desired = self.desired.map(|wanted| wanted.max(ready));
+    }
+
+    /// The desired replicas, or the peak ready count if they are unknown.
+    fn expected(&self) -> usize {
+        self.desired.unwrap_or(self.peak_ready)
+    }
+
+    /// Whether every replacement pod exists and is scheduled or unschedulable.
+    fn is_scheduled(&self) -> bool {
+        let staying = self.pods.values().filter(|pod| pod.is_active);
+        let placed = staying.filter(|pod| pod.has_node || pod.unschedulable.is_some());
+        placed.count() >= self.expected()
+    }
+}
+
+/// Pod readiness in the workloads that own the selected pods.
+#[derive(Debug, Default)]
+pub struct Availability {
+    workloads: BTreeMap<ControllerRef, WorkloadPods>,
+}
+
+impl Availability {
+    /// Replaces the state with a full list. Only workloads that own an `is_chosen` pod are tracked.
+    pub fn replace(&mut self, pods: &[TargetPod], is_chosen: impl Fn(&PodUid) -> bool) {
+        for controller in pods.iter().filter(|pod| is_chosen(&pod.target.uid)).filter_map(|pod| pod.controller.clone())
+        {
+            self.workloads.entry(controller).or_default();
+        }
+        self.workloads.values_mut().for_each(|group| group.pods.clear());
+        for pod in pods {
+            self.insert(pod);
+        }
+        self.workloads.values_mut().for_each(WorkloadPods::update_counts);
+    }
+
+    pub fn update(&mut self, pod: &TargetPod) {
+        if let Some(group) = self.insert(pod) {
+            group.update_counts();
+        }
+    }
+
+    fn insert(&mut self, pod: &TargetPod) -> Option<&mut WorkloadPods> {
+        let group = self.workloads.get_mut(pod.controller.as_ref()?)?;
+        let is_active = pod.deleting_at.is_none() && pod.terminated.is_none();
+        let member = TrackedPod {
+            name: pod.target.name.clone(),
+            is_ready: pod.ready && is_active,
+            is_active,
+            has_node: pod.node.is_some(),
+            unschedulable: pod.unschedulable.clone(),
+        };
+        group.pods.insert(pod.target.uid.clone(), member);
+        Some(group)
+    }
+
+    pub fn remove(&mut self, uid: &PodUid) {
+        for group in self.workloads.values_mut() {
+            group.pods.remove(uid);
+        }
+    }
+
+    /// The tracked workloads.
+    pub fn controllers(&self) -> impl Iterator<Item = &ControllerRef> {
+        self.workloads.keys()
+    }
+
+    /// Sets a workload's desired replicas; `None` if they cannot be read.
+    pub fn set_desired(&mut self, controller: &ControllerRef, wanted: Option<usize>) {
+        if let Some(group) = self.workloads.get_mut(controller) {
+            group.desired = wanted;
+        }
+    }
+
+    /// The ready and the expected pod count.
+    pub fn ready_and_expected(&self) -> (usize, usize) {
+        self.workloads.values().fold((0, 0), |(ready, all), group| (ready + group.ready(), all + group.expected()))
+    }
+
+    /// Desired replicas that are not ready. A surplus in one workload does not offset a shortage in another.
+    pub fn missing(&self) -> usize {
+        self.workloads.values().map(|group| group.expected().saturating_sub(group.ready())).sum()
+    }
+
+    /// Whether every replacement pod exists and is scheduled or unschedulable.
+    pub fn is_scheduled(&self) -> bool {
+        self.workloads.values().all(WorkloadPods::is_scheduled)
+    }
+
+    /// A message for each unschedulable pod, with the scheduler's reason.
+    pub fn unschedulable(&self) -> impl Iterator<Item = String> {
+        let pods = self.workloads.values().flat_map(|group| group.pods.values()).filter(|pod| pod.is_active);
+        pods.filter_map(|pod| Some(format!("cannot schedule {}: {}", pod.name, pod.unschedulable.as_deref()?)))
+    }
+
+    /// `None` if no tracked workload replaces the pod.
+    fn readiness(&self, uid: &PodUid) -> Option<bool> {
+        self.workloads.values().find_map(|group| group.pods.get(uid)).map(|pod| pod.is_ready)
+    }
+
+    pub fn is_ready(&self, uid: &PodUid) -> bool {
+        self.readiness(uid) == Some(true)
+    }
+
+    /// Whether evicting the pod reduces availability. A pod that is not replaced counts until it is gone.
+    pub fn reduces_availability(&self, uid: &PodUid) -> bool {
+        self.readiness(uid) != Some(false)
+    }
+
+    /// The unavailable counts while these pods are being evicted.
+    pub fn unavailable<'a>(&self, leaving: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
+        let mut away = UnavailablePods { missing: self.missing(), ..UnavailablePods::default() };
+        leaving.for_each(|uid| away.add(self.reduces_availability(uid)));
+        away
+    }
+}
+
+#[cfg(test)]
+mod tests;

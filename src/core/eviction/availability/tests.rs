@@ -1,0 +1,189 @@
+//! Example and property tests for `--max-unavailable`.
+
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::core::eviction::objects::Target;
+use crate::core::eviction::tests::harness;
+
+impl Availability {
+    /// Whether `uid` may be evicted while `leaving` are in flight.
+    fn may_leave(&self, uid: &PodUid, leaving: &BTreeSet<PodUid>, most: usize) -> bool {
+        self.unavailable(leaving.iter()).allows(self.reduces_availability(uid), most)
+    }
+}
+
+fn keeper(name: &str) -> ControllerRef {
+    ControllerRef::Other(name.into())
+}
+
+fn pod(number: usize, ready: bool) -> TargetPod {
+    let name = format!("web-{number}");
+    let target = Target { name: name.as_str().into(), uid: PodUid::new(&name) };
+    TargetPod { target, controller: Some(keeper("web")), ready, ..harness::pod(&[]) }
+}
+
+fn uid(number: usize) -> PodUid {
+    PodUid::new(&format!("web-{number}"))
+}
+
+fn leaving(numbers: &[usize]) -> BTreeSet<PodUid> {
+    numbers.iter().map(|number| uid(*number)).collect()
+}
+
+#[test]
+fn a_pod_without_a_replacement_counts_until_it_is_gone() {
+    for keeper in [Some(keeper("web")), None] {
+        let mut availability = Availability::default();
+        let pods = [0, 1, 2].map(|number| TargetPod { controller: keeper.clone(), ..pod(number, true) });
+        availability.replace(&pods, |_| true);
+        assert!(!availability.may_leave(&uid(1), &leaving(&[0]), 1), "{keeper:?}");
+        availability.remove(&uid(0));
+        assert_eq!(availability.may_leave(&uid(1), &leaving(&[]), 1), keeper.is_none());
+    }
+}
+
+#[test]
+fn desired_replicas_override_the_peak_ready_count() {
+    let mut availability = Availability::default();
+    availability.replace(&[pod(0, true), pod(1, true), pod(2, false)], |_| true);
+    assert!(availability.may_leave(&uid(0), &leaving(&[]), 1), "the peak ready count is two");
+    availability.set_desired(&keeper("web"), Some(4));
+    assert!(!availability.may_leave(&uid(0), &leaving(&[]), 2));
+    assert!(availability.may_leave(&uid(0), &leaving(&[]), 3));
+    assert!(availability.may_leave(&uid(2), &leaving(&[]), 1), "an unready pod is already unavailable");
+    availability.set_desired(&keeper("web"), Some(2));
+    assert!(availability.may_leave(&uid(0), &leaving(&[]), 1), "it was scaled down");
+}
+
+#[test]
+fn pods_of_other_workloads_are_ignored() {
+    let mut availability = Availability::default();
+    let stranger = TargetPod { controller: Some(keeper("other")), ..pod(9, true) };
+    availability.replace(&[pod(0, true), stranger.clone()], |chosen| *chosen == uid(0));
+    availability.update(&stranger);
+    assert_eq!((availability.ready_and_expected(), availability.controllers().count()), ((1, 1), 1));
+}
+
+/// A workload has a surge pod during its rollout.
+#[test]
+fn a_surplus_does_not_offset_another_workloads_shortage() {
+    let mut availability = Availability::default();
+    let of = |name: &str, number, ready| TargetPod { controller: Some(keeper(name)), ..pod(number, ready) };
+    availability.replace(&[of("a", 0, true), of("a", 1, true), of("b", 2, true), of("b", 3, false)], |_| true);
+    availability.set_desired(&keeper("a"), Some(1));
+    availability.set_desired(&keeper("b"), Some(2));
+    assert_eq!(availability.missing(), 1);
+    assert!(!availability.may_leave(&uid(2), &leaving(&[]), 1));
+    availability.set_desired(&keeper("b"), Some(0));
+    assert!(availability.may_leave(&uid(0), &leaving(&[]), 1), "the other one was deleted");
+}
+
+#[derive(Clone, Copy, Debug)]
+enum AvailabilityEvent {
+    /// Start as many evictions as allowed.
+    EvictionsStarted,
+    /// An evicted pod starts terminating.
+    Deleted(usize),
+    Gone(usize),
+    /// The controller creates a missing pod.
+    Created,
+    Ready(usize),
+}
+
+fn happens() -> impl Strategy<Value = AvailabilityEvent> {
+    prop_oneof![
+        Just(AvailabilityEvent::EvictionsStarted),
+        (0..9usize).prop_map(AvailabilityEvent::Deleted),
+        (0..9usize).prop_map(AvailabilityEvent::Gone),
+        Just(AvailabilityEvent::Created),
+        (0..9usize).prop_map(AvailabilityEvent::Ready),
+    ]
+}
+
+/// A workload whose pods are being evicted.
+struct AvailabilityModel {
+    crowd: Availability,
+    pods: Vec<TargetPod>,
+    leaving: BTreeSet<PodUid>,
+    replicas: usize,
+    created: usize,
+}
+
+impl AvailabilityModel {
+    fn evicting_index(&self, index: usize) -> Option<usize> {
+        let uid = self.leaving.iter().nth(index % self.leaving.len().max(1))?;
+        self.pods.iter().position(|pod| pod.target.uid == *uid)
+    }
+
+    fn apply(&mut self, event: AvailabilityEvent, most: usize) {
+        match event {
+            AvailabilityEvent::EvictionsStarted => {
+                for pod in &self.pods {
+                    let uid = &pod.target.uid;
+                    if !self.leaving.contains(uid) && self.crowd.may_leave(uid, &self.leaving, most) {
+                        self.leaving.insert(uid.clone());
+                    }
+                }
+            }
+            AvailabilityEvent::Deleted(index) => {
+                if let Some(place) = self.evicting_index(index) {
+                    self.pods[place].deleting_at = Some(jiff::Timestamp::UNIX_EPOCH);
+                    self.crowd.update(&self.pods[place]);
+                }
+            }
+            AvailabilityEvent::Gone(index) => {
+                if let Some(place) = self.evicting_index(index).filter(|place| self.pods[*place].deleting_at.is_some())
+                {
+                    let pod = self.pods.remove(place);
+                    self.crowd.remove(&pod.target.uid);
+                    self.leaving.remove(&pod.target.uid);
+                }
+            }
+            AvailabilityEvent::Created if self.pods.len() < self.replicas => {
+                self.pods.push(pod(self.created, false));
+                self.created += 1;
+            }
+            AvailabilityEvent::Created => {}
+            AvailabilityEvent::Ready(index) => {
+                let count = self.pods.len().max(1);
+                if let Some(pod) = self.pods.get_mut(index % count) {
+                    pod.ready = true;
+                    self.crowd.update(pod);
+                }
+            }
+        }
+    }
+
+    /// Ready pods that are not being evicted.
+    fn staying(&self) -> usize {
+        let stays = |pod: &&TargetPod| pod.ready && !self.leaving.contains(&pod.target.uid);
+        self.pods.iter().filter(stays).count()
+    }
+}
+
+proptest! {
+    /// From any initial state, evictions never push unavailability beyond the limit.
+    #[test]
+    fn max_unavailable_is_never_exceeded(
+        begin in proptest::collection::vec(any::<bool>(), 1..9),
+        most in 1..4usize,
+        story in proptest::collection::vec(happens(), 0..80),
+    ) {
+        let pods = begin.iter().enumerate().map(|(number, ready)| pod(number, *ready)).collect::<Vec<_>>();
+        let replicas = begin.len();
+        let mut crowd = Availability::default();
+        crowd.replace(&pods, |_| true);
+        crowd.set_desired(&keeper("web"), Some(replicas));
+        let mut story_of = AvailabilityModel { crowd, pods, leaving: BTreeSet::new(), replicas, created: replicas };
+        for event in story {
+            let before = story_of.staying();
+            story_of.apply(event, most);
+            let after = story_of.staying();
+            prop_assert!(after >= before.min(replicas.saturating_sub(most)), "{before} -> {after} after {event:?}");
+            prop_assert!(story_of.leaving.len() <= most);
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! A cache of the selected pods and their `EvictionRequest`s and `Eviction`s.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+
+use super::objects::{EvictionView, PodPresence, RequestView, Target, TargetPod};
+use crate::core::model::pod::PodUid;
+
+/// The observed objects, by target pod UID.
+#[derive(Clone, Debug, Default)]
+pub struct EvictionCache {
+    pods: BTreeMap<PodUid, CachedTargetPod>,
+    requests: BTreeMap<PodUid, Vec<RequestView>>,
+    evictions: BTreeMap<PodUid, Vec<EvictionView>>,
+    /// UIDs of deleted objects, so that a late write response cannot restore them.
+    deleted: BTreeSet<Box<str>>,
+    /// UIDs known only from write responses. A list that lacks them may predate them.
+    unlisted: BTreeSet<Box<str>>,
+}
+
+#[derive(Clone, Debug)]
+struct CachedTargetPod {
+    presence: PodPresence,
+    /// When the pod terminated.
+    terminated_at: Option<Timestamp>,
+}
+
+/// The observed state for one pod.
+#[derive(Clone, Copy, Debug)]
+pub struct EvictionObservation<'a> {
+    pub now: Timestamp,
+    pub pod: &'a PodPresence,
+    /// When the pod terminated; `None` while it runs.
+    pub terminated_at: Option<Timestamp>,
+    pub requests: &'a [RequestView],
+    pub evictions: &'a [EvictionView],
+    /// The whole cache, needed to number new `Eviction`s.
+    pub cache: &'a EvictionCache,
+}
+
+impl EvictionCache {
+    /// Adds or updates a pod, ignoring stale versions.
+    pub fn update_pod(&mut self, pod: TargetPod, now: Timestamp) {
+        let uid = pod.target.uid.clone();
+        let known = self.pods.get(&uid);
+        let is_old = known.is_some_and(|known| match &known.presence {
+            PodPresence::Present(last) => is_older(&pod.version, &last.version),
+            PodPresence::Gone => true,
+        });
+        if is_old {
+            return;
+        }
+        let ended = pod.terminated.as_ref().map(|ended| ended_at(&pod, ended.at, now));
+        let terminated_at = known.and_then(|known| known.terminated_at).or(ended);
+        self.pods.insert(uid, CachedTargetPod { presence: PodPresence::Present(Box::new(pod)), terminated_at });
+    }
+
+    /// Marks a pod as gone.
+    pub fn remove_pod(&mut self, uid: &PodUid, now: Timestamp) {
+        let known = self.pods.get(uid);
+        let terminated_at = known.and_then(|known| known.terminated_at).or_else(|| {
+            let last = known.and_then(|known| known.presence.pod());
+            Some(last.map_or(now, |pod| ended_at(pod, None, now)))
+        });
+        self.pods.insert(uid.clone(), CachedTargetPod { presence: PodPresence::Gone, terminated_at });
+    }
+
+    /// Stores a request from a write response.
+    pub fn store_written_request(&mut self, request: RequestView) {
+        let uid = request.uid.clone();
+        let is_new = !self.requests().any(|known| known.uid == uid);
+        self.update_request(request);
+        if is_new {
+            self.unlisted.insert(uid);
+        }
+    }
+
+    /// Stores an `Eviction` from a write response.
+    pub fn store_written_eviction(&mut self, eviction: EvictionView) {
+        let uid = eviction.uid.clone();
+        let is_new = !self.evictions().any(|known| known.uid == uid);
+        self.update_eviction(eviction);
+        if is_new {
+            self.unlisted.insert(uid);
+        }
+    }
+
+    pub fn update_request(&mut self, request: RequestView) {
+        self.unlisted.remove(&request.uid);
+        if !self.deleted.contains(&request.uid) {
+            let list = self.requests.entry(request.target.uid.clone()).or_default();
+            upsert(list, request, |request| (&request.uid, &request.version));
+        }
+    }
+
+    pub fn update_eviction(&mut self, eviction: EvictionView) {
+        self.unlisted.remove(&eviction.uid);
+        if !self.deleted.contains(&eviction.uid) {
+            let list = self.evictions.entry(eviction.target.uid.clone()).or_default();
+            upsert(list, eviction, |eviction| (&eviction.uid, &eviction.version));
+        }
+    }
+
+    /// Removes a deleted `EvictionRequest` or `Eviction`. Returns its target pod's UID if it was cached.
+    pub fn mark_deleted(&mut self, uid: &str) -> Option<PodUid> {
+        self.deleted.insert(uid.into());
+        self.drop_object(uid)
+    }
+
+    /// Whether this object's deletion was observed.
+    pub(super) fn was_deleted(&self, uid: &str) -> bool {
+        self.deleted.contains(uid)
+    }
+
+    /// Handles a cached object that a list lacks.
+    fn remove_unlisted(&mut self, uid: &str) {
+        if self.unlisted.contains(uid) {
+            // If it is newer than the list, the watch delivers it again.
+            self.drop_object(uid);
+        } else {
+            self.mark_deleted(uid);
+        }
+    }
+
+    fn drop_object(&mut self, uid: &str) -> Option<PodUid> {
+        let requests = self.requests().map(|request| (&request.uid, &request.target.uid));
+        let evictions = self.evictions().map(|eviction| (&eviction.uid, &eviction.target.uid));
+        let pod = requests.chain(evictions).find(|(known, _)| &***known == uid).map(|(_, pod)| pod.clone())?;
+        self.requests.entry(pod.clone()).or_default().retain(|request| &*request.uid != uid);
+        self.evictions.entry(pod.clone()).or_default().retain(|eviction| &*eviction.uid != uid);
+        Some(pod)
+    }
+
+    /// Replaces the requests with a full list.
+    pub fn replace_requests(&mut self, requests: Vec<RequestView>) {
+        let there = requests.iter().map(|request| request.uid.clone()).collect::<BTreeSet<_>>();
+        let known = self.requests.values().flatten().map(|request| request.uid.clone());
+        let gone = known.filter(|uid| !there.contains(uid)).collect::<Vec<_>>();
+        for uid in &gone {
+            self.remove_unlisted(uid);
+        }
+        for request in requests {
+            self.update_request(request);
+        }
+    }
+
+    /// Replaces the `Eviction`s with a full list.
+    pub fn replace_evictions(&mut self, evictions: Vec<EvictionView>) {
+        let there = evictions.iter().map(|eviction| eviction.uid.clone()).collect::<BTreeSet<_>>();
+        let known = self.evictions.values().flatten().map(|eviction| eviction.uid.clone());
+        let gone = known.filter(|uid| !there.contains(uid)).collect::<Vec<_>>();
+        for uid in &gone {
+            self.remove_unlisted(uid);
+        }
+        for eviction in evictions {
+            self.update_eviction(eviction);
+        }
+    }
+
+    /// The number of deleted objects. Used to give a recreated object a new UID.
+    pub(super) fn deletions(&self) -> usize {
+        self.deleted.len()
+    }
+
+    pub fn observe(&self, target: &Target, now: Timestamp) -> EvictionObservation<'_> {
+        let known = self.pods.get(&target.uid);
+        EvictionObservation {
+            now,
+            pod: known.map_or(&PodPresence::Gone, |known| &known.presence),
+            terminated_at: known.and_then(|known| known.terminated_at),
+            requests: self.requests.get(&target.uid).map_or(&[], Vec::as_slice),
+            evictions: self.evictions.get(&target.uid).map_or(&[], Vec::as_slice),
+            cache: self,
+        }
+    }
+
+    pub fn requests(&self) -> impl Iterator<Item = &RequestView> {
+        self.requests.values().flatten()
+    }
+
+    pub fn evictions(&self) -> impl Iterator<Item = &EvictionView> {
+        self.evictions.values().flatten()
+    }
+}
+
+/// Inserts or replaces an object, unless a newer version is cached.
+fn upsert<T>(list: &mut Vec<T>, object: T, key: impl Fn(&T) -> (&Box<str>, &Box<str>)) {
+    let place = list.iter().position(|known| key(known).0 == key(&object).0);
+    match place {
+        Some(place) if is_older(key(&object).1, key(&list[place]).1) => {}
+        Some(place) => list[place] = object,
+        None => list.push(object),
+    }
+}
+
+/// Compares resourceVersions of one object. They are numeric on every server that serves these kinds.
+fn is_older(version: &str, than: &str) -> bool {
+    match (version.parse::<u64>(), than.parse::<u64>()) {
+        (Ok(version), Ok(than)) => version < than,
+        _ => false,
+    }
+}
+
+/// The later of the last container's exit and the end of the grace period; `now` if that is unknown or in the future.
+fn ended_at(pod: &TargetPod, containers: Option<Timestamp>, now: Timestamp) -> Timestamp {
+    let latest = containers.into_iter().chain(pod.deleting_at).max();
+    latest.filter(|at| *at <= now).unwrap_or(now)
+}

@@ -1,0 +1,82 @@
+//! Name, labels and owner references of an `Eviction`, as the evictionrequest-controller sets them.
+
+use std::collections::BTreeMap;
+
+use super::cache::{EvictionCache, EvictionObservation};
+use super::objects::{EvictionView, Owner, RequestView, Target};
+use super::order::in_order;
+use super::write::EvictionMetadata;
+
+const REQUESTER: &str = "requester";
+const RESPONDER: &str = "responder";
+const BOTH: &str = "requester-responder";
+
+/// Maximum length of an object name.
+const MAX_NAME_LEN: usize = 253;
+
+/// The metadata of a new `Eviction` for this pod.
+pub fn new_metadata(target: &Target, seen: &EvictionObservation<'_>) -> EvictionMetadata {
+    EvictionMetadata {
+        name: next_name(&target.name, seen.cache),
+        target: target.clone(),
+        labels: labels(seen, None),
+        owners: owners(seen.requests, &[]),
+    }
+}
+
+/// The desired metadata of an existing `Eviction`; `None` if it is up to date.
+pub fn updated_metadata(eviction: &EvictionView, seen: &EvictionObservation<'_>) -> Option<EvictionMetadata> {
+    let labels = labels(seen, Some(eviction));
+    let owners = owners(seen.requests, &eviction.owners);
+    let own = |value: &String| [REQUESTER, BOTH].contains(&value.as_str());
+    let stale = eviction.labels.iter().any(|(key, value)| own(value) && labels.get(key) != Some(value));
+    let missing = labels.iter().any(|(key, value)| eviction.labels.get(key) != Some(value));
+    if !stale && !missing && owners.len() == eviction.owners.len() {
+        return None;
+    }
+    Some(EvictionMetadata { name: eviction.name.clone(), target: eviction.target.clone(), labels, owners })
+}
+
+/// One label per requester and responder. Once the pod is gone, the responders are read from the existing labels.
+fn labels(seen: &EvictionObservation<'_>, eviction: Option<&EvictionView>) -> BTreeMap<String, String> {
+    let responders = match (seen.pod.pod(), eviction) {
+        (Some(pod), _) => in_order(&pod.responders).into_iter().map(|responder| responder.name.into()).collect(),
+        (None, Some(eviction)) => {
+            let are_responders =
+                eviction.labels.iter().filter(|(_, value)| [RESPONDER, BOTH].contains(&value.as_str()));
+            are_responders.map(|(name, _)| name.clone()).collect::<Vec<String>>()
+        }
+        (None, None) => Vec::new(),
+    };
+    let mut labels: BTreeMap<String, String> =
+        seen.requests.iter().map(|request| (request.requester.to_string(), REQUESTER.to_owned())).collect();
+    for name in responders {
+        labels.entry(name).and_modify(|value| BOTH.clone_into(value)).or_insert_with(|| RESPONDER.to_owned());
+    }
+    labels
+}
+
+/// Adds missing owners. Removing them is left to the garbage collector.
+fn owners(requests: &[RequestView], had: &[Owner]) -> Vec<Owner> {
+    let mut owners = had.to_vec();
+    for request in requests.iter().filter(|request| !request.deleting) {
+        if !owners.iter().any(|owner| owner.uid == request.uid) {
+            owners.push(Owner { name: request.name.clone(), uid: request.uid.clone() });
+        }
+    }
+    owners
+}
+
+/// `pod-N-POD`, with `N` above that of every `Eviction` of this name pattern in the namespace, whatever its target.
+fn next_name(pod: &str, world: &EvictionCache) -> Box<str> {
+    let name = |number: u64| {
+        let whole = format!("pod-{number}-{pod}");
+        whole[..whole.len().min(MAX_NAME_LEN)].trim_end_matches(['-', '.']).to_owned()
+    };
+    let number = |taken: &str| {
+        let number = taken.strip_prefix("pod-")?.split('-').next()?.parse::<u64>().ok()?;
+        (name(number) == taken).then_some(number)
+    };
+    let last = world.evictions().filter_map(|eviction| number(&eviction.name)).max().unwrap_or(0);
+    name(last + 1).into()
+}

@@ -1,0 +1,94 @@
+//! Warnings for evictions whose replacement pods would lose a run's values.
+
+use std::fmt::Write as _;
+
+use crate::core::journal::{Record, RunStarted, Stage};
+use crate::core::lease::operator_of;
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, Resources, contains_values};
+use crate::core::model::workload::WorkloadView;
+use crate::core::status::{LeaseHolder, command};
+
+/// The run whose values the pods should have: the active run unless it is rolling back, or else the last validated one.
+pub fn effective_run(record: &Record) -> Option<&RunStarted> {
+    let unfinished = record.run.as_ref().filter(|run| match run.stage {
+        Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => true,
+        Stage::RollingBack { .. } | Stage::Ended { .. } => false,
+    });
+    unfinished.map(|run| &run.started).or_else(|| record.validated().map(|run| run.started))
+}
+
+/// Describes the values that replacement pods get instead of the target, such as `app: requests.memory 32Mi, no
+/// limits.cpu`. `None` if they get the target.
+pub fn replacement_differences(
+    workload: &WorkloadView,
+    record: &Record,
+    target: &ContainerResources,
+) -> Option<String> {
+    let mut new_pod = workload.template.clone();
+    for (name, given) in record.new_pod_overrides().into_iter().flatten() {
+        new_pod.entry(name.clone()).and_modify(|block| *block = block.overlaid(given));
+    }
+    if contains_values(&new_pod, target) {
+        return None;
+    }
+    let mut out = String::new();
+    for (name, wanted) in target {
+        let has = new_pod.get(name).copied().unwrap_or_default();
+        let changes = wanted.changes_from(&has);
+        if !changes.is_empty() {
+            let gap = if out.is_empty() { "" } else { "; " };
+            let _ = write!(out, "{gap}{name}: {}", describe_differences(&changes, &has));
+        }
+    }
+    Some(out)
+}
+
+fn describe_differences(changes: &Resources, has: &Resources) -> String {
+    let word = |(key, _)| match has.get(key) {
+        Some(value) => format!("{key} {}", key.display(value)),
+        None => format!("no {key}"),
+    };
+    changes.present().map(word).collect::<Vec<_>>().join(", ")
+}
+
+fn is_at_target(pod: &PodView, target: &ContainerResources) -> bool {
+    let one = super::objects::Target { name: pod.name.clone(), uid: pod.uid.clone() };
+    super::selection::off_target(vec![one], std::slice::from_ref(pod), target).is_empty()
+}
+
+/// The warnings to show before evicting these pods.
+pub fn warnings(workload: &WorkloadView, record: &Record, operator: &LeaseHolder, pods: &[PodView]) -> Vec<String> {
+    let reference = &workload.reference;
+    let mut out = Vec::new();
+    if let (Some(run), LeaseHolder::Held { identity, expired_age: None, .. }) = (record.active(), operator) {
+        let who = operator_of(identity);
+        out.push(format!(
+            "Run {} by {who} is active on {reference} and must wait for the replacement pods.",
+            run.started.run
+        ));
+    }
+    // Pods that were replaced or changed since then have no values to lose.
+    let has_values = |started: &&RunStarted| pods.iter().any(|pod| is_at_target(pod, &started.target));
+    let Some(started) = effective_run(record).filter(has_values) else { return out };
+    let Some(new_pod) = replacement_differences(workload, record, &started.target) else { return out };
+    let lost = match (record.active(), operator.is_alive()) {
+        (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
+        (Some(_), false) => {
+            let resume = command("resume", reference);
+            format!(
+                "replacement pods lose the values of run {}, which was interrupted; `{resume}` reapplies them.",
+                started.run
+            )
+        }
+        (None, _) => {
+            let export = command("export", reference);
+            format!("replacement pods lose the validated values of run {}. `{export}` keeps them.", started.run)
+        }
+    };
+    out.push(format!("The template of {reference} has {new_pod}: {lost}"));
+    out
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,111 @@
+//! Tests of the warnings about replacement pods that lose a run's values.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use rstest::rstest;
+
+use super::*;
+use crate::core::journal::{Append, CompactedHistory, Entry, SCHEMA};
+use crate::core::model::policy::Policy;
+use crate::core::model::revision::Revision;
+use crate::core::persist::Persist;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::testing::{containers, pod, run_started, workload};
+
+const fn ended(ending: RunOutcome) -> Entry {
+    Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() }
+}
+
+fn started(run: u32, values: &str, persist: Persist) -> Entry {
+    Entry::RunStarted(Box::new(RunStarted {
+        run,
+        revision: Revision::try_from(run.to_string().repeat(64)).unwrap(),
+        target: containers(&[("app", values)]),
+        policy: Policy { persist, ..Policy::default() },
+        ..run_started()
+    }))
+}
+
+fn record(entries: Vec<Entry>) -> Record {
+    let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries };
+    Record::replay(CompactedHistory::default(), [append]).unwrap()
+}
+
+fn held(expired_age: Option<Duration>) -> LeaseHolder {
+    LeaseHolder::Held { identity: "ana@laptop:17:ab".into(), since: None, renewed: None, expired_age }
+}
+
+const VALIDATED: RunOutcome = RunOutcome::ValidatedWithoutPersistence;
+
+fn undone() -> RunOutcome {
+    RunOutcome::RolledBack { cause: Cause::WorkloadGone { message: String::new() } }
+}
+
+#[rstest]
+#[case::no_run(vec![], None)]
+#[case::validated(vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED)], Some(1))]
+#[case::active(vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None)], Some(2))]
+#[case::undone(vec![started(1, "requests.cpu=1", Persist::None), ended(undone())], None)]
+#[case::the_one_before(
+    vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None), ended(undone())],
+    Some(1)
+)]
+fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] want: Option<u32>) {
+    assert_eq!(effective_run(&record(entries)).map(|run| run.run), want);
+}
+
+#[rstest]
+#[case::lost(
+    "requests.memory=32Mi",
+    Persist::None,
+    true,
+    LeaseHolder::Vacant,
+    "The template of deployment/api has app: requests.memory 32Mi, no \
+    limits.cpu: replacement pods lose the validated values of run 1. `kubectl kapr export deployment/api -n shop` keeps them."
+)]
+#[case::carried("requests.memory=64Mi,limits.cpu=1", Persist::None, true, LeaseHolder::Vacant, "")]
+#[case::given("requests.memory=32Mi", Persist::Pods, true, LeaseHolder::Vacant, "")]
+#[case::interrupted(
+    "requests.memory=32Mi,limits.cpu=1",
+    Persist::None,
+    false,
+    held(Some(Duration::from_secs(99))),
+    "The template of deployment/api \
+    has app: requests.memory 32Mi: replacement pods lose the values of run 1, which was interrupted; `kubectl kapr resume \
+    deployment/api -n shop` reapplies them."
+)]
+#[case::active(
+    "requests.memory=32Mi,limits.cpu=1",
+    Persist::None,
+    false,
+    held(None),
+    "Run 1 by ana@laptop is active on \
+    deployment/api and must wait for the replacement pods. The template of deployment/api has app: requests.memory 32Mi: replacement pods get the \
+    values only when the run resizes them."
+)]
+fn warning_text(
+    #[case] template: &str,
+    #[case] persist: Persist,
+    #[case] is_over: bool,
+    #[case] operator: LeaseHolder,
+    #[case] want: &str,
+) {
+    let mut entries = vec![started(1, "requests.memory=64Mi,limits.cpu=1", persist)];
+    if is_over {
+        let waits = persist == Persist::Pods;
+        entries.push(ended(if waits { RunOutcome::ValidatedAwaitingPersistence } else { VALIDATED }));
+    }
+    let pods = [pod(&[("app", "requests.memory=64Mi,limits.cpu=1")])];
+    assert_eq!(warnings(&workload(template), &record(entries), &operator, &pods).join(" "), want);
+}
+
+#[test]
+fn pods_without_the_values_of_the_run_lose_nothing() {
+    let record = record(vec![started(1, "requests.memory=80Mi", Persist::None), ended(VALIDATED)]);
+    let [newer, proven] = ["requests.memory=96Mi", "requests.memory=80Mi"].map(|values| pod(&[("app", values)]));
+    let output =
+        |pods: &[PodView]| warnings(&workload("requests.memory=96Mi"), &record, &LeaseHolder::Vacant, pods).len();
+    assert_eq!([output(&[]), output(std::slice::from_ref(&newer)), output(&[newer, proven])], [0, 0, 1]);
+}

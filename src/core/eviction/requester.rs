@@ -1,0 +1,373 @@
+//! The requester's state machine for one pod, including the controller writes that kapr makes in drive mode.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use sha2::{Digest, Sha256};
+
+use super::cache::EvictionObservation;
+use super::controller;
+use super::evictor::{EvictResponse, Evictor};
+use super::objects::{Driver, Intent, PodPresence, RequestView, Target};
+use super::outcome::PodEvictionOutcome;
+use super::status::EvictionAttempts;
+use super::write::{EvictionAction, EvictionObjectRef, NewRequest, Write};
+use crate::core::time::{after, elapsed};
+
+/// kapr's value of `spec.requester`.
+pub const REQUESTER: &str = "kapr.dev/cli";
+
+/// Field managers in drive mode. Each role needs its own, because server-side apply removes the fields that a manager
+/// set earlier and now omits.
+pub const CONTROLLER_MANAGER: &str = "kapr-evictionrequest-controller";
+pub const EVICTOR_MANAGER: &str = "kapr-imperative-evictor";
+
+/// Timeout for the controllers to report a terminated pod as evicted.
+const EVICTED_STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Timeout for a terminated pod's object to be deleted. Finalizers can hold it indefinitely.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Timeout for a withdrawal to reach the active responder.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The desired state of the pod's eviction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DesiredEviction {
+    /// Waiting for other pods to be evicted first.
+    Queued,
+    Evict,
+    /// The eviction is being withdrawn.
+    Withdraw {
+        reason: String,
+        since: Timestamp,
+    },
+    Finished(PodEvictionOutcome),
+}
+
+/// The eviction of one selected pod.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PodEviction {
+    pub target: Target,
+    /// Name of our `EvictionRequest`. It depends only on the pod and the operator, so a restarted process finds it.
+    pub request_name: Box<str>,
+    pub desired: DesiredEviction,
+    pub attempts: Option<EvictionAttempts>,
+    evictor: Evictor,
+    /// Set in drive mode: the other drivers' writes at the time we started.
+    driving: Option<BTreeSet<Driver>>,
+    /// UID of our request once observed. If that request disappears, the eviction was withdrawn externally.
+    request_uid: Option<Box<str>>,
+    /// UID of the request we tried to delete. A new process may since have created another with the same name.
+    deleted_request_uid: Option<Box<str>>,
+}
+
+/// The result of one reconcile: the new state and the next action.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EvictionStep {
+    pub eviction: PodEviction,
+    pub next: EvictionAction,
+    /// The field manager that took over driving from us.
+    pub yielded_to: Option<Box<str>>,
+}
+
+impl PodEviction {
+    pub fn new(target: Target, operator: &str) -> Self {
+        let request = request_name(&target, operator);
+        let evictor = Evictor::default();
+        Self {
+            target,
+            request_name: request,
+            desired: DesiredEviction::Queued,
+            attempts: None,
+            evictor,
+            driving: None,
+            request_uid: None,
+            deleted_request_uid: None,
+        }
+    }
+
+    pub const fn is_finished(&self) -> bool {
+        matches!(self.desired, DesiredEviction::Finished(_))
+    }
+
+    /// Whether the eviction has started and not finished.
+    pub const fn is_in_flight(&self) -> bool {
+        matches!(self.desired, DesiredEviction::Evict | DesiredEviction::Withdraw { .. })
+    }
+
+    /// Starts the eviction.
+    #[must_use]
+    pub fn start(self) -> Self {
+        Self { desired: DesiredEviction::Evict, ..self }
+    }
+
+    /// Requeues the pod, unless it is already terminating or terminated.
+    #[must_use]
+    pub fn requeue(self, seen: &EvictionObservation<'_>) -> Self {
+        let is_untouched = seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_none() && pod.terminated.is_none());
+        if self.desired == DesiredEviction::Evict && is_untouched {
+            Self { desired: DesiredEviction::Queued, ..self }
+        } else {
+            self
+        }
+    }
+
+    /// Starts acting as the controllers for this pod.
+    #[must_use]
+    pub fn drive(self, seen: &EvictionObservation<'_>) -> Self {
+        Self { driving: Some(other_drivers(seen)), ..self }
+    }
+
+    /// Stops acting as the controllers.
+    #[must_use]
+    pub fn stop_driving(self) -> Self {
+        Self { driving: None, ..self }
+    }
+
+    /// Withdraws the eviction, unless it is already withdrawn or finished.
+    #[must_use]
+    pub fn withdraw(self, why: &str, now: Timestamp) -> Self {
+        match self.desired {
+            DesiredEviction::Queued | DesiredEviction::Evict => {
+                Self { desired: DesiredEviction::Withdraw { reason: why.to_owned(), since: now }, ..self }
+            }
+            DesiredEviction::Withdraw { .. } | DesiredEviction::Finished(_) => self,
+        }
+    }
+
+    /// Handles an admission denial of a write. A denied withdrawal is final.
+    #[must_use]
+    pub fn on_denied(self, message: &str, now: Timestamp) -> Self {
+        if let DesiredEviction::Withdraw { reason, .. } = &self.desired {
+            let message = format!("{reason}; the withdrawal was denied: {message}");
+            return Self { desired: DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message }), ..self };
+        }
+        self.withdraw(message, now)
+    }
+
+    /// Handles the response of the eviction subresource.
+    #[must_use]
+    pub fn on_evict_response(self, answer: &EvictResponse, seen: &EvictionObservation<'_>) -> Self {
+        if let EvictResponse::Denied { message } = answer {
+            return self.withdraw(message, seen.now);
+        }
+        Self { evictor: self.evictor.on_response(&self.target, answer, seen), ..self }
+    }
+
+    /// Reconciles the observed state and returns the next action.
+    pub fn reconcile(mut self, seen: &EvictionObservation<'_>) -> EvictionStep {
+        self.attempts = EvictionAttempts::of(self.attempts, seen);
+        self.evictor = self.evictor.observe(seen);
+        let mut yielded_to = None;
+        if let Some(known) = &self.driving
+            && let Some(other) = other_drivers(seen).into_iter().find(|driver| !known.contains(driver))
+        {
+            self.driving = None;
+            yielded_to = Some(other.manager);
+        }
+        let own = seen.requests.iter().find(|request| request.name == self.request_name);
+        let next = match self.desired.clone() {
+            DesiredEviction::Queued => EvictionAction::nothing(),
+            DesiredEviction::Finished(_) => self.clean_up(own, seen),
+            DesiredEviction::Evict => self.reconcile_evict(own, seen),
+            DesiredEviction::Withdraw { reason, since } => self.reconcile_withdraw(own, &reason, since, seen),
+        };
+        EvictionStep { eviction: self, next, yielded_to }
+    }
+
+    fn reconcile_evict(&mut self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> EvictionAction {
+        if seen.pod.is_terminated() {
+            return self.await_deletion(own, seen);
+        }
+        if self.is_withdrawn_externally(own, seen) {
+            let why = "its eviction request was withdrawn externally".to_owned();
+            self.desired = DesiredEviction::Withdraw { reason: why.clone(), since: seen.now };
+            return self.reconcile_withdraw(own, &why, seen.now, seen);
+        }
+        let Some(own) = own else {
+            let (name, target) = (self.request_name.clone(), self.target.clone());
+            return EvictionAction::write(Write::CreateRequest(NewRequest {
+                name,
+                target,
+                requester: REQUESTER.into(),
+            }));
+        };
+        if own.deleting {
+            // An earlier process was deleting it. Wait, then create a new one.
+            return EvictionAction::nothing();
+        }
+        if own.intent == Intent::Withdrawn {
+            return set_intent(own, Intent::Eviction);
+        }
+        self.request_uid = Some(own.uid.clone());
+        if let Some(message) = invalid_reason(own, seen) {
+            self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
+            return self.delete_own_request(own);
+        }
+        self.next_driver_write(seen)
+    }
+
+    /// Whether our request was deleted or withdrawn externally. That is how users stop an eviction, so it is not
+    /// recreated.
+    fn is_withdrawn_externally(&self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> bool {
+        let Some(asked) = &self.request_uid else { return false };
+        match own {
+            Some(own) => own.uid == *asked && !own.wants_eviction(),
+            None => seen.cache.was_deleted(asked),
+        }
+    }
+
+    /// Waits for a terminated pod to be reported as evicted and for its object to be deleted.
+    fn await_deletion(&mut self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> EvictionAction {
+        let over_at = seen.terminated_at.unwrap_or(seen.now);
+        let since = elapsed(over_at, seen.now);
+        let is_reported = controller::relevant(seen.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
+        if !is_reported && since < EVICTED_STATUS_TIMEOUT {
+            return self
+                .next_driver_write(seen)
+                .or(|| EvictionAction::wait_until(after(over_at, EVICTED_STATUS_TIMEOUT)));
+        }
+        let fate = match seen.pod {
+            PodPresence::Gone => PodEvictionOutcome::Evicted,
+            PodPresence::Present(pod) if pod.deleting_at.is_none() => {
+                let phase = pod.terminated.as_ref().map_or("ended", |ended| ended.phase);
+                PodEvictionOutcome::Terminated { message: format!("it had already terminated ({phase})") }
+            }
+            PodPresence::Present(_) if since < DELETION_TIMEOUT => {
+                return self
+                    .next_driver_write(seen)
+                    .or(|| EvictionAction::wait_until(after(over_at, DELETION_TIMEOUT)));
+            }
+            PodPresence::Present(pod) => {
+                let held = if pod.has_finalizers { "it has finalizers" } else { "it has not been deleted yet" };
+                PodEvictionOutcome::Terminated {
+                    message: format!("its containers have terminated, but the pod still exists: {held}"),
+                }
+            }
+        };
+        let last = self.next_driver_write(seen);
+        if last.write.is_some() {
+            return last;
+        }
+        self.desired = DesiredEviction::Finished(fate);
+        own.map_or(EvictionAction::nothing(), |own| self.delete_own_request(own))
+    }
+
+    /// Withdraws the request, waits for the responders to be canceled, then deletes the request.
+    fn reconcile_withdraw(
+        &mut self,
+        own: Option<&RequestView>,
+        why: &str,
+        since: Timestamp,
+        seen: &EvictionObservation<'_>,
+    ) -> EvictionAction {
+        let is_leaving = self.evictor.was_accepted || seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_some());
+        let fate = match seen.pod {
+            PodPresence::Gone => PodEvictionOutcome::Evicted,
+            PodPresence::Present(pod) if is_leaving => PodEvictionOutcome::Terminating { deadline: pod.deleting_at },
+            PodPresence::Present(_) => PodEvictionOutcome::NotEvicted { message: why.to_owned() },
+        };
+        let Some(own) = own.filter(|own| !own.deleting) else {
+            // Try to cancel the active responder before the garbage collector deletes the Eviction.
+            let canceled = self.cancel(seen);
+            if canceled.write.is_none() {
+                self.desired = DesiredEviction::Finished(fate);
+            }
+            return canceled;
+        };
+        let is_evicted = seen.evictions.iter().any(|eviction| eviction.conditions.is_evicted());
+        if own.intent == Intent::Eviction && !is_evicted {
+            return set_intent(own, Intent::Withdrawn);
+        }
+        let others_want = seen.requests.iter().any(RequestView::wants_eviction);
+        let is_acknowledged = own.conditions.is_final() && own.observed_generation == Some(own.generation);
+        let not_started = seen.evictions.is_empty();
+        if !is_evicted
+            && !others_want
+            && !is_acknowledged
+            && !not_started
+            && elapsed(since, seen.now) < WITHDRAWAL_TIMEOUT
+        {
+            let next =
+                if self.driving.is_some() { controller::next(&self.target, seen) } else { EvictionAction::nothing() };
+            return next.or(|| EvictionAction::wait_until(after(since, WITHDRAWAL_TIMEOUT)));
+        }
+        self.desired = DesiredEviction::Finished(fate);
+        self.delete_own_request(own)
+    }
+
+    /// In drive mode, cancels the active responder once no requester wants the eviction.
+    fn cancel(&self, seen: &EvictionObservation<'_>) -> EvictionAction {
+        if self.driving.is_none() || seen.requests.iter().any(RequestView::wants_eviction) {
+            return EvictionAction::nothing();
+        }
+        let next = controller::next(&self.target, seen);
+        if matches!(next.write, Some(Write::UpdateStatus { .. })) { next } else { EvictionAction::nothing() }
+    }
+
+    fn delete_own_request(&mut self, own: &RequestView) -> EvictionAction {
+        self.deleted_request_uid = Some(own.uid.clone());
+        delete_request(own)
+    }
+
+    /// In drive mode, updates labels and the other requesters' status after our request is gone. Activating the next
+    /// responder is left to the remaining requesters.
+    fn clean_up(&self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> EvictionAction {
+        // Retry a failed deletion.
+        if let Some(own) = own.filter(|own| !own.deleting && self.deleted_request_uid.as_ref() == Some(&own.uid)) {
+            return delete_request(own);
+        }
+        if self.driving.is_none() || own.is_some() || seen.requests.is_empty() {
+            return EvictionAction::nothing();
+        }
+        let next = controller::next(&self.target, seen);
+        match next.write {
+            Some(Write::UpdateMetadata { .. } | Write::UpdateRequestStatus { .. }) => next,
+            _ => EvictionAction::nothing(),
+        }
+    }
+
+    /// The controllers' next write in drive mode. The evictor goes first, because its final report saves the controller
+    /// an interim status update.
+    fn next_driver_write(&self, seen: &EvictionObservation<'_>) -> EvictionAction {
+        if self.driving.is_none() {
+            return EvictionAction::nothing();
+        }
+        self.evictor.next(&self.target, seen).or(|| controller::next(&self.target, seen))
+    }
+}
+
+/// Sets the intent without a resourceVersion precondition, since only the requester writes it.
+fn set_intent(own: &RequestView, intent: Intent) -> EvictionAction {
+    EvictionAction::write(Write::SetIntent { request: EvictionObjectRef { version: None, ..own.into() }, intent })
+}
+
+fn delete_request(own: &RequestView) -> EvictionAction {
+    EvictionAction::write(Write::DeleteRequest { request: EvictionObjectRef { version: None, ..own.into() } })
+}
+
+/// The reason the controllers will never evict this pod. After any other `Failed` reason they create a new `Eviction`.
+fn invalid_reason(own: &RequestView, seen: &EvictionObservation<'_>) -> Option<String> {
+    let failed =
+        own.conditions.failed.as_ref().filter(|failed| failed.is_true && &*failed.reason == "EvictionInvalid")?;
+    let is_current = own.observed_generation == Some(own.generation);
+    let none_active = seen.evictions.iter().all(super::objects::EvictionView::is_final);
+    (is_current && none_active).then(|| failed.message.to_string())
+}
+
+/// The field managers, other than kapr's, that have driven this pod's evictions.
+pub fn other_drivers(seen: &EvictionObservation<'_>) -> BTreeSet<Driver> {
+    let all = seen.evictions.iter().flat_map(|eviction| &eviction.drivers);
+    all.filter(|driver| ![CONTROLLER_MANAGER, EVICTOR_MANAGER].contains(&&*driver.manager)).cloned().collect()
+}
+
+/// `kapr-POD-HASH`, unique per pod and operator.
+fn request_name(target: &Target, operator: &str) -> Box<str> {
+    let digest = Sha256::digest(format!("{operator}\n{}", target.uid));
+    let hash = digest.iter().take(4).fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
+    // Names are limited to 253 characters. The hash keeps truncated names distinct.
+    let name = target.name[..target.name.len().min(200)].trim_end_matches(['-', '.']);
+    format!("kapr-{name}-{hash}").into()
+}

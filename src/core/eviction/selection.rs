@@ -1,0 +1,109 @@
+//! Selection of the pods to evict.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::objects::{RequestView, Target, TargetPod};
+use super::requester::{PodEviction, REQUESTER};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::ContainerResources;
+use crate::core::time::elapsed;
+
+/// Requests left by earlier processes of this operator whose target is not in `pods`.
+pub fn orphaned_requests<'a>(
+    requests: &'a [RequestView],
+    pods: &'a [TargetPod],
+    operator: &'a str,
+) -> impl Iterator<Item = &'a RequestView> {
+    requests.iter().filter(move |request| {
+        let is_ours = &*request.requester == REQUESTER
+            && PodEviction::new(request.target.clone(), operator).request_name == request.name;
+        is_ours && !pods.iter().any(|pod| pod.target.uid == request.target.uid)
+    })
+}
+
+/// Maximum age at which an orphaned request takes precedence over a new pod with the same name.
+const RESUME_WINDOW: Duration = Duration::from_hours(1);
+
+/// Pod names resolved to targets.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ResolvedPodNames {
+    pub targets: Vec<Target>,
+    /// Targets of a recently interrupted eviction whose name now belongs to a new pod. The new pod is not evicted
+    /// unless the user asks again.
+    pub replaced: Vec<Target>,
+}
+
+/// Resolves pod names, or returns those that were not found. The name of a deleted pod still resolves if an interrupted
+/// eviction targeted it.
+pub fn by_name(
+    names: &[String],
+    pods: &[TargetPod],
+    requests: &[RequestView],
+    operator: &str,
+    now: Timestamp,
+) -> Result<ResolvedPodNames, Vec<String>> {
+    let (mut missing, mut named) = (Vec::new(), ResolvedPodNames::default());
+    for name in names {
+        let there = pods.iter().map(|pod| &pod.target).find(|target| *target.name == **name);
+        let left = orphaned_requests(requests, pods, operator)
+            .filter(|request| there.is_none() || elapsed(request.created_at, now) < RESUME_WINDOW);
+        let mut left = left.map(|request| &request.target);
+        let list = if there.is_some() { &mut named.replaced } else { &mut named.targets };
+        match (left.find(|target| *target.name == **name), there) {
+            (Some(target), _) if list.contains(target) => {}
+            (Some(target), _) => list.push(target.clone()),
+            (None, Some(target)) if named.targets.contains(target) => {}
+            (None, Some(target)) => named.targets.push(target.clone()),
+            (None, None) => missing.push(name.clone()),
+        }
+    }
+    if missing.is_empty() { Ok(named) } else { Err(missing) }
+}
+
+/// All pods that have not terminated. Unready pods come first, since evicting them costs no availability.
+pub fn all(pods: &[TargetPod]) -> Vec<Target> {
+    let mut pods = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
+    pods.sort_by_key(|pod| (pod.ready, pod.target.name.clone()));
+    pods.into_iter().map(|pod| pod.target.clone()).collect()
+}
+
+/// The targets whose spec resources differ from the recommendation.
+pub fn off_target(targets: Vec<Target>, pods: &[PodView], recommendation: &ContainerResources) -> Vec<Target> {
+    let is_off = |pod: &PodView| {
+        recommendation.iter().any(|(name, wanted)| {
+            pod.containers.get(name).is_some_and(|container| !wanted.changes_from(&container.desired).is_empty())
+        })
+    };
+    let off = pods.iter().filter(|pod| is_off(pod)).map(|pod| &pod.uid).collect::<Vec<_>>();
+    targets.into_iter().filter(|target| off.contains(&&target.uid)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::eviction::tests::harness::{EvictionHarness, pod, target};
+    use crate::core::model::pod::PodUid;
+    use crate::core::time::after;
+
+    /// A new pod has the name of the evicted one.
+    #[test]
+    fn a_name_resolves_to_an_interrupted_eviction_for_an_hour() {
+        let play = EvictionHarness::begin(&[]);
+        let requests = play.cache.requests().cloned().collect::<Vec<_>>();
+        let mut successor = pod(&[]);
+        successor.target.uid = PodUid::new("successor");
+        let name = |pods: &[TargetPod], hours: u64| {
+            let now = after(play.now, Duration::from_hours(hours));
+            by_name(&["web".to_owned()], pods, &requests, "me@here", now)
+        };
+        let pods = [successor];
+        assert_eq!(name(&pods, 0), Ok(ResolvedPodNames { targets: Vec::new(), replaced: vec![target()] }));
+        assert_eq!(
+            name(&pods, 2),
+            Ok(ResolvedPodNames { targets: vec![pods[0].target.clone()], replaced: Vec::new() })
+        );
+        assert_eq!(name(&[], 2), Ok(ResolvedPodNames { targets: vec![target()], replaced: Vec::new() }));
+    }
+}

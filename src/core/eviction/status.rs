@@ -1,0 +1,116 @@
+//! The displayed status of a pod's eviction, which is the same in every mode.
+
+use jiff::Timestamp;
+
+use super::cache::EvictionObservation;
+use super::controller;
+use super::event::{Blocked, BudgetView, PodEvent, PodState};
+use super::evictor::{attempts, backoff_after};
+use super::objects::{EvictionView, PodPresence, ResponderView};
+use super::order::EVICTOR;
+use super::outcome::PodEvictionOutcome;
+use super::requester::{DesiredEviction, PodEviction};
+use crate::core::time::after;
+
+/// Rejected eviction attempts, parsed from the evictor's status message.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EvictionAttempts {
+    pub count: u32,
+    pub message: Box<str>,
+    /// When the first rejection was observed.
+    since: Timestamp,
+    /// When the count last changed. Heartbeats do not update it.
+    last: Timestamp,
+}
+
+impl EvictionAttempts {
+    /// Updates the count from the observed state. A briefly empty evictor message does not reset it.
+    pub fn of(before: Option<Self>, seen: &EvictionObservation<'_>) -> Option<Self> {
+        let entry = evictor(seen)?;
+        let Some(count) = attempts(&entry.message) else { return before.filter(|_| entry.message.is_empty()) };
+        if let Some(before) = before.as_ref().filter(|before| before.count == count) {
+            return Some(before.clone());
+        }
+        let since = before.map_or(seen.now, |before| before.since);
+        Some(Self { count, message: entry.message.clone(), since, last: entry.heartbeat_at.unwrap_or(seen.now) })
+    }
+}
+
+/// The evictor's status entry while it is active.
+fn evictor<'a>(seen: &EvictionObservation<'a>) -> Option<&'a ResponderView> {
+    let open = seen.evictions.iter().filter(|eviction| !eviction.is_final());
+    open.filter_map(EvictionView::active).find(|responder| &*responder.name == EVICTOR)
+}
+
+/// The pod's status event. `since` is carried over from `last` while the state is unchanged.
+pub fn pod_event(
+    case: &PodEviction,
+    seen: &EvictionObservation<'_>,
+    budgets: &[BudgetView],
+    last: Option<&PodEvent>,
+) -> PodEvent {
+    let state = state(case, seen);
+    let since = last.filter(|last| last.state == state).map_or(seen.now, |last| last.since);
+    let eviction = controller::relevant(seen.evictions);
+    // Keep the last responder status after the objects are garbage collected.
+    let responders = match (eviction, last) {
+        (None, Some(last)) if case.is_finished() => last.responders.clone(),
+        (eviction, _) => eviction.map(|eviction| eviction.responders.clone()).unwrap_or_default(),
+    };
+    let blocked = case.attempts.as_ref().filter(|_| state == PodState::Blocked).map(|tries| Blocked {
+        attempts: tries.count,
+        since: tries.since,
+        next_try: after(tries.last, backoff_after(tries.count)),
+        message: tries.message.split_once("): ").map_or(&*tries.message, |(_, words)| words).to_owned(),
+        budgets: budgets.to_vec(),
+        by_unhealthy_pod_policy: is_blocked_while_unhealthy(seen, budgets, last),
+    });
+    let node = seen.pod.pod().and_then(|pod| pod.node.clone()).or_else(|| last.and_then(|last| last.node.clone()));
+    let message = match &case.desired {
+        DesiredEviction::Finished(fate) => fate.message(),
+        DesiredEviction::Withdraw { reason, .. } if state == PodState::Withdrawing => reason.clone(),
+        DesiredEviction::Queued | DesiredEviction::Evict | DesiredEviction::Withdraw { .. } => String::new(),
+    };
+    let (name, uid) = (case.target.name.clone(), case.target.uid.clone());
+    PodEvent { name, uid, node, state, since, responders, blocked, message }
+}
+
+/// Stays true while the pod is blocked, because a crash-looping pod is ready for moments.
+fn is_blocked_while_unhealthy(seen: &EvictionObservation<'_>, budgets: &[BudgetView], last: Option<&PodEvent>) -> bool {
+    let [budget] = budgets else { return false };
+    let was_blocked =
+        last.and_then(|last| last.blocked.as_ref()).is_some_and(|blocked| blocked.by_unhealthy_pod_policy);
+    let is_unready = seen.pod.pod().is_some_and(|pod| !pod.ready);
+    was_blocked && !budget.always_allows_unhealthy || is_unready && budget.blocks_unhealthy()
+}
+
+fn state(case: &PodEviction, seen: &EvictionObservation<'_>) -> PodState {
+    match &case.desired {
+        DesiredEviction::Queued => return PodState::Queued,
+        // A deletion cannot be withdrawn.
+        DesiredEviction::Withdraw { .. } if seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_some()) => {
+            return PodState::Terminating;
+        }
+        DesiredEviction::Withdraw { .. } => return PodState::Withdrawing,
+        DesiredEviction::Finished(PodEvictionOutcome::Evicted | PodEvictionOutcome::Terminated { .. }) => {
+            return PodState::Evicted;
+        }
+        DesiredEviction::Finished(PodEvictionOutcome::Terminating { .. }) => return PodState::Terminating,
+        DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { .. } | PodEvictionOutcome::Refused { .. }) => {
+            return PodState::Stays;
+        }
+        DesiredEviction::Evict => {}
+    }
+    let is_ending = match seen.pod {
+        PodPresence::Gone => true,
+        PodPresence::Present(pod) => pod.deleting_at.is_some() || pod.terminated.is_some(),
+    };
+    let active = seen.evictions.iter().filter(|eviction| !eviction.is_final()).find_map(EvictionView::active);
+    match active {
+        _ if is_ending => PodState::Terminating,
+        None => PodState::Requested,
+        Some(active) if &*active.name != EVICTOR => PodState::Responding,
+        Some(_) if case.attempts.is_some() => PodState::Blocked,
+        Some(_) => PodState::Evicting,
+    }
+}

@@ -1,0 +1,96 @@
+//! The API server's validation of driver writes (`pkg/apis/lifecycle/validation` in 1.37). Panics where it returns 422.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::core::eviction::cache::EvictionCache;
+use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
+use crate::core::eviction::objects::{EvictionView, ResponderState, ResponderView};
+use crate::core::eviction::write::{EvictionStatusPatch, ResponderReport, TargetResponderPatch, Write};
+use crate::core::time::elapsed;
+
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(30);
+
+pub(super) fn check(world: &EvictionCache, write: &Write, now: Timestamp) {
+    let find = |uid: &str| world.evictions().find(|eviction| &*eviction.uid == uid).expect("it is there");
+    match write {
+        Write::UpdateStatus { eviction, progress } => progress_rules(find(&eviction.uid), progress, now),
+        Write::Report { eviction, report } => {
+            let entry = find(&eviction.uid).responder(&report.name).expect("it is tracked");
+            report_rules(entry, report, now);
+        }
+        Write::CreateRequest(_)
+        | Write::SetIntent { .. }
+        | Write::DeleteRequest { .. }
+        | Write::CreateEviction(_)
+        | Write::UpdateMetadata { .. }
+        | Write::UpdateRequestStatus { .. }
+        | Write::Evict(_) => {}
+    }
+}
+
+fn is_present(at: Option<Timestamp>, now: Timestamp) -> bool {
+    at.is_some_and(|at| elapsed(at, now).max(elapsed(now, at)) < MAX_CLOCK_SKEW)
+}
+
+fn progress_rules(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp) {
+    assert!(!old.is_final(), "condition status cannot be reverted");
+    let is_final = new.conditions.is_final();
+    let active = new.responders.iter().filter(|turn| turn.state == ResponderState::Active).collect::<Vec<_>>();
+    assert!(active.len() <= 1, "only one may be Active");
+    assert!(!is_final || active.is_empty(), "the eviction request has finished processing");
+    assert!(active.iter().all(|turn| turn.started_at.is_some()), "startTime is required for an active responder");
+    if old.responders.is_empty() {
+        let begins = |(index, turn): (usize, &TargetResponderPatch)| {
+            let expected = if index == 0 && !is_final { ResponderState::Active } else { ResponderState::Inactive };
+            turn.state == expected
+        };
+        assert!(new.responders.iter().enumerate().all(begins), "this responder is next in line");
+        return;
+    }
+    let keys = |name: &str, priority: i32| (name.to_owned(), priority);
+    let had = old.responders.iter().map(|entry| keys(&entry.name, entry.priority)).collect::<Vec<_>>();
+    assert_eq!(had, new.responders.iter().map(|turn| keys(&turn.name, turn.priority)).collect::<Vec<_>>());
+    for (entry, turn) in old.responders.iter().zip(&new.responders) {
+        turn_rules(entry, turn, is_final, now);
+    }
+    let next = old.responders.iter().position(|entry| entry.state == ResponderState::Inactive);
+    let left = old.active().is_some() && !old.active().is_some_and(|was| active.iter().any(|is| is.name == was.name));
+    if left
+        && !is_final
+        && let Some(next) = next
+    {
+        assert_eq!(new.responders[next].state, ResponderState::Active, "this responder is next in line");
+    }
+}
+
+fn turn_rules(old: &ResponderView, new: &TargetResponderPatch, is_final: bool, now: Timestamp) {
+    if old.started_at.is_some() {
+        assert_eq!(new.started_at, old.started_at, "startTime cannot be modified once set");
+    } else if new.started_at.is_some() {
+        assert!(is_present(new.started_at, now), "startTime must be set to the present time");
+    }
+    match (old.state, new.state) {
+        (ResponderState::Active, ResponderState::Completed) => {
+            assert!(old.completed_at.is_some(), "didn't report completionTime")
+        }
+        (ResponderState::Active, ResponderState::Interrupted | ResponderState::Canceled) => {
+            let is_silent = elapsed(old.last_heartbeat().unwrap(), now) + MAX_CLOCK_SKEW >= HEARTBEAT_DEADLINE;
+            assert!(is_final || is_silent || old.completed_at.is_some(), "must stay Active");
+        }
+        (ResponderState::Inactive, ResponderState::Active) => {}
+        (was, is) => assert_eq!(was, is, "field is immutable"),
+    }
+}
+
+fn report_rules(old: &ResponderView, new: &ResponderReport, now: Timestamp) {
+    assert_eq!(old.state, ResponderState::Active, "field is immutable");
+    assert!(old.completed_at.is_none() || new.completed_at == old.completed_at, "cannot be modified once set");
+    assert_eq!(new.started_at, old.started_at);
+    assert!(new.heartbeat_at >= old.heartbeat_at && new.heartbeat_at >= old.started_at, "cannot be decreased");
+    assert!(new.heartbeat_at == old.heartbeat_at || is_present(new.heartbeat_at, now), "must be the present time");
+    let is_past = |at: Timestamp| elapsed(at, now) > MAX_CLOCK_SKEW;
+    assert!(new.expected_at == old.expected_at || !new.expected_at.is_some_and(is_past), "must not be in the past");
+    assert!(new.completed_at.is_none() || is_present(new.completed_at, now), "must be set to the present time");
+}

@@ -1,0 +1,98 @@
+//! The compacted part of a record: summaries of finished runs, the deny-list and the persistence state.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::RETAINED_RUNS;
+use super::entry::RunStarted;
+use super::run::{StepRecord, Takeover};
+use super::snapshot::RunSnapshot;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::Revision;
+use crate::core::persist::Persist;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::startup::StartupCheck;
+
+/// The summary of a finished run.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunSummary {
+    pub started: RunStarted,
+    pub at: Timestamp,
+    pub by: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub takeovers: Vec<Takeover>,
+    pub ended: Timestamp,
+    #[serde(rename = "ending")]
+    pub outcome: RunOutcome,
+    pub not_restored: Vec<Box<str>>,
+    pub steps: Vec<StepRecord>,
+    /// Distinct baselines and how many pods had each.
+    #[serde(rename = "before")]
+    pub baselines: Vec<(ContainerResources, usize)>,
+    /// Pods preempted for this run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub preempted: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub startup: Option<StartupCheck>,
+}
+
+impl RunSummary {
+    /// When the last step passed, if it did.
+    pub fn validated_at(&self) -> Option<Timestamp> {
+        let steps = self.started.policy.steps.shares().len();
+        self.steps.iter().find(|step| step.step + 1 == steps)?.passed
+    }
+}
+
+/// A denied revision with its evidence.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Denial {
+    pub run: u32,
+    pub at: Timestamp,
+    pub by: String,
+    pub cause: Cause,
+    pub target: ContainerResources,
+}
+
+/// The compacted history of a record, stored as one value next to the entries.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CompactedHistory {
+    pub runs: Vec<RunSummary>,
+    pub denied: BTreeMap<String, Denial>,
+    /// The run whose values admission policies persist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub persistence: Option<Persistence>,
+    /// The pending persistence that the last run removed. Rolling that run back restores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "displaced")]
+    pub removed_persistence: Option<Persistence>,
+    /// A snapshot of a run whose entries are no longer in the record. Set only in stored form: replay starts from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfinished: Option<Box<RunSnapshot>>,
+}
+
+/// The admission policies that may be active. Recorded before any is created.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Persistence {
+    pub run: u32,
+    pub revision: Revision,
+    pub mode: Persist,
+    pub since: Timestamp,
+    /// When the pod template was first observed with the values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub persisted: Option<Timestamp>,
+}
+
+impl CompactedHistory {
+    pub(super) fn trim(&mut self) {
+        let surplus = self.runs.len().saturating_sub(RETAINED_RUNS);
+        self.runs.drain(..surplus);
+    }
+}

@@ -1,0 +1,111 @@
+//! Tests of the persistence state in the record.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::core::journal::{Append, CompactedHistory, SCHEMA, SelectedPod};
+use crate::core::model::pod::PodUid;
+use crate::core::model::policy::Policy;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::testing::{self, containers, run_started};
+
+fn revision(digit: char) -> Revision {
+    Revision::try_from(digit.to_string().repeat(64)).unwrap()
+}
+
+fn started(run: u32, digit: char, persist: Persist) -> Entry {
+    Entry::RunStarted(Box::new(RunStarted {
+        run,
+        revision: revision(digit),
+        target: containers(&[("app", "requests.cpu=250m")]),
+        policy: Policy { persist, ..Policy::default() },
+        ..run_started()
+    }))
+}
+
+fn ended(ending: RunOutcome) -> Entry {
+    Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() }
+}
+
+fn record(entries: Vec<Entry>) -> Record {
+    let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries };
+    Record::replay(CompactedHistory::default(), [append]).unwrap()
+}
+
+fn awaiting() -> Vec<Entry> {
+    let mode = Persist::AdmissionOnNextPodTemplateChange;
+    vec![started(1, 'a', mode), Entry::Persisting, ended(RunOutcome::ValidatedAwaitingPersistence)]
+}
+
+fn workload(revision_annotation: Option<char>, cpu: &str) -> WorkloadView {
+    let revision_annotation = revision_annotation.map(|digit| revision(digit).short().to_owned());
+    WorkloadView { revision_annotation, ..testing::workload(&format!("requests.cpu={cpu}")) }
+}
+
+fn outcome(record: &Record) -> RunOutcome {
+    record.finished().next().unwrap().1.clone()
+}
+
+#[test]
+fn a_template_with_the_values_is_recorded_once() {
+    let waiting = record(awaiting());
+    assert!(waiting.compacted.persistence.as_ref().unwrap().is_pending());
+    assert_eq!(waiting.persisted_entry(&workload(None, "100m")), None);
+    // Both the annotation and the values are required.
+    assert_eq!(waiting.persisted_entry(&workload(Some('a'), "100m")), None);
+    assert_eq!(waiting.persisted_entry(&workload(None, "250m")), None);
+    let news = waiting.persisted_entry(&workload(Some('a'), "0.25")).unwrap();
+    assert_eq!(news, Entry::Persisted { revision: revision('a') });
+    let persisted = record([awaiting(), vec![news]].concat());
+    assert_eq!(outcome(&persisted), RunOutcome::Persisted);
+    assert!(!persisted.compacted.persistence.as_ref().unwrap().is_pending());
+    assert_eq!(persisted.persisted_entry(&workload(Some('a'), "250m")), None);
+}
+
+#[test]
+fn a_policy_that_an_administrator_applied_counts_too() {
+    let entries = vec![started(1, 'a', Persist::None), ended(RunOutcome::ValidatedWithoutPersistence)];
+    let news = record(entries.clone()).persisted_entry(&workload(Some('a'), "250m")).unwrap();
+    assert_eq!(outcome(&record([entries, vec![news]].concat())), RunOutcome::Persisted);
+}
+
+#[test]
+fn a_cleared_run_is_no_longer_pending() {
+    let cleared = record([awaiting(), vec![Entry::PersistenceCleared]].concat());
+    assert_eq!((outcome(&cleared), cleared.compacted.persistence), (RunOutcome::ValidatedWithoutPersistence, None));
+}
+
+#[test]
+fn clearing_for_a_later_run_updates_the_earlier_outcome() {
+    let later = vec![Entry::PersistenceCleared, started(2, 'b', Persist::None)];
+    let now = record([awaiting(), later].concat());
+    assert_eq!(now.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
+    // Nothing is recorded while a run is active.
+    assert_eq!(now.persisted_entry(&workload(Some('a'), "250m")), None);
+}
+
+#[test]
+fn only_persist_pods_overrides_new_pods() {
+    assert_eq!(record(awaiting()).new_pod_overrides(), None);
+    let pods = vec![started(1, 'a', Persist::Pods), Entry::Persisting, ended(RunOutcome::ValidatedAwaitingPersistence)];
+    assert_eq!(record(pods).new_pod_overrides(), Some(&containers(&[("app", "requests.cpu=250m")])));
+}
+
+#[test]
+fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
+    let had = |cpu: &str| containers(&[("app", &format!("requests.cpu={cpu}"))]);
+    let run = |number: u32, before: &str, ending: RunOutcome| {
+        let pod = SelectedPod { uid: PodUid::new("a"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
+        let taken = Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![had(before)], pods: vec![pod] };
+        vec![started(number, 'a', Persist::None), taken, ended(ending)]
+    };
+    let aborted = |before: &str| run(1, before, RunOutcome::Aborted { by: "ana@laptop".into() });
+    let undone = run(3, "250m", RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
+    let left =
+        |runs: &[Vec<Entry>], cpu: &str| record([&runs.concat()[..], &undone].concat()).unvalidated_run(&had(cpu));
+    assert_eq!(left(&[aborted("100m")], "250m"), Some(1));
+    assert_eq!(left(&[aborted("100m")], "100m"), None);
+    assert_eq!(left(&[aborted("250m")], "250m"), None, "it was there before");
+    let proven = run(2, "250m", RunOutcome::ValidatedWithoutPersistence);
+    assert_eq!(left(&[aborted("100m"), proven], "250m"), None);
+}

@@ -1,0 +1,133 @@
+//! A lossless snapshot of a run, stored next to the entries when the run is superseded or its entries were lost.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::JournalError;
+use super::entry::RunStarted;
+use super::run::{PodDisposition, RecordedPod, Run, Stage, StepRecord, Takeover};
+use crate::core::adopt::AdoptionState;
+use crate::core::analysis::state::AnalysisState;
+use crate::core::model::pod::PodUid;
+use crate::core::model::resources::ContainerResources;
+use crate::core::rollout::health::Restarts;
+use crate::core::rollout::types::outcome::StopReason;
+use crate::core::startup::StartupCheck;
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunSnapshot {
+    started: RunStarted,
+    at: Timestamp,
+    by: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    takeovers: Vec<Takeover>,
+    /// Distinct baselines, indexed by `pods`.
+    #[serde(rename = "blocks")]
+    baselines: Vec<ContainerResources>,
+    pods: Vec<PodSnapshot>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "former")]
+    superseded_targets: Vec<ContainerResources>,
+    stage: Stage,
+    steps: Vec<StepRecord>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stopped: Option<StopReason>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    resumed: Option<Timestamp>,
+    last_entry_at: Timestamp,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    analysis: Option<AnalysisState>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    adoption: Option<AdoptionState>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    startup: Option<StartupCheck>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_trial_pod: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    preempted: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PodSnapshot {
+    uid: PodUid,
+    name: Box<str>,
+    /// Index into the snapshot's list of baselines.
+    baseline: usize,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    restarts: Restarts,
+    #[serde(rename = "fate")]
+    disposition: PodDisposition,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    settled: Option<(Timestamp, i64)>,
+}
+
+impl RunSnapshot {
+    pub(super) fn of(run: &Run) -> Self {
+        let baselines = run.distinct_baselines();
+        let index = baselines.iter().enumerate().map(|(i, block)| (block, i)).collect::<BTreeMap<_, _>>();
+        let pods = run.pods.iter().map(|(uid, intent)| PodSnapshot {
+            uid: uid.clone(),
+            name: intent.name.clone(),
+            baseline: index[&*intent.baseline],
+            restarts: intent.restarts.clone(),
+            disposition: intent.disposition,
+            settled: intent.settled,
+        });
+        let pods = pods.collect();
+        Self {
+            started: run.started.clone(),
+            at: run.at,
+            by: run.by.clone(),
+            takeovers: run.takeovers.clone(),
+            pods,
+            superseded_targets: run.superseded_targets.clone(),
+            stage: run.stage.clone(),
+            steps: run.steps.clone(),
+            stopped: run.stopped.clone(),
+            resumed: run.resumed,
+            last_entry_at: run.last_entry_at,
+            analysis: run.analysis.clone(),
+            adoption: run.adoption.clone(),
+            startup: run.startup.clone(),
+            has_trial_pod: run.has_trial_pod,
+            preempted: run.preempted.clone(),
+            baselines,
+        }
+    }
+
+    pub(super) fn into_run(self) -> Result<Run, JournalError> {
+        let blocks = self.baselines.into_iter().map(Arc::new).collect::<Vec<_>>();
+        let mut pods = BTreeMap::new();
+        for pod in self.pods {
+            let baseline = blocks.get(pod.baseline).cloned().ok_or_else(|| JournalError::Inconsistent {
+                entry: "the run snapshot",
+                state: format!("with pod {} referring to a missing baseline", pod.name),
+            })?;
+            let PodSnapshot { uid, name, restarts, disposition, settled, .. } = pod;
+            pods.insert(uid, RecordedPod { name, baseline, restarts, disposition, settled });
+        }
+        Ok(Run {
+            started: self.started,
+            at: self.at,
+            by: self.by,
+            takeovers: self.takeovers,
+            pods,
+            superseded_targets: self.superseded_targets,
+            stage: self.stage,
+            steps: self.steps,
+            stopped: self.stopped,
+            resumed: self.resumed,
+            last_entry_at: self.last_entry_at,
+            analysis: self.analysis,
+            adoption: self.adoption,
+            startup: self.startup,
+            has_trial_pod: self.has_trial_pod,
+            preempted: self.preempted,
+        })
+    }
+}

@@ -1,0 +1,49 @@
+//! A pod's effective requests and limits, as the scheduler and quotas compute them.
+
+use super::pod::ContainerRole;
+use super::resources::Resources;
+
+/// For each key, the larger of: all containers and sidecars together, or the largest init container plus the sidecars
+/// that start before it. Init containers and sidecars must be in spec order.
+pub fn effective_resources(containers: impl IntoIterator<Item = (ContainerRole, Resources)>) -> Resources {
+    let (mut running, mut sidecars, mut peak) = (Resources::default(), Resources::default(), Resources::default());
+    for (role, block) in containers {
+        match role {
+            ContainerRole::Regular => running = running.combine(&block, u64::saturating_add),
+            ContainerRole::Sidecar => {
+                running = running.combine(&block, u64::saturating_add);
+                sidecars = sidecars.combine(&block, u64::saturating_add);
+            }
+            ContainerRole::Init => peak = peak.combine(&sidecars.combine(&block, u64::saturating_add), u64::max),
+        }
+    }
+    running.combine(&peak, u64::max)
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::model::pod::ContainerRole::{Init, Regular, Sidecar};
+    use crate::core::testing::block;
+
+    #[rstest]
+    #[case::together(&[(Regular, "requests.cpu=100m"), (Regular, "requests.cpu=50m")], "requests.cpu=150m")]
+    #[case::larger_init_container(&[(Init, "requests.cpu=200m"), (Regular, "requests.cpu=100m")], "requests.cpu=200m")]
+    #[case::a_sidecar_runs_beside_later_ones(
+        &[(Sidecar, "requests.cpu=10m"), (Init, "requests.cpu=200m"), (Regular, "requests.cpu=100m")],
+        "requests.cpu=210m"
+    )]
+    #[case::and_not_beside_earlier_ones(
+        &[(Init, "requests.cpu=200m"), (Sidecar, "requests.cpu=10m"), (Regular, "requests.cpu=100m")],
+        "requests.cpu=200m"
+    )]
+    #[case::key_by_key(
+        &[(Init, "requests.cpu=200m,requests.memory=1Mi"), (Regular, "requests.cpu=100m,requests.memory=2Mi")],
+        "requests.cpu=200m,requests.memory=2Mi"
+    )]
+    fn effective_requests(#[case] containers: &[(ContainerRole, &str)], #[case] want: &str) {
+        assert_eq!(effective_resources(containers.iter().map(|(role, text)| (*role, block(text)))), block(want));
+    }
+}

@@ -1,0 +1,243 @@
+//! The core's model of a pod. `cluster/wire/convert.rs` resolves optional and version-specific fields.
+
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::containers::Containers;
+use super::effective_resources::effective_resources;
+use super::resources::{Amounts, ContainerResources, ResourceKey, Resources};
+
+/// A pod's UID. Pods are tracked by UID because names can be reused.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PodUid(pub Arc<str>);
+
+impl PodUid {
+    pub fn new(uid: &str) -> Self {
+        Self(uid.into())
+    }
+}
+
+impl std::fmt::Display for PodUid {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PodPhase {
+    Pending,
+    Running,
+    Succeeded,
+    Failed,
+    Unknown,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum QosClass {
+    Guaranteed,
+    Burstable,
+    BestEffort,
+}
+
+/// The last observed state of a pod.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PodView {
+    pub name: Box<str>,
+    pub uid: PodUid,
+    /// Orders two views of a pod if both are numeric, which Kubernetes >= 1.35 guarantees.
+    pub resource_version: Box<str>,
+    /// `metadata.generation`: incremented by every spec change.
+    pub generation: i64,
+    /// `status.observedGeneration`; `None` before 1.34, where the kubelet does not report it.
+    pub observed_generation: Option<i64>,
+    /// Interned, like every string that many pods share.
+    pub node: Option<Arc<str>>,
+    pub owner_uid: Option<Arc<str>>,
+    /// `creationTimestamp`, for display.
+    pub created_at: Option<Timestamp>,
+    /// `pod-template-hash` or `controller-revision-hash`.
+    pub template_hash: Option<Arc<str>>,
+    pub phase: PodPhase,
+    pub terminating: bool,
+    pub qos: QosClass,
+    /// A resize may preempt pods below this priority; `None` if it cannot preempt.
+    pub preempts_below: Option<i32>,
+    /// Why the pod cannot be resized to any target.
+    pub unresizable: Option<UnresizablePod>,
+    /// Pod-level resources (`spec.resources`). Usually empty.
+    pub pod_level: Resources,
+    /// The transition time of the `Ready` condition, if it is true.
+    pub ready_since: Option<Timestamp>,
+    /// The `PodResizePending` condition.
+    pub resize_pending: Option<ResizeCondition>,
+    /// The `PodResizeInProgress` condition.
+    pub resize_in_progress: Option<ResizeCondition>,
+    /// The field manager of the latest write to the `resize` subresource.
+    pub resized_by: Option<Arc<str>>,
+    /// Regular containers, sidecars and ordinary init containers by name.
+    pub containers: Containers,
+}
+
+/// A kind of pod that the resize subresource rejects.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UnresizablePod {
+    /// A static pod's mirror: `static pods cannot be resized`.
+    Mirror,
+    /// `windows pods cannot be resized`.
+    Windows,
+}
+
+/// A condition of type `PodResizePending` or `PodResizeInProgress`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ResizeCondition {
+    /// `Deferred`, `Infeasible`, `Error`, empty, or a reason from a newer Kubernetes.
+    pub reason: Box<str>,
+    /// The kubelet's message, for display.
+    pub message: Box<str>,
+    pub observed_generation: Option<i64>,
+    pub since: Option<Timestamp>,
+}
+
+/// The kind of a container. Plain init containers are never resized.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ContainerRole {
+    Regular,
+    /// An init container with `restartPolicy: Always`.
+    Sidecar,
+    Init,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ContainerView {
+    pub role: ContainerRole,
+    /// Its index in `containers` or `initContainers`. A patch must list containers in this order.
+    pub position: usize,
+    /// `spec…resources`.
+    pub desired: Resources,
+    /// `status…allocatedResources`: the requests that the kubelet has admitted.
+    pub allocated: Option<Amounts>,
+    /// `status…resources`: the runtime's values, or the allocated ones if the container is not running.
+    pub actual: Option<Resources>,
+    /// The resources whose `resizePolicy` is `RestartContainer`.
+    pub restarts_on: RestartsOn,
+    /// The values of `desired` that were rounded down to whole bytes.
+    pub fractions: FractionalBytes,
+    /// It has a startup CPU boost that another controller will revert.
+    pub is_boosted: bool,
+    pub restart_count: u32,
+    pub state: ContainerState,
+    /// `lastState.terminated`.
+    pub previous_termination: Option<ContainerTermination>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RestartsOn {
+    pub cpu: bool,
+    pub memory: bool,
+}
+
+/// Memory values with fractional bytes in the spec. The kubelet reports them rounded, so it never completes a resize.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct FractionalBytes {
+    pub requests: bool,
+    pub limits: bool,
+}
+
+impl FractionalBytes {
+    pub const fn of(self, key: ResourceKey) -> bool {
+        match key {
+            ResourceKey::RequestsMemory => self.requests,
+            ResourceKey::LimitsMemory => self.limits,
+            ResourceKey::RequestsCpu | ResourceKey::LimitsCpu => false,
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ContainerState {
+    Running {
+        since: Option<Timestamp>,
+        ready: bool,
+    },
+    /// With the reason, such as `CrashLoopBackOff`.
+    Waiting {
+        reason: Box<str>,
+    },
+    Terminated(ContainerTermination),
+    /// No status yet.
+    Unknown,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ContainerTermination {
+    pub reason: Box<str>,
+    pub exit_code: i32,
+    pub finished_at: Option<Timestamp>,
+}
+
+impl ContainerTermination {
+    pub fn is_oom_kill(&self) -> bool {
+        &*self.reason == "OOMKilled"
+    }
+}
+
+impl PodView {
+    pub fn is_ready(&self) -> bool {
+        self.ready_since.is_some()
+    }
+
+    /// The spec resources of the named containers. Missing containers are omitted.
+    pub fn desired_of<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> ContainerResources {
+        names.into_iter().filter_map(|name| Some((name.clone(), self.containers.get(name.as_str())?.desired))).collect()
+    }
+
+    /// Whether the pod has init containers other than sidecars.
+    pub fn has_init_containers(&self) -> bool {
+        self.containers.iter().any(|(_, view)| view.role == ContainerRole::Init)
+    }
+
+    /// The pod's aggregate resources, with each container's values supplied by `block`.
+    pub fn footprint(&self, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
+        let one = |(name, view): (&Arc<str>, &ContainerView)| {
+            (view.position, view.role, block(name, view).with_implied_requests())
+        };
+        // Fast path for large plans: without init containers, the order does not matter.
+        if !self.has_init_containers() {
+            return effective_resources(self.containers.iter().map(one).map(|(_, role, block)| (role, block)));
+        }
+        let mut ordered = self.containers.iter().map(one).collect::<Vec<_>>();
+        ordered.sort_by_key(|(position, ..)| *position);
+        effective_resources(ordered.into_iter().map(|(_, role, block)| (role, block)))
+    }
+
+    /// Whether this view is older than `other`, a view of the same pod: a lower generation, or the same one with a
+    /// lower numeric resourceVersion.
+    pub fn is_older_than(&self, other: &Self) -> bool {
+        if self.generation != other.generation {
+            return self.generation < other.generation;
+        }
+        match (self.resource_version.parse::<u64>(), other.resource_version.parse::<u64>()) {
+            (Ok(mine), Ok(theirs)) => mine < theirs,
+            _ => false,
+        }
+    }
+}
+
+impl ContainerView {
+    /// The current termination, or else the previous one.
+    pub const fn last_termination(&self) -> Option<&ContainerTermination> {
+        if let ContainerState::Terminated(end) = &self.state { Some(end) } else { self.previous_termination.as_ref() }
+    }
+
+    /// Whether changing these keys restarts the container: one restart for the whole change (KEP-1287).
+    pub fn restarts_for(&self, changes: &Resources) -> bool {
+        changes.present().any(
+            |(key, _): (ResourceKey, u64)| if key.is_cpu() { self.restarts_on.cpu } else { self.restarts_on.memory },
+        )
+    }
+}

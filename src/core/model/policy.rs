@@ -1,0 +1,348 @@
+//! The settings of a run. Every field is a `rollout` flag and a field of the recommendation file.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::steps::Steps;
+use crate::core::analysis::policy::{AnalysisPatch, AnalysisPolicy};
+use crate::core::persist::Persist;
+use crate::core::startup::StartupMode;
+
+/// What to do with a pod whose resize stays Deferred for longer than the timeout.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnDeferred {
+    /// The step fails and the run is rolled back.
+    #[default]
+    Fail,
+    /// The pod is restored to its baseline and listed in the result; the run continues without it.
+    Skip,
+    /// The pod is evicted. Its replacement gets the values from the template, on a node with capacity.
+    Evict,
+}
+
+/// What to do with a pod whose resize is Infeasible.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnInfeasible {
+    /// The step fails and the run is rolled back.
+    #[default]
+    Fail,
+    /// The pod is evicted, as with [`OnDeferred::Evict`].
+    Evict,
+}
+
+impl OnInfeasible {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The resolved settings of a run.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a separate flag")]
+pub struct Policy {
+    pub steps: Steps,
+    /// After a step's pods are at target and ready: how long to wait before the next step.
+    #[serde(with = "duration_text")]
+    pub pause: Duration,
+    /// How long every pod of the step must be continuously ready.
+    #[serde(with = "duration_text")]
+    pub min_ready: Duration,
+    /// Maximum pods that are patched but not yet at target, across all nodes.
+    pub max_in_flight: usize,
+    /// Maximum pods that are restarting because of their `resizePolicy`.
+    pub max_unavailable: usize,
+    /// A pod that is not at target this long after its patch (and not Deferred) fails the step.
+    #[serde(with = "duration_text")]
+    pub resize_timeout: Duration,
+    #[serde(with = "duration_text")]
+    pub deferred_timeout: Duration,
+    pub on_deferred: OnDeferred,
+    #[serde(default, skip_serializing_if = "OnInfeasible::is_default")]
+    pub on_infeasible: OnInfeasible,
+    /// Allow changes that cannot be reverted in place.
+    pub allow_one_way: bool,
+    /// Allow resizes that preempt other pods (Kubernetes >= 1.38).
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub allow_preemption: bool,
+    /// Skip pods of older templates.
+    pub only_current: bool,
+    /// Require this much usage history, all of it below the new memory limits.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "duration_text::option")]
+    pub require_history: Option<Duration>,
+    /// How to persist the values once they are validated.
+    #[serde(default, skip_serializing_if = "Persist::is_none")]
+    pub persist: Persist,
+    /// Warn users who change the workload with kubectl.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub persist_warn: bool,
+    /// Check that a new pod can start with the values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify_startup: Option<StartupMode>,
+    /// Persist the values even if pods have crashed at them.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub allow_unhealthy: bool,
+    /// The analysis after each pause. Off by default.
+    #[serde(default, skip_serializing_if = "AnalysisPolicy::is_default")]
+    pub analysis: AnalysisPolicy,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+const fn is_false(value: &bool) -> bool {
+    !*value
+}
+
+impl Default for Policy {
+    fn default() -> Self {
+        Self {
+            steps: Steps::default(),
+            pause: Duration::from_mins(1),
+            min_ready: Duration::from_secs(10),
+            max_in_flight: 10_000,
+            max_unavailable: 1,
+            resize_timeout: Duration::from_mins(5),
+            deferred_timeout: Duration::from_mins(10),
+            on_deferred: OnDeferred::Fail,
+            on_infeasible: OnInfeasible::Fail,
+            allow_one_way: false,
+            allow_preemption: false,
+            only_current: false,
+            require_history: None,
+            persist: Persist::None,
+            persist_warn: false,
+            verify_startup: None,
+            allow_unhealthy: false,
+            analysis: AnalysisPolicy::default(),
+        }
+    }
+}
+
+impl Policy {
+    /// Whether pods that do not fit on their node are evicted.
+    pub fn evicts(&self) -> bool {
+        self.on_deferred == OnDeferred::Evict || self.on_infeasible == OnInfeasible::Evict
+    }
+
+    /// The wait after a step: the longer of the pause and the analysis window plus collection lag.
+    pub fn wait_after_step(&self) -> Duration {
+        let analysis = &self.analysis;
+        let window = analysis.lookback.saturating_add(analysis.collection_lag);
+        if analysis.is_enabled() { self.pause.max(window) } else { self.pause }
+    }
+
+    /// The minimum duration of a step.
+    pub fn min_step_duration(&self) -> Duration {
+        self.wait_after_step() + self.min_ready
+    }
+
+    /// The recorded form: without passwords, tokens or preflight-only settings.
+    #[must_use]
+    pub fn for_record(&self) -> Self {
+        Self { require_history: None, ..self.redacted() }
+    }
+
+    pub fn queries_prometheus(&self) -> bool {
+        self.analysis.is_enabled() || self.require_history.is_some()
+    }
+
+    /// Every setting, without passwords and tokens.
+    #[must_use]
+    pub fn redacted(&self) -> Self {
+        let prometheus = self.analysis.prometheus.redacted();
+        Self { analysis: AnalysisPolicy { prometheus, ..self.analysis.clone() }, ..self.clone() }
+    }
+}
+
+/// Settings from one source: a file or the flags. Absent fields fall through to the next source.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct PolicyPatch {
+    pub steps: Option<Steps>,
+    #[serde(with = "duration_text::option")]
+    pub pause: Option<Duration>,
+    #[serde(with = "duration_text::option")]
+    pub min_ready: Option<Duration>,
+    pub max_in_flight: Option<usize>,
+    pub max_unavailable: Option<usize>,
+    #[serde(with = "duration_text::option")]
+    pub resize_timeout: Option<Duration>,
+    #[serde(with = "duration_text::option")]
+    pub deferred_timeout: Option<Duration>,
+    pub on_deferred: Option<OnDeferred>,
+    pub on_infeasible: Option<OnInfeasible>,
+    pub allow_one_way: Option<bool>,
+    pub allow_preemption: Option<bool>,
+    pub only_current: Option<bool>,
+    #[serde(with = "duration_text::option")]
+    pub require_history: Option<Duration>,
+    pub persist: Option<Persist>,
+    pub persist_warn: Option<bool>,
+    pub verify_startup: Option<StartupMode>,
+    pub allow_unhealthy: Option<bool>,
+    pub analysis: Option<AnalysisPatch>,
+}
+
+impl PolicyPatch {
+    /// Applies this patch on top of `policy`.
+    pub fn apply_to(&self, policy: Policy) -> Policy {
+        let analysis = policy.analysis;
+        Policy {
+            steps: self.steps.clone().unwrap_or(policy.steps),
+            pause: self.pause.unwrap_or(policy.pause),
+            min_ready: self.min_ready.unwrap_or(policy.min_ready),
+            max_in_flight: self.max_in_flight.unwrap_or(policy.max_in_flight),
+            max_unavailable: self.max_unavailable.unwrap_or(policy.max_unavailable),
+            resize_timeout: self.resize_timeout.unwrap_or(policy.resize_timeout),
+            deferred_timeout: self.deferred_timeout.unwrap_or(policy.deferred_timeout),
+            on_deferred: self.on_deferred.unwrap_or(policy.on_deferred),
+            on_infeasible: self.on_infeasible.unwrap_or(policy.on_infeasible),
+            allow_one_way: self.allow_one_way.unwrap_or(policy.allow_one_way),
+            allow_preemption: self.allow_preemption.unwrap_or(policy.allow_preemption),
+            only_current: self.only_current.unwrap_or(policy.only_current),
+            require_history: self.require_history.or(policy.require_history),
+            persist: self.persist.unwrap_or(policy.persist),
+            persist_warn: self.persist_warn.unwrap_or(policy.persist_warn),
+            verify_startup: self.verify_startup.or(policy.verify_startup),
+            allow_unhealthy: self.allow_unhealthy.unwrap_or(policy.allow_unhealthy),
+            analysis: match &self.analysis {
+                Some(patch) => patch.apply_to(analysis),
+                None => analysis,
+            },
+        }
+    }
+
+    /// Describes the first field that is out of range, if any.
+    pub fn validation_error(&self) -> Option<String> {
+        let counts = [("maxInFlight", self.max_in_flight), ("maxUnavailable", self.max_unavailable)];
+        if let Some((name, _)) = counts.into_iter().find(|(_, count)| *count == Some(0)) {
+            return Some(format!("{name}: must be at least 1"));
+        }
+        let analysis = self.analysis.as_ref();
+        let waits = [
+            ("pause", self.pause, false),
+            ("minReady", self.min_ready, false),
+            ("resizeTimeout", self.resize_timeout, true),
+            ("deferredTimeout", self.deferred_timeout, false),
+            ("requireHistory", self.require_history, true),
+            ("analysis.lookback", analysis.and_then(|analysis| analysis.lookback), true),
+            ("analysis.collectionLag", analysis.and_then(|analysis| analysis.collection_lag), false),
+            ("analysis.analysisTimeout", analysis.and_then(|analysis| analysis.analysis_timeout), false),
+        ];
+        waits.into_iter().find_map(|(name, wait, must_last)| {
+            let wait = within_a_year(wait?);
+            let wait = if must_last { wait.and_then(not_zero) } else { wait };
+            wait.err().map(|why| format!("{name}: {why}"))
+        })
+    }
+}
+
+/// Longer durations are probably typos, and could overflow timestamps.
+pub const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
+
+/// Parses a duration of at most a year.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let duration = humantime::parse_duration(text)
+        .map_err(|_| format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"))?;
+    within_a_year(duration)
+}
+
+/// Parses a non-zero duration of at most a year.
+pub fn parse_timeout(text: &str) -> Result<Duration, String> {
+    not_zero(parse_duration(text)?)
+}
+
+pub fn within_a_year(duration: Duration) -> Result<Duration, String> {
+    if duration > MAX_DURATION {
+        return Err("must be at most 365d".to_owned());
+    }
+    Ok(duration)
+}
+
+pub fn not_zero(duration: Duration) -> Result<Duration, String> {
+    if duration.is_zero() {
+        return Err("must be greater than zero, such as 5m".to_owned());
+    }
+    Ok(duration)
+}
+
+/// Serde adapter for durations such as `1m`, `1h 30m` and `0s`.
+pub mod duration_text {
+    use std::borrow::Cow;
+    use std::time::Duration;
+
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub fn serialize<S: Serializer>(value: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&humantime::format_duration(*value))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+        let text = Cow::<'de, str>::deserialize(deserializer)?;
+        humantime::parse_duration(&text).map_err(|_| {
+            serde::de::Error::custom(format!(
+                "{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"
+            ))
+        })
+    }
+
+    /// The same for an optional duration.
+    pub mod option {
+        use std::time::Duration;
+
+        use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+        #[derive(Serialize, Deserialize)]
+        struct Text(#[serde(with = "super")] Duration);
+
+        pub fn serialize<S: Serializer>(value: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+            value.map(Text).serialize(serializer)
+        }
+
+        pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+            Ok(Option::<Text>::deserialize(deserializer)?.map(|text| text.0))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_patch_overrides_only_the_fields_it_sets() {
+        let patch: PolicyPatch = serde_json::from_str(r#"{"pause":"5s","steps":["1","100%"]}"#).unwrap();
+        let got = patch.apply_to(Policy::default());
+        assert_eq!(got.pause, Duration::from_secs(5));
+        assert_eq!(got.steps.to_string(), "1,100%");
+        assert_eq!(got.min_ready, Policy::default().min_ready);
+    }
+
+    #[test]
+    fn durations_range_from_zero_to_a_year() {
+        assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
+        assert_eq!(parse_duration("365d"), Ok(MAX_DURATION));
+        for absurd in ["366d", "9999999y", "18446744073709551615s"] {
+            assert_eq!(parse_duration(absurd).unwrap_err(), "must be at most 365d");
+        }
+        for text in ["abc", "", "5", "-5s", "99999999999999999999999s", "1m\u{1b}[2J"] {
+            assert!(parse_duration(text).unwrap_err().contains("is not a duration"), "{text}");
+        }
+        assert!(parse_timeout("0s").unwrap_err().starts_with("must be greater than zero"));
+    }
+
+    #[test]
+    fn a_policy_round_trips() {
+        let text = serde_json::to_string(&Policy::default()).unwrap();
+        assert_eq!(serde_json::from_str::<Policy>(&text).unwrap(), Policy::default());
+    }
+
+    #[test]
+    fn unknown_settings_and_bare_numbers_are_errors() {
+        assert!(serde_json::from_str::<PolicyPatch>(r#"{"pauses":"5s"}"#).is_err());
+        assert!(serde_json::from_str::<PolicyPatch>(r#"{"pause":"5"}"#).is_err());
+    }
+}

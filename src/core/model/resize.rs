@@ -1,0 +1,346 @@
+//! Resize state of a pod, classified from its status and never from the patch response.
+//!
+//! Based on KEP-1287 "Resource States", KEP-5067 (generations) and observed kubelet behavior: an early status can have
+//! the new generation with the old resources. Neither the absence of conditions nor `allocatedResources` proves a
+//! resize; only actual resources that equal the target do.
+
+use std::time::Duration;
+
+use super::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView, ResizeCondition};
+use super::quantity::{Bytes, Millicores};
+use super::resources::{ContainerResources, ResourceKey, Resources};
+
+/// The progress of a pod's resize.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ResizeState {
+    /// The kubelet has not observed this generation yet.
+    Pending,
+    InProgress,
+    /// The kubelet retries once the node has capacity.
+    Deferred(Box<str>),
+    /// The values can never fit on the node.
+    Infeasible(Box<str>),
+    /// The kubelet failed to apply it and keeps retrying.
+    Failed(Box<str>),
+    Applied,
+    /// Allocated, with no condition, but the actual values differ. Transient unless it lasts for [`DIVERGENCE_GRACE`].
+    Unsettled(String),
+    /// Another client changed the spec.
+    Foreign(String),
+    Gone(&'static str),
+}
+
+/// How long allocated and actual values may differ without a condition. A stale status is corrected within one kubelet
+/// sync (10 s).
+pub const DIVERGENCE_GRACE: Duration = Duration::from_secs(30);
+
+pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
+    if let Some(why) = gone_reason(view) {
+        return ResizeState::Gone(why);
+    }
+    if let Some(difference) = spec_difference(view, want) {
+        return ResizeState::Foreign(difference);
+    }
+    // Before 1.34 the kubelet reports no observedGeneration, so only conditions and values are available.
+    if view.observed_generation.is_some_and(|seen| seen < view.generation) {
+        return ResizeState::Pending;
+    }
+    let current = |condition: &&ResizeCondition| condition.observed_generation.is_none_or(|g| g >= view.generation);
+    if let Some(pending) = view.resize_pending.as_ref().filter(current) {
+        // Any reason but Infeasible, even an unknown one, may still resolve.
+        return if &*pending.reason == "Infeasible" {
+            ResizeState::Infeasible(pending.message.clone())
+        } else {
+            ResizeState::Deferred(pending.message.clone())
+        };
+    }
+    if let Some(progress) = &view.resize_in_progress {
+        return if &*progress.reason == "Error" && current(&progress) {
+            ResizeState::Failed(progress.message.clone())
+        } else {
+            ResizeState::InProgress
+        };
+    }
+    classify_by_values(view, want)
+}
+
+/// Whether the pod runs with these values, ignoring other pending spec changes.
+pub fn runs_with(view: &PodView, want: &ContainerResources) -> bool {
+    classify_by_values(view, want) == ResizeState::Applied
+}
+
+/// Whether the kubelet reports these values with no resize outstanding. A stopped container gets them at its next start.
+pub fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
+    let reports = |(name, block): (&String, &Resources)| {
+        let container = view.containers.get(name.as_str());
+        container.is_some_and(|container| {
+            is_allocated(container, block) && actual_difference(name, container, block).is_none()
+        })
+    };
+    classify(view, &ContainerResources::new()) == ResizeState::Applied && want.iter().all(reports)
+}
+
+/// Whether `to` raises a memory limit that `from` has.
+pub fn raises_memory_limit(from: &Resources, to: &Resources) -> bool {
+    let from = from.without_empty_limits().get(ResourceKey::LimitsMemory);
+    from.is_some() && to.get(ResourceKey::LimitsMemory) > from
+}
+
+/// The oldest minor version whose kubelet is known to resize the pod-level cgroup for a stopped container.
+const RESIZES_STOPPED_SINCE: u32 = 37;
+
+/// The explanation and remedy for [`may_keep_pod_memory_limit`].
+pub const POD_LIMIT_ADVICE: &str = "before Kubernetes 1.37, resizing a stopped container may leave the pod-level cgroup at \
+    the old memory limit; to recover, set the values in the pod template (kubectl set resources) and replace the pods";
+
+/// Whether resizing a stopped container may leave the pod's cgroup at the old memory limit, which status does not show.
+pub fn may_keep_pod_memory_limit(view: &PodView, server_minor: u32) -> bool {
+    let mut long_running = view.containers.iter().filter(|(_, container)| container.role != ContainerRole::Init);
+    // The pod's cgroup is unlimited if any container is.
+    server_minor < RESIZES_STOPPED_SINCE && long_running.all(|(_, container)| container.desired.limits.memory.is_some())
+}
+
+/// Whether the kubelet has accepted the whole spec and reports no error.
+pub fn is_accepted(view: &PodView) -> bool {
+    let state = classify(view, &ContainerResources::new());
+    matches!(state, ResizeState::InProgress | ResizeState::Unsettled(_) | ResizeState::Applied)
+}
+
+/// The container's applied resources: the spec, overridden wherever status shows a different value.
+pub fn applied_resources(container: &ContainerView) -> Resources {
+    let mut given = container.desired;
+    for (key, wanted) in container.desired.present() {
+        let granted = match key {
+            ResourceKey::RequestsCpu => container.allocated.and_then(|amounts| amounts.cpu).map(Millicores::get),
+            ResourceKey::RequestsMemory => container.allocated.and_then(|amounts| amounts.memory).map(Bytes::get),
+            ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => None,
+        };
+        let actual = container.actual.and_then(|actual| actual.get(key));
+        // The kubelet rounds fractional bytes up.
+        let is_it = |has: &u64| {
+            let rounded = container.fractions.of(key) && Some(*has) == wanted.checked_add(1);
+            rounded || equal_for_kernel(key, wanted, Some(*has))
+        };
+        let mut has = granted.into_iter().chain(actual);
+        let first = has.clone().next();
+        if first.is_some() && !has.any(|has| is_it(&has)) {
+            given.set(key, first);
+        }
+    }
+    given
+}
+
+/// Why the pod counts as gone, if it does.
+pub fn gone_reason(view: &PodView) -> Option<&'static str> {
+    match view.phase {
+        PodPhase::Succeeded => Some("the pod has finished"),
+        PodPhase::Failed => Some("the pod has failed"),
+        PodPhase::Pending | PodPhase::Running | PodPhase::Unknown => {
+            view.terminating.then_some("the pod is terminating")
+        }
+    }
+}
+
+/// Describes the first spec value that differs from `want`.
+pub fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<String> {
+    for (name, block) in want {
+        let Some(container) = view.containers.get(name.as_str()) else {
+            return Some(format!("container {name} is not in the pod"));
+        };
+        for key in ResourceKey::ALL {
+            let (is, wanted) = (container.desired.get(key), block.get(key));
+            if is != wanted {
+                let show = |v: Option<u64>| v.map_or_else(|| "absent".to_owned(), |v| key.exact(v));
+                return Some(format!("container {name} {key} is {}, not {}", show(is), show(wanted)));
+            }
+        }
+    }
+    None
+}
+
+/// Classifies by values alone, when no condition applies.
+fn classify_by_values(view: &PodView, want: &ContainerResources) -> ResizeState {
+    let mut granted = true;
+    let mut difference = None;
+    for (name, block) in want {
+        let Some(container) = view.containers.get(name.as_str()) else { return ResizeState::Pending };
+        // The status of a stopped container only echoes the allocation, which proves nothing.
+        if !matches!(container.state, ContainerState::Running { .. }) {
+            return ResizeState::InProgress;
+        }
+        granted &= is_allocated(container, block);
+        difference = difference.or_else(|| actual_difference(name, container, block));
+    }
+    match difference {
+        None if granted => ResizeState::Applied,
+        None => ResizeState::Pending,
+        Some(text) if granted => ResizeState::Unsettled(text),
+        Some(_) => ResizeState::InProgress,
+    }
+}
+
+fn is_allocated(container: &ContainerView, want: &Resources) -> bool {
+    let Some(allocated) = container.allocated else { return true };
+    [
+        (ResourceKey::RequestsCpu, allocated.cpu.map(Millicores::get)),
+        (ResourceKey::RequestsMemory, allocated.memory.map(Bytes::get)),
+    ]
+    .into_iter()
+    .all(|(key, granted)| want.get(key).is_none() || want.get(key) == granted)
+}
+
+fn actual_difference(name: &str, container: &ContainerView, want: &Resources) -> Option<String> {
+    let Some(actual) = container.actual else { return Some(format!("container {name} reports no resources")) };
+    want.present().find(|(key, wanted)| !equal_for_kernel(*key, *wanted, actual.get(*key))).map(|(key, wanted)| {
+        let is = actual.get(key).map_or_else(|| "absent".to_owned(), |v| key.exact(v));
+        format!("container {name} {key} is {is}, granted {}", key.exact(wanted))
+    })
+}
+
+/// Equality, except below the kernel's minimums, which the kubelet reports instead: 2 shares (2m) for a CPU request,
+/// and 1 ms per 100 ms period (10m) for a CPU limit.
+fn equal_for_kernel(key: ResourceKey, wanted: u64, actual: Option<u64>) -> bool {
+    let Some(actual) = actual else { return false };
+    let floor = match key {
+        ResourceKey::RequestsCpu => 2,
+        ResourceKey::LimitsCpu => 10,
+        ResourceKey::RequestsMemory | ResourceKey::LimitsMemory => 0,
+    };
+    wanted == actual || (wanted <= floor && actual <= floor)
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::model::pod::ResizeCondition;
+    use crate::core::model::quantity::Millicores;
+    use crate::core::model::resources::Amounts;
+    use crate::core::testing::{block, containers, pod};
+
+    const AT: &[(&str, &str)] = &[("app", "requests.cpu=200m,limits.memory=1Gi")];
+
+    fn condition(reason: &str, generation: Option<i64>) -> ResizeCondition {
+        ResizeCondition { reason: reason.into(), message: "words".into(), observed_generation: generation, since: None }
+    }
+
+    /// Classifies a pod whose spec has the target at generation 5, after applying `change`.
+    fn seen(change: impl Fn(&mut PodView)) -> ResizeState {
+        let mut view = pod(AT);
+        (view.generation, view.observed_generation) = (5, Some(5));
+        change(&mut view);
+        classify(&view, &containers(AT))
+    }
+
+    #[test]
+    fn at_the_values_and_running_is_applied() {
+        assert_eq!(seen(|_| {}), ResizeState::Applied);
+    }
+
+    #[test]
+    fn an_older_observed_generation_is_pending() {
+        assert_eq!(seen(|view| view.observed_generation = Some(4)), ResizeState::Pending);
+    }
+
+    #[test]
+    fn without_observed_generation_the_values_decide() {
+        assert_eq!(seen(|view| view.observed_generation = None), ResizeState::Applied);
+    }
+
+    #[rstest]
+    #[case("Deferred", Some(5), ResizeState::Deferred("words".into()))]
+    #[case("Deferred", None, ResizeState::Deferred("words".into()))]
+    #[case("Infeasible", Some(5), ResizeState::Infeasible("words".into()))]
+    // An unknown reason may still resolve.
+    #[case("OutOfcpu", Some(5), ResizeState::Deferred("words".into()))]
+    // A condition from an older generation is ignored.
+    #[case("Infeasible", Some(4), ResizeState::Applied)]
+    fn pending(#[case] reason: &str, #[case] generation: Option<i64>, #[case] want: ResizeState) {
+        assert_eq!(seen(|view| view.resize_pending = Some(condition(reason, generation))), want);
+    }
+
+    #[rstest]
+    #[case("", Some(5), ResizeState::InProgress)]
+    #[case("Error", Some(5), ResizeState::Failed("words".into()))]
+    // An error message may be stale until the kubelet has processed the new generation.
+    #[case("Error", Some(4), ResizeState::InProgress)]
+    fn in_progress(#[case] reason: &str, #[case] generation: Option<i64>, #[case] want: ResizeState) {
+        assert_eq!(seen(|view| view.resize_in_progress = Some(condition(reason, generation))), want);
+    }
+
+    #[test]
+    fn allocated_is_not_applied_until_the_runtime_reports_it() {
+        let stale = |view: &mut PodView| {
+            view.containers.get_mut("app").unwrap().actual = Some(block("requests.cpu=100m,limits.memory=1Gi"));
+        };
+        assert_eq!(seen(stale), ResizeState::Unsettled("container app requests.cpu is 100m, granted 200m".into()));
+    }
+
+    #[test]
+    fn applied_resources_come_from_status() {
+        let mut view = pod(&[("app", "requests.cpu=400m,limits.cpu=5m,limits.memory=1Gi")]);
+        let container = view.containers.get_mut("app").unwrap();
+        container.allocated = Some(Amounts { cpu: Some(Millicores::new(50)), memory: None });
+        // 10m is how the kubelet reports a limit of 5m.
+        container.actual = Some(block("requests.cpu=50m,limits.cpu=10m,limits.memory=2Gi"));
+        assert_eq!(applied_resources(container), block("requests.cpu=50m,limits.cpu=5m,limits.memory=2Gi"));
+    }
+
+    #[test]
+    fn a_fraction_of_a_byte_is_reported_as_a_whole_one() {
+        let mut view = pod(&[("app", "limits.memory=64Mi")]);
+        let container = view.containers.get_mut("app").unwrap();
+        container.fractions.limits = true;
+        container.actual = Some(block("limits.memory=67108865"));
+        assert_eq!(applied_resources(container), block("limits.memory=64Mi"));
+    }
+
+    #[test]
+    fn an_unallocated_request_is_pending() {
+        let state = seen(|view| {
+            let container = view.containers.get_mut("app").unwrap();
+            container.allocated = Some(Amounts { cpu: Some(Millicores::new(100)), memory: None });
+        });
+        assert_eq!(state, ResizeState::Pending);
+    }
+
+    #[test]
+    fn a_container_that_does_not_run_proves_nothing() {
+        let state = seen(|view| {
+            view.containers.get_mut("app").unwrap().state = ContainerState::Waiting { reason: "".into() };
+        });
+        assert_eq!(state, ResizeState::InProgress);
+    }
+
+    #[test]
+    fn other_values_in_the_spec_are_foreign() {
+        let state = seen(|view| view.containers.get_mut("app").unwrap().desired = block("requests.cpu=300m"));
+        assert_eq!(state, ResizeState::Foreign("container app requests.cpu is 300m, not 200m".into()));
+    }
+
+    #[rstest]
+    #[case(PodPhase::Succeeded, false, "the pod has finished")]
+    #[case(PodPhase::Failed, false, "the pod has failed")]
+    #[case(PodPhase::Running, true, "the pod is terminating")]
+    fn an_ended_pod_is_gone(#[case] phase: PodPhase, #[case] terminating: bool, #[case] why: &'static str) {
+        let state = seen(|view| (view.phase, view.terminating) = (phase, terminating));
+        assert_eq!(state, ResizeState::Gone(why));
+    }
+
+    #[rstest]
+    #[case(ResourceKey::RequestsCpu, 1, Some(2), true)]
+    #[case(ResourceKey::RequestsCpu, 3, Some(2), false)]
+    #[case(ResourceKey::LimitsCpu, 5, Some(10), true)]
+    #[case(ResourceKey::LimitsCpu, 11, Some(10), false)]
+    #[case(ResourceKey::LimitsMemory, 1, Some(2), false)]
+    #[case(ResourceKey::RequestsCpu, 1, None, false)]
+    fn values_below_the_kernel_minimum_are_equal(
+        #[case] key: ResourceKey,
+        #[case] wanted: u64,
+        #[case] actual: Option<u64>,
+        #[case] equal: bool,
+    ) {
+        assert_eq!(equal_for_kernel(key, wanted, actual), equal);
+    }
+}

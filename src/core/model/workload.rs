@@ -1,0 +1,196 @@
+//! Workload references and views: the `apps/v1` kinds, Jobs and Argo Rollouts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::pod::PodView;
+use super::resources::{ContainerResources, Resources, contains_values};
+use crate::core::persist::{ManagedBy, OperatorOwner};
+use crate::core::preflight::hpa::Hpa;
+
+/// The kinds whose pods can be resized in place.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub enum WorkloadKind {
+    Deployment,
+    StatefulSet,
+    DaemonSet,
+    ReplicaSet,
+    Job,
+    /// An Argo Rollout, which manages ReplicaSets like a Deployment.
+    Rollout,
+}
+
+impl WorkloadKind {
+    /// The `apps/v1` kinds, whose templates can be edited in manifests.
+    pub const ALL: [Self; 4] = [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet];
+    /// The kinds that other tools recommend values for.
+    pub const RECOMMENDED: [Self; 5] =
+        [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout];
+    pub const GROUP: &'static str = "apps";
+    pub const API_VERSION: &'static str = "apps/v1";
+
+    /// Parses a manifest's `kind`.
+    pub fn from_kind(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().chain([Self::Job, Self::Rollout]).find(|kind| kind.name() == name)
+    }
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Deployment => "Deployment",
+            Self::StatefulSet => "StatefulSet",
+            Self::DaemonSet => "DaemonSet",
+            Self::ReplicaSet => "ReplicaSet",
+            Self::Job => "Job",
+            Self::Rollout => "Rollout",
+        }
+    }
+
+    pub const fn group(self) -> &'static str {
+        match self {
+            Self::Job => "batch",
+            Self::Rollout => "argoproj.io",
+            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet => Self::GROUP,
+        }
+    }
+
+    pub const fn api_version(self) -> &'static str {
+        match self {
+            Self::Job => "batch/v1",
+            Self::Rollout => "argoproj.io/v1alpha1",
+            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet => Self::API_VERSION,
+        }
+    }
+
+    /// The singular lower-case name, as kubectl prints it.
+    pub const fn singular(self) -> &'static str {
+        match self {
+            Self::Deployment => "deployment",
+            Self::StatefulSet => "statefulset",
+            Self::DaemonSet => "daemonset",
+            Self::ReplicaSet => "replicaset",
+            Self::Job => "job",
+            Self::Rollout => "rollout",
+        }
+    }
+
+    /// Whether it manages one ReplicaSet per template.
+    pub const fn has_replica_sets(self) -> bool {
+        matches!(self, Self::Deployment | Self::Rollout)
+    }
+
+    /// Whether a patch can merge containers by name. A custom resource has no merge keys, so its lists are replaced.
+    pub const fn merges_containers(self) -> bool {
+        !matches!(self, Self::Rollout)
+    }
+
+    /// Parses any spelling that kubectl accepts: kind, plural or short name, with or without the group.
+    pub fn parse(text: &str) -> Option<Self> {
+        let lower = text.to_ascii_lowercase();
+        let bare = lower.strip_suffix(".v1.apps").or_else(|| lower.strip_suffix(".apps")).unwrap_or(&lower);
+        match bare {
+            "deployment" | "deployments" | "deploy" => Some(Self::Deployment),
+            "statefulset" | "statefulsets" | "sts" => Some(Self::StatefulSet),
+            "daemonset" | "daemonsets" | "ds" => Some(Self::DaemonSet),
+            "replicaset" | "replicasets" | "rs" => Some(Self::ReplicaSet),
+            "job" | "jobs" | "job.batch" | "jobs.batch" | "job.v1.batch" | "jobs.v1.batch" => Some(Self::Job),
+            "rollout"
+            | "rollouts"
+            | "ro"
+            | "rollout.argoproj.io"
+            | "rollouts.argoproj.io"
+            | "rollout.v1alpha1.argoproj.io"
+            | "rollouts.v1alpha1.argoproj.io" => Some(Self::Rollout),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for WorkloadKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// A workload by kind, namespace and name. It has no UID, because a recommendation file has none.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct WorkloadRef {
+    pub kind: WorkloadKind,
+    pub namespace: String,
+    pub name: String,
+}
+
+impl fmt::Display for WorkloadRef {
+    /// `deployment/web`, without the namespace.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.kind.singular(), self.name)
+    }
+}
+
+/// The last observed state of a workload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WorkloadView {
+    pub reference: WorkloadRef,
+    pub uid: String,
+    pub terminating: bool,
+    /// `.spec.replicas`, or a DaemonSet's desired number of scheduled pods.
+    pub replicas: u64,
+    /// Requests and limits of the template's containers and sidecars.
+    pub template: ContainerResources,
+    /// The template's pod-level resources (`spec.resources`).
+    pub pod_level: Resources,
+    /// The template's `kapr.dev/revision` annotation.
+    pub revision_annotation: Option<String>,
+    /// The hash label value of pods of the current template (`pod-template-hash`, `controller-revision-hash`).
+    /// `None` if unknown.
+    pub template_hash: Option<String>,
+    /// UIDs of the objects that own the pods directly: the ReplicaSets of a Deployment, otherwise its own UID.
+    pub pod_owners: BTreeSet<String>,
+    /// The label selector as a query string, for the pod watch.
+    pub selector: String,
+    /// The template's pod labels, for matching `PodDisruptionBudget`s.
+    pub pod_labels: BTreeMap<String, String>,
+    /// Other controllers that act on the same resources. Loaded only on request.
+    pub conflicting_controllers: Vec<ConflictingController>,
+    /// Workloads that share its pods: a Deployment's non-empty ReplicaSets, or a ReplicaSet's Deployment.
+    pub related: Vec<RelatedWorkload>,
+    /// Set for an Argo Rollout whose edited stable ReplicaSet is still selected by the hash of its old template: the
+    /// `status.collisionCount` that retires that hash.
+    pub stale_hash: Option<i64>,
+    /// New pods may come from an older template: a paused Deployment, or a StatefulSet with a `partition`.
+    pub is_paused: bool,
+    /// The tool that manages its manifest, such as Flux, Argo CD or Helm.
+    pub managed_by: Option<ManagedBy>,
+}
+
+impl WorkloadView {
+    /// Whether new pods get every target value.
+    pub fn new_pods_have(&self, target: &ContainerResources) -> bool {
+        !self.is_paused && contains_values(&self.template, target)
+    }
+
+    /// Whether the workload owns the pod. The selector may also match other pods.
+    pub fn owns(&self, pod: &PodView) -> bool {
+        pod.owner_uid.as_deref().is_some_and(|owner| self.pod_owners.contains(owner))
+    }
+}
+
+/// A workload that shares pods with another one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RelatedWorkload {
+    pub reference: WorkloadRef,
+    pub uid: String,
+}
+
+/// Another controller that acts on the resources of the same pods.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ConflictingController {
+    /// An HPA that scales on utilization, so changing requests shifts its targets.
+    Hpa(Hpa),
+    /// A VerticalPodAutoscaler that updates pods by itself.
+    Vpa { name: String, mode: String },
+    /// The workload's owner.
+    Owner(OperatorOwner),
+}

@@ -1,0 +1,215 @@
+//! Rendering of admission policy manifests, and parsing of installed policies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use jiff::Timestamp;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use super::cel;
+use super::policy_blocks::PolicyBlocks;
+use super::request::PersistRequest;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+
+/// The types of policy for a workload. Each has a binding of the same name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum PolicyType {
+    /// Mutates the template on its next update.
+    Template,
+    /// Mutates pods on creation.
+    Pods,
+    /// Only warns about what the template policy does.
+    Warning,
+}
+
+impl PolicyType {
+    pub const ALL: [Self; 3] = [Self::Template, Self::Pods, Self::Warning];
+
+    pub const fn kind(self) -> &'static str {
+        match self {
+            Self::Template | Self::Pods => "MutatingAdmissionPolicy",
+            Self::Warning => "ValidatingAdmissionPolicy",
+        }
+    }
+
+    const fn prefix(self) -> &'static str {
+        match self {
+            // Both use the same name, because the server prefixes each warning with it.
+            Self::Template | Self::Warning => "kapr-template",
+            Self::Pods => "kapr-pods",
+        }
+    }
+
+    const fn manifest_template(self) -> &'static str {
+        match self {
+            Self::Template => include_str!("template-policy.yaml"),
+            Self::Pods => include_str!("pod-policy.yaml"),
+            Self::Warning => include_str!("warning-policy.yaml"),
+        }
+    }
+}
+
+/// The rendered manifests of a policy and its binding.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PolicyManifest {
+    pub form: PolicyType,
+    pub name: String,
+    /// Two YAML documents: the policy, then its binding.
+    pub text: String,
+    pub blocks: PolicyBlocks,
+    /// The short revision.
+    pub revision: String,
+    /// UIDs of the owners whose pods the policy mutates.
+    pub owners: BTreeSet<String>,
+}
+
+/// Maximum length of an object name.
+const MAX_NAME_LEN: usize = 253;
+
+/// The policy name. It is deterministic, so a workload never gets a duplicate policy. Long names are truncated and
+/// suffixed with a hash.
+pub fn policy_name(form: PolicyType, workload: &WorkloadRef) -> String {
+    // Namespaces contain no dots, so names cannot collide.
+    let name = format!("{}-{}.{}.{}", form.prefix(), workload.namespace, plural(workload.kind), workload.name);
+    if name.len() <= MAX_NAME_LEN {
+        return name;
+    }
+    let digest = Sha256::digest(name.as_bytes());
+    let tail = format!("-{:02x}{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2], digest[3]);
+    format!("{}{tail}", name[..MAX_NAME_LEN - tail.len()].trim_end_matches(['-', '.']))
+}
+
+fn plural(kind: WorkloadKind) -> String {
+    format!("{}s", kind.singular())
+}
+
+impl PolicyManifest {
+    pub(super) fn new(form: PolicyType, order: &PersistRequest, blocks: &PolicyBlocks) -> Self {
+        let name = policy_name(form, &order.workload);
+        let owners = order.owners.iter().map(|uid| cel::text(uid)).collect::<Vec<_>>();
+        let values = [
+            ("name", name.clone()),
+            ("namespace", order.workload.namespace.clone()),
+            ("kind", order.workload.kind.name().to_owned()),
+            ("singular", order.workload.kind.singular().to_owned()),
+            ("resources", plural(order.workload.kind)),
+            ("workload", order.workload.name.clone()),
+            ("uid", order.uid.clone()),
+            ("revision", order.revision.clone()),
+            ("by", quoted(&order.by)),
+            ("owners", owners.join(", ")),
+            ("want", cel::blocks(&blocks.want)),
+            ("from", cel::lists(&blocks.from)),
+            ("kept", cel::lists(&blocks.kept)),
+            ("change", changes(blocks, &order.target, |before, now| format!("{before} -> {now}"))),
+            ("values", changes(blocks, &order.target, |_, now| now.to_owned())),
+            ("replaced", changes(blocks, &order.target, |before, _| before.to_owned())),
+        ];
+        let text = fill(form.manifest_template(), &BTreeMap::from(values));
+        let (revision, owners) = (order.revision.clone(), order.owners.clone());
+        Self { form, name, text, blocks: blocks.clone(), revision, owners }
+    }
+}
+
+/// Substitutes `{{name}}` placeholders in one pass, so that values are never expanded again.
+fn fill(text: &str, values: &BTreeMap<&str, String>) -> String {
+    let mut out = String::with_capacity(text.len() * 2);
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once("{{") {
+        let (name, after) = after.split_once("}}").unwrap_or((after, ""));
+        out.push_str(before);
+        out.push_str(values.get(name).map_or("", String::as_str));
+        rest = after;
+    }
+    out.push_str(rest);
+    out
+}
+
+/// Escapes text for a double-quoted YAML string.
+fn quoted(text: &str) -> String {
+    let json = Value::from(text).to_string();
+    json[1..json.len() - 1].to_owned()
+}
+
+/// Maximum containers listed in a warning.
+const MAX_CONTAINERS: usize = 3;
+
+/// `app: requests.cpu 100m -> 250m`, for a warning. Names and quantities need no escaping.
+fn changes(blocks: &PolicyBlocks, target: &ContainerResources, show: impl Fn(&str, &str) -> String) -> String {
+    let base = blocks.base();
+    let one = |(name, values): (&String, &crate::core::model::resources::Resources)| {
+        let shown = |key: ResourceKey, value: Option<u64>| value.map_or("none".to_owned(), |value| key.exact(value));
+        let before = |key: ResourceKey| shown(key, base.get(name).and_then(|block| block.value(key)));
+        let values = values.present().map(|(key, now)| format!("{key} {}", show(&before(key), &key.exact(now))));
+        format!("{name}: {}", values.collect::<Vec<_>>().join(", "))
+    };
+    let mut text = target.iter().take(MAX_CONTAINERS).map(one).collect::<Vec<_>>().join("; ");
+    if target.len() > MAX_CONTAINERS {
+        let _ = write!(text, "; and {} more containers", target.len() - MAX_CONTAINERS);
+    }
+    text
+}
+
+/// A kapr policy installed in the cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct InstalledPolicy {
+    pub form: PolicyType,
+    pub name: String,
+    pub workload: WorkloadRef,
+    /// UID of the workload it was created for.
+    pub uid: String,
+    /// The short revision, as in the template's annotation.
+    pub revision: String,
+    /// The creator's self-reported `user@host`.
+    pub by: String,
+    pub created_at: Option<Timestamp>,
+    /// `None` if the policy was edited and can no longer be parsed.
+    pub blocks: Option<PolicyBlocks>,
+    /// A policy without a binding has no effect.
+    pub bound: bool,
+}
+
+impl InstalledPolicy {
+    /// Parses a policy object; `None` if kapr did not create it.
+    pub fn of(policy: &Value, bound: bool) -> Option<Self> {
+        let meta = &policy["metadata"];
+        let name = meta["name"].as_str()?;
+        let note = |key: &str| meta["annotations"][format!("kapr.dev/{key}")].as_str();
+        let (kind, workload) = note("workload")?.split_once('/')?;
+        let kind = WorkloadKind::parse(kind)?;
+        let workload = WorkloadRef { kind, namespace: note("namespace")?.to_owned(), name: workload.to_owned() };
+        let is_of = |form: &PolicyType| policy_name(*form, &workload) == name;
+        let form = match policy["kind"].as_str() {
+            Some("ValidatingAdmissionPolicy") => Some(PolicyType::Warning).filter(is_of),
+            _ => [PolicyType::Template, PolicyType::Pods].into_iter().find(is_of),
+        }?;
+        Some(Self {
+            form,
+            name: name.to_owned(),
+            uid: note("uid")?.to_owned(),
+            revision: note("revision")?.to_owned(),
+            by: note("by").unwrap_or_default().to_owned(),
+            created_at: meta["creationTimestamp"].as_str().and_then(|text| text.parse().ok()),
+            blocks: read_blocks(policy),
+            workload,
+            bound,
+        })
+    }
+}
+
+fn read_blocks(policy: &Value) -> Option<PolicyBlocks> {
+    let variables = policy["spec"]["variables"].as_array()?;
+    let variable = |name: &str| {
+        let found = variables.iter().find(|variable| variable["name"] == name)?;
+        cel::read(found["expression"].as_str()?)
+    };
+    let (want, from) = (variable("want")?, variable("from")?);
+    let kept = variable("kept").unwrap_or_else(|| Value::Object(serde_json::Map::new()));
+    Some(PolicyBlocks {
+        want: serde_json::from_value(want).ok()?,
+        from: serde_json::from_value(from).ok()?,
+        kept: serde_json::from_value(kept).ok()?,
+    })
+}

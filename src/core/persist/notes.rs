@@ -1,0 +1,103 @@
+//! Preflight notes about persistence: values from an earlier run that admission policies hold, and drift from Git or a
+//! Helm chart.
+
+use super::Persist;
+use crate::core::journal::{Persistence, Record};
+use crate::core::model::resources::{ContainerResources, format_values, template_differences};
+use crate::core::model::workload::WorkloadView;
+use crate::core::status::command;
+
+/// Notes on what new pods get if an earlier run's values are persisted, and on drift if a deployment tool manages the
+/// workload.
+pub fn notes(record: &Record, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Vec<String> {
+    let kept = record.compacted.persistence.as_ref().map(|known| new_pods_note(known, workload, target, persist));
+    kept.into_iter().chain(drift_warning(workload, persist)).collect()
+}
+
+fn new_pods_note(
+    known: &Persistence,
+    workload: &WorkloadView,
+    target: &ContainerResources,
+    persist: Persist,
+) -> String {
+    let Persistence { run, revision, .. } = known;
+    let new_pod = template_differences(target, &workload.template);
+    let values = if new_pod.is_empty() { "the values".to_owned() } else { format_values(&new_pod) };
+    let until = if persist.is_none() {
+        "even after this run (use --persist to keep its values)"
+    } else {
+        "until this run's values are persisted"
+    };
+    let (does, back) = if known.is_pending() {
+        ("is still pending, so this run removes its policy", "; a rollback restores it")
+    } else {
+        ("is persisted in the template", "")
+    };
+    format!("revision {revision} of run {run} {does}: new pods get {values} from the template {until}{back}")
+}
+
+/// Warns that a policy makes the template drift from the deployment tool's source.
+fn drift_warning(workload: &WorkloadView, persist: Persist) -> Option<String> {
+    let delivery =
+        workload.managed_by.filter(|_| matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods))?;
+    let (reference, source) = (&workload.reference, delivery.source());
+    Some(format!(
+        "{reference} is managed by {delivery}: with --persist={} its template permanently drifts from {source}. \
+             Instead, `{}` writes the validated values to {source}, and `{} -- COMMAND` deploys them without a restart",
+        persist.name(),
+        command("commit", reference),
+        command("adopt", reference)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::persist::ManagedBy;
+    use crate::core::testing::{containers, run_started, workload};
+
+    const NEXT: Persist = Persist::AdmissionOnNextPodTemplateChange;
+
+    #[rstest]
+    #[case::waiting(
+        false,
+        Persist::None,
+        "revision aaaaaaaaaa of run 1 is still pending, so this run removes its policy: new pods get app: \
+         requests.cpu 100m from the template even after this run (use --persist to keep its values); a rollback restores it"
+    )]
+    #[case::in_the_template(
+        true,
+        NEXT,
+        "revision aaaaaaaaaa of run 1 is persisted in the template: new pods get app: requests.cpu 100m from the template until this run's values are persisted"
+    )]
+    fn the_note_says_what_new_pods_get(#[case] carried: bool, #[case] persist: Persist, #[case] want: &str) {
+        let at = Timestamp::UNIX_EPOCH;
+        let persisted = carried.then_some(at);
+        let known = Persistence { run: 1, revision: run_started().revision, mode: NEXT, since: at, persisted };
+        let mut record = Record::default();
+        let target = containers(&[("app", "requests.cpu=250m")]);
+        let reported = |record: &Record| notes(record, &workload("requests.cpu=100m"), &target, persist);
+        assert_eq!(reported(&record), [""; 0]);
+        record.compacted.persistence = Some(known);
+        assert_eq!(reported(&record), [want]);
+    }
+
+    #[test]
+    fn a_managed_template_gets_a_drift_warning() {
+        let mut web = workload("requests.cpu=100m");
+        web.managed_by = Some(ManagedBy::ArgoCd);
+        let reported = |persist| notes(&Record::default(), &web, &ContainerResources::new(), persist);
+        assert_eq!(reported(Persist::None), [""; 0]);
+        assert_eq!(
+            reported(Persist::Pods),
+            [
+                "deployment/api is managed by Argo CD: with --persist=pods its template permanently drifts from git. Instead, \
+              `kubectl kapr commit deployment/api -n shop` writes the validated values to git, and `kubectl kapr adopt \
+              deployment/api -n shop -- COMMAND` deploys them without a restart"
+            ]
+        );
+    }
+}

@@ -1,0 +1,207 @@
+//! Persistence requests, and the policies that they require.
+
+use std::collections::BTreeSet;
+
+use super::manifest::{InstalledPolicy, PolicyManifest, PolicyType};
+use super::policy_blocks::PolicyBlocks;
+use super::template::TemplateResources;
+use super::{OperatorOwner, Persist};
+use crate::core::journal::RunStarted;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+
+/// A request to persist a run's validated values.
+#[derive(Clone, PartialEq, Debug)]
+pub struct PersistRequest {
+    pub workload: WorkloadRef,
+    pub uid: String,
+    /// The short revision, as in the template's annotation.
+    pub revision: String,
+    pub mode: Persist,
+    /// Also warn users who change the workload with kubectl.
+    pub warn: bool,
+    /// `user@host`.
+    pub by: String,
+    /// The recommendation.
+    pub target: ContainerResources,
+    /// The recommendation, plus the baseline values of its containers on which all validated pods agree.
+    pub validated: ContainerResources,
+    /// UIDs of the owners of the validated pods.
+    pub owners: BTreeSet<String>,
+}
+
+/// What a request requires, given the current template.
+#[derive(Clone, PartialEq, Debug)]
+pub enum PersistDecision {
+    /// The template already has the values; no policy is needed.
+    InTemplate,
+    Refused(String),
+    /// The policies to install, the template policy first.
+    Write {
+        drafts: Vec<PolicyManifest>,
+    },
+}
+
+/// Why this workload cannot be persisted, whatever the values.
+pub fn unsupported_reason(kind: WorkloadKind, template: &TemplateResources) -> Option<String> {
+    if kind == WorkloadKind::ReplicaSet {
+        return Some("a ReplicaSet does not roll out template changes: persist its Deployment".to_owned());
+    }
+    if kind == WorkloadKind::Job {
+        return Some("a Job's template is immutable: set the values in the next Job's manifest".to_owned());
+    }
+    if let Some(belongs) = template.owner.as_ref().and_then(OperatorOwner::managed_reason) {
+        return Some(format!("it {belongs}"));
+    }
+    template.opted_out.then(|| "the workload is annotated kapr.dev/persist=off".to_owned())
+}
+
+/// Decides which policies to install. `new_pod` is a pod from the current template after admission; only
+/// [`Persist::Pods`] needs it.
+pub fn decide(
+    order: &PersistRequest,
+    template: &TemplateResources,
+    new_pod: Option<&TemplateResources>,
+    installed: &[InstalledPolicy],
+) -> PersistDecision {
+    if let Some(refusal) = unsupported_reason(order.workload.kind, template) {
+        return PersistDecision::Refused(refusal);
+    }
+    // Ignore policies of an earlier workload with the same name.
+    let before = |form: PolicyType| {
+        let same = installed.iter().find(|policy| policy.form == form && policy.uid == order.uid);
+        same.and_then(|policy| policy.blocks.as_ref())
+    };
+    let missing = || PersistDecision::Refused("a container in the recommendation is not in the template".to_owned());
+    let Some(blocks) = PolicyBlocks::new(
+        template,
+        &with_validated(&order.target, &order.validated, template),
+        before(PolicyType::Template),
+    ) else {
+        return missing();
+    };
+    if blocks.want.is_empty() {
+        return PersistDecision::InTemplate;
+    }
+    let mut drafts = vec![PolicyManifest::new(PolicyType::Template, order, &blocks)];
+    if order.warn {
+        drafts.push(PolicyManifest::new(PolicyType::Warning, order, &blocks));
+    }
+    if let Some(pod) = new_pod.filter(|_| order.mode == Persist::Pods) {
+        let Some(blocks) =
+            PolicyBlocks::new(pod, &with_validated(&order.target, &order.validated, pod), before(PolicyType::Pods))
+        else {
+            return missing();
+        };
+        if !blocks.want.is_empty() {
+            drafts.push(PolicyManifest::new(PolicyType::Pods, order, &blocks));
+        }
+    }
+    PersistDecision::Write { drafts }
+}
+
+/// The policy that holds an earlier revision in the template after a pending one is withdrawn. `None` if the template
+/// has no persisted revision.
+pub fn holding_policy(waiting: &InstalledPolicy, template: &TemplateResources) -> Option<PolicyManifest> {
+    let blocks = waiting.blocks.as_ref()?.holding_current(template)?;
+    let order = PersistRequest {
+        workload: waiting.workload.clone(),
+        uid: waiting.uid.clone(),
+        revision: template.revision.clone()?,
+        mode: Persist::AdmissionOnNextPodTemplateChange,
+        warn: false,
+        by: waiting.by.clone(),
+        target: ContainerResources::new(),
+        validated: ContainerResources::new(),
+        owners: BTreeSet::new(),
+    };
+    Some(PolicyManifest::new(PolicyType::Template, &order, &blocks))
+}
+
+/// The recommendation, plus the baseline values of its containers on which all validated pods agree.
+pub fn validated_values(target: &ContainerResources, baselines: &[ContainerResources]) -> ContainerResources {
+    let mut out = target.clone();
+    for (name, values) in &mut out {
+        for key in ResourceKey::ALL {
+            let mut had = baselines.iter().map(|baseline| baseline.get(name).and_then(|block| block.get(key)));
+            let first = had.next().flatten();
+            if values.get(key).is_none() && had.all(|other| other == first) {
+                values.set(key, first);
+            }
+        }
+    }
+    out
+}
+
+/// The recommendation, plus the values that earlier runs left in the same containers of all pods. They were validated
+/// together.
+pub fn with_earlier(
+    target: &ContainerResources,
+    baselines: &[ContainerResources],
+    earlier: &[(u32, ContainerResources)],
+) -> ContainerResources {
+    let mut out = validated_values(target, baselines);
+    for (name, values) in &mut out {
+        let of = |of: &ContainerResources, key| of.get(name).and_then(|block| block.get(key));
+        for key in ResourceKey::ALL {
+            let value = values.get(key);
+            let is_ours = of(target, key).is_some() || earlier.iter().any(|(_, left)| of(left, key) == value);
+            values.set(key, value.filter(|_| is_ours));
+        }
+    }
+    out
+}
+
+/// The recommendation, plus the validated values of the other keys that the template sets.
+pub fn with_validated(
+    target: &ContainerResources,
+    proven: &ContainerResources,
+    template: &TemplateResources,
+) -> ContainerResources {
+    let mut out = target.clone();
+    for (name, values) in &mut out {
+        let (Some(proven), Some(now)) = (proven.get(name), template.get(name)) else { continue };
+        for key in ResourceKey::ALL {
+            if values.get(key).is_none() && now.value(key).is_some() {
+                values.set(key, proven.get(key));
+            }
+        }
+    }
+    out
+}
+
+impl PersistRequest {
+    /// The request for a run's values and persist mode. `before` holds the pods' baselines. The caller fills in
+    /// `owners`.
+    pub fn of(workload: &WorkloadRef, run: &RunStarted, by: &str, before: &[ContainerResources]) -> Self {
+        Self {
+            workload: workload.clone(),
+            uid: run.workload_uid.clone(),
+            revision: run.revision.short().to_owned(),
+            mode: run.policy.persist,
+            warn: run.policy.persist_warn,
+            by: by.to_owned(),
+            target: run.target.clone(),
+            validated: validated_values(&run.target, before),
+            owners: BTreeSet::new(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::containers;
+
+    #[test]
+    fn earlier_runs_count_where_all_pods_still_had_their_values() {
+        let target = containers(&[("app", "requests.cpu=250m")]);
+        let earlier = [(1, containers(&[("app", "requests.memory=300Mi"), ("log", "requests.cpu=5m")]))];
+        let had =
+            |memory| containers(&[("app", &format!("requests.cpu=100m,requests.memory={memory},limits.memory=1Gi"))]);
+        let with = |baselines: &[ContainerResources]| with_earlier(&target, baselines, &earlier);
+        assert_eq!(with(&[had("300Mi")]), containers(&[("app", "requests.cpu=250m,requests.memory=300Mi")]));
+        assert_eq!(with(&[had("300Mi"), had("200Mi")]), target);
+        assert_eq!(with(&[had("200Mi")]), target);
+    }
+}

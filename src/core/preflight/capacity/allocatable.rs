@@ -1,0 +1,54 @@
+//! Pods that would exceed their node's allocatable resources, so that the resize is Infeasible.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::core::model::policy::OnInfeasible;
+use crate::core::model::resize_errors::shorten_capacity_error;
+use crate::core::preflight::plan::PodPlan;
+use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
+use crate::core::rollout::types::observation::ResizePatchResult;
+
+impl PreflightReport {
+    /// Their indices in the plan. If a node cannot be read, the dry run of a pod with the same shape decides.
+    pub fn too_large(&self) -> BTreeSet<usize> {
+        let nodes = self.nodes.iter().map(|node| (&node.name, node)).collect::<BTreeMap<_, _>>();
+        let refused = self.node_capacity_rejections().flat_map(|(asked, _)| &asked.pods).collect::<BTreeSet<_>>();
+        let is_larger = |(at, pod): &(usize, &PodPlan)| {
+            let changes = pod.step.is_some() && pod.eligibility.as_ref().is_ok_and(|eligible| !eligible.at_target);
+            let node = pod.node.as_ref().and_then(|name| nodes.get(name));
+            changes
+                && node.map_or_else(
+                    || refused.contains(at),
+                    |node| node.exceeds_allocatable(&pod.effective.after).is_some(),
+                )
+        };
+        self.plan.pods.iter().enumerate().filter(is_larger).map(|(at, _)| at).collect()
+    }
+
+    /// A warning about these pods.
+    pub fn too_large_warning(&self, spec: &RunSpec) -> Option<String> {
+        let all = self.too_large();
+        let first = *all.first()?;
+        let pod = &self.plan.pods[first];
+        let reported = || {
+            self.node_capacity_rejections()
+                .find(|(asked, _)| asked.pods.contains(&first))
+                .map(|(_, why)| shorten_capacity_error(why))
+        };
+        let node = self.nodes.iter().find(|node| pod.node.as_ref() == Some(&node.name));
+        let why = node.and_then(|node| node.exceeds_allocatable(&pod.effective.after)).or_else(reported)?;
+        let others = if all.len() > 1 { format!(" (and {} more)", all.len() - 1) } else { String::new() };
+        let then = match spec.policy.on_infeasible {
+            OnInfeasible::Fail => "the run would fail and roll back",
+            OnInfeasible::Evict => "it would be evicted",
+        };
+        Some(format!("pod {}{others} would be larger than the node ({why}): {then}", pod.name))
+    }
+
+    fn node_capacity_rejections(&self) -> impl Iterator<Item = (&DryRunResult, &str)> {
+        self.dry_runs.iter().filter_map(|asked| {
+            let ResizePatchResult::NodeCapacity { message } = &asked.response else { return None };
+            Some((asked, &**message))
+        })
+    }
+}

@@ -1,0 +1,466 @@
+//! Node and quota capacity for a plan. Only visible pods are counted, so the number of pods that fit a node is an upper
+//! bound.
+
+pub mod allocatable;
+pub mod node_autoscaler;
+pub mod preemption;
+pub mod surge;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+
+use self::node_autoscaler::NodeAutoscaler;
+use self::preemption::may_preempt;
+use super::plan::BeforeAfter;
+use crate::core::model::pod::PodUid;
+use crate::core::model::resize_errors::format_shortfall;
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources};
+
+/// One pod's resource change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PodResize {
+    pub uid: PodUid,
+    pub node: Option<Arc<str>>,
+    pub effective: BeforeAfter,
+    /// See [`PodView::preempts_below`](crate::core::model::pod::PodView::preempts_below).
+    pub preempts_below: Option<i32>,
+}
+
+impl PodResize {
+    /// Whether a request increases.
+    pub fn grows(&self) -> bool {
+        [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
+            .into_iter()
+            .any(|key| self.effective.after.get(key) > self.effective.before.get(key))
+    }
+}
+
+/// How much of a node to read.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum NodeDetail {
+    /// Its allocatable resources.
+    Allocatable,
+    /// Also its pods.
+    Pods,
+    /// Also their PDBs and nominated pods, for every node instead of only the busiest.
+    Preemption,
+}
+
+impl NodeDetail {
+    pub fn of(changes: &[PodResize], can_preempt: bool) -> Self {
+        if can_preempt && changes.iter().any(may_preempt) {
+            Self::Preemption
+        } else if changes.iter().any(PodResize::grows) {
+            Self::Pods
+        } else {
+            Self::Allocatable
+        }
+    }
+
+    /// The maximum number of nodes to read. Each costs up to two requests.
+    pub const fn max_nodes(self) -> usize {
+        match self {
+            Self::Allocatable | Self::Pods => 16,
+            Self::Preemption => usize::MAX,
+        }
+    }
+}
+
+/// A node's capacity and pods.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct NodeCapacity {
+    pub name: Arc<str>,
+    pub allocatable: Amounts,
+    /// The visible pods on the node, including the workload's.
+    pub pods: Vec<NodePod>,
+    /// The pods of all namespaces are visible.
+    pub has_all_pods: bool,
+    /// The node disables preemption for resizes (`spec.podPreemptionPolicy`).
+    pub disables_preemption: bool,
+    /// `disruptionsAllowed` of each PodDisruptionBudget.
+    pub budgets: Vec<i64>,
+    /// The autoscaler that manages the node.
+    pub autoscaler: Option<NodeAutoscaler>,
+}
+
+impl NodeCapacity {
+    /// A message if the pod's requests exceed the node's allocatable resources.
+    pub fn exceeds_allocatable(&self, pod: &Resources) -> Option<String> {
+        let all = Resources { requests: self.allocatable, limits: Amounts::default() };
+        [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().find_map(|key| {
+            let (wanted, all) = pod.get(key).zip(all.get(key)).filter(|(wanted, all)| wanted > all)?;
+            Some(format_shortfall(key, (all, "allocatable"), wanted))
+        })
+    }
+}
+
+/// A pod on a node, in any namespace.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodePod {
+    pub uid: PodUid,
+    /// `namespace/name`.
+    pub name: Box<str>,
+    pub priority: i32,
+    /// The requests that the scheduler counts.
+    pub requests: Amounts,
+    pub started_at: Option<Timestamp>,
+    /// Indices into [`NodeCapacity::budgets`].
+    pub budgets: Vec<usize>,
+    /// Nominated for the node after a preemption, but not bound yet.
+    pub is_nominated: bool,
+}
+
+/// A `ResourceQuota` that applies to the pods.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct QuotaUsage {
+    pub name: Box<str>,
+    pub hard: Resources,
+    pub used: Resources,
+}
+
+/// A node or quota that lacks the capacity to resize every pod.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Shortage {
+    scope: ShortageScope,
+    fits: usize,
+    pods: usize,
+    key: ResourceKey,
+    wanted: u64,
+    left: u64,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum ShortageScope {
+    /// The node may have pods that are not visible.
+    Node(Arc<str>),
+    Quota(Box<str>),
+}
+
+impl Shortage {
+    /// The number of pods that would be Deferred. A quota rejects pods instead.
+    pub const fn deferred(&self) -> usize {
+        match self.scope {
+            ShortageScope::Node(_) => self.pods - self.fits,
+            ShortageScope::Quota(_) => 0,
+        }
+    }
+}
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { scope, fits, pods, key, wanted, left } = self;
+        let (wanted, left) = in_one_unit(*key, *wanted, *left);
+        let (scope, at_most) = match scope {
+            ShortageScope::Node(name) => (format!("node {name}"), "at most "),
+            ShortageScope::Quota(name) => (format!("ResourceQuota {name}"), ""),
+        };
+        let room = if *fits == 0 { "none".to_owned() } else { format!("{at_most}{fits}") };
+        write!(
+            f,
+            "{scope} has capacity for {room} of {pods} pods: together they need {wanted} more of {key}, and it has {left} left"
+        )
+    }
+}
+
+/// Formats two amounts for comparison: `3000m` and `1400m`, not `3` and `1400m`.
+fn in_one_unit(key: ResourceKey, wanted: u64, left: u64) -> (String, String) {
+    const MEBIBYTE: u64 = 1 << 20;
+    // Larger amounts use their usual units.
+    let most = 9999 * if key.is_cpu() { 1 } else { MEBIBYTE };
+    if wanted.max(left) > most {
+        return key.display_pair(wanted, left);
+    }
+    let is_whole = |unit: u64| wanted.is_multiple_of(unit) && left.is_multiple_of(unit);
+    let (wanted_shown, left_shown) = match key {
+        ResourceKey::RequestsCpu | ResourceKey::LimitsCpu if !is_whole(1000) => {
+            (format!("{wanted}m"), format!("{left}m"))
+        }
+        ResourceKey::RequestsMemory | ResourceKey::LimitsMemory if wanted >= MEBIBYTE && !is_whole(MEBIBYTE << 10) => {
+            (format!("{}Mi", wanted.div_ceil(MEBIBYTE)), format!("{}Mi", left / MEBIBYTE))
+        }
+        ResourceKey::RequestsCpu | ResourceKey::LimitsCpu | ResourceKey::RequestsMemory | ResourceKey::LimitsMemory => {
+            (key.display(wanted), key.display(left))
+        }
+    };
+    (wanted_shown, if left == 0 { key.display(0) } else { left_shown })
+}
+
+/// The scarcest resource of each node that lacks capacity.
+pub fn shortages(changes: &[PodResize], nodes: &[NodeCapacity]) -> Vec<Shortage> {
+    let one = |node: &NodeCapacity| {
+        let here = changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)).collect::<Vec<_>>();
+        let there = node.pods.iter().filter(|tenant| !tenant.is_nominated);
+        let asked = there.fold(Amounts::default(), |sum, one| sum.combine(one.requests, u64::saturating_add));
+        let of = |requests: Amounts| Resources { requests, limits: Amounts::default() };
+        scarcest(&ShortageScope::Node(node.name.clone()), &here, of(node.allocatable), of(asked))
+    };
+    nodes.iter().filter_map(one).collect()
+}
+
+/// The scarcest resource of each quota that the changes would exceed.
+pub fn over_quota(changes: &[PodResize], quotas: &[QuotaUsage]) -> Vec<Shortage> {
+    let pods = changes.iter().collect::<Vec<_>>();
+    let one = |quota: &QuotaUsage| scarcest(&ShortageScope::Quota(quota.name.clone()), &pods, quota.hard, quota.used);
+    quotas.iter().filter_map(one).collect()
+}
+
+/// Warnings for quotas that the run leaves too full for a rolling update's surge pod.
+pub fn quota_surge_warnings(
+    changes: &[PodResize],
+    quotas: &[QuotaUsage],
+    template: &ContainerResources,
+) -> Vec<String> {
+    let add = |sum: Resources, block: &Resources| sum.combine(&block.with_implied_requests(), u64::saturating_add);
+    let next = template.values().fold(Resources::default(), add);
+    let (mut before, mut after) = (Resources::default(), Resources::default());
+    for PodResize { effective, .. } in changes {
+        before = before.combine(&effective.before, u64::saturating_add);
+        after = after.combine(&effective.after, u64::saturating_add);
+    }
+    let one = |quota: &QuotaUsage| {
+        let full = |key: &ResourceKey| {
+            let (hard, next) = (quota.hard.get(*key)?, next.get(*key)?);
+            let (used, of) = (quota.used.get(*key).unwrap_or(0), |sum: &Resources| sum.get(*key).unwrap_or(0));
+            let then = used.saturating_add(of(&after)).saturating_sub(of(&before));
+            (used.saturating_add(next) <= hard && then <= hard && then.saturating_add(next) > hard)
+                .then(|| (hard - then, next))
+        };
+        let (key, (left, next)) = ResourceKey::ALL.into_iter().find_map(|key| Some((key, full(&key)?)))?;
+        let (next, left) = in_one_unit(key, next, left);
+        Some(format!(
+            "ResourceQuota {} will have {left} of {key} left, but a new pod needs {next}: a rolling update would stall",
+            quota.name
+        ))
+    };
+    quotas.iter().filter_map(one).collect()
+}
+
+/// A warning that decreased requests free capacity that a rollback needs again. `None` if no request decreases.
+pub fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool) -> Option<String> {
+    let given = |pod: &PodResize, key: ResourceKey| {
+        let of = |block: &Resources| block.get(key).unwrap_or(0);
+        of(&pod.effective.before).saturating_sub(of(&pod.effective.after))
+    };
+    let back = |key: ResourceKey| changes.iter().map(|pod| given(pod, key)).fold(0, u64::saturating_add);
+    let keys = [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
+        .into_iter()
+        .filter(|key| back(*key) > 0)
+        .collect::<Vec<_>>();
+    let pods = changes.iter().filter(|pod| keys.iter().any(|key| given(pod, *key) > 0)).collect::<Vec<_>>();
+    let nodes = pods.iter().filter_map(|pod| pod.node.as_deref()).collect::<BTreeSet<_>>();
+    let place = match (nodes.len(), nodes.first()) {
+        (1, Some(node)) => format!("node {node}"),
+        (count, _) => format!("{count} nodes"),
+    };
+    let amounts = keys.iter().map(|key| format!("{} of {key}", key.display(back(*key)))).collect::<Vec<_>>();
+    let preempts = can_preempt && pods.iter().any(|pod| pod.preempts_below.is_some_and(|priority| priority > 0));
+    let then = if preempts { "preempts them or is Deferred" } else { "is Deferred" };
+    let amounts = amounts.join(" and ");
+    (!keys.is_empty())
+        .then(|| format!("{place}: the resize frees {amounts}; if other pods take that capacity, a rollback {then}"))
+}
+
+fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: Resources) -> Option<Shortage> {
+    let of = |key: ResourceKey| {
+        let sums = pods
+            .iter()
+            .map(|pod| (pod.effective.before.get(key).unwrap_or(0), pod.effective.after.get(key).unwrap_or(0)));
+        let sums = sums.collect::<Vec<_>>();
+        // Capacity that some pods free is available to the others.
+        let back = sums.iter().map(|(before, after)| before.saturating_sub(*after)).sum::<u64>();
+        let left = total.get(key)?.saturating_add(back).saturating_sub(used.get(key).unwrap_or(0));
+        let more = sums.iter().map(|(before, after)| after.saturating_sub(*before));
+        let mut more = more.filter(|more| *more > 0).collect::<Vec<_>>();
+        more.sort_unstable();
+        let wanted = more.iter().fold(0_u64, |sum, one| sum.saturating_add(*one));
+        let mut used = 0_u64;
+        let fitting = more.iter().take_while(|one| {
+            used = used.saturating_add(**one);
+            used <= left
+        });
+        let missing = more.len() - fitting.count();
+        let (fits, pods, scope) = (pods.len() - missing, pods.len(), scope.clone());
+        (missing > 0).then_some(Shortage { scope, fits, pods, key, wanted, left })
+    };
+    ResourceKey::ALL.into_iter().filter_map(of).min_by_key(|shortage| shortage.fits)
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::model::pod::{PodUid, PodView};
+    use crate::core::model::policy::Policy;
+    use crate::core::preflight::plan::{Plan, plan};
+    use crate::core::testing::{self, block};
+
+    #[rstest]
+    #[case("requests.cpu=2,requests.memory=1Gi", None)]
+    #[case("requests.cpu=2500m,requests.memory=3Gi", Some("2 CPU allocatable, 2500m requested"))]
+    #[case("requests.memory=3Gi", Some("2Gi memory allocatable, 3Gi requested"))]
+    fn a_pod_above_allocatable(#[case] pod: &str, #[case] want: Option<&str>) {
+        let node = NodeCapacity {
+            allocatable: block("requests.cpu=2,requests.memory=2Gi").requests,
+            ..NodeCapacity::default()
+        };
+        assert_eq!(node.exceeds_allocatable(&block(pod)).as_deref(), want);
+    }
+
+    #[rstest]
+    #[case("requests.cpu=2", "requests.cpu=1100m", "requests.cpu=120m", None)]
+    #[case(
+        "requests.cpu=2",
+        "requests.cpu=1100m",
+        "requests.cpu=500m",
+        Some(
+            "node n1 has capacity for at most 1 of 5 pods: \
+        together they need 2400m more of requests.cpu, and it has 900m left"
+        )
+    )]
+    #[case(
+        "requests.cpu=2,requests.memory=1Gi",
+        "requests.cpu=1,requests.memory=1Gi",
+        "requests.cpu=500m,requests.memory=1Gi",
+        Some(
+            "node n1 has capacity for none of 5 pods: together they need 4800Mi more of requests.memory, and it has 0 left"
+        )
+    )]
+    #[case(
+        "requests.cpu=2",
+        "requests.cpu=600m",
+        "requests.cpu=620m",
+        Some(
+            "node n1 has capacity for at most 2 of 5 pods: \
+        together they need 3000m more of requests.cpu, and it has 1400m left"
+        )
+    )]
+    #[case("requests.cpu=2", "requests.cpu=3", "requests.cpu=10m", None)]
+    fn a_node_that_is_too_full(
+        #[case] gives: &str,
+        #[case] asked: &str,
+        #[case] target: &str,
+        #[case] want: Option<&str>,
+    ) {
+        let named = |index: usize| {
+            let mut pod = testing::pod(&[("app", "requests.cpu=20m,requests.memory=64Mi")]);
+            pod.uid = PodUid::new(&format!("pod-{index}"));
+            pod
+        };
+        let pods = (0..5).map(named).collect::<Vec<_>>();
+        let plan =
+            plan(&testing::workload(""), &pods, &testing::containers(&[("app", target)]), &Policy::default(), 37);
+        let found =
+            shortages(&plan.changes(), &[node(gives, asked)]).iter().map(ToString::to_string).collect::<Vec<_>>();
+        assert_eq!(found, want.into_iter().collect::<Vec<_>>());
+    }
+
+    #[rstest]
+    #[case::from_one_container_to_another("requests.cpu=50m", "requests.cpu=250m", None)]
+    #[case::more_in_all("requests.cpu=300m", "requests.cpu=150m", Some("none of 2 pods: together they need 300m more"))]
+    fn containers_of_a_pod_count_together(#[case] app: &str, #[case] sidecar: &str, #[case] want: Option<&str>) {
+        let pods = pods([[("app", "requests.cpu=250m"), ("sidecar", "requests.cpu=50m")]; 2]);
+        assert_shortage(&pods, &[("app", app), ("sidecar", sidecar)], "requests.cpu=600m", want);
+    }
+
+    /// One pod goes from 400m to 200m, the others from 100m.
+    #[rstest]
+    #[case::enough_for_both(3, None)]
+    #[case::for_two_of_three(
+        4,
+        Some("at most 3 of 4 pods: together they need 300m more of requests.cpu, and it has 200m left")
+    )]
+    fn decreases_free_capacity(#[case] count: usize, #[case] want: Option<&str>) {
+        let pods =
+            pods((0..count).map(|at| [("app", if at == 0 { "requests.cpu=400m" } else { "requests.cpu=100m" })]));
+        let full = format!("requests.cpu={}m", 300 + 100 * count);
+        assert_shortage(&pods, &[("app", "requests.cpu=200m")], &full, want);
+    }
+
+    fn pods<const N: usize>(list: impl IntoIterator<Item = [(&'static str, &'static str); N]>) -> Vec<PodView> {
+        let named = |(index, containers): (usize, [(&str, &str); N])| {
+            let uid = PodUid::new(&format!("pod-{index}"));
+            PodView { uid, ..testing::pod(&containers) }
+        };
+        list.into_iter().enumerate().map(named).collect()
+    }
+
+    /// Checks the message for a full node.
+    fn assert_shortage(pods: &[PodView], target: &[(&str, &str)], full: &str, want: Option<&str>) {
+        let plan = plan(&testing::workload(""), pods, &testing::containers(target), &Policy::default(), 37);
+        let output = shortages(&plan.changes(), &[node(full, full)]);
+        let output = output.iter().map(ToString::to_string).collect::<String>();
+        assert!(want.map_or(output.is_empty(), |want| output.contains(want)), "{output}");
+    }
+
+    fn node(gives: &str, asked: &str) -> NodeCapacity {
+        let requests = block(asked).requests;
+        let tenant = NodePod {
+            uid: PodUid::new("all"),
+            name: "shop/all".into(),
+            priority: 0,
+            requests,
+            started_at: None,
+            budgets: Vec::new(),
+            is_nominated: false,
+        };
+        NodeCapacity {
+            name: "n1".into(),
+            allocatable: block(gives).requests,
+            pods: vec![tenant],
+            ..NodeCapacity::default()
+        }
+    }
+
+    fn five(target: &str) -> Plan {
+        let pods = pods([[("app", "requests.cpu=20m")]; 5]);
+        plan(
+            &testing::workload("requests.cpu=20m"),
+            &pods,
+            &testing::containers(&[("app", target)]),
+            &Policy::default(),
+            37,
+        )
+    }
+
+    #[rstest]
+    #[case::for_two_of_five(
+        "requests.cpu=40m",
+        "requests.cpu=150m",
+        "ResourceQuota team has capacity for 2 of 5 pods: together they need 100m more of requests.cpu, and it has 50m left"
+    )]
+    #[case::for_all_and_no_new_one(
+        "requests.cpu=30m",
+        "requests.cpu=160m",
+        "ResourceQuota team will have 10m of requests.cpu left, but a new pod needs 20m: a rolling update would stall"
+    )]
+    #[case::for_all("requests.cpu=30m", "requests.cpu=200m", "")]
+    #[case::of_something_else("requests.cpu=40m", "limits.memory=1Gi", "")]
+    fn a_quota_counts_all_pods(#[case] target: &str, #[case] hard: &str, #[case] want: &str) {
+        let plan = five(target);
+        let quotas = [QuotaUsage { name: "team".into(), hard: block(hard), used: block("requests.cpu=100m") }];
+        let over = over_quota(&plan.changes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
+        let full = quota_surge_warnings(&plan.changes(), &quotas, &testing::workload("requests.cpu=20m").template);
+        assert_eq!([over, full].concat().join("; "), want);
+    }
+
+    #[rstest]
+    #[case::it_shrinks("requests.cpu=10m", Some(0), true, Some("is Deferred"))]
+    #[case::and_has_a_raised_priority("requests.cpu=10m", Some(9), true, Some("preempts them or is Deferred"))]
+    #[case::before_1_38("requests.cpu=10m", Some(9), false, Some("is Deferred"))]
+    #[case::it_grows("requests.cpu=30m", Some(9), true, None)]
+    fn a_decrease_warns_about_rollback_capacity(
+        #[case] target: &str,
+        #[case] preempts_below: Option<i32>,
+        #[case] can_preempt: bool,
+        #[case] want: Option<&str>,
+    ) {
+        let changes = five(target).changes();
+        let changes = changes.into_iter().map(|change| PodResize { preempts_below, ..change }).collect::<Vec<_>>();
+        let output = "node n1: the resize frees 50m of requests.cpu; if other pods take that capacity, a rollback ";
+        assert_eq!(rollback_capacity_warning(&changes, can_preempt), want.map(|then| format!("{output}{then}")));
+    }
+}

@@ -1,0 +1,88 @@
+//! Node autoscalers. They reschedule pods, which loses values that are not in the template.
+
+use std::fmt;
+
+use crate::core::model::resources::{ContainerResources, format_values, template_differences};
+use crate::core::model::workload::{WorkloadKind, WorkloadView};
+use crate::core::persist::Persist;
+use crate::core::status::command;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NodeAutoscaler {
+    Karpenter,
+    ClusterAutoscaler,
+}
+
+impl fmt::Display for NodeAutoscaler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Karpenter => "Karpenter",
+            Self::ClusterAutoscaler => "the cluster autoscaler",
+        })
+    }
+}
+
+impl NodeAutoscaler {
+    /// A warning that rescheduled pods lose the values. `None` if the values are persisted or the pods are not
+    /// rescheduled.
+    pub fn warning(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<String> {
+        let reference = &workload.reference;
+        let from_template = template_differences(target, &workload.template);
+        if !persist.is_none() || from_template.is_empty() {
+            return None;
+        }
+        let keeps = match reference.kind {
+            // DaemonSet pods are created and deleted with their nodes.
+            WorkloadKind::DaemonSet | WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::StatefulSet => {
+                match workload.managed_by {
+                    Some(delivery) => {
+                        format!("`{}` writes them into {}", command("commit", reference), delivery.source())
+                    }
+                    None => "--persist=adopt keeps them".to_owned(),
+                }
+            }
+            WorkloadKind::ReplicaSet => "--persist keeps them".to_owned(),
+            // A running Job's pods are not rescheduled.
+            WorkloadKind::Job => return None,
+        };
+        Some(format!(
+            "{self} manages this cluster's nodes: a rescheduled pod gets {} from the template, not these \
+             values; {keeps}",
+            format_values(&from_template)
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::persist::ManagedBy;
+    use crate::core::testing::{containers, workload};
+
+    const LOST: &str = "Karpenter manages this cluster's nodes: a rescheduled pod gets app: requests.cpu \
+                        100m from the template, not these values; ";
+
+    #[rstest]
+    #[case::lost("250m", Persist::None, None, "--persist=adopt keeps them")]
+    #[case::kept("250m", Persist::Adopt, None, "")]
+    #[case::in_the_template("100m", Persist::None, None, "")]
+    #[case::delivered(
+        "250m",
+        Persist::None,
+        Some(ManagedBy::ArgoCd),
+        "`kubectl kapr commit deployment/api -n shop` writes them into git"
+    )]
+    fn rescheduling_warning(
+        #[case] cpu: &str,
+        #[case] persist: Persist,
+        #[case] managed_by: Option<ManagedBy>,
+        #[case] want: &str,
+    ) {
+        let workload = WorkloadView { managed_by, ..workload("requests.cpu=100m") };
+        let target = containers(&[("app", &format!("requests.cpu={cpu}"))]);
+        let reported = NodeAutoscaler::Karpenter.warning(&workload, &target, persist);
+        assert_eq!(reported.unwrap_or_default(), if want.is_empty() { String::new() } else { format!("{LOST}{want}") });
+    }
+}

@@ -1,0 +1,327 @@
+//! Prediction of the pods that a resize would preempt. Since Kubernetes 1.38, the scheduler preempts lower-priority
+//! pods for a resize that does not fit, even against their PDBs. A dry run does not show this.
+
+use super::{NodeCapacity, NodePod, PodResize, Shortage, shortages};
+use crate::core::journal::{PodDisposition, Run};
+use crate::core::model::pod::{ContainerView, PodView};
+use crate::core::model::pod_level;
+use crate::core::model::resources::{Amounts, ResourceKey, Resources};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::plan::BeforeAfter;
+
+/// The first minor version in which a resize preempts pods.
+pub const RESIZE_PREEMPTION_SINCE: u32 = 38;
+
+/// Pods named in a message.
+const NAMED: usize = 5;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Preemption {
+    NoVictims,
+    /// The victims, as `namespace/name`.
+    Victims(Vec<Box<str>>),
+    /// The number of high-priority pods that grow on nodes that cannot be read.
+    Unknown(usize),
+}
+
+impl Preemption {
+    /// `None` if no pod would be preempted.
+    pub fn message(&self, workload: &WorkloadRef) -> Option<String> {
+        match self {
+            Self::NoVictims => None,
+            Self::Victims(pods) => {
+                let named = pods.iter().take(NAMED).map(|pod| &**pod).collect::<Vec<_>>().join(", ");
+                let more = pods.len().saturating_sub(NAMED);
+                let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+                Some(format!("the scheduler would preempt other pods to resize {workload}: {named}{more}"))
+            }
+            Self::Unknown(pods) => Some(format!(
+                "the scheduler may preempt other pods to resize {workload}: {pods} of its pods grow and have a raised \
+                 priority, and listing the victims requires permission to get nodes and to list pods in all \
+                 namespaces"
+            )),
+        }
+    }
+}
+
+pub fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) -> Preemption {
+    let leave = nodes.iter().flat_map(|node| victims_on_node(changes, node)).collect::<Vec<_>>();
+    if !leave.is_empty() {
+        return Preemption::Victims(leave);
+    }
+    // Pods below the default priority are meant to be preempted.
+    let is_seen = |pod: &PodResize| nodes.iter().any(|node| node.has_all_pods && pod.node.as_ref() == Some(&node.name));
+    match changes.iter().filter(|pod| may_preempt(pod) && !is_seen(pod)).count() {
+        0 => Preemption::NoVictims,
+        pods => Preemption::Unknown(pods),
+    }
+}
+
+/// Whether the pod grows and could preempt pods of the default priority.
+pub fn may_preempt(pod: &PodResize) -> bool {
+    pod.preempts_below.is_some_and(|priority| priority > 0) && pod.grows()
+}
+
+/// The changes of rolling the run back. `template` has the template's pod-level resources.
+pub fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources) -> Vec<PodResize> {
+    let change = |pod: &PodView| {
+        let intent = run.pods.get(&pod.uid).filter(|intent| intent.disposition != PodDisposition::Foreign)?;
+        let before = |name: &str, view: &ContainerView| {
+            intent.baseline.get(name).map_or(view.desired, |baseline| view.desired.overlaid(baseline))
+        };
+        let effective = BeforeAfter {
+            before: pod_level::effective(pod, template, |_, view| view.desired),
+            after: pod_level::effective(pod, template, before),
+        };
+        let preempts_below = pod.preempts_below;
+        Some(PodResize { uid: pod.uid.clone(), node: pod.node.clone(), effective, preempts_below })
+    };
+    pods.iter().filter_map(change).collect()
+}
+
+/// Shortages on the nodes where preemption would not resolve them.
+pub fn unresolved_shortages(changes: &[PodResize], nodes: &[NodeCapacity], can_preempt: bool) -> Vec<Shortage> {
+    let preempts = |node: &&NodeCapacity| can_preempt && !victims_on_node(changes, node).is_empty();
+    let nodes = nodes.iter().filter(|node| !preempts(node)).cloned().collect::<Vec<_>>();
+    shortages(changes, &nodes)
+}
+
+/// The capacity warnings for a rollback.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RollbackCapacity {
+    /// The pods that the scheduler would preempt.
+    pub preemption: Option<String>,
+    /// Nodes that lack capacity.
+    pub shortages: Vec<String>,
+}
+
+impl RollbackCapacity {
+    pub fn new(workload: &WorkloadRef, changes: &[PodResize], nodes: &[NodeCapacity], can_preempt: bool) -> Self {
+        Self {
+            preemption: can_preempt
+                .then(|| predict_preemption(changes, nodes))
+                .and_then(|judged| judged.message(workload)),
+            shortages: unresolved_shortages(changes, nodes, can_preempt).iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+/// Simulates the resizes on this node in order, and returns the victims.
+fn victims_on_node(changes: &[PodResize], node: &NodeCapacity) -> Vec<Box<str>> {
+    let mut tenants = node.pods.clone();
+    let mut gone = Vec::new();
+    for pod in changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)) {
+        let Some(at) = tenants.iter().position(|tenant| tenant.uid == pod.uid) else { continue };
+        let mut own = tenants.remove(at);
+        let of = |block: &Resources| block.requests;
+        // The pod overhead is unchanged.
+        let beside = own.requests.combine(of(&pod.effective.before), u64::saturating_sub);
+        let wants = beside.combine(of(&pod.effective.after), u64::saturating_add);
+        if let Some(left) = select_victims(node, &mut tenants, pod.preempts_below, wants) {
+            own.requests = wants;
+            gone.extend(left);
+        }
+        tenants.push(own);
+    }
+    gone
+}
+
+/// The victims that let `wants` fit. `None` if it cannot fit, in which case no pod is preempted.
+fn select_victims(
+    node: &NodeCapacity,
+    tenants: &mut Vec<NodePod>,
+    preempts_below: Option<i32>,
+    wants: Amounts,
+) -> Option<Vec<Box<str>>> {
+    let fits = |sum: Amounts| {
+        let within = |asked: Option<u64>, most: Option<u64>| asked.unwrap_or(0) <= most.unwrap_or(u64::MAX);
+        let get = |amounts: Amounts, key| Resources { requests: amounts, limits: Amounts::default() }.get(key);
+        [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
+            .into_iter()
+            .all(|key| within(get(sum, key), get(node.allocatable, key)))
+    };
+    let add = |sum: Amounts, tenant: &NodePod| sum.combine(tenant.requests, u64::saturating_add);
+    // Nominated pods count if their priority is at least as high.
+    let counts = |tenant: &&NodePod| !tenant.is_nominated || preempts_below.is_none_or(|own| tenant.priority >= own);
+    if fits(tenants.iter().filter(counts).fold(wants, add)) {
+        return Some(Vec::new());
+    }
+    let below = preempts_below.filter(|_| !node.disables_preemption)?;
+    let is_lower = |tenant: &NodePod| tenant.priority < below && !tenant.is_nominated;
+    let (lower, stay): (Vec<_>, Vec<_>) = tenants.iter().cloned().partition(is_lower);
+    let mut sum = stay.iter().filter(counts).fold(wants, add);
+    if !fits(sum) {
+        return None;
+    }
+    // Like the scheduler: remove all lower-priority pods, then add back those that fit.
+    *tenants = stay;
+    let (mut back, mut gone) = (Vec::new(), Vec::new());
+    for tenant in reprieve_order(node, lower) {
+        if fits(add(sum, &tenant)) {
+            sum = add(sum, &tenant);
+            back.push(tenant);
+        } else {
+            gone.push(tenant);
+        }
+    }
+    // The scheduler's order is undefined for such ties.
+    let is_like = |one: &NodePod, other: &NodePod| (one.priority, one.started_at) == (other.priority, other.started_at);
+    let named = gone.into_iter().map(|tenant| {
+        let is_open = back.iter().any(|other| is_like(other, &tenant) && other.budgets == tenant.budgets);
+        if is_open { format!("{} (or another pod of the same age)", tenant.name).into() } else { tenant.name }
+    });
+    let named = named.collect();
+    tenants.extend(back);
+    Some(named)
+}
+
+/// The order of reprieve: pods whose PodDisruptionBudget would be violated first, each group by priority and then age.
+fn reprieve_order(node: &NodeCapacity, mut tenants: Vec<NodePod>) -> Vec<NodePod> {
+    tenants.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.started_at.cmp(&b.started_at)));
+    let mut left = node.budgets.clone();
+    let (mut first, rest): (Vec<_>, Vec<_>) = tenants.into_iter().partition(|tenant| {
+        let mut is_guarded = false;
+        for budget in &tenant.budgets {
+            let Some(left) = left.get_mut(*budget) else { continue };
+            *left -= 1;
+            is_guarded |= *left < 0;
+        }
+        is_guarded
+    });
+    first.extend(rest);
+    first
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::journal::{Append, CompactedHistory, Entry, Record, SCHEMA, SelectedPod};
+    use crate::core::model::pod::PodUid;
+    use crate::core::model::policy::Policy;
+    use crate::core::preflight::plan::plan;
+    use crate::core::testing::{self, block};
+
+    fn tenant(name: &str, priority: i32, asks: &str, age: i64) -> NodePod {
+        let started_at = Some(jiff::Timestamp::from_second(1000 - age).unwrap());
+        NodePod {
+            uid: PodUid::new(name),
+            name: format!("pay/{name}").into(),
+            priority,
+            requests: block(asks).requests,
+            started_at,
+            budgets: Vec::new(),
+            is_nominated: false,
+        }
+    }
+
+    /// `high-0` and `high-1` grow from 150m to `cpu` on a node with 2 CPU.
+    fn judged(cpu: &str, priority: Option<i32>, others: &[NodePod], change: impl Fn(&mut NodeCapacity)) -> Preemption {
+        let pods = ["high-0", "high-1"].map(|name| PodView {
+            uid: PodUid::new(name),
+            preempts_below: priority,
+            ..testing::pod(&[("app", "requests.cpu=150m")])
+        });
+        let target = testing::containers(&[("app", &format!("requests.cpu={cpu}"))]);
+        let plan = plan(&testing::workload(""), &pods, &target, &Policy::default(), 38);
+        let own = ["high-0", "high-1"].map(|name| tenant(name, priority.unwrap_or(0), "requests.cpu=150m", 0));
+        let tenants = own.into_iter().chain(others.iter().cloned()).collect();
+        let allocatable = block("requests.cpu=2,requests.memory=1Gi").requests;
+        let mut node = NodeCapacity {
+            name: "n1".into(),
+            allocatable,
+            pods: tenants,
+            has_all_pods: true,
+            ..NodeCapacity::default()
+        };
+        change(&mut node);
+        predict_preemption(&plan.changes(), &[node])
+    }
+
+    #[rstest]
+    #[case::enough_capacity("200m", Some(10), &[0, 0], "")]
+    #[case::one_victim_for_two_resizes("600m", Some(10), &[0, 0], "pay/low-1")]
+    #[case::two_victims("950m", Some(10), &[0, 0], "pay/low-0 pay/low-1")]
+    #[case::the_less_important_one("600m", Some(10), &[1, 2], "pay/low-0")]
+    #[case::equal_priority("600m", Some(0), &[0, 0], "")]
+    #[case::a_policy_of_never("600m", None, &[0, 0], "")]
+    #[case::larger_than_the_node("3", Some(10), &[0, 0], "")]
+    #[case::not_even_then("1900m", Some(10), &[20, 0], "")]
+    fn victim_selection(#[case] cpu: &str, #[case] priority: Option<i32>, #[case] others: &[i32], #[case] want: &str) {
+        let others = others.iter().zip(["low-0", "low-1"]).zip([9, 1]);
+        let others = others.map(|((priority, name), age)| tenant(name, *priority, "requests.cpu=700m", age));
+        let mut left = match judged(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
+            Preemption::NoVictims => Vec::new(),
+            Preemption::Victims(names) => names,
+            Preemption::Unknown(pods) => panic!("{pods} pods are on nodes that are known"),
+        };
+        left.sort();
+        assert_eq!(left.join(" "), want);
+    }
+
+    #[rstest]
+    #[case::the_usual_priority(Some(0), Preemption::NoVictims)]
+    #[case::a_raised_one(Some(10), Preemption::Unknown(2))]
+    #[case::preemption_policy_never(None, Preemption::NoVictims)]
+    fn unreadable_nodes(#[case] priority: Option<i32>, #[case] want: Preemption) {
+        assert_eq!(judged("600m", priority, &[], |node| node.has_all_pods = false), want);
+    }
+
+    #[test]
+    fn a_node_can_disable_preemption() {
+        let others = [tenant("low", 0, "requests.cpu=1400m", 0)];
+        assert_eq!(judged("600m", Some(10), &others, |node| node.disables_preemption = true), Preemption::NoVictims);
+    }
+
+    /// Two pods of equal priority. The younger one has a PodDisruptionBudget.
+    #[rstest]
+    #[case::no_disruption_allowed(0, "pay/low-0")]
+    #[case::one_disruption_allowed(1, "pay/low-1")]
+    fn pods_with_a_disruption_budget_are_preempted_last(#[case] allowed: i64, #[case] want: &str) {
+        let mut others = [("low-0", 9), ("low-1", 1)].map(|(name, age)| tenant(name, 0, "requests.cpu=700m", age));
+        others[1].budgets = vec![0];
+        let left = judged("600m", Some(10), &others, |node| node.budgets = vec![allowed]);
+        assert_eq!(left, Preemption::Victims(vec![want.into()]));
+    }
+
+    #[test]
+    fn a_tie_is_reported() {
+        let others = ["low-0", "low-1"].map(|name| tenant(name, 0, "requests.cpu=700m", 0));
+        assert_eq!(
+            judged("600m", Some(10), &others, |_| {}),
+            Preemption::Victims(vec!["pay/low-1 (or another pod of the same age)".into()])
+        );
+    }
+
+    /// A pod that is nominated for the node.
+    #[rstest]
+    #[case::as_important(10, "pay/low")]
+    #[case::less_important(9, "")]
+    fn nominated_pods_count(#[case] priority: i32, #[case] want: &str) {
+        let coming = NodePod { is_nominated: true, ..tenant("next", priority, "requests.cpu=700m", 0) };
+        let others = [tenant("low", 0, "requests.cpu=700m", 0), coming];
+        let left = judged("600m", Some(10), &others, |_| {});
+        assert_eq!(left, if want.is_empty() { Preemption::NoVictims } else { Preemption::Victims(vec![want.into()]) });
+    }
+
+    #[test]
+    fn a_rollback_grows_pods_again() {
+        let pod = PodView {
+            preempts_below: Some(10),
+            ..testing::pod(&[("app", "requests.cpu=50m"), ("log", "requests.cpu=5m")])
+        };
+        let baselines = vec![testing::containers(&[("app", "requests.cpu=400m")])];
+        let restarts = std::collections::BTreeMap::new();
+        let taken = SelectedPod { uid: pod.uid.clone(), name: pod.name.clone(), baseline: 0, restarts };
+        let started = Entry::RunStarted(Box::new(testing::run_started()));
+        let entries = vec![started, Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![taken] }];
+        let append = Append { schema: SCHEMA, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };
+        let run = Record::replay(CompactedHistory::default(), [append]).unwrap().run.unwrap();
+        let stranger = PodView { uid: PodUid::new("other"), ..pod.clone() };
+        let changes = rollback_changes(&run, &[pod, stranger], &Resources::default());
+        let sums = changes.iter().map(|change| (change.effective.before, change.effective.after)).collect::<Vec<_>>();
+        assert_eq!(sums, [(block("requests.cpu=55m"), block("requests.cpu=405m"))]);
+        assert!(may_preempt(&changes[0]));
+    }
+}

@@ -1,0 +1,93 @@
+//! Node capacity for one more pod with the new values, which a rolling update or a scale-up needs.
+
+use serde_json::Value;
+
+use super::preemption::may_preempt;
+use super::{NodeCapacity, PodResize};
+use crate::core::model::resources::{Amounts, ResourceKey};
+use crate::core::model::workload::WorkloadKind;
+use crate::core::preflight::PreflightReport;
+
+/// In a cluster with more nodes than this, the check is skipped.
+pub const MAX_NODES: u32 = 50;
+
+impl PreflightReport {
+    /// A resized pod that the workload's own nodes cannot hold a copy of, so that the other nodes have to be read. `None` if the plan
+    /// already reports a shortage, or if the cluster can add or free capacity.
+    pub fn surge_candidate(&self) -> Option<PodResize> {
+        let changes = self.plan.changes();
+        let pod = changes.iter().find(|pod| pod.grows() && !may_preempt(pod))?;
+        let adds_pods = !matches!(self.workload.reference.kind, WorkloadKind::DaemonSet | WorkloadKind::Job);
+        let adds_nodes = self.node_autoscaler.is_some() || self.nodes.iter().any(|node| node.autoscaler.is_some());
+        let is_relevant = adds_pods && !adds_nodes && !self.nodes.is_empty() && self.shortages().is_empty();
+        (is_relevant && !self.nodes.iter().any(|node| fits(pod, &changes, node))).then(|| pod.clone())
+    }
+}
+
+/// Whether the node can hold a copy of `pod` after the changes.
+fn fits(pod: &PodResize, changes: &[PodResize], node: &NodeCapacity) -> bool {
+    let resized = changes.iter().filter(|change| change.node.as_ref() == Some(&node.name));
+    let requested =
+        node.pods.iter().fold(pod.effective.after.requests, |sum, pod| sum.combine(pod.requests, u64::saturating_add));
+    let Amounts { cpu, memory } = resized.fold(requested, |sum, PodResize { effective, .. }| {
+        sum.combine(effective.after.requests, u64::saturating_add)
+            .combine(effective.before.requests, u64::saturating_sub)
+    });
+    cpu <= node.allocatable.cpu.or(cpu) && memory <= node.allocatable.memory.or(memory)
+}
+
+/// The warning, if none of `nodes` can hold a copy of `pod`.
+pub fn warning(pod: &PodResize, changes: &[PodResize], nodes: &[NodeCapacity]) -> Option<String> {
+    let requests = pod.effective.after.present().filter(|(key, _)| !ResourceKey::is_limit(*key));
+    let requests = requests.map(|(key, value)| format!("{key} {}", key.display(value))).collect::<Vec<_>>().join(", ");
+    (!nodes.iter().any(|node| fits(pod, changes, node))).then(|| {
+        format!(
+            "after the resize, no node has capacity for one more pod with {requests}: once the template has these values, a \
+             surge pod or a scale-up stays Pending"
+        )
+    })
+}
+
+/// Whether cordoning, `nodeSelector` and taints allow the pod on the node. Affinity is ignored, which can only hide a warning.
+pub fn is_schedulable(pod: &Value, node: &Value) -> bool {
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let is_tolerated = |taint: &Value| {
+        list(&pod["spec"]["tolerations"]).iter().any(|toleration| {
+            let matches = |field: &str| text(&toleration[field]).is_empty() || toleration[field] == taint[field];
+            let any_value = toleration["operator"] == "Exists";
+            matches("key") && matches("effect") && (any_value || text(&toleration["value"]) == text(&taint["value"]))
+        })
+    };
+    let mut selector = pod["spec"]["nodeSelector"].as_object().into_iter().flatten();
+    node["spec"]["unschedulable"] != true
+        && selector.all(|(key, value)| node["metadata"]["labels"][key] == *value)
+        && list(&node["spec"]["taints"])
+            .iter()
+            .all(|taint| taint["effect"] == "PreferNoSchedule" || is_tolerated(taint))
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[rstest]
+    #[case::plain(json!({}), json!({}), true)]
+    #[case::cordoned(json!({}), json!({"unschedulable": true}), false)]
+    #[case::other_pool(json!({"nodeSelector": {"pool": "b"}}), json!({}), false)]
+    #[case::same_pool(json!({"nodeSelector": {"pool": "a"}}), json!({}), true)]
+    #[case::tainted(json!({}), json!({"taints": [{"key": "gpu", "effect": "NoSchedule"}]}), false)]
+    #[case::soft_taint(json!({}), json!({"taints": [{"key": "gpu", "effect": "PreferNoSchedule"}]}), true)]
+    #[case::tolerated(
+        json!({"tolerations": [{"key": "gpu", "operator": "Exists"}]}),
+        json!({"taints": [{"key": "gpu", "value": "x", "effect": "NoSchedule"}]}),
+        true
+    )]
+    fn scheduling_constraints(#[case] pod: Value, #[case] node: Value, #[case] expected: bool) {
+        let node = json!({"metadata": {"labels": {"pool": "a"}}, "spec": node});
+        assert_eq!(is_schedulable(&json!({"spec": pod}), &node), expected);
+    }
+}

@@ -1,0 +1,427 @@
+//! Client-side checks of whether a pod can be resized to a target.
+//!
+//! The checks run in order of relevance: pod state, conflicting controllers, the target, then node and version limits.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::ineligible::{IneligibleReason, PodWarning, name_of_qos};
+use super::reversibility::forbids_memory_limit_decrease;
+use crate::core::did_you_mean::nearest;
+use crate::core::model::pod::{
+    ContainerRole, ContainerState, ContainerView, PodPhase, PodView, QosClass, UnresizablePod,
+};
+use crate::core::model::pod_level;
+use crate::core::model::policy::Policy;
+use crate::core::model::qos::qos_class;
+use crate::core::model::resize::{ResizeState, classify, may_keep_pod_memory_limit, raises_memory_limit};
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources};
+use crate::core::model::workload::{ConflictingController, WorkloadView};
+use crate::core::rollout::health;
+
+/// The inputs besides the pod and the target. Unknown values are `None` and never make a pod ineligible.
+#[derive(Clone, Debug, Default)]
+pub struct EligibilityContext<'a> {
+    /// The minor version of the API server: 33 for 1.33.
+    pub server_minor: u32,
+    /// `--only-current`: refuse pods of older templates.
+    pub only_current: bool,
+    /// The hash of the workload's current template.
+    pub template_hash: Option<&'a str>,
+    /// The pod-level resources in the workload's template.
+    pub pod_level: Resources,
+    /// The allocatable resources of the pod's node. Before 1.36, only the kubelet checks them.
+    pub allocatable: Option<Amounts>,
+    /// The pod's node is known to run the static CPU manager.
+    pub static_cpu_manager: bool,
+    /// Current memory usage in bytes by container, if metrics are available.
+    pub memory_in_use: BTreeMap<&'a str, u64>,
+    pub conflicting_controllers: &'a [ConflictingController],
+    /// Another active run that has selected this pod, such as `deployment/web #3`.
+    pub held_by: Option<&'a str>,
+}
+
+impl<'a> EligibilityContext<'a> {
+    /// The workload-level context, shared by a plan and its run.
+    pub fn of(workload: &'a WorkloadView, policy: &Policy, server_minor: u32) -> Self {
+        Self {
+            server_minor,
+            only_current: policy.only_current,
+            template_hash: workload.template_hash.as_deref(),
+            pod_level: workload.pod_level,
+            conflicting_controllers: &workload.conflicting_controllers,
+            ..Self::default()
+        }
+    }
+}
+
+/// A pod that the run may resize.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Eligible {
+    /// The keys that differ from the pod spec, which the patch must contain.
+    pub changes: Arc<ContainerResources>,
+    /// Containers that restart because their `resizePolicy` says so for a changed resource. Sorted.
+    pub restarts: Vec<String>,
+    /// The spec already has the target. Only the status shows whether it was applied.
+    pub at_target: bool,
+    /// The spec has the target but the status does not: the resize is Deferred, failing or in progress.
+    pub is_pending: bool,
+    pub warnings: Vec<PodWarning>,
+}
+
+impl Eligible {
+    /// A message that names the containers that restart.
+    pub fn restart_warning(&self) -> Option<String> {
+        let names = self.restarts.join(", ");
+        (!names.is_empty()).then(|| format!("container {names} restarts because of its resizePolicy"))
+    }
+}
+
+/// A target container before and after the resize.
+struct ContainerChange<'a> {
+    name: &'a str,
+    view: &'a ContainerView,
+    /// The current resources overlaid with the target, plus the requests that the API server defaults.
+    after: Resources,
+    /// The target's keys that differ from the current values.
+    changes: Resources,
+    /// It is in an OOM crash loop, and the target raises its memory limit.
+    recovers: bool,
+}
+
+/// The first minor version that resizes pods with pod-level resources (`spec.resources`).
+const POD_LEVEL_RESIZE_SINCE: u32 = 35;
+
+/// Checks one pod. `target` may be partial: it is overlaid on each container's resources, so no key is ever removed.
+pub fn check_eligibility(
+    pod: &PodView,
+    target: &ContainerResources,
+    context: &EligibilityContext<'_>,
+) -> Result<Eligible, IneligibleReason> {
+    check_pod(pod, context)?;
+    let touched =
+        target.iter().map(|(name, wanted)| container_change(pod, name, wanted)).collect::<Result<Vec<_>, _>>()?;
+    let touched = touched.into_iter().filter(|touched| !touched.changes.is_empty()).collect::<Vec<_>>();
+    for one in &touched {
+        check_values(one)?;
+    }
+    let own = pod_level::after(pod, &context.pod_level, resized(&touched));
+    if !touched.is_empty() {
+        pod_level::check_containers_fit(pod, &own, resized(&touched))?;
+        check_qos(pod, &touched, &own)?;
+    }
+    for one in &touched {
+        check_memory_limit(one, context)?;
+    }
+    if !touched.is_empty() {
+        check_fractional_bytes(pod, &touched)?;
+    }
+    check_node(pod, &touched, &own, context)?;
+    // Checked last, because a container that is not running is the more specific reason.
+    if !pod.is_ready() && !is_recoverable(pod, &touched) {
+        return Err(IneligibleReason::NotReady);
+    }
+    Ok(Eligible {
+        changes: Arc::new(touched.iter().map(|one| (one.name.to_owned(), one.changes)).collect()),
+        restarts: touched
+            .iter()
+            .filter(|one| one.view.restarts_for(&one.changes))
+            .map(|one| one.name.to_owned())
+            .collect(),
+        at_target: touched.is_empty(),
+        // The target may name only some of a container's values, which are all compared.
+        is_pending: touched.is_empty() && classify(pod, &pod.desired_of(target.keys())) != ResizeState::Applied,
+        warnings: pod_warnings(pod, &touched, &own, context),
+    })
+}
+
+/// Whether the resize may make an unready pod ready: it addresses an OOM crash loop, and every other container runs.
+fn is_recoverable(pod: &PodView, touched: &[ContainerChange<'_>]) -> bool {
+    let mut stopped = pod
+        .containers
+        .iter()
+        .filter(|(_, view)| view.role != ContainerRole::Init && !matches!(view.state, ContainerState::Running { .. }));
+    touched.iter().any(|one| one.recovers)
+        && stopped.all(|(name, _)| touched.iter().any(|one| one.recovers && one.name == &**name))
+}
+
+/// Checks that do not depend on the target: pod state and conflicting controllers.
+fn check_pod(pod: &PodView, context: &EligibilityContext<'_>) -> Result<(), IneligibleReason> {
+    if let Some(oddity) = pod.unresizable {
+        return Err(match oddity {
+            UnresizablePod::Mirror => IneligibleReason::MirrorPod,
+            UnresizablePod::Windows => IneligibleReason::Windows,
+        });
+    }
+    if !pod.pod_level.is_empty() && context.server_minor < POD_LEVEL_RESIZE_SINCE {
+        return Err(IneligibleReason::PodLevelResources);
+    }
+    if pod.terminating {
+        return Err(IneligibleReason::Terminating);
+    }
+    let phase = match pod.phase {
+        PodPhase::Running => None,
+        PodPhase::Pending => Some("Pending"),
+        PodPhase::Succeeded => Some("Succeeded"),
+        PodPhase::Failed => Some("Failed"),
+        PodPhase::Unknown => Some("Unknown"),
+    };
+    if let Some(phase) = phase {
+        return Err(IneligibleReason::NotRunning { phase });
+    }
+    if context.only_current && has_older_template(pod, context.template_hash) {
+        return Err(IneligibleReason::OlderTemplate);
+    }
+    // With `--only-current`, a missing permission must not cause old pods to be resized.
+    if context.only_current && context.template_hash.is_none() && pod.template_hash.is_some() {
+        return Err(IneligibleReason::TemplateUnknown);
+    }
+    if let Some(run) = context.held_by {
+        return Err(IneligibleReason::SelectedByOtherRun { run: run.to_owned() });
+    }
+    context.conflicting_controllers.iter().try_for_each(|rival| match rival {
+        ConflictingController::Vpa { name, mode } if vpa_acts_on_running_pods(mode) => {
+            Err(IneligibleReason::ManagedByVpa { name: name.clone(), mode: mode.clone() })
+        }
+        ConflictingController::Vpa { .. } | ConflictingController::Hpa(_) | ConflictingController::Owner(_) => Ok(()),
+    })
+}
+
+/// `Off` only recommends and `Initial` only affects new pods. Any other mode, even an unknown one, resizes or evicts
+/// running pods.
+fn vpa_acts_on_running_pods(mode: &str) -> bool {
+    !matches!(mode, "Off" | "Initial")
+}
+
+/// Whether the pod is known to come from a template other than the current one.
+pub fn has_older_template(pod: &PodView, current: Option<&str>) -> bool {
+    matches!((current, pod.template_hash.as_deref()), (Some(current), Some(own)) if current != own)
+}
+
+/// Finds the container and checks that it can be resized.
+fn container_change<'a>(
+    pod: &'a PodView,
+    name: &'a str,
+    wanted: &Resources,
+) -> Result<ContainerChange<'a>, IneligibleReason> {
+    let container = || name.to_owned();
+    let Some(view) = pod.containers.get(name) else {
+        let known = pod.containers.iter().filter(|(_, view)| view.role != ContainerRole::Init).map(|(name, _)| &**name);
+        let known = known.collect::<Vec<_>>();
+        return Err(IneligibleReason::ContainerMissing {
+            container: container(),
+            nearest: nearest(name, known.iter().copied()).map(str::to_owned),
+            known: known.into_iter().map(str::to_owned).collect(),
+        });
+    };
+    match view.role {
+        ContainerRole::Regular | ContainerRole::Sidecar => {}
+        ContainerRole::Init => return Err(IneligibleReason::InitContainer { container: container() }),
+    }
+    let state = match &view.state {
+        ContainerState::Running { .. } => None,
+        ContainerState::Waiting { reason } if reason.is_empty() => Some("waiting".to_owned()),
+        ContainerState::Waiting { reason } => Some(reason.to_string()),
+        ContainerState::Terminated(end) if end.reason.is_empty() => Some("terminated".to_owned()),
+        ContainerState::Terminated(end) => Some(format!("terminated: {}", end.reason)),
+        ContainerState::Unknown => Some("no status yet".to_owned()),
+    };
+    let recovers = health::is_oom_looping(view) && raises_memory_limit(&view.desired, wanted);
+    if let Some(state) = state.filter(|_| !recovers) {
+        return Err(IneligibleReason::ContainerNotRunning { container: container(), state });
+    }
+    if view.is_boosted {
+        return Err(IneligibleReason::StartupBoost { container: container() });
+    }
+    let after = view.desired.overlaid(wanted).with_implied_requests();
+    Ok(ContainerChange { name, view, after, changes: wanted.changes_from(&view.desired), recovers })
+}
+
+/// Fractional bytes anywhere in the pod prevent any resize from completing.
+fn check_fractional_bytes(pod: &PodView, touched: &[ContainerChange<'_>]) -> Result<(), IneligibleReason> {
+    let mut whole = ContainerResources::new();
+    for (name, view) in pod.containers.iter().filter(|(_, view)| view.role != ContainerRole::Init) {
+        let changes = touched.iter().find(|one| one.name == &**name).map(|one| one.changes).unwrap_or_default();
+        let left = view.desired.present().filter(|(key, _)| view.fractions.of(*key) && changes.get(*key).is_none());
+        for (key, value) in left {
+            whole.entry(name.to_string()).or_default().set(key, Some(value.saturating_add(1)));
+        }
+    }
+    if whole.is_empty() { Ok(()) } else { Err(IneligibleReason::FractionOfByte { whole }) }
+}
+
+fn check_values(touched: &ContainerChange<'_>) -> Result<(), IneligibleReason> {
+    let removed = |(key, value): &(ResourceKey, u64)| {
+        *value == 0 && key.is_limit() && touched.view.desired.get(*key).is_some_and(|limit| limit > 0)
+    };
+    if let Some((key, _)) = touched.changes.present().find(removed) {
+        return Err(IneligibleReason::LimitRemoved { container: touched.name.to_owned(), key });
+    }
+    let Some((request, limit)) = touched.after.request_above_limit() else { return Ok(()) };
+    let value = |key| touched.after.get(key).unwrap_or_default();
+    Err(IneligibleReason::RequestAboveLimit {
+        container: touched.name.to_owned(),
+        request,
+        request_value: value(request),
+        limit,
+        limit_value: value(limit),
+    })
+}
+
+/// A container's resources after the resize.
+fn resized<'a>(touched: &'a [ContainerChange<'a>]) -> impl Fn(&str, &ContainerView) -> Resources + 'a {
+    |name, view| touched.iter().find(|one| one.name == name).map_or(view.desired, |one| one.after)
+}
+
+/// Every container's resources after the resize.
+fn containers_after<'a>(
+    pod: &'a PodView,
+    touched: &'a [ContainerChange<'a>],
+) -> impl Iterator<Item = (&'a ContainerView, Resources)> {
+    let after = resized(touched);
+    pod.containers.iter().map(move |(name, view)| (view, after(name, view)))
+}
+
+fn check_qos(pod: &PodView, touched: &[ContainerChange<'_>], own: &Resources) -> Result<(), IneligibleReason> {
+    let blocks = containers_after(pod, touched).map(|(_, block)| block).collect::<Vec<_>>();
+    // Pod-level resources, if set, alone determine the class.
+    let class = if own.is_empty() { qos_class(&blocks) } else { qos_class([own]) };
+    if class == pod.qos {
+        return Ok(());
+    }
+    Err(IneligibleReason::QosWouldChange { from: name_of_qos(pod.qos), to: name_of_qos(class) })
+}
+
+fn check_memory_limit(touched: &ContainerChange<'_>, context: &EligibilityContext<'_>) -> Result<(), IneligibleReason> {
+    let container = || touched.name.to_owned();
+    let Some(limit) = touched.changes.get(ResourceKey::LimitsMemory) else { return Ok(()) };
+    let before = touched.view.desired.get(ResourceKey::LimitsMemory);
+    let restarts = touched.view.restarts_on.memory;
+    if forbids_memory_limit_decrease(context.server_minor) && !restarts {
+        match before {
+            None => return Err(IneligibleReason::MemoryLimitAdded { container: container() }),
+            Some(from) if limit < from => {
+                return Err(IneligibleReason::MemoryLimitDecrease { container: container(), from, to: limit });
+            }
+            Some(_) => {}
+        }
+    }
+    // A restart frees the memory, so current usage does not matter.
+    match context.memory_in_use.get(touched.name) {
+        Some(&in_use) if !restarts && in_use > limit => {
+            Err(IneligibleReason::MemoryInUse { container: container(), limit, in_use })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Resizes that are Infeasible on the pod's node: increased requests above its allocatable, or exclusive CPUs. Init
+/// containers have completed and do not count.
+fn check_node(
+    pod: &PodView,
+    touched: &[ContainerChange<'_>],
+    own: &Resources,
+    context: &EligibilityContext<'_>,
+) -> Result<(), IneligibleReason> {
+    let node = || pod.node.as_deref().unwrap_or("(none)").to_owned();
+    let changes_cpu = touched.iter().any(|one| one.changes.present().any(|(key, _)| key.is_cpu()));
+    if context.static_cpu_manager && changes_cpu && pod.qos == QosClass::Guaranteed {
+        return Err(IneligibleReason::StaticCpuManager { node: node() });
+    }
+    let Some(allocatable) = context.allocatable else { return Ok(()) };
+    let allocatable = Resources { requests: allocatable, limits: Amounts::default() };
+    for key in [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory] {
+        let rises = touched.iter().any(|one| one.after.get(key) > one.view.desired.get(key));
+        let requested = containers_after(pod, touched)
+            .filter(|(view, _)| view.role != ContainerRole::Init)
+            .filter_map(|(_, block)| block.get(key))
+            .fold(0, u64::saturating_add);
+        let requested = own.get(key).unwrap_or(requested);
+        if let Some(allocatable) = allocatable.get(key)
+            && rises
+            && requested > allocatable
+        {
+            return Err(IneligibleReason::NodeAllocatable { node: node(), key, requested, allocatable });
+        }
+    }
+    Ok(())
+}
+
+fn pod_warnings(
+    pod: &PodView,
+    touched: &[ContainerChange<'_>],
+    own: &Resources,
+    context: &EligibilityContext<'_>,
+) -> Vec<PodWarning> {
+    let mut found = Vec::new();
+    let after = |name: &str, view: &ContainerView| {
+        touched.iter().find(|one| one.name == name).map_or(view.desired, |one| one.after)
+    };
+    for rival in context.conflicting_controllers {
+        match rival {
+            ConflictingController::Hpa(scaler) => {
+                found.extend(
+                    scaler.shifted_targets(pod, after).map(|(share, moved)| PodWarning::hpa(scaler, share, moved)),
+                );
+            }
+            ConflictingController::Vpa { name, mode } if mode == "Initial" => {
+                found.push(PodWarning::VpaInitial { name: name.clone() })
+            }
+            ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => {}
+        }
+    }
+    if has_older_template(pod, context.template_hash) {
+        found.push(PodWarning::OlderTemplate);
+    }
+    for one in touched {
+        if one.recovers {
+            let may_need_replacement = may_keep_pod_memory_limit(pod, context.server_minor);
+            found.push(PodWarning::OomCrashLoop { container: one.name.to_owned(), may_need_replacement });
+        }
+        let before = one.view.desired.overlaid(&one.changes);
+        for (key, value) in one.after.present().filter(|(key, _)| before.get(*key).is_none()) {
+            found.push(PodWarning::ServerAddsRequest { container: one.name.to_owned(), key, value });
+        }
+    }
+    found.extend(if own.is_empty() {
+        init_container_warnings(pod, touched)
+    } else {
+        pod_level_warnings(pod, touched, own)
+    });
+    if let Some(pending) = &pod.resize_pending {
+        found.push(PodWarning::ResizePending { reason: pending.reason.to_string() });
+    }
+    found
+}
+
+/// Decreased requests that free no capacity because the pod-level request is unchanged.
+fn pod_level_warnings(pod: &PodView, touched: &[ContainerChange<'_>], own: &Resources) -> Vec<PodWarning> {
+    let held = |key: ResourceKey| {
+        let shrinks = touched.iter().any(|one| one.after.get(key) < one.view.desired.get(key));
+        let value = own.get(key).filter(|value| shrinks && pod.pod_level.get(key) == Some(*value))?;
+        Some(PodWarning::PodLevelRequest { key, value })
+    };
+    [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().filter_map(held).collect()
+}
+
+/// Decreased requests that free less capacity than expected because an init container requests more.
+fn init_container_warnings(pod: &PodView, touched: &[ContainerChange<'_>]) -> Vec<PodWarning> {
+    if !pod.has_init_containers() {
+        return Vec::new();
+    }
+    let now = |_: &str, view: &ContainerView| view.desired;
+    let after = resized(touched);
+    let running = |name: &str, view: &ContainerView| {
+        if view.role == ContainerRole::Init { Resources::default() } else { after(name, view) }
+    };
+    let (before, counted, runs) = (pod.footprint(now), pod.footprint(&after), pod.footprint(running));
+    let held = |key: ResourceKey| {
+        let shrinks = touched.iter().any(|one| one.after.get(key) < one.view.desired.get(key));
+        let value = counted.get(key).filter(|value| shrinks && Some(*value) > runs.get(key))?;
+        Some(PodWarning::InitContainerRequest { key, value, gives_back: before.get(key) > Some(value) })
+    };
+    [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().filter_map(held).collect()
+}
+
+#[cfg(test)]
+mod tests;

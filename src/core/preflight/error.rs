@@ -1,0 +1,138 @@
+//! Preflight errors: why a command may not start. Nothing has been changed. `render` has their messages and hints.
+
+use super::MissingPermissions;
+use super::capacity::Shortage;
+use super::capacity::preemption::Preemption;
+use super::ineligible::IneligibleReason;
+use super::reversibility::IrreversibleChange;
+use super::runtime;
+use crate::core::evidence::recheck::UnhealthyPod;
+use crate::core::journal::Denial;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::startup::preflight::TrialBlocker;
+
+#[derive(Clone, PartialEq, Debug)]
+pub enum PreflightError {
+    NamespaceNotFound(String),
+    WorkloadNotFound(WorkloadRef),
+    MissingPermissions(Box<MissingPermissions>),
+    /// RBAC rejected the dry run, with this message.
+    ResizeForbidden(String),
+    Denied {
+        workload: WorkloadRef,
+        revision: Revision,
+        denial: Box<Denial>,
+    },
+    /// `reasons` has the first pod and the number of pods for each distinct reason.
+    NoEligiblePods {
+        workload: WorkloadRef,
+        reasons: Vec<(Box<str>, usize, IneligibleReason)>,
+    },
+    Irreversible(IrreversibleChange),
+    DryRunRejected {
+        workload: WorkloadRef,
+        target: ContainerResources,
+        pod: Box<str>,
+        reason: Box<IneligibleReason>,
+    },
+    QuotaExceeded {
+        workload: WorkloadRef,
+        shortage: Box<Shortage>,
+    },
+    WouldPreempt {
+        workload: WorkloadRef,
+        victims: Preemption,
+    },
+    /// A container would restart, and a PodDisruptionBudget never allows that.
+    RestartBlocked {
+        pod: Box<str>,
+        reason: String,
+    },
+    HeapExceedsLimit {
+        workload: WorkloadRef,
+        runtime: Box<runtime::HeapCheck>,
+    },
+    /// `--require-history` found usage above the memory limit, or no data.
+    HistoryRisk {
+        workload: WorkloadRef,
+        container: String,
+        finding: String,
+        exceeds_memory_limit: bool,
+    },
+    /// `candidates` has how each Service was found, and its name. `None` if Services cannot be listed.
+    PrometheusNotConfigured {
+        needed_by: String,
+        candidates: Option<Vec<(&'static str, String)>>,
+    },
+    /// The analysis could not reach a verdict, for this reason.
+    AnalysisUnusable(String),
+
+    /// Eviction as a fallback would recreate the pod on the same node.
+    EvictsDaemonSetPod(WorkloadRef),
+    EvictsJobPod(WorkloadRef),
+    /// An evicted pod would be recreated without the values.
+    TemplateLacksValues(WorkloadRef),
+    /// The workload is paused or partitioned, so an evicted pod could be recreated from an older template.
+    TemplateNotRolledOut(WorkloadRef),
+
+    /// The API server, of this version, has no admission policies.
+    PersistUnsupported {
+        workload: WorkloadRef,
+        version: String,
+    },
+    NotPersistable {
+        workload: WorkloadRef,
+        reason: String,
+    },
+    NewPodsRejected {
+        workload: WorkloadRef,
+        message: String,
+    },
+    /// `--persist=adopt` cannot work, for the reason that `adopt` would give.
+    NotAdoptable(Box<Self>),
+    /// `--persist=adopt` with steps that do not select every pod.
+    LastStepIncomplete {
+        selected: usize,
+        eligible: usize,
+    },
+    /// Pods have crashed at the validated values.
+    UnhealthyPods {
+        workload: WorkloadRef,
+        pods: Vec<UnhealthyPod>,
+        can_roll_back: bool,
+    },
+
+    TrialPodUnsafe {
+        workload: WorkloadRef,
+        reason: TrialBlocker,
+    },
+    ReplaceRequiresAdopt,
+    /// `--verify-startup` was added to the command that resumes a run, which keeps its recorded settings.
+    StartupCheckNotRecorded {
+        workload: WorkloadRef,
+        run: u32,
+    },
+    /// The PodDisruptionBudget allows no eviction for `--verify-startup=replace`.
+    ReplaceBlocked {
+        workload: WorkloadRef,
+        budget: String,
+    },
+
+    /// An error that its source has already worded.
+    Message(String),
+    /// An error with one more hint.
+    WithHint(Box<Self>, String),
+}
+
+impl PreflightError {
+    pub fn new(message: impl Into<String>) -> Self {
+        Self::Message(message.into())
+    }
+
+    #[must_use]
+    pub fn hint(self, hint: impl Into<String>) -> Self {
+        Self::WithHint(Box::new(self), hint.into())
+    }
+}

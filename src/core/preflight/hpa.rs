@@ -1,0 +1,235 @@
+//! HPAs with utilization targets, and how a changed request shifts those targets.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::model::pod::{ContainerRole, ContainerView, PodView};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+
+/// A `HorizontalPodAutoscaler` that scales a workload on utilization.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Hpa {
+    pub name: String,
+    /// The KEDA `ScaledObject` that owns it.
+    #[serde(rename = "madeFor")]
+    pub scaled_object: Option<String>,
+    #[serde(rename = "shares")]
+    pub targets: Vec<UtilizationTarget>,
+    /// Current, minimum and maximum replicas.
+    #[serde(rename = "pods")]
+    pub replicas: u64,
+    #[serde(rename = "least")]
+    pub min_replicas: u64,
+    #[serde(rename = "most")]
+    pub max_replicas: u64,
+}
+
+/// A utilization target, as a percentage of a request.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UtilizationTarget {
+    /// The request.
+    pub key: ResourceKey,
+    /// Set for a `ContainerResource` metric.
+    pub container: Option<String>,
+    pub percent: u64,
+    /// The current utilization in percent, if the status reports it.
+    #[serde(rename = "used")]
+    pub current_percent: Option<u64>,
+}
+
+/// A target's absolute value per pod before and after the change, in millicores or bytes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TargetShift {
+    pub percent: u64,
+    pub before: u64,
+    pub after: u64,
+    /// Replicas now and after the change, at the current load.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pods: Option<(u64, u64)>,
+}
+
+/// The controller's default tolerance, in percent of the target.
+const TOLERANCE: u128 = 10;
+
+impl fmt::Display for Hpa {
+    /// The object that the user would edit.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.scaled_object {
+            Some(name) => write!(f, "ScaledObject {name:?}"),
+            None => write!(f, "HorizontalPodAutoscaler {:?}", self.name),
+        }
+    }
+}
+
+impl fmt::Display for TargetShift {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.pods {
+            Some((now, then)) if now == then => write!(f, "at the current load this metric keeps {now} pods"),
+            Some((now, then)) => {
+                write!(f, "at the current load this metric scales to about {then} pods instead of {now}")
+            }
+            None if self.after > self.before => f.write_str("the same load scales to fewer pods"),
+            None => f.write_str("the same load scales to more pods"),
+        }
+    }
+}
+
+impl UtilizationTarget {
+    fn applies_to(&self, container: &str) -> bool {
+        self.container.as_deref().is_none_or(|only| only == container)
+    }
+
+    /// The pod's total request as the controller computes it, without init containers.
+    fn total_request(&self, pod: &PodView, block: impl Fn(&str, &ContainerView) -> Resources) -> u64 {
+        let counted =
+            pod.containers.iter().filter(|(name, view)| view.role != ContainerRole::Init && self.applies_to(name));
+        counted.filter_map(|(name, view)| block(name, view).get(self.key)).fold(0, u64::saturating_add)
+    }
+}
+
+impl Hpa {
+    /// The targets that the pod's change shifts.
+    pub fn shifted_targets<'a>(
+        &'a self,
+        pod: &'a PodView,
+        after: impl Fn(&str, &ContainerView) -> Resources + 'a,
+    ) -> impl Iterator<Item = (&'a UtilizationTarget, TargetShift)> + 'a {
+        self.targets.iter().filter_map(move |share| {
+            let (before, after) = (share.total_request(pod, |_, view| view.desired), share.total_request(pod, &after));
+            let of = |asked: u64| asked.saturating_mul(share.percent) / 100;
+            let pods = share
+                .current_percent
+                .map(|used| (self.replicas, self.desired_replicas(share.percent, used, before, after)));
+            let moved = TargetShift { percent: share.percent, before: of(before), after: of(after), pods };
+            (before != after).then_some((share, moved))
+        })
+    }
+
+    /// The desired replicas for this target alone, by the controller's formula.
+    fn desired_replicas(&self, percent: u64, used: u64, before: u64, after: u64) -> u64 {
+        let [percent, used, before, after] = [percent, used, before, after].map(u128::from);
+        let (uses, target) = (used * before, (percent * after).max(1));
+        let is_near = uses.abs_diff(target) * 100 <= target * TOLERANCE;
+        let wants =
+            if is_near { u128::from(self.replicas) } else { (u128::from(self.replicas) * uses).div_ceil(target) };
+        u64::try_from(wants).unwrap_or(u64::MAX).clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))
+    }
+}
+
+/// Recommended requests that were excluded because an autoscaler scales on them, with their limits.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AutoscaledValues<'a> {
+    pub values: ContainerResources,
+    /// The first such autoscaler.
+    pub by: &'a Hpa,
+}
+
+/// Removes the requests that an autoscaler scales on from a recommender's output. Otherwise each new request would
+/// change the replica count, and with it the next recommendation.
+pub fn exclude_autoscaled<'a>(scalers: &'a [Hpa], advised: &mut ContainerResources) -> Option<AutoscaledValues<'a>> {
+    let mut spared = None;
+    for (container, block) in &mut *advised {
+        for (request, limit) in ResourceKey::PAIRS {
+            let measures =
+                |by: &&Hpa| by.targets.iter().any(|share| share.key == request && share.applies_to(container));
+            let Some(by) = scalers.iter().find(measures).filter(|_| block.get(request).is_some()) else { continue };
+            let AutoscaledValues { values, .. } =
+                spared.get_or_insert_with(|| AutoscaledValues { values: ContainerResources::new(), by });
+            let values = values.entry(container.clone()).or_default();
+            for key in [request, limit] {
+                values.set(key, block.get(key));
+                block.set(key, None);
+            }
+        }
+    }
+    advised.retain(|_, block| !block.is_empty());
+    spared
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::{block, containers, pod};
+
+    fn scaler(key: ResourceKey, container: Option<&str>, current_percent: Option<u64>) -> Hpa {
+        let share = UtilizationTarget { key, container: container.map(str::to_owned), percent: 80, current_percent };
+        Hpa {
+            name: "web".to_owned(),
+            targets: vec![share],
+            replicas: 5,
+            min_replicas: 1,
+            max_replicas: 10,
+            ..Hpa::default()
+        }
+    }
+
+    /// `app` goes from 100m to `cpu`; `log` stays at 100m.
+    #[rstest]
+    #[case::all_containers_count(None, "300m", None, "160m 320m the same load scales to fewer pods")]
+    #[case::only_this_one(Some("app"), "250m", None, "80m 200m the same load scales to fewer pods")]
+    #[case::only_the_other_one(Some("log"), "250m", None, "")]
+    #[case::smaller(Some("app"), "50m", None, "80m 40m the same load scales to more pods")]
+    #[case::at_its_target(
+        Some("app"),
+        "250m",
+        Some(80),
+        "80m 200m at the current load this metric scales to about 2 pods instead of 5"
+    )]
+    #[case::at_most(
+        Some("app"),
+        "10m",
+        Some(80),
+        "80m 8m at the current load this metric scales to about 10 pods instead of 5"
+    )]
+    #[case::near_enough(Some("app"), "95m", Some(80), "80m 76m at the current load this metric keeps 5 pods")]
+    #[case::idle(
+        Some("app"),
+        "50m",
+        Some(2),
+        "80m 40m at the current load this metric scales to about 1 pods instead of 5"
+    )]
+    fn a_changed_request_shifts_the_target(
+        #[case] container: Option<&str>,
+        #[case] cpu: &str,
+        #[case] used: Option<u64>,
+        #[case] want: &str,
+    ) {
+        let pod = pod(&[("app", "requests.cpu=100m"), ("log", "requests.cpu=100m")]);
+        let target = block(&format!("requests.cpu={cpu}"));
+        let after = |name: &str, view: &ContainerView| if name == "app" { target } else { view.desired };
+        let scaler = scaler(ResourceKey::RequestsCpu, container, used);
+        let moved = scaler.shifted_targets(&pod, after).map(|(share, moved)| {
+            format!("{} {} {moved}", share.key.display(moved.before), share.key.display(moved.after))
+        });
+        assert_eq!(moved.collect::<String>(), want);
+    }
+
+    #[rstest]
+    #[case::of_all(
+        None,
+        "app=requests.memory=1Gi,limits.memory=2Gi",
+        "app=requests.cpu=1,limits.cpu=2 log=requests.cpu=50m"
+    )]
+    #[case::of_one(
+        Some("log"),
+        "app=requests.cpu=1,requests.memory=1Gi,limits.cpu=2,limits.memory=2Gi",
+        "log=requests.cpu=50m"
+    )]
+    fn autoscaled_requests_are_excluded(#[case] container: Option<&str>, #[case] stays: &str, #[case] want: &str) {
+        let app = "requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=2Gi";
+        let mut advised = containers(&[("app", app), ("log", "requests.cpu=50m")]);
+        let scalers = [scaler(ResourceKey::RequestsCpu, container, None)];
+        let spared = exclude_autoscaled(&scalers, &mut advised).unwrap();
+        let shown = |all: &ContainerResources| {
+            all.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(shown(&spared.values), want);
+        assert_eq!(shown(&advised), stays);
+    }
+}

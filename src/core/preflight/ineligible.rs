@@ -1,0 +1,411 @@
+//! Reasons why a pod is ineligible for a resize, and warnings about eligible pods.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::hpa::{Hpa, TargetShift, UtilizationTarget};
+use crate::core::model::pod::QosClass;
+use crate::core::model::resize::POD_LIMIT_ADVICE;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+
+/// Why a run may not resize a pod. This is a result, not an error.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case", rename_all_fields = "camelCase", tag = "code")]
+pub enum IneligibleReason {
+    NotRunning {
+        phase: &'static str,
+    },
+    Terminating,
+    /// A pod that is already unready cannot validate the change.
+    NotReady,
+    /// Only with `--only-current`.
+    OlderTemplate,
+    /// Only with `--only-current`: the current template is unknown.
+    TemplateUnknown,
+    MirrorPod,
+    Windows,
+    /// Before Kubernetes 1.35.
+    PodLevelResources,
+    ContainerMissing {
+        container: String,
+        nearest: Option<String>,
+        /// The pod's containers.
+        known: Vec<String>,
+    },
+    InitContainer {
+        container: String,
+    },
+    /// `state` is the waiting reason, `terminated` or `no status yet`.
+    ContainerNotRunning {
+        container: String,
+        state: String,
+    },
+    /// A startup CPU boost is active, so the container's regular values are not set yet.
+    #[serde(rename = "boosted")]
+    StartupBoost {
+        container: String,
+    },
+    QosWouldChange {
+        from: &'static str,
+        to: &'static str,
+    },
+    RequestAboveLimit {
+        container: String,
+        request: ResourceKey,
+        request_value: u64,
+        limit: ResourceKey,
+        limit_value: u64,
+    },
+    /// One container, or their sum, would exceed the pod-level resources (`spec.resources`).
+    #[serde(rename = "pod-holds-less")]
+    ExceedsPodLevel {
+        container: Option<String>,
+        key: ResourceKey,
+        wanted: u64,
+        own_key: ResourceKey,
+        own: u64,
+    },
+    /// Kubernetes 1.33 without `resizePolicy: RestartContainer` for memory.
+    MemoryLimitDecrease {
+        container: String,
+        from: u64,
+        to: u64,
+    },
+    /// Under the same conditions, a memory limit cannot be added.
+    MemoryLimitAdded {
+        container: String,
+    },
+    /// The new limit is below current usage, so the kubelet would retry forever.
+    MemoryInUse {
+        container: String,
+        limit: u64,
+        in_use: u64,
+    },
+    /// Computed from the node. `NodeCapacity` is the API server's verdict.
+    NodeAllocatable {
+        node: String,
+        key: ResourceKey,
+        requested: u64,
+        allocatable: u64,
+    },
+    StaticCpuManager {
+        node: String,
+    },
+    /// The kubelet never completes a resize while the pod has fractional bytes of memory. `whole` has the rounded-up
+    /// values.
+    FractionOfByte {
+        whole: ContainerResources,
+    },
+    /// A limit of 0 means no limit, and the kubelet keeps the existing one.
+    LimitRemoved {
+        container: String,
+        key: ResourceKey,
+    },
+    /// A VerticalPodAutoscaler would revert the resize.
+    ManagedByVpa {
+        name: String,
+        mode: String,
+    },
+    /// Another active run has selected this pod.
+    #[serde(rename = "touched-by-other-run")]
+    SelectedByOtherRun {
+        run: String,
+    },
+    /// This and the following variants come from the server-side dry run and hold its message.
+    LimitRange {
+        words: String,
+    },
+    ResourceQuota {
+        words: String,
+    },
+    NodeCapacity {
+        words: String,
+    },
+    #[serde(rename = "server-refuses")]
+    ServerRejected {
+        words: String,
+    },
+    /// Admission accepted the resize but mutated the values.
+    #[serde(rename = "altered")]
+    Mutated {
+        words: String,
+    },
+}
+
+impl IneligibleReason {
+    /// Identifies the admission plugin from its message, because quota and `LimitRange` errors have no structured
+    /// cause.
+    pub fn from_admission_message(words: &str) -> Self {
+        const QUOTA: [&str; 2] = ["exceeded quota", "failed quota"];
+        const RANGE: [&str; 5] = [
+            "maximum cpu usage per",
+            "maximum memory usage per",
+            "minimum cpu usage per",
+            "minimum memory usage per",
+            "max limit to request ratio per",
+        ];
+        let says = |plugin: &[&str]| plugin.iter().any(|part| words.contains(part));
+        let words = words.to_owned();
+        if says(&QUOTA) {
+            Self::ResourceQuota { words }
+        } else if says(&RANGE) {
+            Self::LimitRange { words }
+        } else {
+            Self::ServerRejected { words }
+        }
+    }
+
+    /// A limit of the namespace, which is no evidence against the recommendation.
+    pub const fn is_namespace_limit(&self) -> bool {
+        matches!(self, Self::ResourceQuota { .. } | Self::LimitRange { .. })
+    }
+
+    /// The stable code, for JSON and grouping.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::NotRunning { .. } => "not-running",
+            Self::Terminating => "terminating",
+            Self::NotReady => "not-ready",
+            Self::OlderTemplate => "older-template",
+            Self::TemplateUnknown => "template-unknown",
+            Self::MirrorPod => "mirror-pod",
+            Self::Windows => "windows",
+            Self::PodLevelResources => "pod-level-resources",
+            Self::ContainerMissing { .. } => "container-missing",
+            Self::InitContainer { .. } => "init-container",
+            Self::ContainerNotRunning { .. } => "container-not-running",
+            Self::StartupBoost { .. } => "boosted",
+            Self::QosWouldChange { .. } => "qos-would-change",
+            Self::RequestAboveLimit { .. } => "request-above-limit",
+            Self::ExceedsPodLevel { .. } => "pod-holds-less",
+            Self::MemoryLimitDecrease { .. } => "memory-limit-decrease",
+            Self::MemoryLimitAdded { .. } => "memory-limit-added",
+            Self::MemoryInUse { .. } => "memory-in-use",
+            Self::NodeAllocatable { .. } => "node-allocatable",
+            Self::StaticCpuManager { .. } => "static-cpu-manager",
+            Self::FractionOfByte { .. } => "fraction-of-byte",
+            Self::LimitRemoved { .. } => "limit-removed",
+            Self::ManagedByVpa { .. } => "managed-by-vpa",
+            Self::SelectedByOtherRun { .. } => "touched-by-other-run",
+            Self::LimitRange { .. } => "limit-range",
+            Self::ResourceQuota { .. } => "resource-quota",
+            Self::NodeCapacity { .. } => "node-capacity",
+            Self::ServerRejected { .. } => "server-refuses",
+            Self::Mutated { .. } => "altered",
+        }
+    }
+}
+
+const TEMPLATE_UNKNOWN: &str = "may belong to an older template (--only-current): finding the current one requires permission to list controllerrevisions.apps";
+
+impl fmt::Display for IneligibleReason {
+    /// A lower-case fragment that follows `pod web-0: `.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotRunning { phase } => write!(f, "is {phase}, not Running"),
+            Self::Terminating => f.write_str("is being deleted"),
+            Self::NotReady => f.write_str("is not ready, so it cannot validate the change"),
+            Self::OlderTemplate => f.write_str("belongs to an older template (excluded by --only-current)"),
+            Self::TemplateUnknown => f.write_str(TEMPLATE_UNKNOWN),
+            Self::MirrorPod => f.write_str("is a static pod: its node's manifest decides its resources"),
+            Self::Windows => f.write_str("runs Windows, where in-place resize does not exist"),
+            Self::PodLevelResources => f.write_str(POD_LEVEL_UNSUPPORTED),
+            Self::ContainerMissing { container, nearest: None, known } => {
+                write!(f, "has no container {container:?}; it has {}", known.join(", "))
+            }
+            Self::ContainerMissing { container, nearest: Some(nearest), .. } => {
+                write!(f, "has no container {container:?}; did you mean {nearest:?}?")
+            }
+            Self::InitContainer { container } => {
+                write!(f, "container {container:?} is an init container: only containers and sidecars are resized")
+            }
+            Self::ContainerNotRunning { container, state } => {
+                write!(f, "container {container:?} is not running ({state})")
+            }
+            Self::StartupBoost { container } => {
+                write!(f, "container {container:?} has a startup CPU boost: wait until it is removed")
+            }
+            Self::QosWouldChange { from, to } => write_qos(f, from, to),
+            Self::RequestAboveLimit { container, request, request_value, limit, limit_value } => {
+                let (value, most) = request.display_pair(*request_value, *limit_value);
+                write!(f, "container {container:?} would have {request} {value} above {limit} {most}: {CHANGE_BOTH}")
+            }
+            Self::ExceedsPodLevel { container, key, wanted, own_key, own } => {
+                write_exceeds_pod_level(f, container.as_deref(), (*key, *wanted), (*own_key, *own))
+            }
+            Self::SelectedByOtherRun { run } => write!(f, "is held by run {run}, which is not finished"),
+            Self::ManagedByVpa { name, mode } => {
+                write!(f, "VerticalPodAutoscaler {name:?} in mode {mode} {VPA_ADVICE}")
+            }
+            Self::MemoryLimitDecrease { container, from, to } => {
+                let (from, to) = ResourceKey::LimitsMemory.display_pair(*from, *to);
+                write!(f, "container {container:?}: {NOT_ON_133} lower limits.memory ({from} to {to}) {BY_RESTART}")
+            }
+            Self::MemoryLimitAdded { container } => {
+                write!(f, "container {container:?}: {NOT_ON_133} add limits.memory {BY_RESTART}")
+            }
+            Self::MemoryInUse { container, limit, in_use } => {
+                let (limit, in_use) = ResourceKey::LimitsMemory.display_pair(*limit, *in_use);
+                write!(f, "container {container:?} uses {in_use} of memory now, more than the new limit {limit}")
+            }
+            Self::NodeAllocatable { node, key, requested, allocatable } => {
+                let (requested, allocatable) = key.display_pair(*requested, *allocatable);
+                write!(f, "would need {key} {requested} on node {node}, which has {allocatable} allocatable")
+            }
+            Self::StaticCpuManager { node } => write!(f, "is Guaranteed on node {node} {STATIC_CPU}"),
+            Self::FractionOfByte { whole } => write_fractional_bytes(f, whole),
+            Self::LimitRemoved { container, key } => write!(f, "container {container:?}: {key}=0 {NO_LIMIT}"),
+            Self::Mutated { words } => f.write_str(words),
+            Self::LimitRange { words } => write!(f, "a LimitRange forbids it: {words}"),
+            Self::ResourceQuota { words } => write!(f, "a ResourceQuota forbids it: {words}"),
+            Self::NodeCapacity { words } => write!(f, "it does not fit its node: {words}"),
+            Self::ServerRejected { words } => write!(f, "the API server refuses the resize: {words}"),
+        }
+    }
+}
+
+const STATIC_CPU: &str = "with the static CPU manager, which does not resize exclusive CPUs";
+const POD_LEVEL_UNSUPPORTED: &str =
+    "has pod-level resources (spec.resources): resizing it requires Kubernetes 1.36 or newer";
+const VPA_ADVICE: &str = "sets its resources; set its updateMode to Off or Initial first";
+const CHANGE_BOTH: &str = "change both together";
+const NO_LIMIT: &str = "means no limit, but a limit cannot be removed from a running pod";
+const NOT_ON_133: &str = "Kubernetes 1.33 cannot";
+const BY_RESTART: &str = "without resizePolicy RestartContainer";
+
+fn write_exceeds_pod_level(
+    f: &mut fmt::Formatter<'_>,
+    container: Option<&str>,
+    (key, wanted): (ResourceKey, u64),
+    (own_key, own): (ResourceKey, u64),
+) -> fmt::Result {
+    let (wanted, own) = key.display_pair(wanted, own);
+    match container {
+        Some(container) => write!(f, "container {container:?} would have {key} {wanted}, ")?,
+        None => write!(f, "would need {key} {wanted} for all of its containers, ")?,
+    }
+    write!(f, "but the pod-level value is {own_key} {own}: lower it, or raise spec.resources.{own_key} in its template")
+}
+
+fn write_fractional_bytes(f: &mut fmt::Formatter<'_>, whole: &ContainerResources) -> fmt::Result {
+    let whole = whole.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" and ");
+    write!(f, "has fractional bytes of memory, so no resize can complete: also set {whole}")
+}
+
+fn write_qos(f: &mut fmt::Formatter<'_>, from: &str, to: &str) -> fmt::Result {
+    write!(f, "would change QoS class from {from} to {to}, which a resize cannot do: ")?;
+    f.write_str(if from == name_of_qos(QosClass::BestEffort) {
+        "its containers have no requests and limits at all"
+    } else if from == name_of_qos(QosClass::Guaranteed) {
+        "keep every request equal to its limit"
+    } else {
+        "keep one request below its limit, or one limit unset"
+    })
+}
+
+pub const fn name_of_qos(class: QosClass) -> &'static str {
+    match class {
+        QosClass::Guaranteed => "Guaranteed",
+        QosClass::Burstable => "Burstable",
+        QosClass::BestEffort => "BestEffort",
+    }
+}
+
+/// A warning that `plan` shows for an eligible pod.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "kebab-case", rename_all_fields = "camelCase", tag = "code")]
+pub enum PodWarning {
+    /// A HorizontalPodAutoscaler scales on the utilization of a changed request. `by` is the object that configures it.
+    Hpa {
+        name: String,
+        key: ResourceKey,
+        by: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        container: Option<String>,
+        #[serde(flatten)]
+        moved: TargetShift,
+    },
+    /// A VerticalPodAutoscaler in mode Initial overrides the values in new pods.
+    VpaInitial { name: String },
+    /// It belongs to an older template and will be replaced.
+    OlderTemplate,
+    /// The API server defaults this request from the new limit.
+    ServerAddsRequest { container: String, key: ResourceKey, value: u64 },
+    /// Another resize is pending.
+    ResizePending { reason: String },
+    /// The scheduler counts the pod-level request, which exceeds the containers' sum.
+    #[serde(rename = "pod-counts")]
+    PodLevelRequest { key: ResourceKey, value: u64 },
+    /// The scheduler counts an init container's request, so the decrease frees less capacity or none.
+    #[serde(rename = "init-container-counts")]
+    InitContainerRequest { key: ResourceKey, value: u64, gives_back: bool },
+    /// The pod is not ready, and is eligible because the change raises the memory limit of its OOM-killed container.
+    OomCrashLoop { container: String, may_need_replacement: bool },
+}
+
+impl PodWarning {
+    pub fn hpa(scaler: &Hpa, share: &UtilizationTarget, moved: TargetShift) -> Self {
+        let UtilizationTarget { key, container, .. } = share.clone();
+        Self::Hpa { name: scaler.name.clone(), key, by: scaler.to_string(), container, moved }
+    }
+
+    /// The stable code, for JSON and grouping.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::Hpa { .. } => "hpa",
+            Self::VpaInitial { .. } => "vpa-initial",
+            Self::OlderTemplate => "older-template",
+            Self::ServerAddsRequest { .. } => "server-adds-request",
+            Self::ResizePending { .. } => "resize-pending",
+            Self::PodLevelRequest { .. } => "pod-counts",
+            Self::InitContainerRequest { .. } => "init-container-counts",
+            Self::OomCrashLoop { .. } => "oom-crash-loop",
+        }
+    }
+}
+
+impl fmt::Display for PodWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Hpa { by, key, container, moved, .. } => {
+                let of = container.as_ref().map(|name| format!(" of container {name:?}")).unwrap_or_default();
+                let (before, after) = key.display_pair(moved.before, moved.after);
+                write!(
+                    f,
+                    "{by} targets {}% of {key}{of}: {before} per pod now, {after} after the resize; {moved}",
+                    moved.percent
+                )
+            }
+            Self::VpaInitial { name } => {
+                write!(f, "VerticalPodAutoscaler {name:?} in mode Initial gives new pods its own values")
+            }
+            Self::OlderTemplate => f.write_str("belongs to an older template"),
+            Self::ServerAddsRequest { container, key, value } => write!(
+                f,
+                "container {container:?} has no {key}: with the new limit the API server adds {key}={}",
+                key.display(*value)
+            ),
+            Self::InitContainerRequest { key, value, gives_back } => write!(
+                f,
+                "the scheduler still counts {key}={} for its init containers, so the decrease frees {}",
+                key.display(*value),
+                if *gives_back { "less capacity than expected" } else { "no capacity" }
+            ),
+            Self::PodLevelRequest { key, value } => write!(
+                f,
+                "the scheduler still counts the pod-level {key}={} (spec.resources), so the decrease frees no capacity",
+                key.display(*value)
+            ),
+            Self::OomCrashLoop { container, may_need_replacement } => {
+                let outlook = if *may_need_replacement {
+                    POD_LIMIT_ADVICE
+                } else {
+                    "it must start and stay ready at the new limit"
+                };
+                write!(f, "container {container:?} is in an OOM crash loop: {outlook}")
+            }
+            Self::ResizePending { reason } => write!(f, "another resize is pending on it ({reason})"),
+        }
+    }
+}

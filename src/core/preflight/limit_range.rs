@@ -1,0 +1,146 @@
+//! Capping of recommended requests to a namespace's `LimitRange`, by the VerticalPodAutoscaler's rules. Its
+//! recommendations assume this step, and the API server may reject them without it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources};
+
+/// The strictest container bounds of a namespace's `LimitRange`s.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LimitRange {
+    pub min: Amounts,
+    pub max: Amounts,
+    /// The default limits.
+    pub default: Amounts,
+}
+
+/// A request that was capped.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CappedRequest {
+    pub container: String,
+    pub request: ResourceKey,
+    pub recommended: u64,
+    pub capped: u64,
+}
+
+impl fmt::Display for CappedRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { container, request, recommended, capped } = self;
+        write!(f, "{container} {request} {} instead of {}", request.exact(*capped), request.exact(*recommended))
+    }
+}
+
+impl LimitRange {
+    /// The stricter of two ranges.
+    #[must_use]
+    pub fn intersect(self, other: Self) -> Self {
+        let both = |a: Amounts, b: Amounts, largest: bool| {
+            let (a, b) = (as_limits(a), as_limits(b));
+            let mut out = a.overlaid(&b);
+            for (_, key) in ResourceKey::PAIRS {
+                if let (Some(a), Some(b)) = (a.get(key), b.get(key)) {
+                    out.set(key, Some(if largest { a.max(b) } else { a.min(b) }));
+                }
+            }
+            out.limits
+        };
+        Self {
+            min: both(self.min, other.min, true),
+            max: both(self.max, other.max, false),
+            default: both(self.default, other.default, false),
+        }
+    }
+
+    /// The containers' resources with the default limits applied.
+    pub fn with_defaults(&self, have: &ContainerResources) -> ContainerResources {
+        have.iter().map(|(name, have)| (name.clone(), as_limits(self.default).overlaid(have))).collect()
+    }
+
+    /// The capped requests, and which of them changed. `have` is the current resources after
+    /// [`with_defaults`](Self::completed). Containers in `limits_follow` keep their limit-to-request ratio; the others keep
+    /// their limits, which cap the requests.
+    pub fn cap(
+        &self,
+        recommended: &ContainerResources,
+        have: &ContainerResources,
+        limits_follow: &BTreeSet<String>,
+    ) -> (ContainerResources, Vec<CappedRequest>) {
+        let (mut out, mut changed) = (recommended.clone(), Vec::new());
+        for (name, values) in &mut out {
+            let Some(have) = have.get(name) else { continue };
+            for (request, limit) in ResourceKey::PAIRS {
+                let Some(recommended) = values.get(request) else { continue };
+                let mut capped = self.allowed(recommended, have, request, limit);
+                if !limits_follow.contains(name) {
+                    capped = capped.min(have.get(limit).filter(|limit| *limit > 0).unwrap_or(capped));
+                }
+                if capped != recommended {
+                    values.set(request, Some(capped));
+                    changed.push(CappedRequest { container: name.clone(), request, recommended, capped });
+                }
+            }
+        }
+        (out, changed)
+    }
+
+    /// The nearest request whose limit, at the current ratio, is also within the range.
+    fn allowed(&self, advised: u64, have: &Resources, request: ResourceKey, limit: ResourceKey) -> u64 {
+        let (min, max) = (as_limits(self.min).get(limit), as_limits(self.max).get(limit));
+        let old_limit = have.get(limit).filter(|old| *old > 0);
+        let old = have.get(request).filter(|old| *old > 0).or(old_limit);
+        let (old, old_limit) = old.zip(old_limit).unwrap_or((1, 1));
+        let scaled = |bound: u64| u128::from(bound) * u128::from(old);
+        let narrow = |value: u128| u64::try_from(value).unwrap_or(u64::MAX);
+        let least = min.map_or(0, |min| narrow(scaled(min).div_ceil(old_limit.into())).max(min));
+        let most = max.map_or(u64::MAX, |max| narrow(scaled(max) / u128::from(old_limit)));
+        advised.max(least).min(most)
+    }
+}
+
+const fn as_limits(limits: Amounts) -> Resources {
+    Resources { requests: Amounts { cpu: None, memory: None }, limits }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::{block, containers};
+
+    fn range(min: &str, max: &str, default: &str) -> LimitRange {
+        let of = |text: &str| if text.is_empty() { Amounts::default() } else { block(text).limits };
+        LimitRange { min: of(min), max: of(max), default: of(default) }
+    }
+
+    #[rstest]
+    // The limit is ten times the request, so a tenth of the largest limit is the largest request.
+    #[case("requests.cpu=20m", true, "requests.cpu=300m", "requests.cpu=100m")]
+    #[case("requests.cpu=20m", false, "requests.cpu=300m", "requests.cpu=100m")]
+    #[case("requests.cpu=100m,limits.cpu=100m", true, "requests.cpu=3", "requests.cpu=1")]
+    #[case("requests.cpu=100m,limits.cpu=200m", false, "requests.cpu=300m", "requests.cpu=200m")]
+    #[case("requests.cpu=100m,limits.cpu=200m", true, "requests.cpu=1m", "requests.cpu=10m")]
+    #[case("requests.cpu=100m,limits.cpu=200m", true, "requests.cpu=300m", "requests.cpu=300m")]
+    #[case("", true, "requests.memory=1Gi", "requests.memory=1Gi")]
+    fn requests_are_fitted_as_the_autoscaler_does(
+        #[case] template: &str,
+        #[case] follow: bool,
+        #[case] advised: &str,
+        #[case] want: &str,
+    ) {
+        let range = range("limits.cpu=10m", "limits.cpu=1", "limits.cpu=200m");
+        let have = range.with_defaults(&containers(&[("app", template)]));
+        let follow = follow.then(|| "app".to_owned()).into_iter().collect();
+        let (fitted, changed) = range.cap(&containers(&[("app", advised)]), &have, &follow);
+        assert_eq!(fitted, containers(&[("app", want)]));
+        assert_eq!(changed.len(), usize::from(advised != want), "{changed:?}");
+    }
+
+    #[test]
+    fn the_narrowest_of_several_ranges_counts() {
+        let one = range("limits.cpu=10m", "limits.cpu=1", "");
+        let two = range("limits.cpu=20m", "limits.cpu=2,limits.memory=1Gi", "limits.cpu=100m");
+        assert_eq!(one.intersect(two), range("limits.cpu=20m", "limits.cpu=1,limits.memory=1Gi", "limits.cpu=100m"));
+    }
+}

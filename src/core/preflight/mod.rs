@@ -1,0 +1,474 @@
+//! Preflight rules: whether a run may start, its warnings, and its first journal entries. The engine gathers the
+//! inputs.
+
+pub mod argo;
+pub mod capacity;
+pub mod consent;
+pub mod eligibility;
+pub mod error;
+pub mod hpa;
+pub mod ineligible;
+pub mod limit_range;
+pub mod oom_denials;
+pub mod plan;
+pub mod recommender;
+pub mod reversibility;
+pub mod runtime;
+pub mod start_decision;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::evidence::preflight::{SafetyChecks, needs_startup_check};
+
+use self::argo as canary;
+use self::capacity::node_autoscaler::NodeAutoscaler;
+use self::capacity::preemption::{self, Preemption, unresolved_shortages};
+use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, quota_surge_warnings, rollback_capacity_warning};
+use self::error::PreflightError;
+use self::ineligible::IneligibleReason;
+use self::oom_denials as core_oom_denials;
+use self::plan::Plan;
+use self::runtime as core_runtime;
+use self::start_decision::{StartDecision, decide_start};
+use super::analysis::gate::ServerTiming;
+use super::analysis::policy::AnalysisPolicy;
+use super::journal::{Denial, Entry, Record, RunStarted};
+use super::model::policy::Policy;
+use super::model::recommendation::Recommendation;
+use super::model::resources::ContainerResources;
+use super::model::revision::Revision;
+use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use super::persist::notes;
+use super::persist::{self, Persist, TemplateResources, owner};
+use super::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
+use super::usage::{UsageHistory, UsageRisk};
+
+/// A recommendation with resolved settings: flags override the file, and the file overrides the defaults.
+#[derive(Clone, Debug)]
+pub struct RunSpec {
+    pub recommendation: Recommendation,
+    pub policy: Policy,
+    /// The file, URL or object that it came from.
+    pub origin: String,
+}
+
+/// The preflight's findings. Fields that this run does not need are empty.
+#[derive(Debug)]
+pub struct PreflightReport {
+    pub workload: WorkloadView,
+    pub plan: Plan,
+    pub record: Record,
+    pub dry_runs: Vec<DryRunResult>,
+    pub nodes: Vec<NodeCapacity>,
+    pub quotas: Vec<QuotaUsage>,
+    /// Heap settings of the containers whose memory limit changes.
+    pub runtimes: Vec<core_runtime::HeapCheck>,
+    pub oversized_volumes: BTreeSet<core_runtime::OversizedVolumes>,
+    /// Set if no node can hold one more pod after the run.
+    pub surge_warning: Option<String>,
+    /// A node autoscaler that was detected from the cluster rather than from a node.
+    pub node_autoscaler: Option<NodeAutoscaler>,
+    /// The API server's minor version.
+    pub server_minor: u32,
+    pub missing_permissions: Vec<MissingPermissions>,
+    /// Usage history, if requested.
+    pub usage_history: Vec<UsageHistory>,
+    /// Only with `--persist`.
+    pub persist: Option<PersistPreflight>,
+    pub safety: SafetyChecks,
+    /// Prometheus's scrape interval and clock skew, for the analysis.
+    pub metrics: Result<Option<ServerTiming>, PreflightError>,
+    /// Warnings from gathering the inputs.
+    pub warnings: Vec<String>,
+}
+
+/// The server-side dry run of one pod's resize, which stands for all pods of the same shape.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DryRunResult {
+    pub pod: Box<str>,
+    /// Indices into the plan, starting with that of `pod`.
+    pub pods: Vec<usize>,
+    pub response: ResizePatchResult,
+}
+
+/// Missing RBAC permissions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MissingPermissions {
+    pub needed_for: PermissionPurpose,
+    pub namespace: String,
+    /// For example `patch pods/resize`.
+    pub permissions: Vec<String>,
+    /// The YAML that grants them.
+    pub rbac_manifest: String,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum PermissionPurpose {
+    /// Running a rollout, including any requested evictions.
+    Run,
+    Persist {
+        mode: Persist,
+        workload: WorkloadRef,
+    },
+    /// Changing the template without replacing pods.
+    Adopt,
+    /// Reading the PDBs of a pod that would restart. `message` is the API server's.
+    Budgets {
+        pod: Box<str>,
+        message: String,
+    },
+}
+
+/// Whether pods that are created after the run can get the values.
+#[derive(Clone, PartialEq, Debug)]
+pub struct PersistPreflight {
+    pub template: TemplateResources,
+    /// The API server's message, if it rejects a new pod with the values but accepts one without them.
+    pub rejection: Option<String>,
+    /// Why the template cannot be changed without replacing pods.
+    pub adopt_error: Option<PreflightError>,
+}
+
+impl RunSpec {
+    pub fn revision(&self) -> Revision {
+        Revision::of(&self.recommendation)
+    }
+}
+
+impl PreflightReport {
+    pub fn start_decision(&self, spec: &RunSpec) -> StartDecision<'_> {
+        decide_start(&self.record, &spec.revision())
+    }
+
+    /// Whether a new run would start, as opposed to resuming one.
+    pub fn starts_new_run(&self, spec: &RunSpec) -> bool {
+        self.has_work(spec) && !self.is_resumed(spec)
+    }
+
+    /// Whether a run of this revision is active. It passed preflight when it started.
+    pub fn is_resumed(&self, spec: &RunSpec) -> bool {
+        matches!(self.start_decision(spec), StartDecision::Resume(_))
+    }
+
+    /// Whether to check that the template can be adopted. If an interrupted run has paused the workload, the new run releases it.
+    pub fn needs_adopt_check(&self, spec: &RunSpec) -> bool {
+        spec.policy.persist == Persist::Adopt && self.record.active().is_none_or(|run| run.adoption.is_none())
+    }
+
+    /// A pod that the resize would restart, which requires its PodDisruptionBudget to allow that.
+    pub fn restarting_pod(&self) -> Option<Box<str>> {
+        self.plan.eligible().find(|(_, eligible)| !eligible.restarts.is_empty()).map(|(pod, _)| pod.name.clone())
+    }
+
+    /// Whether a run would do anything.
+    pub fn has_work(&self, spec: &RunSpec) -> bool {
+        let is_kept = match spec.policy.persist {
+            Persist::None => true,
+            Persist::Adopt => self.workload.new_pods_have(spec.recommendation.containers()),
+            Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => {
+                let kept = self.record.compacted.persistence.as_ref();
+                kept.is_some_and(|known| known.revision == spec.revision())
+            }
+        };
+        match self.start_decision(spec) {
+            StartDecision::Resume(_) | StartDecision::Supersede(_) => true,
+            StartDecision::Start | StartDecision::Denied(_) => {
+                self.plan.to_change() + self.plan.waiting() > 0 || !is_kept || needs_startup_check(&self.record, spec)
+            }
+        }
+    }
+
+    /// Why the run may not start, most relevant first.
+    pub fn errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
+        let reference = &self.workload.reference;
+        let mut all = self.conflict_errors(spec);
+        match self.start_decision(spec) {
+            // A resumed run passed preflight when it started.
+            StartDecision::Resume(run) => {
+                if spec.policy.verify_startup.is_some() && run.startup.is_none() && !run.is_rolling_back() {
+                    all.push(PreflightError::StartupCheckNotRecorded {
+                        workload: reference.clone(),
+                        run: run.started.run,
+                    });
+                }
+            }
+            StartDecision::Denied(denial) => {
+                all.push(denied(denial, reference, &spec.revision(), spec.recommendation.containers()));
+            }
+            StartDecision::Start | StartDecision::Supersede(_) => {
+                all.extend(self.safety.errors(&self.record, spec));
+                all.extend(plan_error(&self.plan, spec));
+            }
+        }
+        if self.has_work(spec) {
+            all.extend(self.capacity_errors(spec));
+            all.extend(self.dry_run_rejections().next().map(|(dry_run, reason)| PreflightError::DryRunRejected {
+                workload: reference.clone(),
+                target: spec.recommendation.containers().clone(),
+                pod: dry_run.pod.clone(),
+                reason: Box::new(reason),
+            }));
+            all.extend(self.missing_permissions.iter().cloned().map(Box::new).map(PreflightError::MissingPermissions));
+            all.extend(self.last_step_error(spec));
+            all.extend(self.persist.as_ref().and_then(|next| persist_error(reference, next)));
+            all.extend(self.metrics.as_ref().err().cloned());
+        }
+        all
+    }
+
+    /// The errors of `--require-history`.
+    fn history_errors(&self, spec: &RunSpec) -> impl Iterator<Item = PreflightError> {
+        let found = self.usage_history.iter().filter(|_| spec.policy.require_history.is_some());
+        found.filter(|found| found.risk() >= UsageRisk::Unknown).filter_map(|found| {
+            Some(PreflightError::HistoryRisk {
+                workload: self.workload.reference.clone(),
+                container: found.container.clone(),
+                finding: found.findings().into_iter().next()?.1,
+                exceeds_memory_limit: found.risk() == UsageRisk::Memory,
+            })
+        })
+    }
+
+    /// `adopt` changes the template of all pods, so the last step must include them all.
+    fn last_step_error(&self, spec: &RunSpec) -> Option<PreflightError> {
+        let eligible = self.plan.eligible().count();
+        let selected = spec.policy.steps.shares().last().map_or(eligible, |share| share.of(eligible));
+        let is_incomplete = spec.policy.persist == Persist::Adopt && selected < eligible;
+        is_incomplete.then_some(PreflightError::LastStepIncomplete { selected, eligible })
+    }
+
+    /// Conflicts with operators, Argo Rollouts, runtimes and usage history. A resumed run is not checked again.
+    pub fn conflict_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
+        let begins = !self.is_resumed(spec);
+        let has_work = self.has_work(spec) || self.plan.pods.is_empty();
+        let of_runtimes = core_runtime::heap_errors(&self.runtimes, &self.workload.reference);
+        let reference = &self.workload.reference;
+        let of_canary = canary::update_in_progress(reference, &self.plan).into_iter();
+        let of_canary = of_canary.chain(canary::unsupported_persistence(reference, spec.policy.persist));
+        let all = owner::objection(&self.workload).into_iter().chain(of_canary).chain(of_runtimes);
+        all.chain(self.history_errors(spec)).filter(|_| begins && has_work).collect()
+    }
+
+    /// Quota, preemption and eviction errors, which a dry run of single pods does not reveal.
+    pub fn capacity_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
+        let reference = &self.workload.reference;
+        let quota = over_quota(&self.plan.changes(), &self.quotas).into_iter().next().map(Box::new);
+        let quota = quota.map(|shortage| PreflightError::QuotaExceeded { workload: reference.clone(), shortage });
+        let preemption = self.preemption().filter(|_| !spec.policy.allow_preemption);
+        let preemption =
+            preemption.map(|victims| PreflightError::WouldPreempt { workload: reference.clone(), victims });
+        [quota, preemption, self.eviction_error(spec)].into_iter().flatten().collect()
+    }
+
+    /// The pods that the scheduler would preempt, if any.
+    fn preemption(&self) -> Option<Preemption> {
+        let judged = self.can_preempt().then(|| preemption::predict_preemption(&self.plan.changes(), &self.nodes));
+        judged.filter(|victims| *victims != Preemption::NoVictims)
+    }
+
+    /// Whether the scheduler preempts pods for a resize.
+    const fn can_preempt(&self) -> bool {
+        self.server_minor >= preemption::RESIZE_PREEMPTION_SINCE
+    }
+
+    /// Warnings about the run's consequences.
+    pub fn notes(&self, spec: &RunSpec) -> Vec<String> {
+        let preemption = self.preemption().filter(|_| spec.policy.allow_preemption);
+        let preemption = preemption.and_then(|victims| victims.message(&self.workload.reference));
+        let full = quota_surge_warnings(&self.plan.changes(), &self.quotas, &self.workload.template);
+        let begins = self.starts_new_run(spec);
+        let target = spec.recommendation.containers();
+        let kept = begins.then(|| notes::notes(&self.record, &self.workload, target, spec.policy.persist));
+        let owner = begins.then(|| owner::unknown_owner_warning(&self.workload)).flatten();
+        let runtimes = core_runtime::heap_warnings(&self.runtimes);
+        let scaler = self.nodes.iter().find_map(|node| node.autoscaler).or(self.node_autoscaler).filter(|_| begins);
+        let moves = scaler.and_then(|scaler| scaler.warning(&self.workload, target, spec.policy.persist));
+        let others = preemption.into_iter().chain(owner).chain(runtimes);
+        let oom_kills = core_oom_denials::warnings(&self.record, target).into_iter().filter(|_| begins);
+        others
+            .chain(self.oversized_volumes.iter().map(ToString::to_string))
+            .chain(oom_kills)
+            .chain(self.safety.notes(spec).filter(|_| begins))
+            .chain(full)
+            .chain(self.surge_warning.clone())
+            .chain(kept.into_iter().flatten())
+            .chain(moves)
+            .collect()
+    }
+
+    /// A warning that other pods may take the capacity that a rollback needs.
+    pub fn rollback_warning(&self) -> Option<String> {
+        rollback_capacity_warning(&self.plan.changes(), self.can_preempt())
+    }
+
+    /// The dry run's permanent rejections. A node that is too small is not one: the canary finds that, and the revision
+    /// is denied.
+    pub fn dry_run_rejections(&self) -> impl Iterator<Item = (&DryRunResult, IneligibleReason)> {
+        self.dry_runs.iter().filter_map(|asked| match &asked.response {
+            ResizePatchResult::NamespaceLimit { message } | ResizePatchResult::Refused { message } => {
+                Some((asked, IneligibleReason::from_admission_message(message)))
+            }
+            ResizePatchResult::Mutated { message } => {
+                Some((asked, IneligibleReason::Mutated { words: message.clone() }))
+            }
+            ResizePatchResult::Accepted
+            | ResizePatchResult::NodeCapacity { .. }
+            | ResizePatchResult::Forbidden { .. }
+            | ResizePatchResult::Gone
+            | ResizePatchResult::Throttled { .. }
+            | ResizePatchResult::Retryable { .. }
+            | ResizePatchResult::Lost { .. } => None,
+        })
+    }
+
+    /// Nodes that lack the capacity to resize all their pods.
+    pub fn shortages(&self) -> Vec<Shortage> {
+        unresolved_shortages(&self.plan.changes(), &self.nodes, self.can_preempt())
+    }
+
+    /// The settings of a new run. A resumed run uses those in the record.
+    pub fn policy(&self, spec: &RunSpec) -> Policy {
+        let steps = spec.policy.steps.with_safe_first_step(self.plan.eligible().count());
+        Policy { steps, ..spec.policy.clone() }
+    }
+
+    /// All warnings for the confirmation prompt: suspicious steps, side effects and capacity.
+    pub fn prompt_warnings(&self, spec: &RunSpec) -> Vec<String> {
+        let steps = spec.policy.steps.warnings(self.plan.eligible().count());
+        let shortages = self.shortages().into_iter().map(|shortage| shortage.to_string());
+        let of_cluster = self.too_large_warning(spec).into_iter().chain(shortages).chain(self.notes(spec));
+        let past = self.usage_history.iter().flat_map(|found| {
+            let warnings = found.findings().into_iter().filter(|(warns, _)| *warns);
+            warnings.map(|(_, message)| format!("container {}: {message}", found.container))
+        });
+        steps.into_iter().chain(self.pod_warnings()).chain(of_cluster).chain(past).collect()
+    }
+
+    /// The side effects on pods, grouped by message.
+    fn pod_warnings(&self) -> Vec<String> {
+        let mut alike = BTreeMap::<String, Vec<&str>>::new();
+        for (pod, eligible) in self.plan.eligible().filter(|(pod, to)| pod.step.is_some() && !to.at_target) {
+            let one_way = pod.one_way.iter().map(ToString::to_string);
+            let concerns = eligible.warnings.iter().map(ToString::to_string);
+            for message in eligible.restart_warning().into_iter().chain(one_way).chain(concerns) {
+                alike.entry(message).or_default().push(&pod.name);
+            }
+        }
+        let reported = alike.into_iter().map(|(message, pods)| match pods.as_slice() {
+            [pod] => format!("pod {pod}: {message}"),
+            pods => format!("{} pods: {message}", pods.len()),
+        });
+        reported.collect()
+    }
+
+    /// An evicted pod is recreated from the template, so eviction only helps if the template has the values.
+    fn eviction_error(&self, spec: &RunSpec) -> Option<PreflightError> {
+        let reference = &self.workload.reference;
+        if !spec.policy.evicts() {
+            None
+        } else if reference.kind == WorkloadKind::DaemonSet {
+            Some(PreflightError::EvictsDaemonSetPod(reference.clone()))
+        } else if reference.kind == WorkloadKind::Job {
+            Some(PreflightError::EvictsJobPod(reference.clone()))
+        } else if self.workload.new_pods_have(spec.recommendation.containers()) {
+            None
+        } else {
+            stale_template_error(&self.workload)
+                .or_else(|| Some(PreflightError::TemplateLacksValues(reference.clone())))
+        }
+    }
+
+    /// The analysis settings. A resumed run keeps its own, but reaches Prometheus as this invocation specifies.
+    pub fn analysis(&self, spec: &RunSpec) -> AnalysisPolicy {
+        let wanted = &spec.policy.analysis;
+        let StartDecision::Resume(run) = self.start_decision(spec) else { return wanted.clone() };
+        let mut analysis = run.started.policy.analysis.clone();
+        analysis.prometheus = analysis.prometheus.merged_for_resume(&wanted.prometheus);
+        analysis
+    }
+
+    /// The run's first entry, without the fields that are only known under the lease.
+    pub fn start(&self, spec: &RunSpec, reason: Option<String>, program: &str) -> RunStarted {
+        RunStarted {
+            run: 0,
+            revision: spec.revision(),
+            workload_uid: self.workload.uid.clone(),
+            target: spec.recommendation.containers().clone(),
+            policy: self.policy(spec).for_record(),
+            eligible: self.plan.eligible().count(),
+            reason,
+            origin: spec.origin.clone(),
+            supersedes: None,
+            metrics: self.metrics.as_ref().ok().copied().flatten(),
+            history: self.usage_history.clone(),
+            has_pod_level_resources: !self.workload.pod_level.is_empty(),
+            version: program.to_owned(),
+        }
+    }
+}
+
+/// The first entries to write. Decided under the lease, because the record may have changed since preflight.
+pub fn first_entries(
+    record: &Record,
+    workload: &WorkloadRef,
+    start: &RunStarted,
+) -> Result<Vec<Entry>, PreflightError> {
+    let supersedes = match decide_start(record, &start.revision) {
+        StartDecision::Resume(_) => return Ok(Vec::new()),
+        StartDecision::Denied(denial) => return Err(denied(denial, workload, &start.revision, &start.target)),
+        StartDecision::Supersede(run) => Some(run.started.run),
+        StartDecision::Start => None,
+    };
+    Ok(vec![Entry::RunStarted(Box::new(RunStarted { run: record.next_run_number(), supersedes, ..start.clone() }))])
+}
+
+fn denied(denial: &Denial, workload: &WorkloadRef, revision: &Revision, target: &ContainerResources) -> PreflightError {
+    let denial = Box::new(Denial { target: target.clone(), ..denial.clone() });
+    PreflightError::Denied { workload: workload.clone(), revision: revision.clone(), denial }
+}
+
+/// A plan that has no eligible pod or cannot be rolled back.
+fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {
+    if plan.eligible().next().is_none() {
+        let mut reasons = BTreeMap::new();
+        for (pod, reason) in plan.ineligible() {
+            reasons.entry(reason.to_string()).or_insert_with(|| (pod.name.clone(), 0, reason.clone())).1 += 1;
+        }
+        let workload = spec.recommendation.workload.clone();
+        return Some(PreflightError::NoEligiblePods { workload, reasons: reasons.into_values().collect() });
+    }
+    plan.one_way().pop_first().filter(|_| !spec.policy.allow_one_way).cloned().map(PreflightError::Irreversible)
+}
+
+/// Whether the workload supports persistence, and whether new pods would be admitted with the values.
+fn persist_error(workload: &WorkloadRef, next: &PersistPreflight) -> Option<PreflightError> {
+    if let Some(reason) = persist::unsupported_reason(workload.kind, &next.template) {
+        return Some(PreflightError::NotPersistable { workload: workload.clone(), reason });
+    }
+    if let Some(unfit) = &next.adopt_error {
+        return Some(PreflightError::NotAdoptable(Box::new(unfit.clone())));
+    }
+    Some(PreflightError::NewPodsRejected { workload: workload.clone(), message: next.rejection.clone()? })
+}
+
+/// The error if an evicted pod could be recreated from an older template.
+pub fn stale_template_error(workload: &WorkloadView) -> Option<PreflightError> {
+    workload.is_paused.then(|| PreflightError::TemplateNotRolledOut(workload.reference.clone()))
+}
+
+/// The error if the budget can never allow the pod's restart.
+pub fn restart_blocked(pod: Box<str>, budget: &DisruptionBudget) -> Option<PreflightError> {
+    budget.permanent_block().map(|reason| PreflightError::RestartBlocked { pod, reason })
+}
+
+/// Whether persisting through admission policies with these settings needs permissions on `resource`.
+pub fn persistence_uses(policy: &Policy, kind: WorkloadKind, resource: &str, is_namespaced: bool) -> bool {
+    match resource {
+        "pods" => policy.persist == Persist::Pods,
+        _ if resource.starts_with("validating") => policy.persist_warn,
+        _ => !is_namespaced || resource.strip_suffix('s') == Some(kind.singular()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

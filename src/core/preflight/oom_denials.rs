@@ -1,0 +1,76 @@
+//! Memory limits at or below one that was denied for an OOM kill. A denial only blocks its own revision, so these get a warning.
+
+use crate::core::analysis::evaluators::memory_headroom;
+use crate::core::journal::{Denial, Record};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::rollout::types::cause::Cause;
+
+/// One warning per container, for the highest limit at which it was OOM-killed.
+pub fn warnings(record: &Record, target: &ContainerResources) -> Vec<String> {
+    let warning = |container: &String| {
+        let limit_in = |values: &ContainerResources| values.get(container)?.get(ResourceKey::LimitsMemory);
+        let limit = limit_in(target)?;
+        let denials = record.compacted.denied.values().filter(|denial| denial.target != *target);
+        let kills = denials.filter(|denial| was_oom_killed(denial, container));
+        let (denied, run) = kills.filter_map(|denial| Some((limit_in(&denial.target)?, denial.run))).max()?;
+        let (shown, denied_shown) = ResourceKey::LimitsMemory.display_pair(limit, denied);
+        (limit <= denied).then(|| {
+            format!(
+                "container {container} was OOM-killed at limits.memory {denied_shown} in run {run}, which was denied; {shown} is \
+                 likely to fail too"
+            )
+        })
+    };
+    target.keys().filter_map(warning).collect()
+}
+
+fn was_oom_killed(denial: &Denial, name: &str) -> bool {
+    if let Cause::Unhealthy { container, message, .. } = &denial.cause {
+        container == name && message.contains("OOMKilled")
+    } else if let Cause::StartupFailed(failure) = &denial.cause {
+        failure.container == name && failure.is_oom_kill()
+    } else if let Cause::Analysis { evaluator, message, .. } = &denial.cause {
+        evaluator == memory_headroom::NAME
+            && message.contains(&format!("container {name}:"))
+            && message.contains("kill")
+    } else {
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::startup::StartupFailure;
+    use crate::core::testing::containers;
+
+    fn crashed(container: &str, message: &str) -> Cause {
+        Cause::Unhealthy { pod: "web-0".into(), container: container.into(), message: message.into() }
+    }
+
+    fn at_startup() -> Cause {
+        Cause::StartupFailed(StartupFailure {
+            pod: "web-0".into(),
+            container: "app".into(),
+            message: "OOMKilled".into(),
+        })
+    }
+
+    #[rstest]
+    #[case::lower(crashed("app", "OOMKilled"), "limits.memory=31Mi", true)]
+    #[case::same_limit_in_another_revision(crashed("app", "OOMKilled"), "limits.memory=32Mi,requests.cpu=1", true)]
+    #[case::startup_check(at_startup(), "limits.memory=31Mi", true)]
+    #[case::higher(crashed("app", "OOMKilled"), "limits.memory=33Mi", false)]
+    #[case::the_denied_revision_is_refused_instead(crashed("app", "OOMKilled"), "limits.memory=32Mi", false)]
+    #[case::other_container(crashed("log", "OOMKilled"), "limits.memory=31Mi", false)]
+    #[case::other_crash(crashed("app", "exited with code 1"), "limits.memory=31Mi", false)]
+    fn after_32mi_was_denied(#[case] cause: Cause, #[case] target: &str, #[case] warns: bool) {
+        let (mut record, denied) = (Record::default(), containers(&[("app", "limits.memory=32Mi")]));
+        let denial = Denial { run: 4, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target: denied };
+        record.compacted.denied.insert("revision".into(), denial);
+        let found = warnings(&record, &containers(&[("app", target)])).concat();
+        assert_eq!(found.contains("OOM-killed at limits.memory 32Mi in run 4"), warns, "{found}");
+    }
+}

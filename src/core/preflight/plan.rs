@@ -1,0 +1,278 @@
+//! The plan of a run: each pod's eligibility, the steps, and irreversible changes. The run itself uses the same rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::capacity::PodResize;
+use super::eligibility::{self, Eligible};
+use super::ineligible::IneligibleReason;
+use super::reversibility::{self, IrreversibleChange};
+use crate::core::model::pod::{ContainerView, PodUid, PodView};
+use crate::core::model::pod_level;
+use crate::core::model::policy::Policy;
+use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::stable_hash;
+use crate::core::model::steps::Share;
+use crate::core::model::workload::WorkloadView;
+
+/// The plan for one workload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Plan {
+    /// Eligible pods in StableHash order, then ineligible ones by name.
+    pub pods: Vec<PodPlan>,
+    pub steps: Vec<PlannedStep>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PlannedStep {
+    pub share: Share,
+    /// Pods at target at the end of the step.
+    pub pods: usize,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PodPlan {
+    pub name: Box<str>,
+    pub uid: PodUid,
+    pub node: Option<Arc<str>>,
+    /// The target containers' current resources. Shared, because thousands of pods have few distinct values.
+    pub before: Arc<ContainerResources>,
+    pub eligibility: Result<Eligible, IneligibleReason>,
+    /// What the scheduler and quotas count for the pod.
+    pub effective: BeforeAfter,
+    /// Pod-level resources, if any.
+    pub pod_level: Option<Box<BeforeAfter>>,
+    /// See [`PodView::preempts_below`].
+    pub preempts_below: Option<i32>,
+    /// Changes that cannot be rolled back on this pod.
+    pub one_way: Vec<IrreversibleChange>,
+    /// The zero-based step that selects the pod.
+    pub step: Option<usize>,
+}
+
+/// Before and after the resize.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]
+pub struct BeforeAfter {
+    pub before: Resources,
+    pub after: Resources,
+}
+
+/// Pods with the same resources and changes, for which one dry run is enough.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PodShape {
+    /// Indices into `Plan::pods`. The first pod represents the others.
+    pub pods: Vec<usize>,
+}
+
+/// Checks every pod of the workload and assigns the steps.
+pub fn plan<'a>(
+    workload: &WorkloadView,
+    pods: impl IntoIterator<Item = &'a PodView>,
+    target: &ContainerResources,
+    policy: &Policy,
+    server_minor: u32,
+) -> Plan {
+    let context = eligibility::EligibilityContext::of(workload, policy, server_minor);
+    let mut eligible = Vec::new();
+    let mut refused = Vec::new();
+    let mut blocks = ResourcesInterner::default();
+    for pod in pods {
+        let before = blocks.before(pod, target);
+        let mut planned = PodPlan {
+            name: pod.name.clone(),
+            uid: pod.uid.clone(),
+            node: pod.node.clone(),
+            before,
+            eligibility: eligibility::check_eligibility(pod, target, &context),
+            effective: BeforeAfter::default(),
+            pod_level: None,
+            preempts_below: pod.preempts_below,
+            one_way: Vec::new(),
+            step: None,
+        };
+        if let Ok(verdict) = &mut planned.eligibility {
+            verdict.changes = blocks.shared(Arc::clone(&verdict.changes));
+            (planned.effective, planned.pod_level) = counts(pod, &verdict.changes, &workload.pod_level);
+            planned.one_way = one_way(pod, &planned.before, target, server_minor);
+            eligible.push(planned);
+        } else {
+            refused.push(planned);
+        }
+    }
+    let steps = policy.steps.with_safe_first_step(eligible.len());
+    let steps = steps.shares().iter();
+    let steps = steps.map(|share| PlannedStep { share: *share, pods: share.of(eligible.len()) }).collect::<Vec<_>>();
+    eligible.sort_by_cached_key(|pod| stable_hash::stable_hash_key(&workload.uid, &pod.uid));
+    for (at, pod) in eligible.iter_mut().enumerate() {
+        pod.step = steps.iter().position(|step| at < step.pods);
+    }
+    refused.sort_by(|a, b| a.name.cmp(&b.name));
+    let mut pods = eligible;
+    pods.extend(refused);
+    Plan { pods, steps }
+}
+
+fn counts(
+    pod: &PodView,
+    changes: &ContainerResources,
+    template: &Resources,
+) -> (BeforeAfter, Option<Box<BeforeAfter>>) {
+    let after = |name: &str, container: &ContainerView| match changes.get(name) {
+        Some(changes) => container.desired.overlaid(changes),
+        None => container.desired,
+    };
+    let before = pod_level::effective(pod, template, |_, container| container.desired);
+    let own = (!pod.pod_level.is_empty())
+        .then(|| BeforeAfter { before: pod.pod_level, after: pod_level::after(pod, template, after) });
+    (BeforeAfter { before, after: pod_level::effective(pod, template, after) }, own.map(Box::new))
+}
+
+/// Interner for container resources.
+#[derive(Default)]
+struct ResourcesInterner {
+    all: BTreeSet<Arc<ContainerResources>>,
+    /// Most pods equal the previous one.
+    last: Option<Arc<ContainerResources>>,
+}
+
+impl ResourcesInterner {
+    /// The pod's current resources for the target containers.
+    fn before(&mut self, pod: &PodView, target: &ContainerResources) -> Arc<ContainerResources> {
+        let is_same = |last: &&Arc<ContainerResources>| {
+            let desired = |name: &String| pod.containers.get(name.as_str()).map(|view| view.desired);
+            target.keys().all(|name| desired(name) == last.get(name).copied())
+        };
+        let same = self.last.as_ref().filter(is_same).map(Arc::clone);
+        let before = same.unwrap_or_else(|| self.shared(Arc::new(pod.desired_of(target.keys()))));
+        self.last = Some(Arc::clone(&before));
+        before
+    }
+
+    fn shared(&mut self, block: Arc<ContainerResources>) -> Arc<ContainerResources> {
+        if let Some(same) = self.all.get(&block) {
+            return Arc::clone(same);
+        }
+        self.all.insert(Arc::clone(&block));
+        block
+    }
+}
+
+/// The irreversible changes on a pod whose current resources are `before`.
+pub fn one_way(
+    pod: &PodView,
+    before: &ContainerResources,
+    target: &ContainerResources,
+    server_minor: u32,
+) -> Vec<IrreversibleChange> {
+    let memory_restarts = target
+        .keys()
+        .filter(|name| pod.containers.get(name.as_str()).is_some_and(|container| container.restarts_on.memory))
+        .cloned()
+        .collect();
+    reversibility::irreversible_changes(
+        before,
+        target,
+        &reversibility::ReversibilityContext { server_minor, memory_restarts },
+    )
+}
+
+impl Plan {
+    pub fn eligible(&self) -> impl Iterator<Item = (&PodPlan, &Eligible)> {
+        self.pods.iter().filter_map(|pod| pod.eligibility.as_ref().ok().map(|eligible| (pod, eligible)))
+    }
+
+    pub fn ineligible(&self) -> impl Iterator<Item = (&PodPlan, &IneligibleReason)> {
+        self.pods.iter().filter_map(|pod| pod.eligibility.as_ref().err().map(|refusal| (pod, refusal)))
+    }
+
+    /// The resource changes of the selected pods.
+    pub fn changes(&self) -> Vec<PodResize> {
+        let changing = self.eligible().map(|(pod, _)| pod).filter(|pod| pod.step.is_some());
+        let change = |pod: &PodPlan| PodResize {
+            uid: pod.uid.clone(),
+            node: pod.node.clone(),
+            effective: pod.effective,
+            preempts_below: pod.preempts_below,
+        };
+        changing.map(change).collect()
+    }
+
+    /// Selected pods whose spec does not have the target yet.
+    pub fn to_change(&self) -> usize {
+        self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_some()).count()
+    }
+
+    /// Selected pods that have the target in their spec but not in their status.
+    pub fn waiting(&self) -> usize {
+        self.eligible().filter(|(pod, eligible)| eligible.is_pending && pod.step.is_some()).count()
+    }
+
+    /// Eligible pods that are not at target and that no step selects.
+    pub fn unselected(&self) -> usize {
+        self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_none()).count()
+    }
+
+    /// The minimum duration of the run. A step that adds no pod takes no time.
+    pub fn min_duration(&self, policy: &Policy) -> Duration {
+        let before = std::iter::once(0).chain(self.steps.iter().map(|step| step.pods));
+        let growing = self.steps.iter().zip(before).filter(|(step, before)| step.pods > *before).count();
+        policy.min_step_duration().saturating_mul(u32::try_from(growing).unwrap_or(u32::MAX))
+    }
+
+    /// The distinct changes that cannot be rolled back in place.
+    pub fn one_way(&self) -> BTreeSet<&IrreversibleChange> {
+        self.pods.iter().flat_map(|pod| &pod.one_way).collect()
+    }
+
+    /// The nodes with the most pods to resize. One full node is enough to stall a run.
+    pub fn busiest_nodes(&self, most: usize) -> Vec<Arc<str>> {
+        let mut nodes = BTreeMap::<_, usize>::new();
+        for (pod, _) in self.eligible().filter(|(pod, eligible)| pod.step.is_some() && !eligible.at_target) {
+            *nodes.entry(pod.node.clone()).or_default() += 1;
+        }
+        let mut nodes = nodes.into_iter().filter_map(|(name, pods)| Some((pods, name?))).collect::<Vec<_>>();
+        nodes.sort_by(|a, b| b.cmp(a));
+        nodes.into_iter().take(most).map(|(_, name)| name).collect()
+    }
+
+    /// The pods to resize, grouped by identical patches.
+    pub fn shapes(&self) -> Vec<PodShape> {
+        let mut shapes =
+            BTreeMap::<(&ContainerResources, &ContainerResources, Option<&BeforeAfter>), Vec<usize>>::new();
+        for (at, pod) in self.pods.iter().enumerate() {
+            if let Ok(eligible) = &pod.eligibility
+                && pod.step.is_some()
+                && !eligible.at_target
+            {
+                shapes.entry((&*pod.before, &*eligible.changes, pod.pod_level.as_deref())).or_default().push(at);
+            }
+        }
+        shapes.into_values().map(|pods| PodShape { pods }).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing;
+
+    #[rstest]
+    #[case::pauses_alone("", 60, 140)]
+    #[case::the_window_is_longer("cpu-throttling", 60, 680)]
+    #[case::the_pause_is_longer("cpu-throttling", 600, 1220)]
+    fn the_least_time_of_two_steps(#[case] evaluator: &str, #[case] pause: u64, #[case] want: u64) {
+        let mut policy =
+            Policy { steps: "1,100%".parse().unwrap(), pause: Duration::from_secs(pause), ..Policy::default() };
+        policy.analysis.evaluators.extend(evaluator.parse());
+        let pods =
+            ["a", "b"].map(|uid| PodView { uid: PodUid::new(uid), ..testing::pod(&[("app", "requests.cpu=20m")]) });
+        let target = testing::containers(&[("app", "requests.cpu=25m")]);
+        let plan = plan(&testing::workload(""), &pods, &target, &policy, 37);
+        assert_eq!(plan.min_duration(&policy), Duration::from_secs(want));
+    }
+}

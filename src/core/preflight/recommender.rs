@@ -1,0 +1,90 @@
+//! Adaptation of a recommender's output to the pod template. Recommenders may name containers that no longer exist, and
+//! often give only requests.
+
+use std::collections::BTreeSet;
+
+use crate::core::model::pod::{ContainerRole, PodView};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+
+/// How to adapt a recommender's output.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RecommenderOptions {
+    /// Containers that keep their limit-to-request ratio, like `controlledValues: RequestsAndLimits` of a
+    /// `VerticalPodAutoscaler`.
+    pub proportional_limits: BTreeSet<String>,
+    /// The recommender expects its requests to be capped to the namespace's `LimitRange`.
+    pub caps_to_limit_range: bool,
+}
+
+impl RecommenderOptions {
+    /// The values for the containers that the template has.
+    pub fn adapt(&self, advised: &ContainerResources, template: &ContainerResources) -> ContainerResources {
+        let there = advised.iter().filter_map(|(name, values)| Some((name, values, template.get(name)?)));
+        let fitted = there.map(|(name, values, have)| {
+            let limits =
+                if self.proportional_limits.contains(name) { limits(values, have) } else { Resources::default() };
+            (name.clone(), limits.overlaid(values))
+        });
+        fitted.collect()
+    }
+}
+
+/// The resources of containers that are in the pods but not in the template, such as an injected mesh sidecar.
+pub fn injected<'a>(template: &ContainerResources, pods: impl Iterator<Item = &'a PodView>) -> ContainerResources {
+    let mut found = ContainerResources::new();
+    for (name, container) in pods.flat_map(|pod| pod.containers.iter()) {
+        if container.role != ContainerRole::Init && !template.contains_key(&**name) {
+            found.entry(name.to_string()).or_insert(container.desired);
+        }
+    }
+    found
+}
+
+/// The template's limits, scaled with the requests. No limit is added, and a missing request defaults to the limit.
+fn limits(values: &Resources, have: &Resources) -> Resources {
+    let mut out = Resources::default();
+    for (request, limit) in ResourceKey::PAIRS {
+        // A limit of 0 means no limit.
+        let old_limit = have.get(limit).filter(|limit| *limit > 0);
+        let (Some(new), Some(old_limit)) = (values.get(request), old_limit) else { continue };
+        let old = have.get(request).filter(|old| *old > 0).unwrap_or(old_limit).max(1);
+        let scaled = u128::from(old_limit) * u128::from(new) / u128::from(old);
+        // A request above its limit is not valid anyway, and 2^63-1 is the largest quantity.
+        let most = u64::MAX >> 1;
+        out.set(limit, Some(u64::try_from(scaled).unwrap_or(most).min(most)));
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::{block, containers, pod};
+
+    #[test]
+    fn a_container_that_only_the_pods_have_is_found_there() {
+        let mut pod = pod(&[("app", "requests.cpu=100m"), ("mesh", "requests.cpu=15m"), ("setup", "requests.cpu=1")]);
+        pod.containers.get_mut("setup").unwrap().role = ContainerRole::Init;
+        let template = containers(&[("app", "requests.cpu=100m")]);
+        assert_eq!(injected(&template, [pod].iter()), containers(&[("mesh", "requests.cpu=15m")]));
+    }
+
+    #[rstest]
+    #[case::a_limit_of_0_is_none("requests.cpu=0,limits.cpu=0", "requests.cpu=250m")]
+    #[case("requests.cpu=100m,limits.cpu=200m", "requests.cpu=250m,limits.cpu=500m")]
+    #[case("requests.cpu=100m,limits.cpu=100m", "requests.cpu=250m,limits.cpu=250m")]
+    #[case("limits.cpu=100m", "requests.cpu=250m,limits.cpu=250m")]
+    #[case("requests.cpu=100m,limits.memory=1Gi", "requests.cpu=250m")]
+    #[case("requests.cpu=0,limits.cpu=2", "requests.cpu=250m,limits.cpu=250m")]
+    fn limits_keep_their_proportion(#[case] template: &str, #[case] want: &str) {
+        let advised = containers(&[("app", "requests.cpu=250m"), ("gone", "requests.cpu=1")]);
+        let template = containers(&[("app", template), ("log", "")]);
+        let advice =
+            RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
+        assert_eq!(advice.adapt(&advised, &template), containers(&[("app", want)]));
+        let alone = RecommenderOptions::default().adapt(&advised, &template);
+        assert_eq!(alone["app"], block("requests.cpu=250m"));
+    }
+}

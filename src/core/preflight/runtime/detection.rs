@@ -1,0 +1,89 @@
+//! Selection of the pods to read, and detection of their heap settings.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::commands::commands;
+use super::environment::{ConfigMaps, Environment, items, text};
+use super::heap_check::HeapCheck;
+use super::settings::heaps;
+use super::start_limit::{at_start, limit_of};
+use super::{Heap, MaxHeap};
+use crate::core::journal::RunSummary;
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::resources::ResourceKey;
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::eligibility::Eligible;
+use crate::core::preflight::plan::Plan;
+
+/// Pods that appear to have started with the same settings. One is read for all.
+#[derive(Clone, Copy, Debug)]
+pub struct PodGroup<'a> {
+    pub pod: &'a PodView,
+    pub pods: usize,
+    eligible: &'a Eligible,
+}
+
+/// Groups the pods whose memory limits change.
+pub fn pod_groups<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<PodGroup<'a>> {
+    let changes =
+        |eligible: &Eligible| eligible.changes.values().any(|block| block.get(ResourceKey::LimitsMemory).is_some());
+    let changing = plan.eligible().filter(|(pod, eligible)| pod.step.is_some() && changes(eligible));
+    let changing = changing.map(|(pod, eligible)| (&pod.uid, eligible)).collect::<BTreeMap<&PodUid, _>>();
+    let mut kinds = BTreeMap::<_, PodGroup<'a>>::new();
+    for pod in pods {
+        let Some(eligible) = changing.get(&pod.uid) else { continue };
+        let restarted = pod.containers.iter().map(|(_, view)| view.restart_count > 0).collect::<Vec<_>>();
+        let before = pod.desired_of(eligible.changes.keys());
+        // A resize increments the generation, and a resized pod started with another limit.
+        let key = (&*eligible.changes, before, &pod.owner_uid, &pod.template_hash, pod.generation, restarted);
+        kinds.entry(key).or_insert(PodGroup { pod, pods: 0, eligible }).pods += 1;
+    }
+    kinds.into_values().collect()
+}
+
+impl PodGroup<'_> {
+    /// The containers of the manifest whose memory limit changes.
+    pub fn containers<'v>(&self, manifest: &'v Value) -> impl Iterator<Item = (&'v Value, u64)> {
+        let spec = &manifest["spec"];
+        let all = items(&spec["containers"]).chain(items(&spec["initContainers"]));
+        all.filter_map(|container| {
+            let limit = self.eligible.changes.get(text(&container["name"]))?.get(ResourceKey::LimitsMemory)?;
+            Some((container, limit))
+        })
+    }
+}
+
+/// The heap settings in the group's pods, with the new limits.
+pub fn detect_heaps(
+    kind: &PodGroup<'_>,
+    manifest: &Value,
+    maps: &ConfigMaps,
+    workload: &WorkloadView,
+    runs: &[RunSummary],
+) -> Vec<HeapCheck> {
+    let mut found = Vec::new();
+    for (container, after) in kind.containers(manifest) {
+        let name = text(&container["name"]);
+        let restarts = kind.eligible.restarts.iter().any(|restarts| restarts == name);
+        // A restarted runtime reads the new limit.
+        let limit = if restarts { Some(after) } else { at_start(kind.pod, manifest, container, workload, runs) };
+        let environment = Environment::of(container, maps, limit);
+        let mut heaps = heaps(&commands(container, &environment.values), limit);
+        let is_explicit = heaps.iter().any(|heap| heap.max.bytes().is_some() && !heap.is_default());
+        if let (false, Some(hidden)) = (is_explicit, environment.unreadable_source) {
+            let runtime = heaps.iter().find(|heap| heap.is_default()).and_then(|heap| heap.runtime);
+            heaps.retain(|heap| !heap.is_default());
+            let max = MaxHeap::Unknown(hidden);
+            heaps.push(Heap { runtime, setting: "envFrom", variable: None, max, may_be_larger: false });
+        }
+        let before = limit_of(container);
+        let one = |heap| HeapCheck { container: name.to_owned(), pods: kind.pods, before, after, restarts, heap };
+        found.extend(heaps.into_iter().map(one));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,86 @@
+//! Heap checks against the limit that a container started with.
+
+use insta::assert_snapshot;
+use serde_json::json;
+
+use super::*;
+use crate::core::preflight::runtime::{heap_errors, heap_warnings};
+use crate::core::testing::{self, containers};
+
+/// The errors and warnings for a pod that has a limit of 1Gi and started at 12:00.
+fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, restarts: bool) -> String {
+    let mut pod = testing::pod(&[("app", "limits.memory=1Gi,requests.memory=64Mi")]);
+    pod.containers.get_mut("app").unwrap().restarts_on.memory = restarts;
+    let workload =
+        WorkloadView { template_hash: pod.template_hash.as_deref().map(str::to_owned), ..testing::workload(template) };
+    let spec = testing::run_spec(&workload.reference, &containers(&[("app", to)]));
+    let pods = [pod];
+    let facts = testing::preflight_report(workload, &pods, &spec);
+    let resize = resized.map(|time| json!({"manager": "vpa", "subresource": "resize", "time": time}));
+    let manifest = json!({
+        "metadata": {"managedFields": [{"manager": "kubelet", "subresource": "status", "time": "2026-12-01T23:00:00Z"}, resize]},
+        "spec": {"containers": [{
+            "name": "app",
+            "env": [{"name": "JAVA_TOOL_OPTIONS", "value": options}],
+            "resources": {"limits": {"memory": "1Gi"}},
+        }]},
+        "status": {"containerStatuses": [
+            {"name": "app", "restartCount": 0, "state": {"running": {"startedAt": "2026-12-01T12:00:00Z"}}},
+        ]},
+    });
+    let kinds = pod_groups(&facts.plan, &pods);
+    let found = kinds
+        .iter()
+        .flat_map(|kind| detect_heaps(kind, &manifest, &ConfigMaps::new(), &facts.workload, &[]))
+        .collect::<Vec<_>>();
+    let errors = heap_errors(&found, &facts.workload.reference).into_iter();
+    let errors = errors.map(|one| format!("refused: {one}"));
+    errors.chain(heap_warnings(&found)).collect::<Vec<_>>().join("\n")
+}
+
+const SHARE: &str = "-XX:MaxRAMPercentage=50";
+
+#[test]
+fn a_size_is_compared_with_the_new_limit() {
+    let with = |to: &str| messages("-Xmx512m", "limits.memory=1Gi", to, None, false);
+    assert_snapshot!(with("limits.memory=500Mi"), @"refused: deployment/api: container app would have limits.memory 500Mi, but the heap of the JVM may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
+    // An increase that is still too small.
+    assert_snapshot!(messages("-Xmx4g", "limits.memory=1Gi", "limits.memory=2Gi", None, false), @"container app: limits.memory 2Gi is below the heap of the JVM, which may grow to 4Gi (-Xmx in JAVA_TOOL_OPTIONS): with less than 5Gi it may be OOM-killed");
+    assert_snapshot!(with("limits.memory=512Mi"), @"container app: limits.memory 512Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
+    assert_snapshot!(with("limits.memory=640Mi"), @"");
+    assert_snapshot!(with("limits.memory=2Gi"), @"container app: the JVM read its limit at startup and will not use the increase: the heap stays at 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
+    assert_snapshot!(with("requests.memory=128Mi"), @"");
+}
+
+#[test]
+fn a_percentage_uses_the_limit_at_startup() {
+    let with = |resized, restarts| messages(SHARE, "limits.memory=2Gi", "limits.memory=600Mi", resized, restarts);
+    // Never resized, or started after it: half of 1Gi.
+    assert_snapshot!(with(None, false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
+    assert_snapshot!(with(Some("2026-12-01T11:00:00Z"), false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
+    // Resized after it started: half of the template's limit.
+    assert_snapshot!(with(Some("2026-12-01T13:00:00Z"), false), @"refused: deployment/api: container app would have limits.memory 600Mi, but the heap of the JVM may grow to 1Gi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS)");
+    // Restarted by the resize: half of the new limit.
+    assert_snapshot!(with(None, true), @"");
+    assert_snapshot!(messages(SHARE, "limits.memory=1Gi", "limits.memory=2Gi", None, true), @"");
+}
+
+#[test]
+fn an_unknown_startup_limit_is_reported() {
+    let resized = Some("2026-12-01T13:00:00Z");
+    assert_snapshot!(messages(SHARE, "", "limits.memory=600Mi", resized, false), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on what the container was started with, which is not known: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
+}
+
+#[test]
+fn pods_that_were_started_alike_are_read_once() {
+    let workload = testing::workload("");
+    let spec = testing::run_spec(&workload.reference, &containers(&[("app", "limits.memory=2Gi")]));
+    let pod = |uid: &str, generation| PodView {
+        uid: PodUid::new(uid),
+        generation,
+        ..testing::pod(&[("app", "limits.memory=1Gi,requests.memory=64Mi")])
+    };
+    let pods = [pod("a", 1), pod("b", 1), pod("resized", 2)];
+    let facts = testing::preflight_report(workload, &pods, &spec);
+    assert_eq!(pod_groups(&facts.plan, &pods).iter().map(|kind| kind.pods).collect::<Vec<_>>(), [2, 1]);
+}

@@ -1,0 +1,116 @@
+//! A container's environment as the kubelet builds it: `envFrom`, then `env`, with `$(NAME)` references to earlier
+//! variables.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::UnknownSource;
+use super::settings::VARIABLES;
+
+/// The data of `ConfigMap`s by name. An unreadable one is `None`, and a missing one has no entry.
+pub type ConfigMaps = BTreeMap<String, Option<BTreeMap<String, String>>>;
+
+#[derive(Debug, Default)]
+pub(super) struct Environment {
+    pub values: BTreeMap<String, String>,
+    /// Set if an `envFrom` source cannot be read.
+    pub unreadable_source: Option<UnknownSource>,
+}
+
+impl Environment {
+    /// `limit` is the memory limit at startup, if known.
+    pub fn of(container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Self {
+        let mut out = Self::default();
+        for source in items(&container["envFrom"]) {
+            let (prefix, reference) = (text(&source["prefix"]), &source["configMapRef"]);
+            if source["secretRef"].is_object() {
+                out.unreadable_source = Some(UnknownSource::Secret);
+            } else if let Some(Some(data)) = maps.get(text(&reference["name"])) {
+                out.values.extend(data.iter().map(|(key, value)| (format!("{prefix}{key}"), value.clone())));
+            } else if reference["optional"] != true || maps.contains_key(text(&reference["name"])) {
+                out.unreadable_source = out.unreadable_source.or(Some(UnknownSource::ConfigMap));
+            }
+        }
+        for entry in items(&container["env"]) {
+            let value = match text(&entry["value"]) {
+                "" => resolve_value_from(&entry["valueFrom"], container, maps, limit),
+                value => Some(expand(value, &out.values)),
+            };
+            if let Some(value) = value {
+                out.values.insert(text(&entry["name"]).to_owned(), value);
+            }
+        }
+        out
+    }
+}
+
+/// Resolves `valueFrom`. `None` if an optional key is missing.
+fn resolve_value_from(from: &Value, container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Option<String> {
+    let hidden = |hidden: UnknownSource| Some(hidden.marker().to_string());
+    let (key, resource) = (&from["configMapKeyRef"], &from["resourceFieldRef"]);
+    if from["secretKeyRef"].is_object() {
+        return hidden(UnknownSource::Secret);
+    }
+    if key.is_object() {
+        let map = maps.get(text(&key["name"]));
+        let found = map.and_then(|map| map.as_ref()?.get(text(&key["key"])).cloned());
+        let may_lack = key["optional"] == true && map.is_none_or(Option::is_some);
+        return found.or_else(|| if may_lack { None } else { hidden(UnknownSource::ConfigMap) });
+    }
+    if resource.is_object() {
+        let is_own = [&Value::Null, &container["name"]].contains(&&resource["containerName"]);
+        let limit = limit.filter(|_| is_own && resource["resource"] == "limits.memory");
+        let divisor =
+            crate::core::model::quantity::Bytes::parse(text(&resource["divisor"])).map_or(1, |unit| unit.get().max(1));
+        return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| hidden(UnknownSource::Start));
+    }
+    if from.is_object() { hidden(UnknownSource::Start) } else { Some(String::new()) }
+}
+
+/// Expands `$(NAME)` and `$$`. Unknown references are left as they are.
+pub(super) fn expand(template: &str, values: &BTreeMap<String, String>) -> String {
+    let mut out = String::new();
+    let mut rest = template;
+    while let Some(at) = rest.find('$') {
+        out.push_str(&rest[..at]);
+        rest = &rest[at + 1..];
+        if let Some(after) = rest.strip_prefix('$') {
+            out.push('$');
+            rest = after;
+        } else if let Some((value, after)) = rest.strip_prefix('(').and_then(|inner| {
+            let (name, after) = inner.split_once(')')?;
+            Some((values.get(name)?, after))
+        }) {
+            out.push_str(value);
+            rest = after;
+        } else {
+            out.push('$');
+        }
+    }
+    out + rest
+}
+
+/// The `ConfigMap`s to read: those in `envFrom`, and those behind variables that a runtime reads or that are
+/// referenced.
+pub fn config_maps(container: &Value) -> BTreeSet<String> {
+    let texts = items(&container["env"]).map(|entry| &entry["value"]);
+    let texts =
+        texts.chain(items(&container["command"])).chain(items(&container["args"])).map(text).collect::<Vec<_>>();
+    let is_named = |name: &str| {
+        let ways = [format!("$({name})"), format!("${{{name}"), format!("${name}")];
+        VARIABLES.contains(&name) || texts.iter().any(|text| ways.iter().any(|way| text.contains(way)))
+    };
+    let single = items(&container["env"]).filter(|entry| is_named(text(&entry["name"])));
+    let single = single.map(|entry| &entry["valueFrom"]["configMapKeyRef"]["name"]);
+    let whole = items(&container["envFrom"]).map(|source| &source["configMapRef"]["name"]);
+    single.chain(whole).filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

@@ -1,0 +1,155 @@
+//! Comparison of a new memory limit with a runtime's maximum heap.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::{Heap, MaxHeap, UnknownSource};
+use crate::core::model::resources::ResourceKey;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::error::PreflightError;
+
+/// A runtime in a container whose memory limit changes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HeapCheck {
+    pub container: String,
+    /// The number of pods with the same settings.
+    pub pods: usize,
+    /// The memory limit now and after the run, in bytes.
+    pub before: Option<u64>,
+    pub after: u64,
+    /// The resize restarts the container.
+    pub restarts: bool,
+    #[serde(flatten)]
+    pub heap: Heap,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum HeapVerdict {
+    Fits,
+    /// The limit exceeds the heap by less than 25%.
+    Tight,
+    TooSmall,
+    Unknown,
+}
+
+/// A runtime also needs memory for threads, code and buffers. Below this limit, OOM kills are common.
+const fn safe_limit(heap: u64) -> u64 {
+    heap.saturating_add(heap / 4)
+}
+
+/// The same, rounded up to a whole Mi.
+pub fn format_safe_limit(heap: u64) -> String {
+    ResourceKey::LimitsMemory.exact(safe_limit(heap).div_ceil(1 << 20) << 20)
+}
+
+impl HeapCheck {
+    pub const fn verdict(&self) -> HeapVerdict {
+        match self.heap.max {
+            MaxHeap::Unknown(_) => HeapVerdict::Unknown,
+            MaxHeap::Bytes(heap) | MaxHeap::OfLimit(heap) if self.after < heap => HeapVerdict::TooSmall,
+            MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.heap.may_be_larger => HeapVerdict::Unknown,
+            MaxHeap::Bytes(heap) | MaxHeap::OfLimit(heap) if self.after < safe_limit(heap) => HeapVerdict::Tight,
+            MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) => HeapVerdict::Fits,
+        }
+    }
+
+    /// `the heap of the JVM`.
+    pub fn heap(&self) -> String {
+        match self.heap.runtime {
+            Some(runtime) => format!("{} of {runtime}", runtime.limited_resource()),
+            None => "a runtime's heap".to_owned(),
+        }
+    }
+
+    /// `-Xmx in JAVA_TOOL_OPTIONS`.
+    pub fn setting(&self) -> String {
+        let Heap { setting, variable, .. } = &self.heap;
+        variable.map_or_else(|| (*setting).to_owned(), |variable| format!("{setting} in {variable}"))
+    }
+
+    /// Whether the limit decreases to below an explicit heap size. Settings for several runtimes only warn, because a
+    /// shared environment does not show which of them runs.
+    fn is_refused(&self, all: &[Self]) -> bool {
+        let is_other = |other: &Self| {
+            let is_known = !matches!(other.heap.max, MaxHeap::Unknown(_));
+            is_known && other.container == self.container && other.heap.runtime != self.heap.runtime
+        };
+        let shrinks = self.before.is_none_or(|before| self.after < before);
+        self.verdict() == HeapVerdict::TooSmall && shrinks && !self.heap.is_default() && !all.iter().any(is_other)
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let Self { container, after, .. } = self;
+        let (heap, setting, limit) = (self.heap(), self.setting(), ResourceKey::LimitsMemory.display(*after));
+        let most = match self.heap.max {
+            MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.verdict() == HeapVerdict::Unknown => {
+                let reason = format!("options that cannot be resolved may override {setting}");
+                return vec![format!(
+                    "container {container}: {reason}: it is unknown whether {heap} fits limits.memory {limit}"
+                )];
+            }
+            MaxHeap::Bytes(most) | MaxHeap::OfLimit(most) => most,
+            // Most Secrets hold no heap settings, so only warn for a decrease.
+            MaxHeap::Unknown(_)
+                if self.heap.setting == "envFrom" && self.before.is_some_and(|before| before <= *after) =>
+            {
+                return Vec::new();
+            }
+            MaxHeap::Unknown(hidden) => {
+                let why = match hidden {
+                    UnknownSource::Secret => "comes from a Secret, which is never read",
+                    UnknownSource::ConfigMap => "comes from a ConfigMap that cannot be read",
+                    UnknownSource::Start => "depends on what the container was started with, which is not known",
+                    UnknownSource::Unparsed => "cannot be parsed or resolved",
+                };
+                let message = format!("{setting} {why}: it is unknown whether {heap} fits limits.memory {limit}");
+                return vec![format!("container {container}: {message}")];
+            }
+        };
+        let (shown, enough) = (ResourceKey::LimitsMemory.display(most), format_safe_limit(most));
+        let stands = match self.verdict() {
+            HeapVerdict::TooSmall => Some("is below"),
+            HeapVerdict::Tight => Some("leaves little headroom above"),
+            HeapVerdict::Fits | HeapVerdict::Unknown => None,
+        };
+        let tight = stands.map(|stands| {
+            format!(
+                "container {container}: limits.memory {limit} {stands} {heap}, which may grow to {shown} ({setting}): with less than \
+                 {enough} it may be OOM-killed"
+            )
+        });
+        let grows = self.before.is_some_and(|before| before < *after) && most < *after;
+        // A restarted runtime computes its percentage from the new limit.
+        let stays = grows && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
+        let stays = self.heap.runtime.filter(|_| stays).map(|runtime| {
+            let grows = runtime.limited_resource();
+            format!(
+                "container {container}: {runtime} read its limit at startup and will not use the increase: {grows} stays at {shown} ({setting})"
+            )
+        });
+        tight.into_iter().chain(stays).collect()
+    }
+}
+
+/// Errors for limits below the heap.
+pub fn heap_errors(found: &[HeapCheck], workload: &WorkloadRef) -> Vec<PreflightError> {
+    let refused = found.iter().filter(|one| one.is_refused(found));
+    let mut refused = refused.cloned().collect::<Vec<_>>();
+    refused.dedup_by(|a, b| (&a.container, a.after, &a.heap) == (&b.container, b.after, &b.heap));
+    let error = |runtime| PreflightError::HeapExceedsLimit { workload: workload.clone(), runtime: Box::new(runtime) };
+    refused.into_iter().map(error).collect()
+}
+
+/// The distinct warnings.
+pub fn heap_warnings(found: &[HeapCheck]) -> Vec<String> {
+    found
+        .iter()
+        .filter(|one| !one.is_refused(found))
+        .flat_map(HeapCheck::notes)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
+}

@@ -1,0 +1,124 @@
+//! Memory consumers that ignore a resize: runtime heaps and memory-backed volumes. Only numbers leave this module,
+//! because an environment may hold secrets.
+
+mod commands;
+mod detection;
+mod environment;
+mod heap_check;
+mod settings;
+mod start_limit;
+mod volumes;
+
+use std::fmt;
+
+use serde::Serialize;
+
+pub use self::detection::{PodGroup, detect_heaps, pod_groups};
+pub use self::heap_check::{HeapCheck, HeapVerdict, format_safe_limit, heap_errors, heap_warnings};
+pub use environment::{ConfigMaps, config_maps};
+pub use volumes::{OversizedVolumes, oversized_volumes};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub enum Runtime {
+    #[serde(rename = "JVM")]
+    Jvm,
+    #[serde(rename = "Node.js")]
+    Node,
+    Go,
+}
+
+impl fmt::Display for Runtime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Jvm => "the JVM",
+            Self::Node => "Node.js",
+            Self::Go => "the Go runtime",
+        })
+    }
+}
+
+impl Runtime {
+    /// What its setting limits.
+    const fn limited_resource(self) -> &'static str {
+        match self {
+            Self::Jvm | Self::Node => "the heap",
+            Self::Go => "the memory",
+        }
+    }
+}
+
+/// A runtime's heap setting.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Heap {
+    /// `None` if the runtime is unknown, or there may be none.
+    pub runtime: Option<Runtime>,
+    /// The option or variable, such as `-Xmx`.
+    pub setting: &'static str,
+    /// The variable that holds the option; `None` for the command line.
+    pub variable: Option<&'static str>,
+    #[serde(rename = "most")]
+    pub max: MaxHeap,
+    /// Options that could not be resolved may override the setting.
+    #[serde(skip)]
+    pub may_be_larger: bool,
+}
+
+impl Heap {
+    /// The pod sets no heap option, although the image may.
+    fn is_default(&self) -> bool {
+        self.setting == settings::JVM_DEFAULT
+    }
+}
+
+/// The maximum heap size.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum MaxHeap {
+    Bytes(u64),
+    /// A percentage of the memory limit at startup, in bytes.
+    OfLimit(u64),
+    Unknown(UnknownSource),
+}
+
+impl MaxHeap {
+    pub const fn bytes(self) -> Option<u64> {
+        match self {
+            Self::Bytes(bytes) | Self::OfLimit(bytes) => Some(bytes),
+            Self::Unknown(_) => None,
+        }
+    }
+}
+
+/// The source of an unknown value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum UnknownSource {
+    /// Never read.
+    Secret,
+    /// Forbidden or deleted.
+    ConfigMap,
+    /// A pod field, or the memory limit at startup.
+    Start,
+    /// A command, variable or options file that cannot be parsed or resolved.
+    Unparsed,
+}
+
+impl UnknownSource {
+    const ALL: [Self; 4] = [Self::Secret, Self::ConfigMap, Self::Start, Self::Unparsed];
+
+    /// A control character that stands for the unknown value in a string.
+    const fn marker(self) -> char {
+        match self {
+            Self::Secret => '\u{1}',
+            Self::ConfigMap => '\u{2}',
+            Self::Start => '\u{3}',
+            Self::Unparsed => '\u{4}',
+        }
+    }
+
+    /// The source of an unknown value in `text`, if it has one.
+    fn within(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|hidden| text.contains(hidden.marker()))
+    }
+}

@@ -1,0 +1,261 @@
+//! Heap settings, in each runtime's order of precedence.
+//!
+//! JVM: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, the command line, then `_JAVA_OPTIONS`. The last one wins, and a size overrides a
+//! percentage. Node.js: the command line overrides `NODE_OPTIONS`, and a percentage overrides a size.
+
+use super::commands::{Command, Values, program, split};
+use super::{Heap, MaxHeap, Runtime, UnknownSource};
+
+const BEFORE_COMMAND: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
+const AFTER_COMMAND: &str = "_JAVA_OPTIONS";
+const NODE: &str = "NODE_OPTIONS";
+const GO: &str = "GOMEMLIMIT";
+
+/// The variables that the runtimes read.
+pub(super) const VARIABLES: [&str; 5] = [BEFORE_COMMAND[0], BEFORE_COMMAND[1], AFTER_COMMAND, NODE, GO];
+
+/// The name of the setting if a JVM has no heap option.
+pub(super) const JVM_DEFAULT: &str = "the default, 25% of the limit at startup";
+
+struct Launcher {
+    programs: &'static [&'static str],
+    /// Options whose value is the next word.
+    options_with_value: &'static [&'static str],
+}
+
+const JAVA: Launcher = Launcher {
+    programs: &["java"],
+    options_with_value: &[
+        "-cp",
+        "-classpath",
+        "--class-path",
+        "-p",
+        "--module-path",
+        "--upgrade-module-path",
+        "--patch-module",
+        "--limit-modules",
+        "--add-modules",
+        "--add-opens",
+        "--add-exports",
+        "--add-reads",
+        "--enable-native-access",
+        "--source",
+    ],
+};
+const NODE_JS: Launcher = Launcher {
+    programs: &["node", "nodejs"],
+    options_with_value: &["-r", "--require", "--import", "--loader", "--experimental-loader", "-C", "--conditions"],
+};
+
+impl Launcher {
+    /// The runtime's arguments, if the command starts it for more than its version.
+    fn arguments<'a>(&self, command: &'a Command) -> Option<&'a [String]> {
+        let start = command.words.iter().position(|word| self.programs.contains(&program(word)))?;
+        let arguments = &command.words[start + 1..];
+        arguments.first().is_none_or(|first| !["-version", "--version", "-v"].contains(&&**first)).then_some(arguments)
+    }
+
+    fn options(&self, command: &Command) -> Vec<RuntimeOption> {
+        let Some(arguments) = self.arguments(command) else {
+            // An entrypoint script may pass any option on to the runtime.
+            return command
+                .words
+                .iter()
+                .filter(|word| word.starts_with('-'))
+                .map(|word| (word.clone(), None))
+                .collect();
+        };
+        let (mut options, mut words) = (Vec::<RuntimeOption>::new(), arguments.iter());
+        while let Some(word) = words.next() {
+            let is_jar = options.last().is_some_and(|(last, _)| last == "-jar");
+            let is_unresolved = word.chars().all(|c| UnknownSource::within(&c.to_string()).is_some());
+            if !word.starts_with(['-', '@']) && (is_jar || !is_unresolved) {
+                break;
+            }
+            options.push((word.clone(), None));
+            if self.options_with_value.contains(&&**word) {
+                words.next();
+            }
+        }
+        options
+    }
+
+    /// The largest heap of any command, since it is not known which branch of a script runs.
+    fn largest(&self, commands: &[Command], heap: impl Fn(&Command, &Values) -> Option<Heap>) -> Option<Heap> {
+        let is_started = commands.iter().any(|command| self.arguments(command).is_some());
+        let none = Values::new();
+        let of = |command: &Command| {
+            let is_other_program = is_started && self.arguments(command).is_none();
+            heap(command, if is_other_program { &none } else { &command.environment })
+        };
+        let heaps = commands.iter().filter_map(of).collect::<Vec<_>>();
+        let may_be_larger = heaps.iter().any(|heap| heap.may_be_larger || heap.max.bytes().is_none());
+        let largest =
+            heaps.into_iter().max_by_key(|heap| (heap.max.bytes().filter(|_| !heap.is_default()), heap.max.bytes()))?;
+        Some(Heap { may_be_larger, ..largest })
+    }
+}
+
+/// The heap of each runtime in the container. `limit` is the memory limit that the container started with.
+pub(super) fn heaps(commands: &[Command], limit: Option<u64>) -> Vec<Heap> {
+    let runs = |launcher: &Launcher| commands.iter().any(|command| launcher.arguments(command).is_some());
+    let (runs_java, runs_node) = (runs(&JAVA), runs(&NODE_JS));
+    // Containers often share one environment, so ignore the settings of a runtime that the command does not start.
+    let jvm = JAVA.largest(commands, |command, values| jvm(command, values, limit)).filter(|_| runs_java || !runs_node);
+    let node = NODE_JS.largest(commands, |command, values| node(command, values, limit));
+    let node = node.filter(|_| runs_node || !runs_java);
+    let go = commands.iter().rev().find_map(|command| go(&command.environment)).filter(|_| !runs_java && !runs_node);
+    [jvm, node, go].into_iter().flatten().collect()
+}
+
+/// An option, and the variable that holds it.
+type RuntimeOption = (String, Option<&'static str>);
+
+fn options_in(values: &Values, variable: &'static str) -> Vec<RuntimeOption> {
+    let options = values.get(variable).map(|text| split(text)).unwrap_or_default();
+    options.into_iter().map(|option| (option, Some(variable))).collect()
+}
+
+#[derive(Clone, Copy)]
+struct Setting {
+    name: &'static str,
+    variable: Option<&'static str>,
+    value: Result<u64, UnknownSource>,
+}
+
+impl Setting {
+    fn parse(name: &'static str, variable: Option<&'static str>, text: &str, parse: fn(&str) -> Option<u64>) -> Self {
+        let value = UnknownSource::within(text).map_or_else(|| parse(text).ok_or(UnknownSource::Unparsed), Err);
+        Self { name, variable, value }
+    }
+
+    /// A word that may stand for any options: an unresolved variable or an options file.
+    fn unresolved((option, variable): &RuntimeOption) -> Option<Self> {
+        let is_file = ["@", "-XX:Flags=", "-XX:VMOptionsFile="].iter().any(|prefix| option.starts_with(prefix));
+        let hidden = UnknownSource::within(option).filter(|_| !option.starts_with('-'));
+        let hidden = hidden.or(is_file.then_some(UnknownSource::Unparsed))?;
+        Some(Self { name: variable.unwrap_or("an option"), variable: None, value: Err(hidden) })
+    }
+
+    fn heap(self, runtime: Runtime, max: fn(u64) -> MaxHeap) -> Heap {
+        let max = self.value.map_or_else(MaxHeap::Unknown, max);
+        Heap { runtime: Some(runtime), setting: self.name, variable: self.variable, max, may_be_larger: false }
+    }
+}
+
+/// Accounts for unresolved options that could override `heap`.
+fn unless_overridden(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Setting>) -> Option<Heap> {
+    let Some(unresolved) = unresolved else { return heap };
+    match heap.filter(|heap| !heap.is_default() && unresolved.value == Err(UnknownSource::Unparsed)) {
+        // Usually an optional `$JAVA_OPTS`: the explicit setting still refuses a limit that is too small.
+        Some(heap) => Some(Heap { may_be_larger: true, ..heap }),
+        None => Some(unresolved.heap(runtime, MaxHeap::Bytes)),
+    }
+}
+
+fn jvm(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
+    let before = BEFORE_COMMAND.into_iter().flat_map(|variable| options_in(values, variable));
+    let options = before.chain(JAVA.options(command)).chain(options_in(values, AFTER_COMMAND));
+    let (mut size, mut initial, mut percentage, mut unresolved) = (None, None, None, None);
+    let (mut min_percentage, mut max_ram, mut memory) = (50_000, None, limit);
+    for option in options {
+        let setting = |names: &[&'static str], parse| {
+            let (name, text) = names.iter().find_map(|name| Some((name, option.0.strip_prefix(name)?)))?;
+            Some(Setting::parse(name.trim_end_matches('='), option.1, text, parse))
+        };
+        if let Some(found) = setting(&["-Xmx", "-XX:MaxHeapSize="], jvm_size) {
+            (size, unresolved) = (Some(found), None);
+        }
+        initial = setting(&["-Xms", "-XX:InitialHeapSize="], jvm_size).or(initial);
+        max_ram = setting(&["-XX:MaxRAM="], jvm_size).or(max_ram);
+        let fraction = setting(&["-XX:MaxRAMFraction="], |text| 100_000_u64.checked_div(text.parse().ok()?));
+        percentage = setting(&["-XX:MaxRAMPercentage="], thousandths).or(fraction).or(percentage);
+        let minimum = setting(&["-XX:MinRAMPercentage="], thousandths);
+        min_percentage = minimum.and_then(|found| found.value.ok()).unwrap_or(min_percentage);
+        memory = memory.filter(|_| option.0 != "-XX:-UseContainerSupport");
+        unresolved = Setting::unresolved(&option).or(unresolved);
+    }
+    let is_jvm = JAVA.arguments(command).is_some() || initial.is_some() || max_ram.is_some();
+    let default = is_jvm.then_some(Setting { name: JVM_DEFAULT, variable: None, value: Ok(25_000) });
+    let computed = percentage.or(default).map(|setting| {
+        // `-XX:MaxRAM` replaces the container's limit, even if it is larger.
+        let memory = max_ram.map_or(memory.ok_or(UnknownSource::Start), |max_ram| max_ram.value);
+        let value = setting.value.and_then(|percentage| Ok(jvm_share(memory?, percentage, min_percentage)));
+        let exceeds = |initial: &Setting| initial.value.is_ok_and(|initial| initial > value.unwrap_or(0));
+        match (initial.filter(exceeds), max_ram) {
+            // The maximum heap is never below the initial heap.
+            (Some(initial), _) => Heap { may_be_larger: value.is_err(), ..initial.heap(Runtime::Jvm, MaxHeap::Bytes) },
+            (None, Some(max_ram)) => {
+                Setting { value, ..percentage.unwrap_or(max_ram) }.heap(Runtime::Jvm, MaxHeap::Bytes)
+            }
+            (None, None) => Setting { value, ..setting }.heap(Runtime::Jvm, MaxHeap::OfLimit),
+        }
+    });
+    let unresolved = unresolved.or(initial.filter(|initial| size.is_none() && initial.value.is_err()));
+    unless_overridden(Runtime::Jvm, size.map(|size| size.heap(Runtime::Jvm, MaxHeap::Bytes)).or(computed), unresolved)
+}
+
+/// The smallest maximum heap that a 64-bit `HotSpot` chooses, given enough memory.
+const MIN_HEAP: u64 = 130_862_280;
+
+/// `set_heap_size` of `HotSpot`: with little memory, `-XX:MinRAMPercentage` applies instead.
+fn jvm_share(memory: u64, percentage: u64, min_percentage: u64) -> u64 {
+    let small = part(memory, min_percentage);
+    if small < MIN_HEAP { small } else { part(memory, percentage).max(MIN_HEAP) }
+}
+
+/// `percentage` is in thousandths of a percent.
+fn part(memory: u64, percentage: u64) -> u64 {
+    u64::try_from(u128::from(memory) * u128::from(percentage) / 100_000).unwrap_or(u64::MAX)
+}
+
+fn node(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
+    const SIZE: &str = "--max-old-space-size";
+    const PERCENTAGE: &str = "--max-old-space-size-percentage";
+    let mebibytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20).filter(|size| *size > 0);
+    let (mut size, mut percentage, mut unresolved) = (None, None, None);
+    for option in options_in(values, NODE).into_iter().chain(NODE_JS.options(command)) {
+        let (name, text) = option.0.split_once('=').unwrap_or((&option.0, ""));
+        match &*name.replace('_', "-") {
+            SIZE => (size, unresolved) = (Some(Setting::parse(SIZE, option.1, text, mebibytes)), None),
+            PERCENTAGE => percentage = Some(Setting::parse(PERCENTAGE, option.1, text, thousandths)),
+            _ => unresolved = Setting::unresolved(&option).or(unresolved),
+        }
+    }
+    let of_limit = percentage.map(|setting| {
+        let value = setting.value.and_then(|percentage| Ok(part(limit.ok_or(UnknownSource::Start)?, percentage)));
+        Setting { value, ..setting }.heap(Runtime::Node, MaxHeap::OfLimit)
+    });
+    unless_overridden(Runtime::Node, of_limit.or(size.map(|size| size.heap(Runtime::Node, MaxHeap::Bytes))), unresolved)
+}
+
+fn go(values: &Values) -> Option<Heap> {
+    let text = values.get(GO).filter(|text| !["", "off"].contains(&text.as_str()))?;
+    Some(Setting::parse(GO, None, text, go_size).heap(Runtime::Go, MaxHeap::Bytes))
+}
+
+/// `512m`, `1G`, `1073741824`.
+fn jvm_size(text: &str) -> Option<u64> {
+    const UNITS: [(char, u32); 4] = [('k', 10), ('m', 20), ('g', 30), ('t', 40)];
+    let unit = UNITS.iter().find(|(unit, _)| text.to_ascii_lowercase().ends_with(*unit));
+    let digits = if unit.is_some() { &text[..text.len() - 1] } else { text };
+    digits.parse::<u64>().ok()?.checked_mul(1 << unit.map_or(0, |(_, bits)| *bits)).filter(|size| *size > 0)
+}
+
+/// `1GiB`, `512MiB`, `1073741824`.
+fn go_size(text: &str) -> Option<u64> {
+    const UNITS: [(&str, u32); 5] = [("KiB", 10), ("MiB", 20), ("GiB", 30), ("TiB", 40), ("B", 0)];
+    let unit = UNITS.iter().find_map(|(unit, bits)| Some((text.strip_suffix(unit)?, *bits)));
+    let (digits, bits) = unit.unwrap_or((text, 0));
+    digits.parse::<u64>().ok()?.checked_mul(1 << bits)
+}
+
+/// `75`, `75.5`: a percentage in thousandths.
+fn thousandths(text: &str) -> Option<u64> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let fraction = format!("{fraction:0<3}").get(..3)?.parse::<u64>().ok()?;
+    Some(whole.parse::<u64>().ok()?.checked_mul(1000)?.saturating_add(fraction)).filter(|share| *share <= 100_000)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,226 @@
+//! Common ways to write heap settings, and their precedence.
+
+use rstest::rstest;
+use serde_json::{Value, json};
+
+use super::super::commands::commands;
+use super::super::environment::{ConfigMaps, Environment, config_maps};
+use super::*;
+use crate::core::model::quantity::Bytes;
+
+const GIB: u64 = 1 << 30;
+
+/// The heap settings of a container that started with 1Gi.
+fn found(container: &Value) -> String {
+    let text = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+    let maps = ConfigMaps::from([
+        ("jvm".to_owned(), Some([text("JAVA_TOOL_OPTIONS", "-Xmx256m"), text("heap", "300m")].into())),
+        ("barred".to_owned(), None),
+    ]);
+    let environment = Environment::of(container, &maps, Some(GIB));
+    let commands = commands(container, &environment.values);
+    let heaps = heaps(&commands, Some(GIB)).into_iter().map(|heap| {
+        let most = match heap.max {
+            MaxHeap::Bytes(most) => Bytes::new(most).to_string(),
+            MaxHeap::OfLimit(most) => format!("{} of the limit", Bytes::new(most)),
+            MaxHeap::Unknown(hidden) => format!("{hidden:?}"),
+        };
+        let doubt = if heap.may_be_larger && heap.max.bytes().is_some() { " or more" } else { "" };
+        let setting = if heap.is_default() { "default" } else { heap.setting };
+        format!("{setting}{}: {most}{doubt}", heap.variable.map(|name| format!(" in {name}")).unwrap_or_default())
+    });
+    heaps.collect::<Vec<_>>().join(", ")
+}
+
+fn with(variables: &[(&str, &str)], command: &[&str]) -> String {
+    let env = variables.iter().map(|(name, value)| json!({"name": name, "value": value})).collect::<Vec<_>>();
+    found(&json!({"name": "app", "env": env, "command": command}))
+}
+
+#[rstest]
+#[case::megabytes("-Xmx512m", "512Mi")]
+#[case::gigabytes("-Xmx1G", "1Gi")]
+#[case::kilobytes("-Xmx524288k", "512Mi")]
+#[case::bytes("-Xmx536870912", "512Mi")]
+#[case::the_last_one("-Xmx1g -Xms64m -Xmx512m", "512Mi")]
+#[case::quoted("-Dname='a b' \"-Xmx512m\"", "512Mi")]
+fn sizes_of_the_jvm(#[case] options: &str, #[case] want: &str) {
+    assert_eq!(with(&[("JAVA_TOOL_OPTIONS", options)], &[]), format!("-Xmx in JAVA_TOOL_OPTIONS: {want}"));
+}
+
+#[rstest]
+#[case::share("-XX:MaxRAMPercentage=75.0", "-XX:MaxRAMPercentage: 768Mi of the limit")]
+#[case::half_percents("-XX:MaxRAMPercentage=12.5", "-XX:MaxRAMPercentage: 128Mi of the limit")]
+#[case::a_size_wins_over_a_share("-Xmx512m -XX:MaxRAMPercentage=75", "-Xmx: 512Mi")]
+#[case::max_ram_below_the_limit("-XX:MaxRAM=512m -XX:MaxRAMPercentage=50", "-XX:MaxRAMPercentage: 256Mi")]
+#[case::with_little_memory_another_share_counts(
+    "-XX:MaxRAM=128m -XX:MaxRAMPercentage=90",
+    "-XX:MaxRAMPercentage: 64Mi"
+)]
+#[case::by_its_long_name("-XX:MaxHeapSize=1g", "-XX:MaxHeapSize: 1Gi")]
+#[case::default_heap("-server", "default: 256Mi of the limit")]
+#[case::initial_heap_below_the_default("-Xms64m", "default: 256Mi of the limit")]
+#[case::initial_heap_above_the_default("-Xms2g", "-Xms: 2Gi")]
+#[case::max_ram_above_the_limit("-XX:MaxRAM=8g -XX:MaxRAMPercentage=25", "-XX:MaxRAMPercentage: 2Gi")]
+#[case::max_ram_alone("-XX:MaxRAM=8g", "-XX:MaxRAM: 2Gi")]
+#[case::fraction("-XX:MaxRAMFraction=2", "-XX:MaxRAMFraction: 512Mi of the limit")]
+#[case::sized_from_the_node("-XX:-UseContainerSupport", "default: Start")]
+#[case::after_jar("-jar -Xmx2g", "-Xmx: 2Gi")]
+#[case::after_an_argfile("@options -Xmx2g", "-Xmx: 2Gi")]
+#[case::before_an_argfile("-Xmx2g @options", "-Xmx: 2Gi or more")]
+#[case::only_an_argfile("@options", "an option: Unparsed")]
+#[case::not_a_size("-Xmxlots", "-Xmx: Unparsed")]
+fn jvm_heap_options(#[case] options: &str, #[case] want: &str) {
+    let command = [&["java"], &*options.split(' ').collect::<Vec<_>>(), &["-jar", "app.jar"]].concat();
+    assert_eq!(with(&[], &command), want);
+}
+
+#[rstest]
+#[case::command_over_both(&["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"], "-Xmx: 64Mi")]
+#[case::the_undocumented_one_is_last(&["_JAVA_OPTIONS", "JDK_JAVA_OPTIONS"], "-Xmx in _JAVA_OPTIONS: 512Mi")]
+fn which_variable_wins(#[case] variables: &[&str], #[case] want: &str) {
+    let variables = variables.iter().map(|name| (*name, "-Xmx512m")).collect::<Vec<_>>();
+    assert_eq!(with(&variables, &["java", "-cp", "lib/*", "-Xmx64m", "Main", "-Xmx1g"]), want);
+    let launcher = with(&[("JDK_JAVA_OPTIONS", "-Xmx1g"), ("JAVA_TOOL_OPTIONS", "-Xmx2g")], &["java", "Main"]);
+    assert_eq!(launcher, "-Xmx in JDK_JAVA_OPTIONS: 1Gi");
+}
+
+#[rstest]
+#[case::node(&["node", "-r", "dotenv/config", "--max-old-space-size=512", "app.js"], "--max-old-space-size: 512Mi")]
+#[case::underscores(&["/usr/bin/node", "--max_old_space_size=512", "app.js"], "--max-old-space-size: 512Mi")]
+#[case::an_option_of_the_script(&["node", "app.js", "--max-old-space-size=512"], "--max-old-space-size in NODE_OPTIONS: 1Gi")]
+#[case::a_share_wins(&["node", "--max-old-space-size-percentage=50", "app.js"], "--max-old-space-size-percentage: 512Mi of the limit")]
+fn the_command_of_node_wins(#[case] command: &[&str], #[case] want: &str) {
+    assert_eq!(with(&[("NODE_OPTIONS", "--enable-source-maps --max-old-space-size=1024")], command), want);
+}
+
+#[rstest]
+#[case("400MiB", "GOMEMLIMIT: 400Mi")]
+#[case("1GiB", "GOMEMLIMIT: 1Gi")]
+#[case("1073741824", "GOMEMLIMIT: 1Gi")]
+#[case("1024B", "GOMEMLIMIT: 1Ki")]
+#[case("off", "")]
+#[case("1Gi", "GOMEMLIMIT: Unparsed")]
+fn limits_of_go(#[case] value: &str, #[case] want: &str) {
+    assert_eq!(with(&[("GOMEMLIMIT", value)], &["/app"]), want);
+    assert_eq!(with(&[], &["env", &format!("GOMEMLIMIT={value}"), "/app"]), want);
+}
+
+#[rstest]
+#[case::variables("exec java $JAVA_OPTS -jar app.jar", "-Xmx: 512Mi")]
+#[case::braces_and_a_default("java -Xmx${HEAP:-256m} -jar app.jar", "-Xmx: 256Mi")]
+#[case::set_on_the_way("cd /srv && export HEAP=128m; java -Xmx$HEAP -jar app.jar", "-Xmx: 128Mi")]
+#[case::for_one_command(
+    "NODE_OPTIONS='--max-old-space-size=64 --inspect' npm start",
+    "--max-old-space-size in NODE_OPTIONS: 64Mi"
+)]
+#[case::of_the_image("java $NOBODY_KNOWS -Xmx64m -jar app.jar", "-Xmx: 64Mi")]
+#[case::unclosed_quote("java \"-Xmx64m", "an option: Unparsed")]
+#[case::unparsable_without_a_runtime("echo 'hello", "")]
+#[case::line_continuation("exec java \\\n  -Xmx2g \\\n  -jar app.jar\n", "-Xmx: 2Gi")]
+#[case::apostrophe_in_a_comment("# don't fork\nexec java -Xmx2g -jar app.jar", "-Xmx: 2Gi")]
+#[case::commented_out("java -Xmx256m -jar app.jar # old; java -Xmx2g\n# java -Xmx2g", "-Xmx: 256Mi")]
+#[case::quoted_separator("java -Dpath='a;b' -Xmx2g -jar app.jar", "-Xmx: 2Gi")]
+#[case::unset_size("java -Xmx${HEAP}m -jar app.jar", "-Xmx: Unparsed")]
+#[case::unset_options("java -Xmx64m $EXTRA -jar app.jar", "-Xmx: 64Mi or more")]
+#[case::unset_jar("java -Xmx64m -jar $JAR", "-Xmx: 64Mi")]
+#[case::substitution("java -Xmx$(cat /heap | tr -d x) -jar app.jar", "-Xmx: Unparsed")]
+#[case::arithmetic("java -Xmx$((1 + 2))g -jar app.jar", "-Xmx: Unparsed")]
+#[case::backticks("java `cat opts` -jar app.jar", "an option: Unparsed")]
+#[case::largest_branch("if [ -e big ]; then java -Xmx2g A; else java -Xmx64m A; fi", "-Xmx: 2Gi")]
+#[case::conditional_assignment("H=2g; if [ -e small ]; then H=64m; fi; java -Xmx$H A", "-Xmx: Unparsed")]
+#[case::version_and_echo("java -version; echo java -Xmx4g; java -Xmx64m A", "-Xmx: 64Mi")]
+#[case::nested_shell("su app -c 'java -Xmx2g A'", "-Xmx: 2Gi")]
+#[case::eval("eval \"java $JAVA_OPTS A\"", "-Xmx: 512Mi")]
+fn scripts_of_a_shell(#[case] script: &str, #[case] want: &str) {
+    for flags in ["-ec", "-ce"] {
+        assert_eq!(with(&[("JAVA_OPTS", "-Xss1m -Xmx512m")], &["/bin/sh", flags, script]), want);
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_script_panics(script in "(java|eval|sh -c|-Xmx|X=|\\$X|[ é1$(){}`'\"#;|\n\\\\:-]){0,24}") {
+        let found = with(&[("X", "sh -c $X$X")], &["sh", "-c", &script]);
+        proptest::prop_assert!(found.len() < 200, "{found}");
+    }
+}
+
+#[rstest]
+#[case::java("java", "-Xmx in JAVA_TOOL_OPTIONS: 1Gi")]
+#[case::node("node", "--max-old-space-size in NODE_OPTIONS: 512Mi")]
+#[case::unknown_program(
+    "/start",
+    "-Xmx in JAVA_TOOL_OPTIONS: 1Gi, --max-old-space-size in NODE_OPTIONS: 512Mi, GOMEMLIMIT: 1Gi"
+)]
+fn a_shared_environment(#[case] program: &str, #[case] want: &str) {
+    let shared =
+        [("JAVA_TOOL_OPTIONS", "-Xmx1g"), ("NODE_OPTIONS", "--max-old-space-size=512"), ("GOMEMLIMIT", "1GiB")];
+    assert_eq!(with(&shared, &[program, "main"]), want);
+}
+
+#[rstest]
+#[case::a_reference(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$(MB)m"]}), "-Xmx: 512Mi")]
+#[case::one_that_comes_later(
+    json!({"env": [{"name": "_JAVA_OPTIONS", "value": "-Xmx$(MB)m"}, {"name": "MB", "value": "512"}]}),
+    "-Xmx in _JAVA_OPTIONS: Unparsed"
+)]
+#[case::escaped(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$$(MB)m"]}), "-Xmx: Unparsed")]
+#[case::a_map(json!({"envFrom": [{"configMapRef": {"name": "jvm"}}]}), "-Xmx in JAVA_TOOL_OPTIONS: 256Mi")]
+#[case::a_variable_over_a_map(
+    json!({"envFrom": [{"configMapRef": {"name": "jvm"}}], "env": [{"name": "JAVA_TOOL_OPTIONS", "value": "-Xmx1g"}]}),
+    "-Xmx in JAVA_TOOL_OPTIONS: 1Gi"
+)]
+#[case::a_key_of_a_map(
+    json!({"env": [{"name": "HEAP", "valueFrom": {"configMapKeyRef": {"name": "jvm", "key": "heap"}}}], "args": ["-Xmx$(HEAP)"]}),
+    "-Xmx: 300Mi"
+)]
+#[case::a_map_that_may_not_be_read(
+    json!({"env": [{"name": "NODE_OPTIONS", "valueFrom": {"configMapKeyRef": {"name": "barred", "key": "o"}}}]}),
+    "NODE_OPTIONS: ConfigMap"
+)]
+#[case::a_key_that_may_be_missing(
+    json!({"env": [{"name": "NODE_OPTIONS", "valueFrom": {"configMapKeyRef": {"name": "jvm", "key": "o", "optional": true}}}]}), ""
+)]
+#[case::a_secret(
+    json!({"env": [{"name": "GOMEMLIMIT", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}}]}), "GOMEMLIMIT: Secret"
+)]
+#[case::a_secret_among_options(
+    json!({"env": [
+        {"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}},
+        {"name": "JAVA_TOOL_OPTIONS", "value": "-Dpassword=$(PASSWORD) -Xmx512m"},
+    ]}),
+    "-Xmx in JAVA_TOOL_OPTIONS: 512Mi"
+)]
+#[case::a_secret_that_the_command_line_overrules(
+    json!({
+        "env": [{"name": "JAVA_TOOL_OPTIONS", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}}],
+        "command": ["java", "-Xmx512m", "-jar", "app.jar"],
+    }),
+    "-Xmx: 512Mi"
+)]
+#[case::the_limit_itself(
+    json!({"env": [{"name": "GOMEMLIMIT", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory"}}}]}), "GOMEMLIMIT: 1Gi"
+)]
+#[case::the_limit_in_megabytes(
+    json!({
+        "env": [{"name": "MB", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory", "divisor": "1Mi"}}}],
+        "args": ["--max-old-space-size=$(MB)"],
+    }),
+    "--max-old-space-size: 1Gi"
+)]
+fn where_a_setting_comes_from(#[case] container: Value, #[case] want: &str) {
+    assert_eq!(found(&container), want);
+}
+
+#[test]
+fn only_relevant_config_maps_are_read() {
+    let key =
+        |name: &str, map: &str| json!({"name": name, "valueFrom": {"configMapKeyRef": {"name": map, "key": "k"}}});
+    let container = json!({
+        "env": [key("GOMEMLIMIT", "go"), key("HEAP", "heap"), key("COLOUR", "colours")],
+        "envFrom": [{"configMapRef": {"name": "whole"}}, {"secretRef": {"name": "secret"}}],
+        "args": ["-Xmx$(HEAP)"],
+    });
+    assert_eq!(config_maps(&container), ["go", "heap", "whole"].map(str::to_owned).into());
+}

@@ -1,0 +1,73 @@
+//! The memory limit that a running container started with. A runtime sizes its heap from that limit, and no API field keeps it.
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::environment::{items, text};
+use crate::core::journal::RunSummary;
+use crate::core::model::pod::PodView;
+use crate::core::model::quantity::Bytes;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::WorkloadView;
+
+pub(super) fn limit_of(container: &Value) -> Option<u64> {
+    let limit = Bytes::parse(text(&container["resources"]["limits"]["memory"])).ok()?.get();
+    Some(limit).filter(|limit| *limit > 0)
+}
+
+/// The current limit, unless the pod was resized after the container started. Then the limit comes from the record or the template,
+/// and is `None` if neither is reliable. `runs` is oldest first.
+pub(super) fn at_start(
+    pod: &PodView,
+    manifest: &Value,
+    container: &Value,
+    workload: &WorkloadView,
+    runs: &[RunSummary],
+) -> Option<u64> {
+    let (name, current) = (text(&container["name"]), limit_of(container));
+    let resizes = items(&manifest["metadata"]["managedFields"]).filter(|entry| entry["subresource"] == "resize");
+    let resized = resizes.map(|entry| text(&entry["time"])).max();
+    let status = &manifest["status"];
+    let mut statuses = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
+    let status = statuses.find(|status| status["name"] == name);
+    let started = status.map_or("", |status| text(&status["state"]["running"]["startedAt"]));
+    // Both are RFC 3339 in UTC, so they compare as strings.
+    if resized.is_none_or(|resized| resized < started) {
+        return current;
+    }
+    let started = started.parse::<Timestamp>().ok()?.as_second();
+    let is_first_start = status.is_some_and(|status| status["restartCount"] == 0);
+    let limit = |values: &ContainerResources| values.get(name)?.get(ResourceKey::LimitsMemory);
+    let mut later_runs = runs.iter().filter(|run| last_resize(run) >= started && limit(&run.started.target).is_some());
+
+    if only_runs_changed(pod, runs) {
+        let Some(first) = later_runs.clone().next() else { return current };
+        let baseline = first.baselines.first().and_then(|(values, _)| limit(values));
+        let is_uniform = first.baselines.iter().all(|(values, _)| limit(values) == baseline);
+        // Within the same second, a restart may be the run's own.
+        if is_uniform && started + i64::from(!is_first_start) <= first.at.as_second() {
+            return baseline;
+        }
+    }
+    // `adopt` changes the template without changing the pods' hash, so a limit that a run has set proves nothing.
+    let template = limit(&workload.template);
+    let has_all_runs = runs.first().is_none_or(|run| run.started.run == 1 || run.at.as_second() < started);
+    let is_original = workload.revision_annotation.is_none()
+        && pod.template_hash.as_deref() == workload.template_hash.as_deref()
+        && has_all_runs
+        && later_runs.all(|run| limit(&run.started.target) != template);
+    template.filter(|_| is_first_start && is_original)
+}
+
+/// The last second in which the run may have resized a pod.
+fn last_resize(run: &RunSummary) -> i64 {
+    run.validated_at().filter(|_| run.outcome.cause().is_none()).unwrap_or(run.ended).as_second()
+}
+
+/// Whether the recorded runs account for the pod's generation: one patch per run, and one more per rollback.
+fn only_runs_changed(pod: &PodView, runs: &[RunSummary]) -> bool {
+    let created = pod.created_at.map_or(i64::MIN, Timestamp::as_second);
+    let since = runs.iter().filter(|run| last_resize(run) >= created);
+    let patches = since.map(|run| 1 + i64::from(run.outcome.cause().is_some())).sum::<i64>();
+    patches > 0 && pod.generation <= 1 + patches
+}

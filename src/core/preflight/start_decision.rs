@@ -1,0 +1,49 @@
+//! The decision to start, resume or supersede a run, made from the record alone.
+
+use crate::core::journal::{Denial, Record, Run, Stage};
+use crate::core::model::revision::Revision;
+
+#[derive(Clone, PartialEq, Debug)]
+pub enum StartDecision<'a> {
+    /// No run is active.
+    Start,
+    /// The same revision is active: resume it.
+    Resume(&'a Run),
+    /// Another revision is active: supersede it.
+    Supersede(&'a Run),
+    /// The revision failed on this workload.
+    Denied(&'a Denial),
+}
+
+/// The active revision is resumed even while it rolls back, because its denial is only written when the run ends.
+pub fn decide_start<'a>(record: &'a Record, revision: &Revision) -> StartDecision<'a> {
+    match record.active() {
+        Some(run) if run.started.revision == *revision => StartDecision::Resume(run),
+        active => match (record.denial(revision), active) {
+            (Some(denial), _) => StartDecision::Denied(denial),
+            (None, Some(run)) => StartDecision::Supersede(run),
+            (None, None) => StartDecision::Start,
+        },
+    }
+}
+
+/// Whether the run is active, or ended with pods still at its values.
+pub fn can_roll_back(run: &Run) -> bool {
+    use crate::core::rollout::types::outcome::RunOutcome;
+    match &run.stage {
+        Stage::Stepping { .. }
+        | Stage::Pausing { .. }
+        | Stage::Analyzing { .. }
+        | Stage::Persisting { .. }
+        | Stage::RollingBack { .. } => true,
+        Stage::Ended { outcome, .. } => match outcome {
+            RunOutcome::ValidatedWithoutPersistence
+            | RunOutcome::ValidatedAwaitingPersistence
+            | RunOutcome::RollbackIncomplete { .. }
+            | RunOutcome::Aborted { .. } => true,
+            // If something other than `adopt` changed the template, new pods would get the values again.
+            RunOutcome::Persisted => run.adoption.is_some(),
+            RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. } => false,
+        },
+    }
+}

@@ -1,0 +1,366 @@
+//! The report data of one run: its outcome, changes, measurements and gaps in observation.
+
+use std::time::Duration;
+
+use super::effect::RunEffect;
+use super::pods::{LiveWorkload, PodRow, ReportPods, count_off_target, pod_rows};
+use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling};
+use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
+use crate::core::analysis::verdict::Verdict;
+use crate::core::evidence::Checks;
+use crate::core::evidence::recheck::{self, UnhealthyPod};
+use crate::core::journal::{PodDisposition, Record, Run, StepRecord};
+use crate::core::model::resources::{self, ContainerResources, ResourceKey};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::status::history::{HistoryEntry, history_entries};
+use crate::core::status::{LeaseHolder, command, next_verbs};
+
+/// The inputs for one workload's report.
+#[derive(Clone, Copy, Debug)]
+pub struct ReportInputs<'a> {
+    pub workload: &'a WorkloadRef,
+    pub record: &'a Record,
+    pub operator: &'a LeaseHolder,
+    pub live: &'a LiveWorkload,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct RunReport {
+    pub workload: WorkloadRef,
+    pub chapter: HistoryEntry,
+    pub status: ReportStatus,
+    pub checks: Checks,
+    /// Pods that have crashed at the run's values since it was validated.
+    pub unhealthy: Vec<UnhealthyPod>,
+    pub effect: RunEffect,
+    pub targets: Vec<TargetValue>,
+    pub signals: Vec<EvaluatorMeasurements>,
+    pub pods: ReportPods,
+    pub gaps: Vec<ObservationGap>,
+    pub new_pods: NewPodValues,
+    pub undo: RollbackOption,
+    /// When the run ended, or last made progress.
+    pub until: jiff::Timestamp,
+    /// The command that resumes an interrupted run.
+    pub resume: Option<String>,
+    /// The other recorded runs, newest first.
+    pub other_runs: Vec<(HistoryEntry, RunEffect)>,
+}
+
+/// A run's state, simplified for report readers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ReportStatus {
+    /// Some pods could not be restored and need manual action.
+    RollbackIncomplete,
+    /// Unfinished, with no process running it.
+    Stopped,
+    InProgress,
+    RolledBack,
+    /// Stopped permanently; pods keep their current values.
+    Aborted,
+    Superseded,
+    Done,
+}
+
+/// One target value of the run.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TargetValue {
+    pub container: String,
+    pub key: ResourceKey,
+    /// Millicores or bytes.
+    pub value: u64,
+    /// Previous values with their pod counts, most frequent first.
+    pub before: Vec<(Option<u64>, usize)>,
+}
+
+/// One evaluator's measurements over the run, each with its step.
+#[derive(Clone, PartialEq, Debug)]
+pub struct EvaluatorMeasurements {
+    pub evaluator: String,
+    pub measurements: Vec<(usize, Measurement)>,
+}
+
+/// Something that was not observed, or is no longer known.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ObservationGap {
+    /// No analysis was configured.
+    NothingMeasured,
+    /// Steps that passed without a measurement although analysis was configured.
+    StepsNotMeasured(usize),
+    /// Some of the evaluator's measurements were inconclusive or errors.
+    Inconclusive {
+        evaluator: String,
+        count: usize,
+        of: usize,
+    },
+    /// Some measurements had no control group.
+    NoControl {
+        evaluator: String,
+        count: usize,
+        of: usize,
+    },
+    /// Pods that were skipped, evicted or changed externally.
+    Excluded(Vec<Box<str>>),
+    /// Current pods that do not have the values.
+    WithoutValues {
+        pods: usize,
+        of: usize,
+    },
+    PodsNotRead(String),
+    PodsNotRecorded,
+    WorkloadGone,
+    /// Nothing is measured after a run ends.
+    AfterTheEnd,
+}
+
+/// Whether new pods also get the values.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum NewPodValues {
+    /// Not applicable: the run did not succeed, the workload is gone, or there is a later run.
+    NotApplicable,
+    NotKnown,
+    InTemplate,
+    /// An admission policy writes them at the next template update.
+    WithNextDeploy,
+    /// New pods get the old values; the command persists the new ones.
+    OnThesePodsOnly {
+        template_values: ContainerResources,
+        keep: String,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RollbackOption {
+    Command(String),
+    /// Already rolled back.
+    Nothing,
+    /// Only the last run can be rolled back.
+    LaterRun(u32),
+    WorkloadGone,
+    /// The values reached the template through a deploy, so only a manifest can revert them.
+    InTemplate,
+}
+
+impl RunReport {
+    /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.
+    pub fn of(source: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
+        let mut all = history_entries(source.record, source.operator, now);
+        let number = |chapter: &HistoryEntry| chapter.summary.started.run;
+        let at = run.map_or(all.len().checked_sub(1), |run| all.iter().position(|chapter| number(chapter) == run));
+        let Some(at) = at else { return Err(all.iter().map(number).collect()) };
+        let chapter = all.remove(at);
+        let last = source.record.run.as_ref().filter(|last| last.started.run == number(&chapter));
+        let targets = target_values(&chapter);
+        let standing = ReportStatus::of(&chapter, source.operator);
+        let pods = match last {
+            Some(run) => ReportPods::Listed(pod_rows(run, &targets, source.live)),
+            None => ReportPods::Counted(chapter.pods()),
+        };
+        let signals = signals(&chapter.summary.steps);
+        let later = source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number(&chapter));
+        let unhealthy = match source.live {
+            LiveWorkload::Seen { pods, .. } if last.is_some() && standing == ReportStatus::Done => {
+                recheck::since_validation(source.record, pods.values(), now)
+            }
+            LiveWorkload::Seen { .. } | LiveWorkload::Gone | LiveWorkload::Unread(_) => Vec::new(),
+        };
+        Ok(Self {
+            checks: Checks::of(&chapter.summary).rechecked(&unhealthy),
+            unhealthy,
+            workload: source.workload.clone(),
+            effect: RunEffect::of(&chapter),
+            gaps: gaps(
+                &GapInputs { chapter: &chapter, standing, wanted: &targets, signals: &signals, pods: &pods },
+                source,
+            ),
+            new_pods: last.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, standing, source)),
+            undo: undo(standing, later, source),
+            until: chapter
+                .ended
+                .or(last.filter(|_| standing == ReportStatus::Stopped).map(|run| run.last_entry_at))
+                .unwrap_or(now),
+            resume: (standing == ReportStatus::Stopped).then(|| command("resume", source.workload)),
+            other_runs: all.into_iter().rev().map(|one| (one.clone(), RunEffect::of(&one))).collect(),
+            chapter,
+            status: standing,
+            targets,
+            signals,
+            pods,
+        })
+    }
+
+    /// The longest measurement window.
+    pub fn lookback(&self) -> Option<Duration> {
+        self.signals.iter().flat_map(|signal| &signal.measurements).map(|(_, look)| look.lookback).max()
+    }
+}
+
+impl ReportStatus {
+    fn of(chapter: &HistoryEntry, operator: &LeaseHolder) -> Self {
+        if chapter.ended.is_none() {
+            return if operator.may_be_alive() { Self::InProgress } else { Self::Stopped };
+        }
+        match &chapter.summary.outcome {
+            RunOutcome::ValidatedWithoutPersistence
+            | RunOutcome::ValidatedAwaitingPersistence
+            | RunOutcome::Persisted => Self::Done,
+            RunOutcome::RolledBack { .. } => Self::RolledBack,
+            RunOutcome::RollbackIncomplete { .. } => Self::RollbackIncomplete,
+            RunOutcome::Aborted { .. } => Self::Aborted,
+            RunOutcome::Superseded { .. } => Self::Superseded,
+        }
+    }
+}
+
+fn target_values(chapter: &HistoryEntry) -> Vec<TargetValue> {
+    let run = &chapter.summary;
+    let one = |container: &String, key: ResourceKey, value: u64| {
+        let mut before = Vec::<(Option<u64>, usize)>::new();
+        for (block, pods) in &run.baselines {
+            let had = block.get(container).and_then(|block| block.get(key));
+            match before.iter_mut().find(|(known, _)| *known == had) {
+                Some((_, all)) => *all = all.saturating_add(*pods),
+                None => before.push((had, *pods)),
+            }
+        }
+        before.sort_by_key(|(_, pods)| std::cmp::Reverse(*pods));
+        TargetValue { container: container.clone(), key, value, before }
+    };
+    let target = run.started.target.iter();
+    target.flat_map(|(name, block)| block.present().map(move |(key, value)| one(name, key, value))).collect()
+}
+
+fn signals(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements> {
+    let mut signals = Vec::<EvaluatorMeasurements>::new();
+    for (step, look) in steps.iter().flat_map(|step| step.measurements.iter().map(|look| (step.step, look.clone()))) {
+        match signals.iter_mut().find(|signal| signal.evaluator == look.evaluator) {
+            Some(signal) => signal.measurements.push((step, look)),
+            None => signals
+                .push(EvaluatorMeasurements { evaluator: look.evaluator.clone(), measurements: vec![(step, look)] }),
+        }
+    }
+    signals
+}
+
+struct GapInputs<'a> {
+    chapter: &'a HistoryEntry,
+    standing: ReportStatus,
+    wanted: &'a [TargetValue],
+    signals: &'a [EvaluatorMeasurements],
+    pods: &'a ReportPods,
+}
+
+fn gaps(scene: &GapInputs<'_>, source: ReportInputs<'_>) -> Vec<ObservationGap> {
+    let run = &scene.chapter.summary;
+    let mut gaps = Vec::new();
+    if run.started.policy.analysis.evaluators.is_empty() {
+        gaps.push(ObservationGap::NothingMeasured);
+    } else {
+        let unseen = run.steps.iter().filter(|step| step.passed.is_some() && step.measurements.is_empty()).count();
+        gaps.extend((unseen > 0).then_some(ObservationGap::StepsNotMeasured(unseen)));
+    }
+    gaps.extend(scene.signals.iter().flat_map(measurement_gaps));
+    if let ReportPods::Listed(rows) = scene.pods {
+        let left = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
+        gaps.extend((!left.is_empty()).then_some(ObservationGap::Excluded(left)));
+        match source.live {
+            LiveWorkload::Seen { pods, .. } if scene.standing == ReportStatus::Done => {
+                let (of, pods) = count_off_target(pods, scene.wanted);
+                gaps.extend((pods > 0).then_some(ObservationGap::WithoutValues { pods, of }));
+            }
+            LiveWorkload::Seen { .. } => {}
+            LiveWorkload::Gone => gaps.push(ObservationGap::WorkloadGone),
+            LiveWorkload::Unread(why) => gaps.push(ObservationGap::PodsNotRead(why.clone())),
+        }
+    } else {
+        gaps.push(ObservationGap::PodsNotRecorded);
+    }
+    gaps.extend(scene.chapter.ended.map(|_| ObservationGap::AfterTheEnd));
+    gaps
+}
+
+const fn is_excluded(row: &PodRow) -> bool {
+    match row.fate {
+        PodDisposition::Selected { .. } | PodDisposition::Superseded => false,
+        PodDisposition::Skipped | PodDisposition::Evicted | PodDisposition::Foreign => true,
+    }
+}
+
+/// Evaluators that use a control group.
+const USES_CONTROL_GROUP: [&str; 2] = [cpu_throttling::NAME, cpu_pressure::NAME];
+
+fn measurement_gaps(signal: &EvaluatorMeasurements) -> Vec<ObservationGap> {
+    let of = signal.measurements.len();
+    let count = |is: fn(&Measurement) -> bool| signal.measurements.iter().filter(|(_, look)| is(look)).count();
+    let mut gaps = Vec::new();
+    let evaluator = || signal.evaluator.clone();
+    let looks = count(|look| match &look.outcome {
+        MeasurementOutcome::Judged(Verdict::Inconclusive { .. }) | MeasurementOutcome::Error { .. } => true,
+        MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => false,
+    });
+    if looks > 0 {
+        gaps.push(ObservationGap::Inconclusive { evaluator: evaluator(), count: looks, of });
+    }
+    let alone = count(|look| look.control.is_empty() && !look.canary.is_empty());
+    if alone > 0 && USES_CONTROL_GROUP.contains(&signal.evaluator.as_str()) {
+        gaps.push(ObservationGap::NoControl { evaluator: evaluator(), count: alone, of });
+    }
+    gaps
+}
+
+fn new_pod_values(run: &Run, standing: ReportStatus, source: ReportInputs<'_>) -> NewPodValues {
+    match (standing, source.live) {
+        (ReportStatus::Done, LiveWorkload::Seen { template, delivery, .. }) => {
+            let waits = source
+                .record
+                .compacted
+                .persistence
+                .as_ref()
+                .is_some_and(|known| known.run == run.started.run && known.is_pending());
+            let template_values = resources::template_differences(&run.started.target, template);
+            if resources::contains_values(template, &run.started.target) {
+                NewPodValues::InTemplate
+            } else if waits {
+                NewPodValues::WithNextDeploy
+            } else {
+                let verb = next_verbs(source.workload, *delivery, run, source.operator).first().copied();
+                NewPodValues::OnThesePodsOnly {
+                    template_values,
+                    keep: command(verb.unwrap_or("adopt"), source.workload),
+                }
+            }
+        }
+        (ReportStatus::Done, LiveWorkload::Unread(_)) => NewPodValues::NotKnown,
+        (ReportStatus::Done, LiveWorkload::Gone)
+        | (
+            ReportStatus::RollbackIncomplete
+            | ReportStatus::Stopped
+            | ReportStatus::InProgress
+            | ReportStatus::RolledBack
+            | ReportStatus::Aborted
+            | ReportStatus::Superseded,
+            LiveWorkload::Seen { .. } | LiveWorkload::Gone | LiveWorkload::Unread(_),
+        ) => NewPodValues::NotApplicable,
+    }
+}
+
+fn undo(standing: ReportStatus, later: Option<u32>, source: ReportInputs<'_>) -> RollbackOption {
+    match (standing, later, source.live) {
+        (_, _, LiveWorkload::Gone) => RollbackOption::WorkloadGone,
+        (ReportStatus::RolledBack, _, _) => RollbackOption::Nothing,
+        (_, Some(later), _) => RollbackOption::LaterRun(later),
+        _ if !source.record.run.as_ref().is_some_and(can_roll_back) => RollbackOption::InTemplate,
+        (
+            ReportStatus::RollbackIncomplete
+            | ReportStatus::Stopped
+            | ReportStatus::InProgress
+            | ReportStatus::Aborted
+            | ReportStatus::Superseded
+            | ReportStatus::Done,
+            None,
+            LiveWorkload::Seen { .. } | LiveWorkload::Unread(_),
+        ) => RollbackOption::Command(command("rollback", source.workload)),
+    }
+}

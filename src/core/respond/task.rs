@@ -1,0 +1,272 @@
+//! The state machine of `kapr respond` for one `Eviction`: when to start the hook, report status and stop.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::core::backoff::Backoff;
+use crate::core::eviction::objects::{EvictionView, ResponderState, ResponderView};
+use crate::core::eviction::write::ResponderReport;
+use crate::core::time::{after, elapsed};
+
+/// The heartbeat interval that the API recommends. A responder is interrupted after 20 minutes without one.
+const HEARTBEAT: Duration = Duration::from_mins(3);
+
+/// Reports allowed per window. The API recommends one every 20 seconds on average; a burst keeps short tasks visible.
+const REPORT_BURST: usize = 3;
+const REPORT_WINDOW: Duration = Duration::from_mins(1);
+
+const HOOK_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::from_mins(3) };
+const REPORT_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(20) };
+
+/// The API server only accepts a `completionTime` within 30 seconds of its clock.
+const MAX_COMPLETION_AGE: Duration = Duration::from_secs(20);
+
+/// The outcome of one hook run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HookOutcome {
+    Done,
+    /// Temporary failure; retry.
+    Retry,
+    /// Permanent failure; the next responder becomes active.
+    Declined,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum HookState {
+    /// Not started by this process.
+    NotStarted,
+    Running,
+    BackingOff {
+        until: Timestamp,
+    },
+    Finished {
+        at: Timestamp,
+    },
+}
+
+/// What to do next.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ResponderAction {
+    Report(ResponderReport),
+    /// Start the hook. `attempt` counts from 1.
+    Start {
+        attempt: u32,
+    },
+    /// Stop the hook.
+    Stop {
+        why: String,
+    },
+    /// Wait for an event, or until this time.
+    Wait {
+        until: Option<Timestamp>,
+    },
+    /// The responder is no longer active and its hook is not running.
+    Exit {
+        why: String,
+    },
+}
+
+/// This responder's task in one Eviction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ResponderTask {
+    responder: Box<str>,
+    /// `None` once it was deleted.
+    eviction: Option<EvictionView>,
+    hook: HookState,
+    attempt: u32,
+    message: String,
+    expected_at: Option<Timestamp>,
+    /// The last report that the API server accepted.
+    last_report: Option<ResponderReport>,
+    reported_at: Vec<Timestamp>,
+    failures: u32,
+    backoff_until: Option<Timestamp>,
+}
+
+/// Whether `responder` is active in this Eviction and has not reported completion.
+pub fn is_active_responder(eviction: &EvictionView, responder: &str) -> bool {
+    !eviction.is_final() && active(eviction, responder).is_some_and(|mine| mine.completed_at.is_none())
+}
+
+fn active<'a>(eviction: &'a EvictionView, responder: &str) -> Option<&'a ResponderView> {
+    eviction.responder(responder).filter(|mine| mine.state == ResponderState::Active)
+}
+
+impl ResponderTask {
+    /// Creates the task. Work that an earlier process started is restarted.
+    pub fn new(responder: &str, eviction: EvictionView) -> Self {
+        let mine = eviction.responder(responder);
+        let resumed = mine.is_some_and(|mine| mine.heartbeat_at.is_some());
+        let message = if resumed { "begun again after an interruption" } else { "begun" };
+        Self {
+            responder: responder.into(),
+            expected_at: mine.and_then(|mine| mine.expected_at),
+            eviction: Some(eviction),
+            hook: HookState::NotStarted,
+            attempt: 0,
+            message: message.to_owned(),
+            last_report: None,
+            reported_at: Vec::new(),
+            failures: 0,
+            backoff_until: None,
+        }
+    }
+
+    pub fn next(&self, now: Timestamp) -> ResponderAction {
+        let (mine, why) = self.active_entry();
+        let Some(mine) = mine else {
+            return if self.hook == HookState::Running {
+                ResponderAction::Stop { why }
+            } else {
+                ResponderAction::Exit { why }
+            };
+        };
+        if mine.completed_at.is_some() && self.hook != HookState::Running {
+            return ResponderAction::Wait { until: None };
+        }
+        if let Some(until) = self.backoff_until.filter(|until| now < *until) {
+            return ResponderAction::Wait { until: Some(until) };
+        }
+        let report = self.report(mine, now);
+        let Some(output) = &self.last_report else { return ResponderAction::Report(report) };
+        match self.hook {
+            HookState::Finished { .. } => return ResponderAction::Report(report),
+            HookState::NotStarted => return ResponderAction::Start { attempt: self.attempt + 1 },
+            HookState::BackingOff { until } if until <= now => {
+                return ResponderAction::Start { attempt: self.attempt + 1 };
+            }
+            HookState::BackingOff { .. } | HookState::Running => {}
+        }
+        let beat = after(self.reported_at.last().copied().unwrap_or(now), HEARTBEAT);
+        let has_changed = output.message != report.message || output.expected_at != report.expected_at;
+        let close =
+            self.reported_at.len().checked_sub(REPORT_BURST).map(|first| after(self.reported_at[first], REPORT_WINDOW));
+        let report_at = if has_changed { close.map_or(now, |at| at.min(beat)) } else { beat };
+        if report_at <= now {
+            return ResponderAction::Report(report);
+        }
+        let rest = if let HookState::BackingOff { until } = self.hook { Some(until) } else { None };
+        ResponderAction::Wait { until: rest.into_iter().chain([report_at]).min() }
+    }
+
+    /// Our status entry while we are active, otherwise the reason we are not.
+    fn active_entry(&self) -> (Option<&ResponderView>, String) {
+        let Some(eviction) = &self.eviction else { return (None, "the Eviction was deleted".to_owned()) };
+        let turn = eviction.responder(&self.responder).map(|mine| mine.state);
+        let why = match turn {
+            _ if eviction.conditions.evicted.as_ref().is_some_and(|evicted| evicted.is_true) => "the pod was evicted",
+            Some(ResponderState::Canceled) => "the eviction was withdrawn",
+            Some(ResponderState::Interrupted) => "interrupted after missing the heartbeat deadline",
+            Some(ResponderState::Completed) => "the responder has completed",
+            Some(ResponderState::Active) if eviction.is_final() => "the eviction has finished",
+            Some(ResponderState::Active) => return (active(eviction, &self.responder), String::new()),
+            Some(ResponderState::Inactive) | None => "the responder is not active",
+        };
+        (None, why.to_owned())
+    }
+
+    /// Our complete status entry. Server-side apply removes omitted fields.
+    fn report(&self, mine: &ResponderView, now: Timestamp) -> ResponderReport {
+        // The heartbeat must not go backwards if our clock lags.
+        let now = [mine.started_at, mine.heartbeat_at].into_iter().flatten().fold(now, Timestamp::max);
+        let completed_at = match self.hook {
+            HookState::Finished { at } if elapsed(at, now) < MAX_COMPLETION_AGE => {
+                Some(at.max(mine.started_at.unwrap_or(at)))
+            }
+            HookState::Finished { .. } => Some(now),
+            HookState::NotStarted | HookState::Running | HookState::BackingOff { .. } => None,
+        };
+        ResponderReport {
+            name: self.responder.clone(),
+            started_at: None,
+            heartbeat_at: Some(now),
+            // The API server rejects a time in the past.
+            expected_at: self.expected_at.filter(|at| completed_at.is_none() && *at > now),
+            completed_at,
+            message: self.message.clone(),
+        }
+    }
+
+    pub fn eviction(&self) -> Option<&EvictionView> {
+        self.eviction.as_ref()
+    }
+
+    /// The current status message.
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
+    /// Whether the hook has finished but its completion has not been stored.
+    pub fn has_unreported_completion(&self) -> bool {
+        let was_reported = self.last_report.as_ref().is_some_and(|output| output.completed_at.is_some());
+        let mine = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
+        let knows = was_reported || mine.is_some_and(|mine| mine.completed_at.is_some());
+        matches!(self.hook, HookState::Finished { .. }) && !knows
+    }
+
+    /// Updates the cached Eviction; `None` if it was deleted.
+    pub fn set_eviction(&mut self, eviction: Option<EvictionView>) {
+        self.eviction = eviction;
+    }
+
+    pub fn on_hook_started(&mut self) {
+        self.attempt += 1;
+        self.hook = HookState::Running;
+    }
+
+    /// Handles a line of hook output. `expected: 10m` or `expected: TIME` sets the expected completion time; any other
+    /// line becomes the status message.
+    pub fn on_output(&mut self, line: &str, now: Timestamp) {
+        let line = line.trim();
+        match line.strip_prefix("expected:").map(str::trim).and_then(|text| expected(text, now)) {
+            Some(at) => self.expected_at = Some(at),
+            None if line.is_empty() => {}
+            None => line.clone_into(&mut self.message),
+        }
+    }
+
+    /// Handles the end of a hook run. `message` explains a failure.
+    pub fn on_hook_finished(&mut self, ending: HookOutcome, message: &str, now: Timestamp) {
+        self.hook = match ending {
+            HookOutcome::Done | HookOutcome::Declined => HookState::Finished { at: now },
+            HookOutcome::Retry => {
+                let rest = HOOK_BACKOFF.delay(self.attempt.saturating_sub(1));
+                HookState::BackingOff { until: after(now, rest) }
+            }
+        };
+        if ending != HookOutcome::Done {
+            message.clone_into(&mut self.message);
+        } else if self.message.starts_with("begun") {
+            "done".clone_into(&mut self.message);
+        }
+    }
+
+    /// Records that the hook was stopped because the responder is no longer active.
+    pub fn on_hook_stopped(&mut self) {
+        self.hook = HookState::NotStarted;
+    }
+
+    /// Records an accepted report.
+    pub fn on_report_stored(&mut self, report: ResponderReport, now: Timestamp) {
+        self.last_report = Some(report);
+        self.reported_at.push(now);
+        (self.failures, self.backoff_until) = (0, None);
+    }
+
+    /// Backs off after a failed report.
+    pub fn on_report_failed(&mut self, now: Timestamp) {
+        let pause = REPORT_BACKOFF.delay(self.failures);
+        self.failures += 1;
+        self.backoff_until = Some(after(now, pause));
+    }
+}
+
+/// Parses a future timestamp, or a duration from now.
+fn expected(text: &str, now: Timestamp) -> Option<Timestamp> {
+    let span = || humantime::parse_duration(text).ok().map(|span| after(now, span));
+    text.parse::<Timestamp>().ok().or_else(span).filter(|at| *at >= now)
+}
+
+#[cfg(test)]
+mod tests;

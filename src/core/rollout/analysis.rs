@@ -1,0 +1,301 @@
+//! The analysis phase of a step: applies the rules of `core/analysis` to the run's pods and record.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::pods::desired::expected_restarts;
+use super::pods::state::{PodProgress, TrackedRunPod};
+use super::reconciler::{PendingOutput, Rollout, warning};
+use super::types::cause::Cause;
+use super::types::event::Event;
+use super::types::observation::{CompletedQuery, Observation};
+use super::types::outcome::StopReason;
+use super::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::analysis::compare::Fails;
+use crate::core::analysis::evaluator::{Evaluator, evaluators};
+use crate::core::analysis::expected::{CanaryPod, ExpectedPods};
+use crate::core::analysis::gate::{self, ServerTiming, SettleGate};
+use crate::core::analysis::measurement::{EvaluatorResults, Measurement};
+use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, OnInconclusive};
+use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::analysis::state::{self, AnalysisDecision, AnalysisState, AnalysisWait, build_queries};
+use crate::core::journal::{Entry, PodDisposition, Run};
+use crate::core::model::pod::PodUid;
+
+/// Maximum pods listed in a failure message.
+const MAX_PODS: usize = 3;
+
+/// In-memory analysis state.
+#[derive(Clone, Debug)]
+pub(super) struct AnalysisProgress {
+    /// The recorded state, plus the repeated measurements that were not recorded.
+    state: AnalysisState,
+    /// Evaluation time of the queries in flight.
+    in_flight: Option<Timestamp>,
+}
+
+/// The effect of the analysis on the step.
+pub(super) enum AnalysisStep {
+    Wait,
+    Pass,
+    Fail(Cause),
+    /// Stop and let the user decide.
+    Hold(StopReason),
+}
+
+pub(super) fn started(run: &Run, step: usize) -> Event {
+    let evaluators = evaluators(&run.started.policy.analysis);
+    Event::AnalysisStarted { step, evaluators: evaluators.iter().map(|evaluator| evaluator.name()).collect() }
+}
+
+/// Applies query results, starts the next round when it is due, and concludes when there is a decision.
+pub(super) fn advance(
+    rollout: &mut Rollout,
+    step: usize,
+    observation: &Observation<'_>,
+    out: &mut PendingOutput,
+) -> AnalysisStep {
+    let policy = rollout.run.started.policy.analysis.clone();
+    let evaluators = evaluators(&policy);
+    apply_results(rollout, step, &evaluators, observation, out);
+    let mut progress = progress(rollout, observation.now);
+    if progress.in_flight.is_some() {
+        return AnalysisStep::Wait;
+    }
+    match next(rollout, &progress.state, &policy, &evaluators, observation) {
+        state::AnalysisAction::Wait { .. } => AnalysisStep::Wait,
+        state::AnalysisAction::Query(asked) => {
+            let before = rollout.run.superseded_targets.is_empty().then_some(rollout.run.at);
+            let selector = selector(&rollout.workload, &policy);
+            out.queries = Some(build_queries(&evaluators, &asked, &selector, observation.now, before));
+            progress.in_flight = Some(observation.now);
+            rollout.analysis = Some(progress);
+            AnalysisStep::Wait
+        }
+        state::AnalysisAction::Conclude(decision) => {
+            let next = conclude(&progress, decision, out);
+            rollout.analysis = None;
+            next
+        }
+    }
+}
+
+/// The wait reason to display.
+pub(super) fn waiting(rollout: &Rollout, began: Timestamp, observation: &Observation<'_>) -> Option<WaitingOn> {
+    let policy = &rollout.run.started.policy.analysis;
+    let progress = progress(rollout, observation.now);
+    let since = progress.state.last_at.unwrap_or(began);
+    if let Some(since) = progress.in_flight {
+        return Some(WaitingOn { reason: WaitReason::Metrics, since, until: None });
+    }
+    match next(rollout, &progress.state, policy, &evaluators(policy), observation) {
+        state::AnalysisAction::Wait { until, why } => Some(WaitingOn { reason: reason(why), since, until }),
+        state::AnalysisAction::Query(_) => {
+            Some(WaitingOn { reason: WaitReason::Metrics, since: observation.now, until: None })
+        }
+        state::AnalysisAction::Conclude(_) => None,
+    }
+}
+
+fn progress(rollout: &Rollout, now: Timestamp) -> AnalysisProgress {
+    let recorded = || rollout.run.analysis.clone().unwrap_or_else(|| AnalysisState::new(now));
+    rollout.analysis.clone().unwrap_or_else(|| AnalysisProgress { state: recorded(), in_flight: None })
+}
+
+/// Judges the results of the round in flight. Results of any other round are stale and ignored.
+fn apply_results(
+    rollout: &mut Rollout,
+    step: usize,
+    evaluators: &[Box<dyn Evaluator>],
+    observation: &Observation<'_>,
+    out: &mut PendingOutput,
+) {
+    let Some(measured) = &observation.measured else { return };
+    let mut progress = progress(rollout, observation.now);
+    let Some(asked) = progress.in_flight else { return };
+    if !measured.iter().any(|one| !one.query.is_baseline && one.query.at == asked) {
+        return;
+    }
+    progress.in_flight = None;
+    let measurements = measurements_from(rollout, measured, evaluators, observation);
+    let news = measurements
+        .iter()
+        .filter(|look| progress.state.should_record(look))
+        .map(Measurement::for_record)
+        .collect::<Vec<_>>();
+    progress.state.apply_round(&rollout.run.started.policy.analysis, evaluators, measurements.clone());
+    if !news.is_empty() {
+        rollout.record(out, Entry::Measured { step, measurements: news }, observation.now);
+    }
+    out.events.extend(measurements.into_iter().map(|look| Event::Measured { step, measurement: Box::new(look) }));
+    rollout.analysis = Some(progress);
+}
+
+fn measurements_from(
+    rollout: &Rollout,
+    measured: &[CompletedQuery],
+    evaluators: &[Box<dyn Evaluator>],
+    observation: &Observation<'_>,
+) -> Vec<Measurement> {
+    let policy = &rollout.run.started.policy.analysis;
+    let expected = expected(rollout, observation);
+    let server = server(&rollout.run);
+    let look = |evaluator: &dyn Evaluator| {
+        let name = evaluator.name();
+        let of = |baseline: bool| {
+            measured.iter().find(|one| one.query.evaluator == name && one.query.is_baseline == baseline)
+        };
+        let now = of(false)?;
+        // A failed baseline query is an error, because judging without the baseline would change the comparison.
+        let failed = [Some(now), of(true)].into_iter().flatten().find_map(|one| one.response.as_ref().err());
+        let look = match (&now.response, failed) {
+            (Ok(answer), None) => {
+                let baseline = of(true).and_then(|one| Some((one.query.at, one.response.as_ref().ok()?)));
+                let answers = EvaluatorResults { current: answer, baseline };
+                Measurement::new(policy, evaluator, &now.query, &expected, answers, &server)
+            }
+            (Err(failed), _) | (Ok(_), Some(failed)) => {
+                Measurement::error(policy, evaluator, &now.query, failed.message.clone(), failed.is_permanent)
+            }
+        };
+        Some(look)
+    };
+    evaluators.iter().filter_map(|evaluator| look(&**evaluator)).collect()
+}
+
+fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut PendingOutput) -> AnalysisStep {
+    match decision {
+        AnalysisDecision::Pass { skipped } => {
+            let unused =
+                |evaluator| warning(format!("{evaluator} does not apply to any pod of this step and was skipped"));
+            out.events.extend(skipped.into_iter().map(unused));
+            AnalysisStep::Pass
+        }
+        AnalysisDecision::Fail { evaluator } => AnalysisStep::Fail(failure(progress, evaluator)),
+        AnalysisDecision::Inconclusive { evaluator, why, action } => match action {
+            OnInconclusive::Continue => {
+                out.events.push(warning(format!("{evaluator} was inconclusive ({why}); --on-inconclusive=continue")));
+                AnalysisStep::Pass
+            }
+            OnInconclusive::Rollback => AnalysisStep::Fail(Cause::Inconclusive { evaluator, message: why }),
+            OnInconclusive::Hold => AnalysisStep::Hold(StopReason::Inconclusive { evaluator, message: why }),
+        },
+    }
+}
+
+fn failure(progress: &AnalysisProgress, evaluator: String) -> Cause {
+    let measurement = progress.state.measurements.iter().rev().find(|measurement| measurement.evaluator == evaluator);
+    let seen = progress.state.progress.get(&evaluator).map(|progress| progress.failed.clone()).unwrap_or_default();
+    let message = measurement.map(failure_message).unwrap_or_default();
+    let query = measurement.map(|measurement| measurement.query.clone()).unwrap_or_default();
+    Cause::Analysis { evaluator, message, query, seen }
+}
+
+fn next(
+    rollout: &Rollout,
+    state: &AnalysisState,
+    policy: &AnalysisPolicy,
+    evaluators: &[Box<dyn Evaluator>],
+    observation: &Observation<'_>,
+) -> state::AnalysisAction {
+    let server = server(&rollout.run);
+    let targeted = targeted(&rollout.run);
+    let pods = selected_pods(rollout).filter_map(|(uid, pod)| {
+        let view = observation.pods.get(uid)?;
+        let at_target = at_target_since(rollout, uid, pod, observation);
+        Some((view.name.clone(), gate::settled_since(view, &targeted, at_target)))
+    });
+    let gate = SettleGate::new(pods, gate::settle_time(policy, &server));
+    state.next(policy, evaluators, &server, &gate, observation.now)
+}
+
+/// The run's selected pods that still exist.
+fn selected_pods(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
+    rollout
+        .pods
+        .iter()
+        .filter(|(_, pod)| matches!(pod.disposition, Some(PodDisposition::Selected { .. })) && !pod.is_gone())
+}
+
+/// Since when the pod has been at target. An earlier recorded time counts if the pod's generation has not changed.
+fn at_target_since(
+    rollout: &Rollout,
+    uid: &PodUid,
+    pod: &TrackedRunPod,
+    observation: &Observation<'_>,
+) -> Option<Timestamp> {
+    let PodProgress::AtTarget { .. } = pod.progress else { return None };
+    let (seen, generation) = (observation.wall_time(pod.since), observation.pods.get(uid)?.generation);
+    let recorded = rollout.run.pods.get(uid)?.settled.filter(|(_, known)| *known == generation);
+    Some(recorded.map_or(seen, |(at, _)| at.min(seen)))
+}
+
+fn targeted(run: &Run) -> BTreeSet<Box<str>> {
+    run.started.target.keys().map(|name| name.as_str().into()).collect()
+}
+
+fn server(run: &Run) -> ServerTiming {
+    run.started.metrics.unwrap_or(ServerTiming { interval: Duration::ZERO, skew: Duration::ZERO })
+}
+
+fn expected(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPods {
+    let resize_restarts = selected_pods(rollout).filter_map(|(uid, _)| {
+        let (intent, view) = (rollout.run.pods.get(uid)?, observation.pods.get(uid)?);
+        Some((uid, intent, expected_restarts(&rollout.run, intent, view)))
+    });
+    let resize_restarts = resize_restarts.collect::<Vec<_>>();
+    let canary = resize_restarts.iter().map(|(uid, intent, resize_restarts)| {
+        (*uid, CanaryPod { name: &intent.name, restarts_before: &intent.restarts, resize_restarts })
+    });
+    let canary = canary.collect::<BTreeMap<_, _>>();
+    let control = match rollout.run.started.policy.analysis.control {
+        // Pods resized by a superseded run are not in the control group.
+        ControlMode::Auto => {
+            let free = rollout
+                .pods
+                .iter()
+                .filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.disposition.is_none());
+            free.map(|(uid, _)| uid).collect::<BTreeSet<_>>()
+        }
+        ControlMode::None => BTreeSet::new(),
+    };
+    ExpectedPods::new(&rollout.workload, &targeted(&rollout.run), &canary, &control, observation.pods)
+}
+
+fn selector<'a>(
+    workload: &'a crate::core::model::workload::WorkloadRef,
+    policy: &'a AnalysisPolicy,
+) -> SeriesSelector<'a> {
+    SeriesSelector { scope: SelectorScope::Workload(workload), source: &policy.prometheus, lookback: policy.lookback }
+}
+
+/// The failure message: the failing pods with their values and cutoffs.
+fn failure_message(measurement: &Measurement) -> String {
+    let failing = measurement.pods.iter().filter(|pod| pod.fails == Fails::Yes).collect::<Vec<_>>();
+    let mut out = format!("{} of {} pods failed", measurement.canary.failing, measurement.canary.pods);
+    for (i, pod) in failing.iter().take(MAX_PODS).enumerate() {
+        let _ = write!(out, "{} {} {}", if i == 0 { ":" } else { "," }, pod.sample.name, pod.sample.state);
+        if let Some(line) = pod.cutoff {
+            let _ = write!(out, " (cutoff {line:.2})");
+        }
+    }
+    if failing.len() > MAX_PODS {
+        out.push_str(", …");
+    }
+    if let Some(mean) = measurement.control.mean {
+        let _ = write!(out, "; control group {mean:.2}");
+    }
+    out
+}
+
+fn reason(why: AnalysisWait) -> WaitReason {
+    match why {
+        AnalysisWait::Gate { pod } => WaitReason::Settling { pod: pod.unwrap_or_default() },
+        AnalysisWait::Confirmation { evaluator } => WaitReason::SecondMeasurement { evaluator },
+        AnalysisWait::Remeasure { evaluator, why } => WaitReason::RepeatMeasurement { evaluator, message: why },
+        AnalysisWait::Retry { errors, message } => WaitReason::MetricsRetry { errors, message },
+    }
+}

@@ -1,0 +1,183 @@
+//! Derivation of a run's current wait from its stage and pod states. For reporting only: it enforces no deadline.
+
+use jiff::Timestamp;
+
+use super::analysis;
+use super::pods::evictions;
+use super::pods::patches::PatchBlockers;
+use super::pods::state::{PodGoal, PodProgress, SERVER_REQUEST_TIMEOUT, TrackedRunPod};
+use super::reconciler::{ProcessState, Rollout};
+use super::types::event::PodState;
+use super::types::observation::{DisruptionBudget, Observation};
+use super::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::adopt::AdoptionState;
+use crate::core::journal::Stage;
+use crate::core::time::after;
+
+pub(super) fn current_wait(
+    rollout: &Rollout,
+    observation: &Observation<'_>,
+    blockers: &PatchBlockers,
+) -> Option<WaitingOn> {
+    let policy = &rollout.run.started.policy;
+    match (&rollout.process, &observation.outage) {
+        (ProcessState::Finished(_), _) => return None,
+        (_, Some((since, message))) => {
+            let reason = WaitReason::ApiServer { message: message.clone() };
+            return Some(WaitingOn { reason, since: *since, until: None });
+        }
+        (ProcessState::Stopping { since, .. }, None) => {
+            let reason = WaitReason::Responses { pods: rollout.counts.requests_in_flight };
+            return Some(WaitingOn { reason, since: observation.wall_time(*since), until: None });
+        }
+        (ProcessState::Running | ProcessState::AwaitingPersistence, None) => {}
+    }
+    if let Some(waiting) = rollout.startup_wait(observation) {
+        return Some(waiting);
+    }
+    if let Some(since) = rollout.no_pods_since
+        && !rollout.run.is_rolling_back()
+    {
+        let until = Some(observation.wall_time(since + policy.resize_timeout));
+        return Some(WaitingOn { reason: WaitReason::NoPods, since: observation.wall_time(since), until });
+    }
+    let slowest = || most_urgent_wait(rollout, observation, blockers);
+    match &rollout.run.stage {
+        Stage::Pausing { since, .. } => {
+            // Disconnected time does not count.
+            let end = if rollout.stage_start.0 == *since {
+                observation.wall_time(rollout.stage_start.1 + policy.pause)
+            } else {
+                after(*since, policy.pause)
+            };
+            let pause = || Some(WaitingOn { reason: WaitReason::Pause, since: *since, until: Some(end) });
+            // An expired pause lasts until every pod of the step is ready again.
+            let over = end <= observation.now;
+            over.then(slowest).flatten().or_else(pause)
+        }
+        Stage::Analyzing { since, .. } => slowest().or_else(|| analysis::waiting(rollout, *since, observation)),
+        // The template has the values, and pods created during the hold are being resized.
+        Stage::Persisting { since } if rollout.adopting.adopted_at.is_some() => {
+            slowest().or(Some(WaitingOn { reason: WaitReason::Template, since: *since, until: None }))
+        }
+        Stage::Persisting { since } if rollout.run.adoption.is_some() => Some(template_wait(rollout, *since)),
+        Stage::Persisting { since } => Some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None }),
+        Stage::RollingBack { since, .. } => {
+            let restores = || {
+                let reason = WaitReason::Persistence;
+                rollout.removed_policy.as_ref().filter(|displaced| displaced.is_due()).map(|_| WaitingOn {
+                    reason,
+                    since: *since,
+                    until: None,
+                })
+            };
+            let pods = slowest().or_else(|| lost_patch_wait(rollout, observation));
+            pods.or_else(|| eviction_wait(rollout, observation)).or_else(restores)
+        }
+        Stage::Stepping { .. } => {
+            slowest().or_else(|| eviction_wait(rollout, observation)).or_else(|| new_pod_wait(rollout, observation))
+        }
+        Stage::Ended { .. } => None,
+    }
+}
+
+fn template_wait(rollout: &Rollout, since: Timestamp) -> WaitingOn {
+    match &rollout.run.adoption {
+        Some(AdoptionState::InProgress(adoption)) if adoption.manifest_deadline.is_some() && !adoption.is_undo => {
+            WaitingOn { reason: WaitReason::Deploy, since, until: adoption.manifest_deadline }
+        }
+        _ => WaitingOn { reason: WaitReason::Template, since, until: None },
+    }
+}
+
+/// The wait of the most urgent pod.
+fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: &PatchBlockers) -> Option<WaitingOn> {
+    let (_, since, uid) = rollout.counts.most_urgent.as_ref()?;
+    let (pod, name) = (rollout.pods.get(uid)?, rollout.run.pods.get(uid)?.name.clone());
+    let pods = rollout.counts.awaited;
+    let policy = &rollout.run.started.policy;
+    let (state, message) = pod.state_and_message()?;
+    let is_blocked = blockers.by_unavailable || blockers.by_budget && observation.budget != DisruptionBudget::Unknown;
+    let until = pod.deadline.map(|until| observation.wall_time(until));
+    let restores = pod.goal != PodGoal::Target;
+    let reason = if state == PodState::Chosen && is_blocked {
+        let budget =
+            if let DisruptionBudget::Limited { name, .. } = &observation.budget { Some(name.clone()) } else { None };
+        let unavailable = WaitReason::Unavailable { max_unavailable: policy.max_unavailable };
+        budget.filter(|_| blockers.by_budget).map_or(unavailable, |name| WaitReason::Budget { name })
+    } else if state == PodState::Deferred {
+        WaitReason::Deferred { pods: rollout.counts.deferred, pod: name, message }
+    } else if let PodProgress::AtTarget { ready_since: Some(_), .. } = pod.progress {
+        WaitReason::StayingReady { pods, min_ready: policy.min_ready }
+    } else if state == PodState::Applied {
+        WaitReason::Readiness { pods, pod: name }
+    } else if restores {
+        WaitReason::Restoring { pods, pod: name, state: state_label(state), message }
+    } else {
+        WaitReason::Resizing { pods: rollout.counts.resizing.max(1), pod: name, state: state_label(state), message }
+    };
+    Some(WaitingOn {
+        reason,
+        since: observation.wall_time(*since),
+        until: until.filter(|_| !is_blocked || state != PodState::Chosen),
+    })
+}
+
+/// The wait for patches with lost responses, which the API server may still apply.
+fn lost_patch_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
+    let lands = rollout.pods.values().filter_map(|pod| pod.lost_patch_until);
+    let reason = WaitReason::Responses { pods: lands.clone().count() };
+    let last = lands.max()?;
+    Some(WaitingOn {
+        reason,
+        since: observation.wall_time(last.before(SERVER_REQUEST_TIMEOUT)),
+        until: Some(observation.wall_time(last)),
+    })
+}
+
+/// The wait for evictions and replacement pods.
+fn eviction_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
+    let waited = evictions::awaited_eviction(&rollout.run, &rollout.pods, observation)?;
+    let pod = rollout.run.pods.get(waited.uid)?.name.clone();
+    let reason = match waited.pending {
+        0 => WaitReason::EvictedReplacement { pod },
+        pods => WaitReason::Evicting { pods, pod },
+    };
+    let until = Some(observation.wall_time(waited.since + rollout.run.started.policy.deferred_timeout));
+    Some(WaitingOn { reason, since: observation.wall_time(waited.since), until })
+}
+
+/// The wait for pods that were created during the run and are still starting.
+fn new_pod_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
+    let starting = rollout.pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Ineligible { temporary: true });
+    let (uid, pod): (_, &TrackedRunPod) = starting.max_by_key(|(_, pod)| pod.since)?;
+    let until = Some(observation.wall_time(pod.since + rollout.run.started.policy.resize_timeout));
+    let view = observation.pods.get(uid)?;
+    let (pods, name) = (rollout.counts.temporarily_ineligible, view.name.clone());
+    let reason = if view.is_ready() && view.containers.values().any(|container| container.is_boosted) {
+        WaitReason::Boosted { pods, pod: name }
+    } else {
+        WaitReason::Readiness { pods, pod: name }
+    };
+    Some(WaitingOn { reason, since: observation.wall_time(pod.since), until })
+}
+
+const fn state_label(state: PodState) -> &'static str {
+    match state {
+        PodState::Chosen => "not patched yet",
+        PodState::Pending => "Pending",
+        PodState::InProgress => "InProgress",
+        PodState::Deferred => "Deferred",
+        PodState::Infeasible => "Infeasible",
+        PodState::Failed => "Failed",
+        PodState::Applied => "Applied",
+        PodState::Ready => "Ready",
+        PodState::Diverged => "Diverged",
+        PodState::Gone => "Gone",
+        PodState::Foreign => "Foreign",
+        PodState::Skipped => "Skipped",
+        PodState::Unhealthy => "Unhealthy",
+        PodState::Restored => "Restored",
+        PodState::NotRestored => "NotRestored",
+    }
+}

@@ -1,0 +1,163 @@
+//! Pod health checks after a resize, from pod status only: unexplained restarts, crash loops and OOM kills.
+
+pub mod readiness;
+pub mod recheck;
+pub mod recovery;
+pub mod reverts;
+pub mod stability;
+
+use std::collections::BTreeMap;
+
+use crate::core::model::pod::{ContainerRole, ContainerState, ContainerTermination, ContainerView, PodView};
+
+/// An unhealthy container.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Unhealthy {
+    pub container: String,
+    pub message: String,
+}
+
+/// Non-zero restart counts by container.
+pub type Restarts = BTreeMap<Box<str>, u32>;
+
+/// The pod's current restart counts. A stopped container counts one more, since it will restart regardless of the
+/// resize.
+pub fn restarts(view: &PodView) -> Restarts {
+    let count = |container: &ContainerView| {
+        let is_down =
+            !matches!(container.state, ContainerState::Running { .. }) && container.role != ContainerRole::Init;
+        container.restart_count + u32::from(is_down)
+    };
+    let counts = view.containers.iter().map(|(name, container)| ((**name).into(), count(container)));
+    counts.filter(|(_, count)| *count > 0).collect()
+}
+
+/// Whether the container's most recent termination was an OOM kill.
+pub fn was_last_oom_killed(container: &ContainerView) -> bool {
+    container.last_termination().is_some_and(ContainerTermination::is_oom_kill)
+}
+
+/// Whether the container is unavailable because of repeated OOM kills.
+pub fn is_oom_looping(container: &ContainerView) -> bool {
+    let is_looping = match &container.state {
+        ContainerState::Waiting { reason } => &**reason == "CrashLoopBackOff",
+        // Without an earlier restart, the restart policy may be `Never`.
+        ContainerState::Terminated(_) => container.restart_count > 0,
+        ContainerState::Running { ready, .. } => !ready && container.restart_count > 1,
+        ContainerState::Unknown => false,
+    };
+    is_looping && was_last_oom_killed(container)
+}
+
+/// Waiting reasons that do not resolve by themselves.
+const FATAL_WAITING_REASONS: [&str; 4] =
+    ["CrashLoopBackOff", "RunContainerError", "CreateContainerError", "CreateContainerConfigError"];
+
+/// Compares a pod with its restart counts before the run. `expected` has the restarts that `resizePolicy` explains.
+/// Exit code 137 alone is no evidence: a container that ignores SIGTERM also exits with it when the kubelet restarts it
+/// for a resize.
+pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
+    for (name, container) in &view.containers {
+        let had = before.get(&**name).copied().unwrap_or(0);
+        let allowed = expected.get(&**name).copied().unwrap_or(0);
+        let more = container.restart_count.saturating_sub(had);
+        let bad = |message: String| Some(Unhealthy { container: name.to_string(), message });
+        let ended = match &container.state {
+            // It was already stopped before the resize and has not started since.
+            _ if container.restart_count < had => None,
+            ContainerState::Terminated(end) => Some(end),
+            ContainerState::Waiting { reason } if &**reason == "CrashLoopBackOff" => {
+                container.previous_termination.as_ref()
+            }
+            ContainerState::Running { .. } | ContainerState::Waiting { .. } | ContainerState::Unknown => {
+                container.previous_termination.as_ref().filter(|_| more > 0)
+            }
+        };
+        if ended.is_some_and(|end| &*end.reason == "OOMKilled") {
+            return bad("was killed because it ran out of memory (OOMKilled)".to_owned());
+        }
+        if more > allowed {
+            return bad(format!(
+                "restarted {}, {} expected{}",
+                times(more),
+                if allowed == 0 { "none".to_owned() } else { allowed.to_string() },
+                ended.map(termination_suffix).unwrap_or_default()
+            ));
+        }
+        if let ContainerState::Waiting { reason } = &container.state
+            && FATAL_WAITING_REASONS.contains(&&**reason)
+            && container.restart_count >= had
+        {
+            return bad(format!("does not start: {reason}"));
+        }
+    }
+    None
+}
+
+fn times(n: u32) -> String {
+    if n == 1 { "once".to_owned() } else { format!("{n} times") }
+}
+
+fn termination_suffix(end: &ContainerTermination) -> String {
+    let reason = if end.reason.is_empty() { "no reason given" } else { &*end.reason };
+    format!(" (last termination: {reason}, exit code {})", end.exit_code)
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::pod;
+
+    fn seen(change: impl Fn(&mut crate::core::model::pod::ContainerView)) -> PodView {
+        let mut view = pod(&[("app", "requests.cpu=100m")]);
+        change(view.containers.get_mut("app").unwrap());
+        view
+    }
+
+    fn end(reason: &str, exit_code: i32) -> ContainerTermination {
+        ContainerTermination { reason: reason.into(), exit_code, finished_at: None }
+    }
+
+    fn counts(n: u32) -> Restarts {
+        Restarts::from([("app".into(), n)])
+    }
+
+    #[rstest]
+    #[case(0, 0, None)]
+    #[case(2, 0, None)]
+    #[case(3, 1, None)]
+    #[case(3, 0, Some("restarted once, none expected (last termination: Error, exit code 1)"))]
+    #[case(5, 1, Some("restarted 3 times, 1 expected (last termination: Error, exit code 1)"))]
+    fn restarts_beyond_the_expected(#[case] is: u32, #[case] expected: u32, #[case] want: Option<&str>) {
+        let view = seen(|c| (c.restart_count, c.previous_termination) = (is, Some(end("Error", 1))));
+        let found = check_pod(&view, &counts(2.min(is)), &counts(expected));
+        assert_eq!(found.map(|unhealthy| unhealthy.message).as_deref(), want);
+    }
+
+    #[test]
+    fn out_of_memory_counts_even_when_a_restart_is_expected() {
+        let view = seen(|c| (c.restart_count, c.previous_termination) = (1, Some(end("OOMKilled", 137))));
+        let found = check_pod(&view, &Restarts::new(), &counts(1)).unwrap();
+        assert!(found.message.contains("OOMKilled"));
+    }
+
+    #[test]
+    fn exit_code_137_alone_is_no_evidence() {
+        let view = seen(|c| (c.restart_count, c.previous_termination) = (1, Some(end("Error", 137))));
+        assert_eq!(check_pod(&view, &Restarts::new(), &counts(1)), None);
+    }
+
+    #[test]
+    fn an_earlier_oom_kill_is_ignored() {
+        let view = seen(|c| (c.restart_count, c.previous_termination) = (4, Some(end("OOMKilled", 137))));
+        assert_eq!(check_pod(&view, &counts(4), &Restarts::new()), None);
+    }
+
+    #[test]
+    fn a_crash_loop_is_unhealthy() {
+        let view = seen(|c| c.state = ContainerState::Waiting { reason: "CrashLoopBackOff".into() });
+        assert_eq!(check_pod(&view, &Restarts::new(), &counts(1)).unwrap().message, "does not start: CrashLoopBackOff");
+    }
+}

@@ -1,0 +1,40 @@
+//! Readiness flapping: a resized pod that keeps losing readiness while pods at the old values do not.
+
+use crate::core::model::pod::{ContainerState, PodView};
+use crate::core::rollout::reconciler::Rollout;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::observation::Observation;
+
+/// A single loss of readiness is tolerated; this many are flapping.
+const REPEATED: u8 = 2;
+
+/// Transitions from ready to not ready that this process observed. Not recorded: `resume` starts from zero.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ReadinessLosses {
+    pub before_resize: u8,
+    pub at_target: u8,
+}
+
+/// A running container whose probe fails. A lost node only changes the pod's condition, and is not the change's fault.
+pub(crate) fn unready_container(view: &PodView) -> Option<&str> {
+    let mut containers = view.containers.iter();
+    let found =
+        containers.find(|(_, container)| matches!(container.state, ContainerState::Running { ready: false, .. }));
+    found.map(|(name, _)| &**name)
+}
+
+/// Why the step fails, if a resized pod is flapping.
+pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Option<Cause> {
+    let sum = &rollout.counts;
+    let (losses, uid) = sum.least_stable.as_ref()?;
+    // A shared outage may reach the canary first, so a weak comparison requires one more loss.
+    let is_control_stable = sum.control_losses == 0 && sum.selectable > 0;
+    if sum.control_losses >= REPEATED || *losses < REPEATED + u8::from(!is_control_stable) {
+        return None;
+    }
+    let view = observation.pods.get(uid)?;
+    let container = unready_container(view)?.to_owned();
+    let comparison = if is_control_stable { ", while untouched pods stayed ready" } else { "" };
+    let message = format!("lost readiness {losses} times after the resize{comparison}");
+    Some(Cause::Unhealthy { pod: view.name.clone(), container, message })
+}

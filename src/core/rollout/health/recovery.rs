@@ -1,0 +1,38 @@
+//! Recovery of OOM-killed containers by raising their memory limit. Such a pod is unhealthy before the resize, so its
+//! restarts and its rollback are evaluated differently.
+
+use std::time::Duration;
+
+use crate::core::journal::{RecordedPod, Run};
+use crate::core::model::pod::PodView;
+use crate::core::model::resize;
+use crate::core::rollout::health::Unhealthy;
+use crate::core::rollout::types::cause::Cause;
+
+/// Status lags behind the runtime: an OOM kill reported this soon after the kubelet accepted the resize may have happened
+/// at the old limit. Shorter than the first crash-loop backoff (10 s), so a continuing loop is still detected.
+pub(crate) const STATUS_LAG: Duration = Duration::from_secs(5);
+
+/// Whether the run is recovering a container of this pod.
+pub(crate) fn applies(run: &Run, intent: &RecordedPod, view: &PodView) -> bool {
+    intent.restarts.keys().any(|name| applies_to(run, intent, view, name))
+}
+
+/// The container had terminated before the resize, was last OOM-killed, and gets a higher memory limit.
+fn applies_to(run: &Run, intent: &RecordedPod, view: &PodView, name: &str) -> bool {
+    let change = intent.baseline.get(name).zip(run.started.target.get(name));
+    intent.restarts.contains_key(name)
+        && change.is_some_and(|(from, to)| resize::raises_memory_limit(from, to))
+        && view.containers.get(name).is_some_and(super::was_last_oom_killed)
+}
+
+/// The cause for an unhealthy pod. The revision is not denied if the new limit may never have been in effect.
+pub(crate) fn cause(run: &Run, intent: &RecordedPod, view: &PodView, unhealthy: Unhealthy, server_minor: u32) -> Cause {
+    let Unhealthy { container, message } = unhealthy;
+    if applies_to(run, intent, view, &container) && resize::may_keep_pod_memory_limit(view, server_minor) {
+        let message =
+            format!("pod {}, container {container} was OOM-killed again; {}", view.name, resize::POD_LIMIT_ADVICE);
+        return Cause::Inconclusive { evaluator: "health-check".to_owned(), message };
+    }
+    Cause::Unhealthy { pod: view.name.clone(), container, message }
+}

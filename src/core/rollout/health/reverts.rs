@@ -1,0 +1,34 @@
+//! Detects a controller that reverts the run's resizes, so that the run stops instead of patching one pod after another.
+
+use std::collections::BTreeSet;
+
+use crate::core::rollout::reconciler::Rollout;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::observation::Observation;
+
+/// One revert may be a manual edit, and that pod gets a substitute.
+const TOLERATED: usize = 1;
+
+/// Why the run stops, if its resizes are being reverted.
+pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Option<Cause> {
+    let sum = &rollout.counts;
+    // Once every pod is selected, stopping spares none: a reverted minority is only reported in the result.
+    let is_systematic = sum.reverted > TOLERATED && (sum.beyond_step > 0 || sum.reverted > sum.selected);
+    let has_no_substitute = sum.reverted > 0 && sum.eligible() + sum.temporarily_ineligible == 0;
+    if !is_systematic && !has_no_substitute {
+        return None;
+    }
+    let reverted = rollout.pods.iter().filter(|(_, pod)| pod.is_reverted());
+    let managers = reverted.filter_map(|(uid, _)| observation.pods.get(uid)?.resized_by.as_deref());
+    let managers = managers.collect::<BTreeSet<_>>().into_iter().map(|name| writer(Some(name))).collect::<Vec<_>>();
+    let writers = if managers.is_empty() { writer(None) } else { managers.join(" and ") };
+    let pods = if sum.reverted == 1 { "1 pod".to_owned() } else { format!("{} pods", sum.reverted) };
+    let message =
+        format!("{writers} reverted the resize of {pods}: exclude this workload from that controller, then retry");
+    Some(Cause::NoPodsLeft { message })
+}
+
+/// Names the client that resized a pod, as the subject of a sentence.
+pub(crate) fn writer(manager: Option<&str>) -> String {
+    manager.map_or_else(|| "another client".to_owned(), |name| format!("field manager {name:?}"))
+}

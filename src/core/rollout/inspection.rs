@@ -1,0 +1,326 @@
+//! Read-only inspection of a recorded run, for `status`: one pod reconcile without stage transitions.
+//!
+//! It reuses the state machine, so `status` and the running process report the same states. All effects are discarded.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+
+use super::current_wait::current_wait;
+use super::pods::counts::PodCounts;
+use super::pods::patches;
+use super::pods::pod_reconciler::{PodReconciler, reconcile_pod as look_at};
+use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
+use super::reconciler::Rollout;
+use super::result::{pod_result, result};
+use super::types::event::{PodEvent, PodState};
+use super::types::observation::Observation;
+use super::types::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
+use super::types::wait_reason::WaitingOn;
+use crate::core::journal::{PodDisposition, Record, RecordedPod, Run, Stage, StepRecord};
+use crate::core::model::pod::PodUid;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::time::{ConnectedInstant, elapsed};
+
+/// A snapshot of a run and its pods.
+#[derive(Clone, PartialEq, Debug)]
+pub struct RunInspection {
+    /// Every pod that the run has selected.
+    pub pods: BTreeMap<PodUid, PodEvent>,
+    /// When each pod entered its state, as far as the record shows.
+    pub since: BTreeMap<PodUid, Timestamp>,
+    /// Since when each pod has been observed at target and ready. Not recorded, so pass it to the next call.
+    pub ready_since: BTreeMap<PodUid, Timestamp>,
+    /// The run's current wait; `None` if there is none or the run has ended.
+    pub waiting: Option<WaitingOn>,
+    /// The result, once the run has ended.
+    pub result: Option<RunResult>,
+}
+
+/// Inspects a run of this record. `ready_since` comes from the previous call for the same run.
+pub fn inspect_run(
+    workload: WorkloadRef,
+    run: &Run,
+    record: &Record,
+    server_minor: u32,
+    observation: &Observation<'_>,
+    ready_since: &BTreeMap<PodUid, Timestamp>,
+) -> RunInspection {
+    let (outcome, unrestored) = if let Stage::Ended { outcome, at, not_restored } = &run.stage {
+        (Some((outcome.clone(), *at)), not_restored.clone())
+    } else {
+        (None, Vec::new())
+    };
+    let mut run = run.clone();
+    if let Some((outcome, _)) = &outcome {
+        run.stage = stage_before(outcome, &run);
+    }
+    let mut rollout = Rollout::new(workload, run, server_minor).with_history(record);
+    let reconciler = PodReconciler {
+        run: &rollout.run,
+        workload: observation.workload,
+        now: observation.connected_now,
+        server_minor,
+    };
+    let uids = rollout.run.pods.keys().chain(observation.pods.keys()).collect::<BTreeSet<_>>();
+    let is_aborted = matches!(outcome, Some((RunOutcome::Aborted { .. }, _)));
+    let look = |uid: &PodUid| {
+        let known = known_readiness(&rollout.run, uid, ready_since.get(uid), observation);
+        let mut pod = look_at(reconciler, uid, observation.pods.get(uid), known.as_ref())?;
+        let intent = rollout.run.pods.get(uid);
+        if matches!(pod.progress, PodProgress::NeedsPatch { .. })
+            && intent.is_some_and(|intent| unrestored.contains(&intent.name))
+        {
+            pod.progress = PodProgress::NotRestored("it could not be restored".into());
+        }
+        if is_aborted && intent.is_some_and(|intent| intent.disposition != PodDisposition::Foreign) {
+            if pod.observed.spec == SpecMatches::Baseline && matches!(pod.progress, PodProgress::Foreign(_)) {
+                // The abort reverted it, not another client.
+                pod.progress = PodProgress::NeedsPatch { tries: 0, retry_at: None };
+            }
+            pod.freeze();
+        }
+        Some((uid.clone(), with_recorded_times(&rollout.run, uid, pod, observation)))
+    };
+    rollout.pods = uids.into_iter().filter_map(look).collect();
+    rollout.counts = PodCounts::of(&rollout.pods, &rollout.run);
+    let held = patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, observation).blockers;
+    let waiting = if outcome.is_none() { current_wait(&rollout, observation, &held) } else { None };
+    let touched = || rollout.run.pods.iter().filter_map(|(uid, intent)| Some((uid, intent, rollout.pods.get(uid)?)));
+    let wall = |mark: ConnectedInstant| observation.wall_time(mark);
+    let since = |intent: &RecordedPod, pod: &TrackedRunPod| {
+        let is_ready = pod.state() == Some(PodState::Ready);
+        // A pod has been ready since its step reached its target.
+        intent.settled.filter(|_| is_ready).map_or(wall(pod.since), |(at, _)| at)
+    };
+    let ready = |pod: &TrackedRunPod| {
+        if let PodProgress::AtTarget { ready_since: ready, .. } = pod.progress { ready.map(wall) } else { None }
+    };
+    let result = outcome
+        .map(|(outcome, at)| as_it_ended(result(&rollout, &Conclusion::Ended(outcome), observation), at, observation));
+    RunInspection {
+        pods: rollout.run.pods.iter().map(|(uid, i)| (uid.clone(), event(&rollout, uid, i, observation))).collect(),
+        since: touched().map(|(uid, intent, pod)| (uid.clone(), since(intent, pod))).collect(),
+        ready_since: touched().filter_map(|(uid, _, pod)| Some((uid.clone(), ready(pod)?))).collect(),
+        waiting,
+        result,
+    }
+}
+
+/// Ignores pod creations and deletions after the run ended.
+fn as_it_ended(mut result: RunResult, at: Timestamp, observation: &Observation<'_>) -> RunResult {
+    let created = |pod: &PodResult| observation.pods.get(&PodUid::new(&pod.uid)).and_then(|view| view.created_at);
+    result.pods.retain(|pod| created(pod).is_none_or(|created| created <= at));
+    if let Conclusion::Ended(RunOutcome::RolledBack { .. }) = &result.conclusion {
+        let gone = result.pods.iter_mut().filter(|pod| pod.state == PodState::Gone);
+        gone.for_each(|pod| pod.state = PodState::Restored);
+    }
+    result
+}
+
+/// The stage whose pod goals match the state that the ended run left.
+fn stage_before(ending: &RunOutcome, run: &Run) -> Stage {
+    if let Some(cause) = ending.cause() {
+        Stage::RollingBack { cause: cause.clone(), since: run.at, is_abort: false }
+    } else {
+        Stage::Persisting { since: run.at }
+    }
+}
+
+/// The pod's known readiness: from the record if its step reached its target, otherwise from the previous call.
+fn known_readiness(
+    run: &Run,
+    uid: &PodUid,
+    ready: Option<&Timestamp>,
+    observation: &Observation<'_>,
+) -> Option<TrackedRunPod> {
+    let intent = run.pods.get(uid)?;
+    let was_at_target = step_of(run, intent).is_some_and(|step| step.at_target.is_some());
+    let since = ready.map(|since| observation.connected_now.before(elapsed(*since, observation.now)));
+    let since = since.or(was_at_target.then_some(observation.connected_now))?;
+    let there =
+        PodProgress::AtTarget { ready_since: Some(since), awaiting_ready_since: (!was_at_target).then_some(since) };
+    Some(TrackedRunPod::new(Some(intent.disposition), PodGoal::Target, there, since))
+}
+
+/// Estimates when the pod entered its state, which is not recorded, from the kubelet's condition or the step's start. A
+/// resumed run counts from the resume, as its process does.
+fn with_recorded_times(
+    run: &Run,
+    uid: &PodUid,
+    mut pod: TrackedRunPod,
+    observation: &Observation<'_>,
+) -> TrackedRunPod {
+    let Some(intent) = run.pods.get(uid) else { return pod };
+    let rollback_start = if let Stage::RollingBack { since, .. } = &run.stage { Some(*since) } else { None };
+    let Some(start) = rollback_start.or_else(|| Some(step_of(run, intent)?.started)) else { return pod };
+    let start = run.resumed.map_or(start, |resumed| resumed.max(start)).min(observation.now);
+    let condition = observation.pods.get(uid).and_then(|view| view.resize_pending.as_ref()?.since);
+    let is_deferred = pod.state() == Some(PodState::Deferred);
+    let passed = elapsed(condition.filter(|_| is_deferred).unwrap_or(start), observation.now);
+    pod.since = observation.connected_now.before(passed);
+    if !matches!(pod.progress, PodProgress::AtTarget { .. }) {
+        // The deadlines were computed from now, so shift them too.
+        pod.deadline = pod.deadline.map(|until| until.before(passed));
+    }
+    pod
+}
+
+fn step_of<'a>(run: &'a Run, intent: &RecordedPod) -> Option<&'a StepRecord> {
+    let PodDisposition::Selected { step } = intent.disposition else { return None };
+    run.steps.iter().find(|record| record.step == step)
+}
+
+fn event(rollout: &Rollout, uid: &PodUid, intent: &RecordedPod, observation: &Observation<'_>) -> PodEvent {
+    let pod = rollout.pods.get(uid);
+    let step = if let PodDisposition::Selected { step } = intent.disposition { step } else { 0 };
+    let PodResult { state, message, .. } = pod_result(rollout, uid, intent);
+    let node = observation.pods.get(uid).and_then(|view| view.node.clone());
+    let restoring = pod.is_some_and(TrackedRunPod::is_restoring);
+    PodEvent { name: intent.name.clone(), node, step, state, message, restoring }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::core::journal::RunStarted;
+    use crate::core::model::pod::{PodView, ResizeCondition};
+    use crate::core::model::policy::Policy;
+    use crate::core::model::workload::WorkloadKind;
+    use crate::core::rollout::types::cause::Cause;
+    use crate::core::rollout::types::observation::ObservedWorkload;
+    use crate::core::rollout::types::wait_reason::WaitReason;
+    use crate::core::testing;
+    use crate::core::time::after;
+
+    const START: Timestamp = Timestamp::UNIX_EPOCH;
+
+    fn run(stage: Stage, at_target: bool) -> Run {
+        let target = testing::containers(&[("app", "requests.cpu=25m")]);
+        let baseline = Arc::new(testing::containers(&[("app", "requests.cpu=20m")]));
+        let started = RunStarted { target, ..testing::run_started() };
+        let intent = RecordedPod {
+            name: "web-0".into(),
+            baseline,
+            restarts: BTreeMap::new(),
+            disposition: PodDisposition::Selected { step: 0 },
+            settled: None,
+        };
+        Run {
+            started,
+            at: START,
+            by: "ana@laptop".into(),
+            takeovers: Vec::new(),
+            pods: BTreeMap::from([(PodUid::new("pod-uid-0"), intent)]),
+            superseded_targets: Vec::new(),
+            stage,
+            steps: vec![StepRecord {
+                step: 0,
+                started: START,
+                pods: 1,
+                at_target: at_target.then_some(START),
+                passed: None,
+                measurements: Vec::new(),
+            }],
+            stopped: None,
+            last_entry_at: START,
+            analysis: None,
+            adoption: None,
+            startup: None,
+            has_trial_pod: false,
+            preempted: Vec::new(),
+            resumed: None,
+        }
+    }
+
+    fn inspect_once(run: &Run, pod: PodView) -> (PodState, Option<WaitingOn>, Option<RunResult>) {
+        let seen = inspect_at(run, pod, 100, &BTreeMap::new());
+        (seen.pods[&PodUid::new("pod-uid-0")].state, seen.waiting, seen.result)
+    }
+
+    fn inspect_at(run: &Run, pod: PodView, second: u64, ready_since: &BTreeMap<PodUid, Timestamp>) -> RunInspection {
+        let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
+        let pods = BTreeMap::from([(pod.uid.clone(), pod)]);
+        let seen = ObservedWorkload::Gone("not looked at".into());
+        let observation = Observation::new(after(START, Duration::from_secs(second)), &pods, &seen);
+        inspect_run(workload, run, &Record::default(), 37, &observation, ready_since)
+    }
+
+    fn pod(cpu: &str) -> PodView {
+        testing::pod(&[("app", &format!("requests.cpu={cpu}"))])
+    }
+
+    fn ended(outcome: RunOutcome) -> Stage {
+        Stage::Ended { outcome, at: START, not_restored: Vec::new() }
+    }
+
+    #[test]
+    fn a_pod_of_a_completed_step_is_ready_and_the_pause_keeps_its_start() {
+        let (state, waiting, result) = inspect_once(&run(Stage::Pausing { step: 0, since: START }, true), pod("25m"));
+        assert_eq!(state, PodState::Ready);
+        // The pause has expired, but inspection makes no transition.
+        let until = Some(after(START, Policy::default().pause));
+        assert_eq!(waiting, Some(WaitingOn { reason: WaitReason::Pause, since: START, until }));
+        assert_eq!(result, None);
+    }
+
+    #[test]
+    fn a_pod_whose_resize_an_abort_cancelled_is_skipped() {
+        let by = "ana@laptop".to_owned();
+        let seen = |cpu| inspect_once(&run(ended(RunOutcome::Aborted { by: by.clone() }), false), pod(cpu)).0;
+        assert_eq!((seen("25m"), seen("20m")), (PodState::Applied, PodState::Skipped));
+    }
+
+    #[test]
+    fn a_pod_that_was_not_restored_is_still_reported() {
+        let outcome = RunOutcome::RollbackIncomplete { cause: Cause::Requested { by: "ana@laptop".into() } };
+        let stage = Stage::Ended { outcome, at: START, not_restored: vec!["web-0".into()] };
+        assert_eq!(inspect_once(&run(stage, true), pod("25m")).0, PodState::NotRestored);
+    }
+
+    #[test]
+    fn a_pod_of_the_current_step_is_ready_after_min_ready() {
+        let (run, uid) = (run(Stage::Stepping { step: 0 }, false), PodUid::new("pod-uid-0"));
+        let first = inspect_at(&run, pod("25m"), 100, &BTreeMap::new());
+        assert_eq!((first.pods[&uid].state, first.since[&uid]), (PodState::Applied, START));
+        let min_ready = Policy::default().min_ready.as_secs();
+        let second = inspect_at(&run, pod("25m"), 100 + min_ready, &first.ready_since);
+        assert_eq!(second.pods[&uid].state, PodState::Ready);
+        let changed = inspect_at(&run, pod("20m"), 101 + min_ready, &second.ready_since);
+        assert_eq!(changed.ready_since, BTreeMap::new());
+    }
+
+    #[test]
+    fn a_deferred_wait_starts_at_the_kubelet_condition() {
+        let mut pod = pod("25m");
+        let deferred_at = after(START, Duration::from_secs(40));
+        pod.resize_pending = Some(ResizeCondition {
+            reason: "Deferred".into(),
+            message: "no room".into(),
+            observed_generation: Some(1),
+            since: Some(deferred_at),
+        });
+        let (state, waiting, _) = inspect_once(&run(Stage::Stepping { step: 0 }, false), pod);
+        assert_eq!(state, PodState::Deferred);
+        let waiting = waiting.unwrap();
+        assert_eq!(
+            (waiting.since, waiting.until),
+            (deferred_at, Some(after(deferred_at, Policy::default().deferred_timeout)))
+        );
+    }
+
+    #[test]
+    fn an_ended_run_is_compared_with_the_values_it_left() {
+        let undone = ended(RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
+        let (state, waiting, result) = inspect_once(&run(undone, true), pod("20m"));
+        assert_eq!((state, waiting), (PodState::Restored, None));
+        assert_eq!(result.unwrap().pods[0].state, PodState::Restored);
+        let (state, ..) = inspect_once(&run(ended(RunOutcome::ValidatedWithoutPersistence), true), pod("25m"));
+        assert_eq!(state, PodState::Ready);
+        let (state, ..) = inspect_once(&run(ended(RunOutcome::ValidatedWithoutPersistence), true), pod("99m"));
+        assert_eq!(state, PodState::Foreign);
+    }
+}

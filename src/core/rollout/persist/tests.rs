@@ -1,0 +1,121 @@
+//! The persistence phase: requested once, and ended by the result.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+
+use super::*;
+use crate::core::journal::{Append, CompactedHistory, Generations, Record, RunStarted, SCHEMA, SelectedPod};
+use crate::core::model::pod::PodUid;
+use crate::core::model::policy::Policy;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::persist::Persist;
+use crate::core::rollout::types::effect::Effect;
+use crate::core::rollout::types::event::Level;
+use crate::core::rollout::types::observation::Command;
+use crate::core::rollout::types::observation::ObservedWorkload;
+use crate::core::rollout::types::outcome::Conclusion;
+use crate::core::rollout::{ReconcileOutput, reconcile};
+use crate::core::testing::{containers, pod, run_started, workload};
+
+fn web() -> WorkloadRef {
+    WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() }
+}
+
+/// A run whose last step has passed.
+fn validated_run(persist: Persist) -> Rollout {
+    let started = RunStarted {
+        target: containers(&[("app", "requests.cpu=25m")]),
+        policy: Policy { steps: "100%".parse().unwrap(), persist, ..Policy::default() },
+        ..run_started()
+    };
+    let taken =
+        SelectedPod { uid: PodUid::new("pod-uid-0"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
+    let baselines = vec![containers(&[("app", "requests.cpu=20m,requests.memory=64Mi")])];
+    let entries = vec![
+        Entry::RunStarted(Box::new(started)),
+        Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![taken] },
+        Entry::AtTarget { step: 0, pods: 1, generations: Generations::default() },
+        Entry::Passed { step: 0 },
+    ];
+    let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries };
+    Rollout::new(web(), Record::replay(CompactedHistory::default(), [append]).unwrap().run.unwrap(), 37)
+}
+
+fn reconcile_once(
+    rollout: Rollout,
+    persist_outcome: Option<PersistOutcome>,
+    command: Option<Command>,
+) -> ReconcileOutput {
+    let pod = pod(&[("app", "requests.cpu=25m,requests.memory=64Mi")]);
+    let pods = BTreeMap::from([(pod.uid.clone(), pod)]);
+    let workload = WorkloadView { reference: web(), ..workload("requests.cpu=20m") };
+    let workload = ObservedWorkload::Present(Box::new(workload));
+    let observation =
+        Observation { persist_outcome, command, ..Observation::new(Timestamp::UNIX_EPOCH, &pods, &workload) };
+    reconcile(rollout, &observation)
+}
+
+fn written(step: &ReconcileOutput) -> Vec<&'static str> {
+    let entries = step.effects.iter().filter_map(|effect| match effect {
+        Effect::Record(entries) => Some(entries),
+        Effect::Resize(_)
+        | Effect::ReadBudgets
+        | Effect::Evict(_)
+        | Effect::QueryMetrics(_)
+        | Effect::Persist(_)
+        | Effect::Adopt(_)
+        | Effect::StopAwaitingDeploy
+        | Effect::Startup(_) => None,
+    });
+    entries.flatten().map(Entry::name).collect()
+}
+
+#[test]
+fn without_persist_the_run_ends() {
+    let step = reconcile_once(validated_run(Persist::None), None, None);
+    assert_eq!(
+        (written(&step), step.conclusion),
+        (vec!["ended"], Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)))
+    );
+}
+
+#[test]
+fn persistence_is_recorded_first_and_requested_once() {
+    let first = reconcile_once(validated_run(Persist::Pods), None, None);
+    assert_eq!((written(&first), &first.conclusion), (vec!["persisting"], &None));
+    let [Effect::Record(_), Effect::Persist(order)] = first.effects.as_slice() else { panic!("{:?}", first.effects) };
+    assert_eq!((order.revision.as_str(), order.by.as_str(), order.mode), ("aaaaaaaaaa", "ana@laptop", Persist::Pods));
+    assert_eq!(order.validated, containers(&[("app", "requests.cpu=25m,requests.memory=64Mi")]));
+    assert_eq!(order.owners, BTreeSet::from(["rs-uid".to_owned()]));
+    let second = reconcile_once(first.rollout, None, None);
+    assert_eq!(second.effects, []);
+    let last = reconcile_once(second.rollout, Some(PersistOutcome::Pending), None);
+    assert_eq!(
+        (written(&last), last.conclusion),
+        (vec!["ended"], Some(Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence)))
+    );
+}
+
+#[test]
+fn a_persistence_failure_leaves_the_run_validated() {
+    let ordered = reconcile_once(validated_run(Persist::AdmissionOnNextPodTemplateChange), None, None);
+    let failed = PersistOutcome::Failed { message: "no".into(), leftovers: false };
+    let step = reconcile_once(ordered.rollout, Some(failed), None);
+    assert_eq!(written(&step), ["ended", "persistenceCleared"]);
+    let Some(Event::Result(result)) = step.events.last() else { panic!("{:?}", step.events) };
+    assert_eq!(
+        (result.exit_code, &result.conclusion),
+        (8, &Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence))
+    );
+    assert!(matches!(&step.events[0], Event::Notice { level: Level::Warning, message } if message.ends_with(": no")));
+}
+
+#[test]
+fn an_interrupted_request_is_repeated_on_resume() {
+    let ordered = reconcile_once(validated_run(Persist::Pods), None, None);
+    let stopped = reconcile_once(ordered.rollout, None, Some(Command::Interrupt { signal: 2 }));
+    assert_eq!(written(&stopped), ["stopped"]);
+    let resumed = reconcile_once(Rollout::new(web(), stopped.rollout.run, 37), None, None);
+    assert!(matches!(resumed.effects.as_slice(), [Effect::Persist(_)]), "{:?}", resumed.effects);
+}

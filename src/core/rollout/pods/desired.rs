@@ -1,0 +1,123 @@
+//! Desired container resources, the patch that reaches them, and detection of changes by other clients.
+
+use std::sync::Arc;
+
+use super::state::PodGoal;
+use crate::core::journal::{RecordedPod, Run};
+use crate::core::model::pod::PodView;
+use crate::core::model::resize;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::rollout::health::Restarts;
+use crate::core::rollout::health::reverts::writer;
+
+/// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
+/// resize is pending, a known applied value is enough.
+pub(crate) fn check_not_foreign(run: &Run, intent: &RecordedPod, view: &PodView) -> Result<(), String> {
+    for (name, baseline) in &*intent.baseline {
+        let Some(container) = view.containers.get(name.as_str()) else {
+            return Err(format!("container {name} is not in the pod"));
+        };
+        let given = resize::applied_resources(container).without_empty_limits();
+        for key in ResourceKey::ALL {
+            let is = container.desired.without_empty_limits().get(key);
+            let known = |is| is_known(run, (name, baseline), key, is);
+            if !(known(is) || view.resize_pending.is_some() && known(given.get(key))) {
+                let shown = is.map_or_else(|| "absent".to_owned(), |value| key.exact(value));
+                return Err(format!("{} set container {name} {key} to {shown}", writer(view.resized_by.as_deref())));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether the value is the baseline or the target of this or a superseded run.
+fn is_known(run: &Run, (name, baseline): (&String, &Resources), key: ResourceKey, is: Option<u64>) -> bool {
+    let mut targets =
+        std::iter::once(&run.started.target).chain(&run.superseded_targets).filter_map(|target| target.get(name));
+    is == baseline.get(key) || is.is_some() && targets.any(|block| block.get(key) == is || adds_request(block, key, is))
+}
+
+/// The API server defaults a missing request to the limit.
+fn adds_request(block: &Resources, key: ResourceKey, is: Option<u64>) -> bool {
+    match key {
+        ResourceKey::RequestsCpu => block.get(ResourceKey::LimitsCpu) == is,
+        ResourceKey::RequestsMemory => block.get(ResourceKey::LimitsMemory) == is,
+        ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => false,
+    }
+}
+
+/// The desired resources of the touched containers. A key that this run added cannot be removed in place and is kept.
+pub(crate) fn desired_resources(run: &Run, intent: &RecordedPod, view: &PodView, goal: &PodGoal) -> ContainerResources {
+    let one = |(name, baseline): (&String, &Resources)| {
+        let container = view.containers.get(name.as_str());
+        let now = container.map(|c| c.desired).unwrap_or_default();
+        let target = || run.started.target.get(name).copied().unwrap_or_default();
+        let block = match goal {
+            PodGoal::Unchanged => now,
+            PodGoal::Target => now.overlaid(baseline).overlaid(&target()),
+            PodGoal::Baseline => now.overlaid(baseline),
+            // A resize that the kubelet has accepted will complete, even if status does not show all of it yet.
+            PodGoal::Current | PodGoal::RestoreAbandoned(_) if resize::is_accepted(view) => now,
+            PodGoal::Current | PodGoal::RestoreAbandoned(_) => {
+                let mut given = container.map(resize::applied_resources).unwrap_or_default();
+                for key in ResourceKey::ALL {
+                    // An unknown value is the kubelet's rounding of the spec value.
+                    if !is_known(run, (name, baseline), key, given.get(key)) {
+                        given.set(key, now.get(key));
+                    }
+                }
+                given
+            }
+        };
+        (name.clone(), block)
+    };
+    intent.baseline.iter().map(one).collect()
+}
+
+/// The keys to patch so that the spec matches the desired resources.
+pub(crate) fn changes(run: &Run, intent: &RecordedPod, view: &PodView, goal: &PodGoal) -> ContainerResources {
+    let one = |(name, block): (String, Resources)| {
+        let now = view.containers.get(name.as_str())?.desired;
+        Some((name, block.changes_from(&now))).filter(|(_, changes)| !changes.is_empty())
+    };
+    desired_resources(run, intent, view, goal).into_iter().filter_map(one).collect()
+}
+
+/// Describes the added keys that a restore cannot remove; empty if there are none.
+pub(crate) fn unremovable_keys(baseline: &Arc<ContainerResources>, view: &PodView) -> Vec<String> {
+    let mut out = Vec::new();
+    for (name, block) in &**baseline {
+        let now =
+            view.containers.get(name.as_str()).map_or_else(Resources::default, |c| c.desired.without_empty_limits());
+        for key in now.added_to(block) {
+            let value = now.get(key).map(|v| key.exact(v)).unwrap_or_default();
+            out.push(format!("container {name} {key} {value} was added and cannot be removed in place"));
+        }
+    }
+    out
+}
+
+/// Whether resizing between the baseline and the target restarts a container.
+pub(crate) fn causes_restart(run: &Run, intent: &RecordedPod, view: &PodView) -> bool {
+    restarting(run, intent, view).next().is_some()
+}
+
+/// The restarts that `resizePolicy` explains: one for this run, and one for each superseded run whose resize may still
+/// be applied.
+pub(crate) fn expected_restarts(run: &Run, intent: &RecordedPod, view: &PodView) -> Restarts {
+    let mut expected = Restarts::new();
+    for name in restarting(run, intent, view) {
+        *expected.entry(name.into()).or_default() += 1;
+    }
+    expected
+}
+
+/// The containers that restart, once per run that restarts them.
+fn restarting<'a>(run: &'a Run, intent: &'a RecordedPod, view: &'a PodView) -> impl Iterator<Item = &'a str> {
+    let changes = std::iter::once(&run.started.target).chain(&run.superseded_targets).flatten();
+    let restarts = move |(name, block): &(&String, &Resources)| {
+        let before = intent.baseline.get(*name).copied().unwrap_or_default();
+        view.containers.get(name.as_str()).is_some_and(|c| c.restarts_for(&block.changes_from(&before)))
+    };
+    changes.filter(restarts).map(|(name, _)| name.as_str())
+}

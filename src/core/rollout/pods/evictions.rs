@@ -1,0 +1,136 @@
+//! Eviction of pods that do not fit on their node, within `--max-unavailable`, and the wait for their replacements.
+//! `look.rs` decides which pods to evict.
+
+use std::collections::BTreeMap;
+
+use super::state::{SpecMatches, TrackedRunPod};
+use crate::core::eviction::availability::UnavailablePods;
+use crate::core::eviction::objects::Target;
+use crate::core::journal::{PodDisposition, Run};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::workload::WorkloadView;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
+use crate::core::time::{ConnectedInstant, Deadlines};
+
+pub(crate) enum EvictionProgress {
+    None,
+    /// An eviction is in progress, or a replacement is not ready yet.
+    InProgress,
+    /// No progress within `--deferred-timeout`.
+    TimedOut(Cause),
+}
+
+/// The pod that the step waits on: the oldest pending eviction, or else the last evicted pod, for its replacement. A
+/// rollback waits only for replacements.
+pub(crate) struct AwaitedEviction<'a> {
+    pub uid: &'a PodUid,
+    /// Pods that are still to be evicted; 0 while waiting for a replacement.
+    pub pending: usize,
+    /// The time of the last eviction request or pod deletion.
+    pub since: ConnectedInstant,
+}
+
+fn evicted(pods: &BTreeMap<PodUid, TrackedRunPod>) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
+    pods.iter().filter(|(_, pod)| pod.disposition == Some(PodDisposition::Evicted))
+}
+
+fn ready(pods: &BTreeMap<PodUid, TrackedRunPod>) -> impl Iterator<Item = &TrackedRunPod> {
+    pods.values().filter(|pod| pod.observed.ready && !pod.is_gone())
+}
+
+/// The workload and its desired replicas; `None` once it is deleted.
+fn workload<'a>(observation: &Observation<'a>) -> Option<(&'a WorkloadView, usize)> {
+    let ObservedWorkload::Present(workload) = observation.workload else { return None };
+    Some((workload, usize::try_from(workload.replicas).unwrap_or(usize::MAX)))
+}
+
+/// The number of unready replicas, if this run has evicted pods.
+pub(crate) fn missing_replicas(
+    run: &Run,
+    pods: &BTreeMap<PodUid, TrackedRunPod>,
+    observation: &Observation<'_>,
+) -> usize {
+    let wanted = workload(observation).filter(|_| evicted(pods).next().is_some() && run.started.policy.evicts());
+    wanted.map_or(0, |(_, wanted)| wanted.min(run.started.eligible).saturating_sub(ready(pods).count()))
+}
+
+pub(crate) fn awaited_eviction<'a>(
+    run: &Run,
+    pods: &'a BTreeMap<PodUid, TrackedRunPod>,
+    observation: &Observation<'_>,
+) -> Option<AwaitedEviction<'a>> {
+    if !run.started.policy.evicts() {
+        return None;
+    }
+    let last_change = |pod: &TrackedRunPod| pod.since.max(pod.eviction_requested.unwrap_or(pod.since));
+    let there = || evicted(pods).filter(|(_, pod)| !pod.is_gone());
+    if let Some((uid, _)) = there()
+        .filter(|_| !run.is_rolling_back())
+        .min_by_key(|(_, pod)| (pod.eviction_requested.is_none(), pod.eviction_requested))
+    {
+        let since = evicted(pods).map(|(_, pod)| last_change(pod)).max()?;
+        return Some(AwaitedEviction { uid, pending: there().count(), since });
+    }
+    let left = || evicted(pods).filter(|(_, pod)| pod.is_gone());
+    let (uid, last) = left().max_by_key(|(_, pod)| last_change(pod))?;
+    // Neither a pod from a scale-up nor a pod without the values counts as a replacement.
+    let (_, wanted) = workload(observation)?;
+    let have = ready(pods).filter(|pod| pod.observed.spec == SpecMatches::Target).count();
+    let is_missing = ready(pods).count() < wanted.min(run.started.eligible) || have < wanted.min(left().count());
+    is_missing.then_some(AwaitedEviction { uid, pending: 0, since: last_change(last) })
+}
+
+pub(crate) fn eviction_progress(
+    run: &Run,
+    pods: &BTreeMap<PodUid, TrackedRunPod>,
+    observation: &Observation<'_>,
+    limits: &mut Deadlines,
+) -> EvictionProgress {
+    let Some(waited) = awaited_eviction(run, pods, observation) else { return EvictionProgress::None };
+    if !limits.has_elapsed(waited.since, run.started.policy.deferred_timeout) {
+        return EvictionProgress::InProgress;
+    }
+    let message = match pods[waited.uid].eviction_requested {
+        _ if waited.pending == 0 => "it was evicted, and no replacement with the values is ready",
+        Some(_) => "its eviction did not complete",
+        None => "its eviction is blocked by --max-unavailable",
+    };
+    let pod = run.pods[waited.uid].name.clone();
+    let waited = observation.connected_now.since(waited.since);
+    EvictionProgress::TimedOut(Cause::NotReplaced { pod, message: message.to_owned(), waited })
+}
+
+/// The pods to evict now.
+pub(crate) fn next_evictions(
+    run: &Run,
+    pods: &BTreeMap<PodUid, TrackedRunPod>,
+    observation: &Observation<'_>,
+) -> Vec<Target> {
+    let policy = &run.started.policy;
+    let Some((workload, wanted)) = workload(observation).filter(|_| policy.evicts() && !run.is_rolling_back()) else {
+        return Vec::new();
+    };
+    // The template may have changed since the run started.
+    if !workload.new_pods_have(&run.started.target) {
+        return Vec::new();
+    }
+    let view =
+        |(uid, pod): (&PodUid, &TrackedRunPod)| Some((observation.pods.get(uid)?, pod.eviction_requested.is_some()));
+    let there = evicted(pods).filter(|(_, pod)| !pod.is_gone()).filter_map(view);
+    let (asked, waiting): (Vec<_>, Vec<_>) = there.partition(|(_, asked)| *asked);
+    let in_flight_ready = asked.iter().filter(|(view, _)| view.is_ready()).count();
+    let mut away = UnavailablePods {
+        missing: wanted.saturating_sub(ready(pods).count()),
+        in_flight: asked.len(),
+        in_flight_ready,
+    };
+    let evict_if_allowed = |(view, _): (&PodView, bool)| {
+        let allowed = away.allows(view.is_ready(), policy.max_unavailable);
+        allowed.then(|| {
+            away.add(view.is_ready());
+            Target { name: view.name.clone(), uid: view.uid.clone() }
+        })
+    };
+    waiting.into_iter().filter_map(evict_if_allowed).collect()
+}

@@ -1,0 +1,208 @@
+//! Selection of the patches to send now, within `--max-in-flight`, the per-node limit, `--max-unavailable` and the
+//! PDBs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::counts::PodCounts;
+use super::desired::changes;
+use super::evictions;
+use super::state::{PodProgress, TrackedRunPod};
+use crate::core::journal::{Run, Stage};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::resize::{self, ResizeState};
+use crate::core::model::resources::ContainerResources;
+use crate::core::rollout::types::effect::Resize;
+use crate::core::rollout::types::observation::{DisruptionBudget, Observation};
+use crate::core::startup::StartupCheck;
+use crate::core::time::ConnectedInstant;
+
+/// Maximum resizes in flight per node. A kubelet applies them serially.
+const MAX_IN_FLIGHT_PER_NODE: usize = 10;
+
+/// Resizes in flight, by node.
+struct NodeSlots {
+    nodes: BTreeMap<Arc<str>, usize>,
+    /// A rollback ignores the per-node limit.
+    is_rollback: bool,
+}
+
+impl NodeSlots {
+    fn of(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, observation: &Observation<'_>) -> Self {
+        let nodes = in_flight_by_node(pods, observation.other_runs_in_flight.clone());
+        Self { nodes, is_rollback: run.is_rolling_back() }
+    }
+
+    fn has_slot(&self, pod: &TrackedRunPod) -> bool {
+        let count = pod.node.as_ref().and_then(|node| self.nodes.get(node));
+        self.is_rollback || count.is_none_or(|count| *count < MAX_IN_FLIGHT_PER_NODE)
+    }
+
+    fn add(&mut self, pod: &TrackedRunPod) {
+        if let Some(node) = &pod.node {
+            *self.nodes.entry(Arc::clone(node)).or_default() += 1;
+        }
+    }
+}
+
+/// The limits that block otherwise sendable patches.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct PatchBlockers {
+    pub by_unavailable: bool,
+    pub by_budget: bool,
+    /// Why the PDB will never allow a restart, if so.
+    pub permanent: Option<String>,
+}
+
+/// The patches to send now.
+#[derive(Debug, Default)]
+pub(crate) struct PatchBatch {
+    pub resizes: Vec<Resize>,
+    pub blockers: PatchBlockers,
+}
+
+/// `concurrency` is the limit on concurrent requests.
+pub(crate) fn next_patches(
+    run: &Run,
+    pods: &BTreeMap<PodUid, TrackedRunPod>,
+    sum: &PodCounts,
+    concurrency: usize,
+    observation: &Observation<'_>,
+) -> PatchBatch {
+    let mut out = PatchBatch::default();
+    let policy = &run.started.policy;
+    let request_slots = concurrency.saturating_sub(sum.requests_in_flight);
+    let mut slots = policy.max_in_flight.saturating_sub(sum.in_flight);
+    let mut resends = sum.resends;
+    if sum.needs_patch == 0 || request_slots == 0 || slots == 0 && resends == 0 {
+        return out;
+    }
+    // No restarts while an evicted pod awaits its replacement.
+    let is_replacing = !run.is_rolling_back() && evictions::awaited_eviction(run, pods, observation).is_some();
+    let mut restart_slots = if is_replacing { 0 } else { policy.max_unavailable.saturating_sub(sum.unavailable) };
+    if run.is_rolling_back() {
+        // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
+        let missing =
+            evictions::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
+        let rest = restart_slots.saturating_sub(missing);
+        restart_slots = restart_slots.min(rest.max(usize::from(sum.unavailable == 0)));
+    }
+    let mut budget = match &observation.budget {
+        DisruptionBudget::Unknown | DisruptionBudget::Unreadable { .. } | DisruptionBudget::NeverAllows { .. } => 0,
+        DisruptionBudget::Unlimited => usize::MAX,
+        // The PDB still counts a pod that is about to restart as healthy.
+        DisruptionBudget::Limited { allowed, .. } => allowed.saturating_sub(sum.about_to_restart),
+    };
+    let mut node_slots = NodeSlots::of(run, pods, observation);
+    let template = observation.workload.pod_level();
+    let mut unpatched = sum.unpatched - sum.surplus;
+    for (uid, pod, again) in patch_queue(run, pods) {
+        if out.resizes.len() == request_slots || slots == 0 && resends == 0 {
+            break;
+        }
+        let is_resend = pod.observed.resize_outstanding;
+        if pod.is_unpatched() && unpatched == 0 {
+            continue;
+        }
+        resends -= usize::from(is_resend);
+        if !is_resend && (slots == 0 || !node_slots.has_slot(pod))
+            || again.is_some_and(|at| at > observation.connected_now)
+        {
+            continue;
+        }
+        let Some(view) = observation.pods.get(uid) else {
+            continue;
+        };
+        let Some(changes) = pending_changes(run, uid, pod, view) else { continue };
+        let restarts = restarts(view, &changes);
+        // Restarting an unready pod is not a disruption.
+        if restarts && view.is_ready() && !pod.unavailable {
+            if budget == 0 {
+                out.blockers.permanent = observation.budget.permanent_block();
+                out.blockers.by_budget = true;
+                continue;
+            }
+            if restart_slots == 0 {
+                out.blockers.by_unavailable = true;
+                continue;
+            }
+            restart_slots -= 1;
+            budget -= 1;
+        }
+        if !is_resend {
+            node_slots.add(pod);
+            slots -= 1;
+        }
+        unpatched -= usize::from(pod.is_unpatched());
+        out.resizes.push(Resize { restarts, ..Resize::new(view, changes, &template) });
+    }
+    out
+}
+
+/// Adds this run's resizes in flight to `others`, by node. A Deferred resize does not occupy the kubelet.
+pub(crate) fn in_flight_by_node(
+    pods: &BTreeMap<PodUid, TrackedRunPod>,
+    others: BTreeMap<Arc<str>, usize>,
+) -> BTreeMap<Arc<str>, usize> {
+    let is_deferred = |pod: &TrackedRunPod| matches!(pod.progress, PodProgress::Resizing(ResizeState::Deferred(_)));
+    let flying = pods.values().filter(|pod| pod.is_in_flight() && !is_deferred(pod));
+    flying.filter_map(|pod| pod.node.clone()).fold(others, |mut nodes, node| {
+        *nodes.entry(node).or_default() += 1;
+        nodes
+    })
+}
+
+/// Whether the pod that the startup check evicted has no ready replacement.
+fn lacks_replacement(run: &Run, observation: &Observation<'_>) -> bool {
+    let Some(StartupCheck::Replacing(replacement)) = &run.startup else { return false };
+    !observation
+        .pods
+        .values()
+        .any(|pod| pod.is_ready() && (pod.uid == replacement.uid || replacement.is_new(pod)) && !pod.terminating)
+}
+
+/// The pods that need a patch, in priority order, each with the end of its backoff.
+fn patch_queue<'a>(
+    run: &Run,
+    pods: &'a BTreeMap<PodUid, TrackedRunPod>,
+) -> impl Iterator<Item = (&'a PodUid, &'a TrackedRunPod, Option<ConnectedInstant>)> {
+    let mut queues = [const { Vec::new() }; 3];
+    for (uid, pod) in pods {
+        if let PodProgress::NeedsPatch { retry_at, .. } = pod.progress {
+            queues[patch_priority(run, uid, pod)].push((uid, pod, retry_at));
+        }
+    }
+    queues.into_iter().flatten()
+}
+
+/// Patch priority: first pods with an outstanding resize, which might still be applied, then the pod that failed the
+/// run.
+fn patch_priority(run: &Run, uid: &PodUid, pod: &TrackedRunPod) -> usize {
+    let name = || run.pods.get(uid).map(|intent| &*intent.name);
+    let failed =
+        || matches!(&run.stage, Stage::RollingBack { cause, .. } if cause.pod().is_some() && cause.pod() == name());
+    if pod.observed.resize_outstanding {
+        0
+    } else if failed() {
+        1
+    } else {
+        2
+    }
+}
+
+/// Whether these changes restart a container. Reverting a pending resize does not.
+fn restarts(view: &PodView, changes: &ContainerResources) -> bool {
+    changes.iter().filter_map(|(name, block)| Some((view.containers.get(name.as_str())?, block))).any(
+        |(container, block)| {
+            let has =
+                if view.resize_pending.is_some() { resize::applied_resources(container) } else { container.desired };
+            container.restarts_for(&block.changes_from(&has))
+        },
+    )
+}
+
+/// The keys to patch, if any.
+fn pending_changes(run: &Run, uid: &PodUid, pod: &TrackedRunPod, view: &PodView) -> Option<ContainerResources> {
+    let changes = changes(run, run.pods.get(uid)?, view, &pod.goal);
+    (!changes.is_empty()).then_some(changes)
+}

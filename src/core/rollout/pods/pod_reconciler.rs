@@ -1,0 +1,604 @@
+//! Reconciliation of a single pod: derive its progress from the observed status, then apply timeouts. Independent of
+//! all other pods.
+
+use std::time::Duration;
+
+use super::desired::{causes_restart, check_not_foreign, desired_resources, expected_restarts, unremovable_keys};
+use super::state::{PodFacts, PodGoal, PodProgress, SpecMatches, TrackedRunPod, kubelet_message, to_pod_state};
+use crate::core::journal::{PodDisposition, RecordedPod, Run, Stage};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::policy::{OnDeferred, OnInfeasible};
+use crate::core::model::resize::{self, ResizeState};
+use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::preflight::eligibility;
+use crate::core::preflight::ineligible::IneligibleReason;
+use crate::core::preflight::plan;
+use crate::core::rollout::health;
+use crate::core::rollout::health::{readiness, recovery, reverts};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::event::PodState;
+use crate::core::rollout::types::observation::ObservedWorkload;
+use crate::core::time::{ConnectedInstant, Deadlines};
+
+/// How long a resize error is tolerated. The kubelet retries on every sync (10 s), and a container that has just
+/// started has no memory usage statistics to check a limit against.
+const FAILED_GRACE: Duration = Duration::from_secs(10);
+
+/// Minimum ready time of a restarted container, because a crash-looping one is also ready for moments.
+const MIN_READY_AFTER_RESTART: Duration = Duration::from_secs(10);
+
+/// Inputs shared by all pods in one reconcile.
+#[derive(Clone, Copy)]
+pub(crate) struct PodReconciler<'a> {
+    pub run: &'a Run,
+    pub workload: &'a ObservedWorkload,
+    pub now: ConnectedInstant,
+    pub server_minor: u32,
+}
+
+/// The pod's next state, or `None` if it is gone and the run never selected it.
+pub(crate) fn reconcile_pod(
+    reconciler: PodReconciler<'_>,
+    uid: &PodUid,
+    view: Option<&PodView>,
+    before: Option<&TrackedRunPod>,
+) -> Option<TrackedRunPod> {
+    let Some(intent) = reconciler
+        .run
+        .pods
+        .get(uid)
+        .filter(|intent| intent.disposition != PodDisposition::Superseded || reconciler.restores_superseded())
+    else {
+        return view
+            .filter(|view| resize::gone_reason(view).is_none())
+            .map(|view| reconciler.reconcile_unselected(uid, view, before));
+    };
+    let mut pod = reconciler.with_current_goal(intent, before);
+    if let Some(view) = view {
+        pod.restarts = causes_restart(reconciler.run, intent, view);
+        pod.observed = reconciler.observe(Some(intent), view);
+        pod.node.clone_from(&view.node);
+    }
+    let found = reconciler.observed_progress(intent, view, &pod);
+    if !found.is_same_state(&pod.progress) {
+        pod.since = reconciler.now;
+    }
+    // Time spent Deferred does not count toward the resize timeout.
+    let waited = matches!(pod.progress, PodProgress::Resizing(ResizeState::Deferred(_)));
+    let now_deferred = matches!(found, PodProgress::Resizing(ResizeState::Deferred(_)));
+    if waited && !now_deferred {
+        pod.attempt_started = None;
+    }
+    if matches!(found, PodProgress::Resizing(_)) {
+        pod.attempt_started.get_or_insert(reconciler.now);
+    }
+    if matches!(pod.progress, PodProgress::Resizing(_))
+        && is_resize_unstarted(&pod.progress)
+        && !is_resize_unstarted(&found)
+    {
+        pod.accepted = Some(reconciler.now);
+    }
+    if matches!(
+        (&pod.progress, &found),
+        (PodProgress::AtTarget { ready_since: Some(_), .. }, PodProgress::AtTarget { ready_since: None, .. })
+    ) && view.and_then(readiness::unready_container).is_some()
+    {
+        pod.losses.at_target = pod.losses.at_target.saturating_add(1);
+    }
+    pod.progress = found;
+    if let Some(view) =
+        view.filter(|view| pod.goal == PodGoal::Target && reconciler.predates_resize(intent, view, &pod))
+    {
+        pod.observed.restarted = health::restarts(view) != intent.restarts;
+    }
+    Some(reconciler.evaluate(intent, view, pod))
+}
+
+impl PodReconciler<'_> {
+    /// Whether a restart reported now is attributed to the old values.
+    fn predates_resize(&self, intent: &RecordedPod, view: &PodView, pod: &TrackedRunPod) -> bool {
+        let may_lag = matches!(
+            pod.progress,
+            PodProgress::Resizing(_) | PodProgress::AtTarget { awaiting_ready_since: Some(_), .. }
+        ) && pod.accepted.is_some_and(|at| self.now.since(at) < recovery::STATUS_LAG);
+        is_resize_unstarted(&pod.progress) || may_lag && recovery::applies(self.run, intent, view)
+    }
+
+    /// Whether pods of a superseded run must be restored now. They keep their values until a step selects them, to
+    /// avoid shrinking only to grow again. The rest are restored after the last step.
+    fn restores_superseded(&self) -> bool {
+        let steps = self.run.started.policy.steps.shares().len();
+        self.run.is_rolling_back() || matches!(self.run.stage, Stage::Stepping { step } if step >= steps)
+    }
+
+    fn goal(&self, intent: &RecordedPod, before: Option<&TrackedRunPod>) -> PodGoal {
+        match (&self.run.stage, before.map(|pod| &pod.goal)) {
+            // A pod whose restore was abandoned is not retried.
+            (_, Some(goal @ PodGoal::RestoreAbandoned(_)))
+                if self.run.is_rolling_back() || !matches!(intent.disposition, PodDisposition::Selected { .. }) =>
+            {
+                goal.clone()
+            }
+            (Stage::RollingBack { is_abort: true, .. }, _) => PodGoal::Current,
+            (Stage::RollingBack { .. }, _) => PodGoal::Baseline,
+            _ if matches!(intent.disposition, PodDisposition::Selected { .. }) => PodGoal::Target,
+            _ => PodGoal::Baseline,
+        }
+    }
+
+    /// The pod with its current goal. Progress toward a different goal is discarded.
+    fn with_current_goal(&self, intent: &RecordedPod, before: Option<&TrackedRunPod>) -> TrackedRunPod {
+        let goal = self.goal(intent, before);
+        match before {
+            Some(pod) if pod.goal == goal => TrackedRunPod { disposition: Some(intent.disposition), ..pod.clone() },
+            Some(pod) => {
+                // An abort leaves a resized pod as it is, and a foreign pod stays foreign.
+                let is_final = matches!(
+                    (&pod.progress, &goal),
+                    (PodProgress::AtTarget { .. }, PodGoal::Current) | (PodProgress::Foreign(_), _)
+                );
+                let progress = if let PodProgress::PatchSent { tries, .. } = pod.progress {
+                    PodProgress::PatchSent { tries, goal_changed: true }
+                } else if is_final {
+                    pod.progress.clone()
+                } else {
+                    PodProgress::NeedsPatch { tries: 0, retry_at: None }
+                };
+                let TrackedRunPod { lost_patch_until, eviction_requested, mutated, losses, .. } = *pod;
+                TrackedRunPod {
+                    lost_patch_until,
+                    eviction_requested,
+                    mutated,
+                    losses,
+                    ..TrackedRunPod::new(Some(intent.disposition), goal, progress, self.now)
+                }
+            }
+            None => TrackedRunPod::new(
+                Some(intent.disposition),
+                goal,
+                PodProgress::NeedsPatch { tries: 0, retry_at: None },
+                self.now,
+            ),
+        }
+    }
+
+    fn observe(&self, intent: Option<&RecordedPod>, view: &PodView) -> PodFacts {
+        let resize_outstanding = view.observed_generation.is_some_and(|seen| seen < view.generation)
+            || view.resize_in_progress.is_some()
+            || view.resize_pending.is_some();
+        let spec = |block: &ContainerResources| {
+            let has = |name: &String, block: &Resources| {
+                view.containers
+                    .get(name.as_str())
+                    .is_some_and(|container| block.changes_from(&container.desired).is_empty())
+            };
+            block.iter().all(|(name, block)| has(name, block))
+        };
+        let spec = if spec(&self.run.started.target) {
+            SpecMatches::Target
+        } else if intent.is_some_and(|intent| spec(&intent.baseline)) {
+            SpecMatches::Baseline
+        } else {
+            SpecMatches::Other
+        };
+        let old_template = match self.workload {
+            ObservedWorkload::Present(workload) => {
+                eligibility::has_older_template(view, workload.template_hash.as_deref())
+            }
+            ObservedWorkload::Gone(_) => true,
+        };
+        PodFacts { ready: view.is_ready(), resize_outstanding, old_template, restarted: false, spec }
+    }
+
+    fn reconcile_unselected(&self, uid: &PodUid, view: &PodView, before: Option<&TrackedRunPod>) -> TrackedRunPod {
+        let progress = match self.workload {
+            ObservedWorkload::Gone(_) => PodProgress::Ineligible { temporary: false },
+            // The superseded run already checked its eligibility and recorded its baseline.
+            ObservedWorkload::Present(_) if self.run.pods.contains_key(uid) => PodProgress::Eligible,
+            ObservedWorkload::Present(workload) => {
+                let started = &self.run.started;
+                let context = eligibility::EligibilityContext::of(workload, &started.policy, self.server_minor);
+                // Pods created after the plan get the same checks: an irreversible change needs `--allow-one-way`.
+                let one_way = || {
+                    let (before, target) = (view.desired_of(started.target.keys()), &started.target);
+                    !started.policy.allow_one_way && !plan::one_way(view, &before, target, self.server_minor).is_empty()
+                };
+                match eligibility::check_eligibility(view, &started.target, &context) {
+                    Ok(_) if one_way() => PodProgress::Ineligible { temporary: false },
+                    Ok(_) => PodProgress::Eligible,
+                    Err(refusal) => PodProgress::Ineligible { temporary: is_temporary(&refusal) },
+                }
+            }
+        };
+        let mut limits = Deadlines::at(self.now);
+        // A pod that was observed starting must stay ready before it becomes eligible.
+        let min_ready = self.run.started.policy.min_ready;
+        let has_restarted = health::restarts(view).values().any(|count| *count > 0);
+        let required = if has_restarted { min_ready.max(MIN_READY_AFTER_RESTART) } else { min_ready };
+        let intent = self.run.pods.get(uid);
+        let observed = self.observe(intent, view);
+        // Pods of a superseded run are exempt: that run's resize may have restarted them.
+        let is_new = intent.is_none() && observed.spec != SpecMatches::Target;
+        let starting = before.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && is_new);
+        let ready =
+            starting.filter(|_| progress == PodProgress::Eligible).map(|pod| pod.attempt_started.unwrap_or(self.now));
+        let attempt_started = ready.filter(|ready| !limits.has_elapsed(*ready, required));
+        let progress = if attempt_started.is_some() { PodProgress::Ineligible { temporary: true } } else { progress };
+        let since = before.filter(|pod| pod.progress == progress).map_or(self.now, |pod| pod.since);
+        let fate = intent.map(|intent| intent.disposition);
+        let restarts = intent.is_some_and(|intent| causes_restart(self.run, intent, view));
+        let mut pod = TrackedRunPod::new(fate, PodGoal::Unchanged, progress, self.now);
+        if let Some(before) = before.filter(|_| is_new) {
+            let lost = before.observed.ready && !observed.ready;
+            pod.losses.before_resize = before.losses.before_resize.saturating_add(lost.into());
+        }
+        self.with_availability(TrackedRunPod { since, attempt_started, restarts, observed, ..pod }, limits)
+    }
+
+    /// The progress implied by the pod's spec and status, ignoring timeouts.
+    fn observed_progress(&self, intent: &RecordedPod, view: Option<&PodView>, pod: &TrackedRunPod) -> PodProgress {
+        let gone = view.map_or(Some("the pod is gone"), resize::gone_reason);
+        let Some(view) = view.filter(|_| gone.is_none()) else {
+            return PodProgress::Gone(gone.unwrap_or_default());
+        };
+        if intent.disposition == PodDisposition::Foreign {
+            return if let PodProgress::Foreign(_) = &pod.progress {
+                pod.progress.clone()
+            } else {
+                PodProgress::Foreign(FOREIGN.into())
+            };
+        }
+        if let PodProgress::PatchSent { .. }
+        | PodProgress::Failed(..)
+        | PodProgress::DoesNotFit { .. }
+        | PodProgress::NotRestored(_) = &pod.progress
+        {
+            // Wait for the pending response. A final state holds until the goal changes.
+            return pod.progress.clone();
+        }
+        if !pod.mutated
+            && let Err(why) = check_not_foreign(self.run, intent, view)
+        {
+            return PodProgress::Foreign(why.into());
+        }
+        let want = desired_resources(self.run, intent, view, &pod.goal);
+        if let PodGoal::Current | PodGoal::RestoreAbandoned(_) = &pod.goal {
+            return if resize::spec_difference(view, &want).is_some() {
+                needs_patch(&pod.progress)
+            } else if let PodGoal::RestoreAbandoned(why) = &pod.goal {
+                PodProgress::NotRestored(why.clone())
+            } else {
+                self.at_target(intent, view, &pod.progress)
+            };
+        }
+        let state = resize::classify(view, &want);
+        if let ResizeState::Foreign(_) = state {
+            let had_values = matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
+                || intent.settled.is_some();
+            // During a rollback, revert our own values every time they appear: a lost patch may have been applied late.
+            if !had_values || pod.goal != PodGoal::Target {
+                return needs_patch(&pod.progress);
+            }
+            let writer = reverts::writer(view.resized_by.as_deref());
+            return PodProgress::Foreign(format!("{writer} reverted the resize").into());
+        }
+        // An unrelated spec change makes `observedGeneration` lag again, although the values are still applied.
+        let generation_lags = state == ResizeState::Pending && matches!(pod.progress, PodProgress::AtTarget { .. });
+        // A container that was crash-looping at its baseline cannot be expected to run there.
+        let is_restored = pod.goal == PodGoal::Baseline
+            && recovery::applies(self.run, intent, view)
+            && resize::is_configured(view, &want);
+        if state == ResizeState::Applied || is_restored || generation_lags && resize::runs_with(view, &want) {
+            self.at_target(intent, view, &pod.progress)
+        } else {
+            PodProgress::Resizing(state)
+        }
+    }
+
+    /// The state of a pod that has its values, carrying over its readiness timers.
+    fn at_target(&self, intent: &RecordedPod, view: &PodView, before: &PodProgress) -> PodProgress {
+        // A restored pod keeps its timer, so that it does not count as restarting forever.
+        if *before == PodProgress::Restored {
+            return PodProgress::Restored;
+        }
+        let now = self.now;
+        let (ready_since, awaiting_ready_since) =
+            if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = before {
+                (*ready_since, *awaiting_ready_since)
+            } else if is_recorded_ready(intent, view) {
+                // After a resume, rely on the record that the pod was ready for long enough.
+                (Some(now), None)
+            } else {
+                (None, Some(now))
+            };
+        if view.is_ready() {
+            PodProgress::AtTarget { ready_since: ready_since.or(Some(now)), awaiting_ready_since }
+        } else {
+            PodProgress::AtTarget { ready_since: None, awaiting_ready_since: awaiting_ready_since.or(Some(now)) }
+        }
+    }
+
+    fn with_availability(&self, mut pod: TrackedRunPod, mut limits: Deadlines) -> TrackedRunPod {
+        pod.unavailable = pod.restarts && self.is_unavailable(&pod, &mut limits);
+        pod.deadline = limits.next();
+        pod
+    }
+
+    /// Whether a restart caused by this run or a superseded one makes the pod unavailable, or is about to. An idle pod
+    /// that stays unready beyond the timeout is assumed to have another cause.
+    fn is_unavailable(&self, pod: &TrackedRunPod, limits: &mut Deadlines) -> bool {
+        let policy = &self.run.started.policy;
+        match pod.progress {
+            PodProgress::PatchSent { .. } | PodProgress::Resizing(_) => true,
+            // Its pending spec may still be applied.
+            PodProgress::NeedsPatch { .. } => {
+                !pod.observed.ready || pod.observed.resize_outstanding && pod.observed.spec != SpecMatches::Baseline
+            }
+            PodProgress::AtTarget { .. } | PodProgress::Failed(..) => !pod.observed.ready,
+            PodProgress::Eligible
+            | PodProgress::Ineligible { .. }
+            | PodProgress::Restored
+            | PodProgress::NotRestored(_)
+            | PodProgress::Foreign(_) => {
+                !pod.observed.ready
+                    && !limits.has_elapsed(pod.since, policy.resize_timeout.saturating_add(policy.min_ready))
+            }
+            PodProgress::DoesNotFit { .. } | PodProgress::Gone(_) => false,
+        }
+    }
+
+    /// Applies health checks and timeouts to the pod's progress.
+    fn evaluate(&self, intent: &RecordedPod, view: Option<&PodView>, mut pod: TrackedRunPod) -> TrackedRunPod {
+        let mut limits = Deadlines::at(self.now);
+        pod.lost_patch_until = pod.lost_patch_until.filter(|at| !limits.reached(*at));
+        if let PodProgress::NeedsPatch { retry_at: Some(at), .. } = pod.progress {
+            limits.reached(at);
+        }
+        if let Some(view) = view {
+            let verdict = match &pod.goal {
+                PodGoal::Unchanged => PodTransition::Unchanged,
+                PodGoal::Target => self.evaluate_rollout(intent, view, &mut pod, &mut limits),
+                PodGoal::Baseline => self.evaluate_restore(intent, view, &mut pod, &mut limits),
+                PodGoal::Current => self.evaluate_cancellation(CANCEL_FAILED, &pod, &mut limits),
+                PodGoal::RestoreAbandoned(why) => self.evaluate_cancellation(why, &pod, &mut limits),
+            };
+            match verdict {
+                PodTransition::Unchanged => {}
+                PodTransition::To(progress) if progress.is_same_state(&pod.progress) => pod.progress = progress,
+                PodTransition::To(progress) => (pod.progress, pod.since) = (progress, self.now),
+                PodTransition::AbandonRestore(why) => {
+                    let lost_patch_until = pod.lost_patch_until;
+                    let asks = TrackedRunPod::new(
+                        pod.disposition,
+                        PodGoal::RestoreAbandoned(why),
+                        PodProgress::NeedsPatch { tries: 0, retry_at: None },
+                        self.now,
+                    );
+                    let TrackedRunPod { restarts, mutated, observed, eviction_requested, node, .. } = pod;
+                    let mut pod = TrackedRunPod {
+                        lost_patch_until,
+                        eviction_requested,
+                        restarts,
+                        mutated,
+                        observed,
+                        node,
+                        ..asks
+                    };
+                    pod.progress = self.observed_progress(intent, Some(view), &pod);
+                    return self.with_availability(pod, limits);
+                }
+            }
+        }
+        self.with_availability(pod, limits)
+    }
+
+    fn evaluate_cancellation(&self, why: &str, pod: &TrackedRunPod, limits: &mut Deadlines) -> PodTransition {
+        let timed_out = !matches!(pod.progress, PodProgress::AtTarget { .. })
+            && pod
+                .attempt_started
+                .is_some_and(|began| limits.has_elapsed(began, self.run.started.policy.resize_timeout));
+        if timed_out || matches!(pod.progress, PodProgress::Failed(..)) {
+            PodTransition::To(PodProgress::NotRestored(why.into()))
+        } else {
+            PodTransition::Unchanged
+        }
+    }
+
+    fn evaluate_rollout(
+        &self,
+        intent: &RecordedPod,
+        view: &PodView,
+        pod: &mut TrackedRunPod,
+        limits: &mut Deadlines,
+    ) -> PodTransition {
+        let policy = &self.run.started.policy;
+        let name = view.name.clone();
+        if matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
+            && !self.predates_resize(intent, view, pod)
+            && let Some(unhealthy) =
+                health::check_pod(view, &intent.restarts, &expected_restarts(self.run, intent, view))
+        {
+            let cause = recovery::cause(self.run, intent, view, unhealthy, self.server_minor);
+            return PodTransition::failed(PodState::Unhealthy, cause);
+        }
+        let began = pod.attempt_started.unwrap_or(self.now);
+        if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
+            && limits.has_elapsed(began, policy.resize_timeout)
+        {
+            return PodTransition::failed(
+                PodState::Chosen,
+                Cause::NotSent { pod: name, waited: self.now.since(began) },
+            );
+        }
+        if let PodProgress::Resizing(state) = &pod.progress {
+            return self.evaluate_resizing(name, state, (pod.since, began), limits);
+        }
+        // A `NodeCapacity` rejection is equivalent to the kubelet's Infeasible.
+        if let PodProgress::Failed(PodState::Infeasible, cause) = &pod.progress {
+            return self.does_not_fit(PodState::Infeasible, (**cause).clone());
+        }
+        if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = &mut pod.progress
+            && let Some(since) = *awaiting_ready_since
+        {
+            let is_recovering = recovery::applies(self.run, intent, view);
+            let min_ready =
+                if is_recovering { policy.min_ready.max(MIN_READY_AFTER_RESTART) } else { policy.min_ready };
+            if ready_since.is_some_and(|ready_since| limits.has_elapsed(ready_since, min_ready)) {
+                *awaiting_ready_since = None;
+            } else if limits.has_elapsed(since, policy.resize_timeout.saturating_add(min_ready)) {
+                return PodTransition::failed(
+                    PodState::Applied,
+                    Cause::NotReady { pod: name, waited: self.now.since(since) },
+                );
+            }
+        }
+        PodTransition::Unchanged
+    }
+
+    /// Timeouts of a resize in flight. The pod entered `state` at `since`, and the attempt started at `began`.
+    fn evaluate_resizing(
+        &self,
+        pod: Box<str>,
+        state: &ResizeState,
+        (since, began): (ConnectedInstant, ConnectedInstant),
+        limits: &mut Deadlines,
+    ) -> PodTransition {
+        let policy = &self.run.started.policy;
+        match state {
+            ResizeState::Infeasible(words) => {
+                self.does_not_fit(PodState::Infeasible, Cause::Infeasible { pod, message: words.to_string() })
+            }
+            ResizeState::Deferred(words) => {
+                if !limits.has_elapsed(since, policy.deferred_timeout) {
+                    return PodTransition::Unchanged;
+                }
+                let (message, waited) = (words.to_string(), self.now.since(since));
+                self.does_not_fit(PodState::Deferred, Cause::DeferredTooLong { pod, message, waited })
+            }
+            ResizeState::Failed(words) if limits.has_elapsed(since, FAILED_GRACE) => {
+                PodTransition::failed(PodState::Failed, Cause::ResizeFailed { pod, message: words.to_string() })
+            }
+            ResizeState::Unsettled(message) if limits.has_elapsed(since, resize::DIVERGENCE_GRACE) => {
+                PodTransition::failed(PodState::Diverged, Cause::Diverged { pod, message: message.clone() })
+            }
+            _ if !limits.has_elapsed(began, policy.resize_timeout) => PodTransition::Unchanged,
+            ResizeState::Pending
+            | ResizeState::InProgress
+            | ResizeState::Failed(_)
+            | ResizeState::Unsettled(_)
+            | ResizeState::Applied
+            | ResizeState::Foreign(_)
+            | ResizeState::Gone(_) => {
+                let shown = if *state == ResizeState::Pending { PodState::Pending } else { PodState::InProgress };
+                let waited = self.now.since(began);
+                PodTransition::failed(shown, Cause::ResizeTimeout { pod, state: format!("{shown:?}"), waited })
+            }
+        }
+    }
+
+    /// Applies `--on-deferred` or `--on-infeasible` to a pod that does not fit on its node.
+    fn does_not_fit(&self, state: PodState, cause: Cause) -> PodTransition {
+        let policy = &self.run.started.policy;
+        let is_deferred = state == PodState::Deferred;
+        let evicts = if is_deferred {
+            policy.on_deferred == OnDeferred::Evict
+        } else {
+            policy.on_infeasible == OnInfeasible::Evict
+        };
+        let skips = is_deferred && policy.on_deferred == OnDeferred::Skip;
+        if skips || evicts {
+            PodTransition::To(PodProgress::DoesNotFit { state, cause: Box::new(cause), evict: evicts })
+        } else {
+            PodTransition::failed(state, cause)
+        }
+    }
+
+    fn evaluate_restore(
+        &self,
+        intent: &RecordedPod,
+        view: &PodView,
+        pod: &mut TrackedRunPod,
+        limits: &mut Deadlines,
+    ) -> PodTransition {
+        let policy = &self.run.started.policy;
+        let began = pod.attempt_started.unwrap_or(self.now);
+        if let PodProgress::AtTarget { .. } = pod.progress {
+            let unremovable = unremovable_keys(&intent.baseline, view);
+            return PodTransition::To(if unremovable.is_empty() {
+                PodProgress::Restored
+            } else {
+                PodProgress::NotRestored(unremovable.join("; ").into())
+            });
+        }
+        if let PodProgress::Failed(_, cause) = &pod.progress {
+            return PodTransition::AbandonRestore(cause.message().into());
+        }
+        if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
+            && limits.has_elapsed(began, policy.resize_timeout)
+        {
+            return PodTransition::AbandonRestore("the patch could not be applied".into());
+        }
+        if let PodProgress::Resizing(state) = &pod.progress {
+            let is_deferred = matches!(state, ResizeState::Deferred(_));
+            let limit = if is_deferred { policy.deferred_timeout } else { policy.resize_timeout };
+            if limits.has_elapsed(if is_deferred { pod.since } else { began }, limit) {
+                let (name, words) = (to_pod_state(state), kubelet_message(state));
+                let colon = if words.is_empty() { "" } else { ": " };
+                return PodTransition::AbandonRestore(
+                    format!("still {name:?} after {}s{colon}{words}", limit.as_secs()).into(),
+                );
+            }
+        }
+        PodTransition::Unchanged
+    }
+}
+
+/// Whether the pod is only temporarily ineligible, for example while starting.
+const fn is_temporary(refusal: &IneligibleReason) -> bool {
+    matches!(
+        refusal,
+        IneligibleReason::NotReady
+            | IneligibleReason::NotRunning { .. }
+            | IneligibleReason::ContainerNotRunning { .. }
+            | IneligibleReason::StartupBoost { .. }
+    )
+}
+
+enum PodTransition {
+    Unchanged,
+    To(PodProgress),
+    AbandonRestore(Box<str>),
+}
+
+impl PodTransition {
+    fn failed(state: PodState, cause: Cause) -> Self {
+        Self::To(PodProgress::Failed(state, Box::new(cause)))
+    }
+}
+
+const FOREIGN: &str = "another client changed its resources";
+const CANCEL_FAILED: &str = "its pending resize could not be cancelled";
+
+/// Whether the kubelet has not started the resize, so that restarts cannot be attributed to it.
+const fn is_resize_unstarted(progress: &PodProgress) -> bool {
+    matches!(
+        progress,
+        PodProgress::NeedsPatch { .. } | PodProgress::Resizing(ResizeState::Pending | ResizeState::Deferred(_))
+    )
+}
+
+/// The state "needs a patch", keeping the retry count.
+fn needs_patch(progress: &PodProgress) -> PodProgress {
+    if let PodProgress::NeedsPatch { .. } = progress {
+        progress.clone()
+    } else {
+        PodProgress::NeedsPatch { tries: 0, retry_at: None }
+    }
+}
+
+/// Whether the record shows the pod at target and ready, with no spec or readiness change since.
+fn is_recorded_ready(intent: &RecordedPod, view: &PodView) -> bool {
+    intent.settled.is_some_and(|(at, generation)| {
+        generation == view.generation && view.ready_since.is_some_and(|ready| ready <= at)
+    })
+}

@@ -1,0 +1,146 @@
+//! Pod selection for a step, and the baselines recorded before any pod is patched.
+//!
+//! A step's share is a hard limit on the number of touched pods, whatever happened to earlier ones. A deleted pod frees
+//! its slot for another pod; a step that keeps losing pods fails the run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::counts::PodCounts;
+use super::state::{PodProgress, SpecMatches, TrackedRunPod};
+use crate::core::journal::{Entry, PodDisposition, Run, SelectedPod};
+use crate::core::model::pod::{ContainerView, PodUid, PodView};
+use crate::core::model::resize;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::stable_hash::stable_order;
+use crate::core::model::steps::Share;
+use crate::core::rollout::health;
+
+/// The pod slots of a step.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StepSlots {
+    /// Pods to have touched by the end of the step, including earlier steps.
+    pub wanted: usize,
+    /// Pods to select now.
+    pub missing: usize,
+    /// The step has lost more pods than it may substitute.
+    pub too_many_lost: bool,
+}
+
+impl StepSlots {
+    pub(crate) fn of(run: &Run, step: usize, sum: &PodCounts) -> Self {
+        let eligible = sum.eligible();
+        let wanted = share(run, step).of(eligible);
+        // If the step covers all pods, stopping would spare none. Pods removed by a scale-down do not count as lost.
+        let covers_all = wanted == eligible || eligible + sum.reverted < run.started.eligible;
+        let too_many_lost = !covers_all && sum.lost > wanted;
+        Self { wanted, missing: wanted.saturating_sub(sum.touched()), too_many_lost }
+    }
+}
+
+pub(crate) fn share(run: &Run, step: usize) -> Share {
+    let shares = run.started.policy.steps.shares();
+    shares.get(step).or(shares.last()).copied().unwrap_or(Share::Percent(100))
+}
+
+/// Whether the last step covers every pod, including pods created later.
+pub(crate) fn covers_all_pods(run: &Run, sum: &PodCounts) -> bool {
+    share(run, usize::MAX).of(sum.eligible() + 1) > sum.eligible()
+}
+
+/// The next pods to select: replacements of evicted pods, then pods touched by a superseded run, then pods of the
+/// newest template, each in StableHash order. This disrupts the fewest pods and is the same on every machine.
+pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, count: usize) -> Vec<PodUid> {
+    let free = pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Eligible).map(|(uid, _)| uid);
+    let mut order = stable_order(&run.started.workload_uid, free);
+    let evicted = run.pods.values().any(|intent| intent.disposition == PodDisposition::Evicted);
+    order.sort_by_key(|uid| {
+        let pod = &pods[uid];
+        (
+            evicted && pod.observed.spec != SpecMatches::Target,
+            pod.disposition != Some(PodDisposition::Superseded),
+            pod.observed.old_template,
+        )
+    });
+    order.truncate(count);
+    order
+}
+
+/// The entry that records the newly selected pods and their baselines, and the pod names.
+pub(crate) fn selection_entry(
+    run: &Run,
+    step: usize,
+    wanted: usize,
+    uids: &[PodUid],
+    views: &BTreeMap<PodUid, PodView>,
+) -> (Entry, Vec<Box<str>>) {
+    let mut baselines = Vec::new();
+    let mut index = BTreeMap::<Arc<ContainerResources>, usize>::new();
+    let mut pods = Vec::with_capacity(uids.len());
+    for view in uids.iter().filter_map(|uid| views.get(uid)) {
+        let baseline = Arc::new(baseline(run, view));
+        let at = *index.entry(baseline).or_insert_with_key(|block| {
+            baselines.push((**block).clone());
+            baselines.len() - 1
+        });
+        let restarts = health::restarts(view);
+        pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: at, restarts });
+    }
+    let names = pods.iter().map(|pod| pod.name.clone()).collect();
+    (Entry::PodsSelected { step, wanted, baselines, pods }, names)
+}
+
+/// The container's effective resources. A CPU decrease always succeeds unless the whole resize is pending, so a startup
+/// boost that was just reverted is not part of the baseline.
+fn effective_resources(view: &PodView, container: &ContainerView) -> Resources {
+    let mut had = resize::applied_resources(container);
+    for key in [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu] {
+        let requested = container.desired.get(key);
+        if view.resize_pending.is_none() && requested.is_some() && requested < had.get(key) {
+            had.set(key, requested);
+        }
+    }
+    had.without_empty_limits()
+}
+
+/// The pod's resources before this run, excluding values that were requested but never applied. A pod of a superseded
+/// run keeps that run's baseline, extended by the containers that only this run changes.
+fn baseline(run: &Run, view: &PodView) -> ContainerResources {
+    let has = |name: &String| Some((name.clone(), effective_resources(view, view.containers.get(name.as_str())?)));
+    let mut baseline = run.started.target.keys().filter_map(has).collect::<ContainerResources>();
+    if let Some(earlier) = run.pods.get(&view.uid) {
+        baseline.extend(earlier.baseline.iter().map(|(name, block)| (name.clone(), *block)));
+    }
+    baseline
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::model::pod::ResizeCondition;
+    use crate::core::testing::{block, pod};
+
+    /// `has` is the CPU request in the status, and `spec` the one in the spec.
+    #[rstest]
+    #[case::startup_boost_reverted("500m", "100m", false, "100m")]
+    #[case::whole_resize_pending("500m", "100m", true, "500m")]
+    #[case::increase_not_applied("100m", "500m", false, "100m")]
+    fn baseline_is_the_effective_cpu(
+        #[case] has: &str,
+        #[case] spec: &str,
+        #[case] is_pending: bool,
+        #[case] want: &str,
+    ) {
+        let [has, spec, want] = [has, spec, want].map(|cpu| block(&format!("requests.cpu={cpu}")));
+        let mut pod = pod(&[("app", "")]);
+        let reason =
+            ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None };
+        pod.resize_pending = is_pending.then_some(reason);
+        let container = pod.containers.get_mut("app").unwrap();
+        (container.desired, container.allocated, container.actual) = (spec, Some(has.requests), Some(has));
+        let container = &pod.containers["app"];
+        assert_eq!(effective_resources(&pod, container), want);
+    }
+}

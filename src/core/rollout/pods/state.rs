@@ -1,0 +1,318 @@
+//! The state of one pod in a run: its goal, progress and timers. `look.rs` computes the next state, and run-level
+//! decisions are derived from the states of all pods.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::core::backoff::Backoff;
+use crate::core::journal::PodDisposition;
+use crate::core::model::resize::ResizeState;
+use crate::core::rollout::health::readiness::ReadinessLosses;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::event::PodState;
+use crate::core::rollout::types::observation::ResizePatchResult;
+use crate::core::time::ConnectedInstant;
+
+const PATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(15) };
+
+/// How long the API server may still apply a request whose response was lost (its default `--request-timeout`).
+pub(crate) const SERVER_REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct TrackedRunPod {
+    /// The recorded disposition; `None` if this run has not selected the pod.
+    pub disposition: Option<PodDisposition>,
+    pub goal: PodGoal,
+    pub progress: PodProgress,
+    /// When the pod entered its current state.
+    pub since: ConnectedInstant,
+    /// The next deadline, at which the pod must be reconciled again.
+    pub deadline: Option<ConnectedInstant>,
+    /// When the current attempt started, excluding time spent Deferred.
+    pub attempt_started: Option<ConnectedInstant>,
+    /// Until then, a patch whose response was lost may still be applied.
+    pub lost_patch_until: Option<ConnectedInstant>,
+    /// When its eviction was requested.
+    pub eviction_requested: Option<ConnectedInstant>,
+    /// This run's resize restarts one of its containers.
+    pub restarts: bool,
+    /// That restart makes it unavailable, or is about to.
+    pub unavailable: bool,
+    /// Admission mutated this run's patch, so the unexpected spec is not another client's change.
+    pub mutated: bool,
+    pub observed: PodFacts,
+    pub losses: ReadinessLosses,
+    /// When this process saw the kubelet accept the resize.
+    pub accepted: Option<ConnectedInstant>,
+    /// Set only for selected pods.
+    pub node: Option<Arc<str>>,
+}
+
+/// Facts from the last observation that are aggregated across pods.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
+pub(crate) struct PodFacts {
+    pub ready: bool,
+    /// The last spec change is unacknowledged, in progress or pending.
+    pub resize_outstanding: bool,
+    /// Created from an older template, so it will be replaced anyway.
+    pub old_template: bool,
+    /// It restarted after it was selected, but before the kubelet started the resize.
+    pub restarted: bool,
+    pub spec: SpecMatches,
+}
+
+/// The values that the pod's spec matches.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum SpecMatches {
+    Target,
+    Baseline,
+    #[default]
+    Other,
+}
+
+/// The run's goal for a pod.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum PodGoal {
+    /// Leave it unchanged for now.
+    Unchanged,
+    Target,
+    Baseline,
+    /// The run was aborted: keep the applied values and cancel any pending resize.
+    Current,
+    /// The same, because the restore failed for this reason.
+    RestoreAbandoned(Box<str>),
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum PodProgress {
+    /// Eligible and not selected.
+    Eligible,
+    /// Ineligible, possibly only temporarily, such as a pod that is starting.
+    Ineligible {
+        temporary: bool,
+    },
+    /// Needs a patch. Has the number of failed attempts and the end of the backoff.
+    NeedsPatch {
+        tries: u32,
+        retry_at: Option<ConnectedInstant>,
+    },
+    /// A patch request is in flight. The goal may have changed since it was sent.
+    PatchSent {
+        tries: u32,
+        goal_changed: bool,
+    },
+    /// The spec has the values, but the status does not yet.
+    Resizing(ResizeState),
+    /// Has the values. Tracks since when it is ready and, until it has been for `--min-ready`, since when that is
+    /// awaited.
+    AtTarget {
+        ready_since: Option<ConnectedInstant>,
+        awaiting_ready_since: Option<ConnectedInstant>,
+    },
+    /// Restored to its baseline.
+    Restored,
+    /// Left with other values than intended, for this reason. Not retried.
+    NotRestored(Box<str>),
+    /// The pod fails the run.
+    Failed(PodState, Box<Cause>),
+    /// Does not fit on its node, and the policy is to skip or evict it.
+    DoesNotFit {
+        state: PodState,
+        cause: Box<Cause>,
+        /// Evict it instead of skipping it.
+        evict: bool,
+    },
+    Gone(&'static str),
+    /// Another client changed its resources.
+    Foreign(Box<str>),
+}
+
+impl PodProgress {
+    /// Whether both are the same state, ignoring messages and counters.
+    pub(crate) fn is_same_state(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Resizing(one), Self::Resizing(two)) => std::mem::discriminant(one) == std::mem::discriminant(two),
+            (one, two) => std::mem::discriminant(one) == std::mem::discriminant(two),
+        }
+    }
+}
+
+impl TrackedRunPod {
+    pub(crate) fn new(
+        disposition: Option<PodDisposition>,
+        goal: PodGoal,
+        progress: PodProgress,
+        now: ConnectedInstant,
+    ) -> Self {
+        Self {
+            disposition,
+            goal,
+            progress,
+            since: now,
+            deadline: None,
+            attempt_started: None,
+            lost_patch_until: None,
+            eviction_requested: None,
+            restarts: false,
+            unavailable: false,
+            mutated: false,
+            observed: PodFacts::default(),
+            losses: ReadinessLosses::default(),
+            accepted: None,
+            node: None,
+        }
+    }
+
+    pub(crate) const fn is_gone(&self) -> bool {
+        matches!(self.progress, PodProgress::Gone(_))
+    }
+
+    /// Another client reverted it to its baseline.
+    pub(crate) const fn is_reverted(&self) -> bool {
+        matches!((self.disposition, self.observed.spec), (Some(PodDisposition::Foreign), SpecMatches::Baseline))
+            && !self.is_gone()
+    }
+
+    /// Selected, but never patched.
+    pub(crate) const fn is_unpatched(&self) -> bool {
+        matches!((&self.progress, &self.goal), (PodProgress::NeedsPatch { tries: 0, .. }, PodGoal::Target))
+    }
+
+    /// Whether the pod counts toward `--max-in-flight`. A Deferred pod in a rollback does not, because restoring
+    /// another pod may free the capacity that it needs.
+    pub(crate) const fn is_in_flight(&self) -> bool {
+        let waits_back = matches!(
+            (&self.progress, &self.goal),
+            (PodProgress::Resizing(ResizeState::Deferred(_)), PodGoal::Baseline)
+        );
+        let is_turned = matches!(self.progress, PodProgress::NeedsPatch { .. }) && self.observed.resize_outstanding;
+        matches!(self.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_)) && !waits_back || is_turned
+    }
+
+    /// Whether its rollback or abort is complete.
+    pub(crate) const fn is_settled(&self) -> bool {
+        let is_over = matches!(
+            self.progress,
+            PodProgress::Restored | PodProgress::NotRestored(_) | PodProgress::Gone(_) | PodProgress::Foreign(_)
+        );
+        let keeps = matches!((&self.progress, &self.goal), (PodProgress::AtTarget { .. }, PodGoal::Current));
+        (is_over || keeps) && self.lost_patch_until.is_none()
+    }
+
+    /// Marks a pod without a pending resize as final after an abort.
+    pub(crate) fn freeze(&mut self) {
+        self.goal = PodGoal::Current;
+        if let PodProgress::NeedsPatch { .. } | PodProgress::Eligible | PodProgress::Ineligible { .. } = self.progress {
+            self.progress = PodProgress::AtTarget { ready_since: None, awaiting_ready_since: Some(self.since) };
+        }
+    }
+
+    /// Whether an abort left it without the target values.
+    fn is_aborted_off_target(&self) -> bool {
+        matches!((&self.progress, &self.goal), (PodProgress::AtTarget { .. }, PodGoal::Current))
+            && self.observed.spec != SpecMatches::Target
+    }
+
+    /// Whether it is being restored, or its pending resize is being cancelled.
+    pub(crate) const fn is_restoring(&self) -> bool {
+        match self.goal {
+            PodGoal::Unchanged | PodGoal::Target => false,
+            PodGoal::Current => !matches!(self.progress, PodProgress::AtTarget { .. }),
+            PodGoal::Baseline | PodGoal::RestoreAbandoned(_) => true,
+        }
+    }
+
+    /// The user-visible state; `None` if the run has not selected the pod.
+    pub(crate) fn state(&self) -> Option<PodState> {
+        Some(match &self.progress {
+            _ if self.is_aborted_off_target() => PodState::Skipped,
+            PodProgress::Eligible | PodProgress::Ineligible { .. } => return None,
+            PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. }
+                if matches!(self.goal, PodGoal::RestoreAbandoned(_)) =>
+            {
+                PodState::NotRestored
+            }
+            PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. } => PodState::Chosen,
+            PodProgress::Resizing(state) => to_pod_state(state),
+            PodProgress::AtTarget { awaiting_ready_since: None, .. } => PodState::Ready,
+            PodProgress::AtTarget { .. } => PodState::Applied,
+            PodProgress::Restored => PodState::Restored,
+            PodProgress::NotRestored(_) => PodState::NotRestored,
+            PodProgress::Failed(state, _) | PodProgress::DoesNotFit { state, .. } => *state,
+            PodProgress::Gone(_) => PodState::Gone,
+            PodProgress::Foreign(_) => PodState::Foreign,
+        })
+    }
+
+    /// The user-visible state and its message.
+    pub(crate) fn state_and_message(&self) -> Option<(PodState, String)> {
+        let words = match (&self.progress, &self.goal) {
+            _ if self.is_aborted_off_target() => "left at its current values, with no resize pending".to_owned(),
+            (PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. }, PodGoal::RestoreAbandoned(why))
+            | (PodProgress::NotRestored(why) | PodProgress::Foreign(why), _) => why.to_string(),
+            (PodProgress::Resizing(state), _) => kubelet_message(state).to_owned(),
+            (PodProgress::Failed(_, cause) | PodProgress::DoesNotFit { cause, .. }, _) => cause.message(),
+            (PodProgress::Gone(why), _) => (*why).to_owned(),
+            _ => String::new(),
+        };
+        Some((self.state()?, words))
+    }
+
+    /// Handles the response to its patch. The next reconcile evaluates the result.
+    pub(crate) fn handle_response(&mut self, name: &str, answer: &ResizePatchResult, now: ConnectedInstant) {
+        let PodProgress::PatchSent { tries, goal_changed } = self.progress else { return };
+        if matches!(answer, ResizePatchResult::Lost { .. }) {
+            self.lost_patch_until = Some(now + SERVER_REQUEST_TIMEOUT);
+        }
+        self.mutated |= matches!(answer, ResizePatchResult::Mutated { .. });
+        let again = |wait: Duration| PodProgress::NeedsPatch { tries: tries + 1, retry_at: Some(now + wait) };
+        let refused = |message: &str, cause: fn(Box<str>, String) -> Cause, state: PodState| {
+            PodProgress::Failed(state, Box::new(cause(name.into(), message.to_owned())))
+        };
+        self.progress = match answer {
+            // The response is about a previous goal.
+            _ if goal_changed => PodProgress::NeedsPatch { tries: 0, retry_at: None },
+            ResizePatchResult::Accepted => PodProgress::Resizing(ResizeState::Pending),
+            ResizePatchResult::NodeCapacity { message } => {
+                refused(message, |pod, message| Cause::Infeasible { pod, message }, PodState::Infeasible)
+            }
+            ResizePatchResult::NamespaceLimit { message } => {
+                refused(message, |pod, message| Cause::NamespaceLimit { pod, message }, PodState::Failed)
+            }
+            ResizePatchResult::Refused { message } | ResizePatchResult::Mutated { message } => {
+                refused(message, |pod, message| Cause::Refused { pod, message }, PodState::Failed)
+            }
+            // The pod watch reports a deletion, and a lost permission stops the process.
+            ResizePatchResult::Gone | ResizePatchResult::Forbidden { .. } => again(Duration::from_secs(1)),
+            // The throttle schedules the retry. Throttled time does not count toward the pod's timeout.
+            ResizePatchResult::Throttled { .. } => {
+                self.attempt_started = None;
+                again(Duration::ZERO)
+            }
+            ResizePatchResult::Retryable { .. } | ResizePatchResult::Lost { .. } => again(PATCH_BACKOFF.delay(tries)),
+        };
+    }
+}
+
+pub(crate) const fn to_pod_state(state: &ResizeState) -> PodState {
+    match state {
+        ResizeState::Pending => PodState::Pending,
+        ResizeState::InProgress | ResizeState::Unsettled(_) => PodState::InProgress,
+        ResizeState::Deferred(_) => PodState::Deferred,
+        ResizeState::Infeasible(_) => PodState::Infeasible,
+        ResizeState::Failed(_) => PodState::Failed,
+        ResizeState::Applied => PodState::Applied,
+        ResizeState::Foreign(_) => PodState::Foreign,
+        ResizeState::Gone(_) => PodState::Gone,
+    }
+}
+
+/// The kubelet's message.
+pub(crate) fn kubelet_message(state: &ResizeState) -> &str {
+    if let ResizeState::Deferred(words) | ResizeState::Infeasible(words) | ResizeState::Failed(words) = state {
+        words
+    } else {
+        ""
+    }
+}

@@ -1,0 +1,400 @@
+//! Property tests of the state machine against an in-memory cluster with slow kubelets and process crashes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use proptest::prelude::*;
+
+use super::types::cause::Cause;
+use super::types::effect::{Effect, Resize};
+use super::types::observation::{Command, Observation, ObservedWorkload, ResizePatchResult};
+use super::types::outcome::{Conclusion, RunOutcome, StopReason};
+use super::{Rollout, reconcile};
+use crate::core::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::policy::Policy;
+use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::testing::{containers, pod};
+use crate::core::time::{ConnectedInstant, after, elapsed};
+
+mod health_tests;
+
+const BEFORE: &[(&str, &str)] = &[("app", "requests.cpu=100m,requests.memory=1Gi,limits.memory=1Gi")];
+
+/// The cluster, the record, and one process at a time.
+struct FakeCluster {
+    pods: BTreeMap<PodUid, PodView>,
+    workload: ObservedWorkload,
+    now: Timestamp,
+    /// The record's writes in order: the only state that survives a crash.
+    appends: Vec<Append>,
+    process: Option<Rollout>,
+    responses: Vec<(PodUid, ResizePatchResult)>,
+    pods_created: usize,
+    conclusion: Option<Conclusion>,
+}
+
+fn workload() -> WorkloadRef {
+    WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() }
+}
+
+fn new_pod(n: usize) -> PodView {
+    let mut view = pod(BEFORE);
+    view.uid = PodUid::new(&format!("uid-{n}"));
+    view.name = format!("web-{n}").into();
+    view
+}
+
+impl FakeCluster {
+    fn new(pods: usize, policy: Policy) -> Self {
+        let target = containers(&[("app", "requests.cpu=200m")]);
+        let view = WorkloadView {
+            reference: workload(),
+            uid: "workload-uid".into(),
+            terminating: false,
+            replicas: pods as u64,
+            template: containers(BEFORE),
+            pod_level: Resources::default(),
+            template_hash: None,
+            pod_owners: ["rs-uid".to_owned()].into(),
+            selector: String::new(),
+            revision_annotation: None,
+            pod_labels: BTreeMap::new(),
+            conflicting_controllers: Vec::new(),
+            related: Vec::new(),
+            stale_hash: None,
+            is_paused: false,
+            managed_by: None,
+        };
+        let mut world = Self {
+            pods: (0..pods).map(|n| (PodUid::new(&format!("uid-{n}")), new_pod(n))).collect(),
+            workload: ObservedWorkload::Present(Box::new(view)),
+            now: "2026-12-01T08:00:00Z".parse().unwrap(),
+            appends: Vec::new(),
+            process: None,
+            responses: Vec::new(),
+            pods_created: pods,
+            conclusion: None,
+        };
+        world.start(1, target, policy, None);
+        world
+    }
+
+    fn start(&mut self, run: u32, target: ContainerResources, policy: Policy, supersedes: Option<u32>) {
+        let revision = Revision::try_from(format!("{run:064x}")).unwrap();
+        self.write(vec![Entry::RunStarted(Box::new(RunStarted {
+            run,
+            revision,
+            workload_uid: "workload-uid".into(),
+            target,
+            policy,
+            eligible: self.pods.len(),
+            reason: None,
+            origin: "--set".into(),
+            supersedes,
+            metrics: None,
+            history: Vec::new(),
+            has_pod_level_resources: false,
+            version: "test".into(),
+        }))]);
+    }
+
+    fn write(&mut self, entries: Vec<Entry>) {
+        self.appends.push(Append { schema: SCHEMA, at: self.now, by: "ann@test".into(), entries });
+    }
+
+    fn record(&self) -> Record {
+        Record::replay(CompactedHistory::default(), self.appends.clone()).unwrap()
+    }
+
+    /// One reconcile. After a crash, a new process starts from the record.
+    fn reconcile(&mut self, command: Option<Command>) {
+        let rollout = match self.process.take() {
+            Some(rollout) => rollout,
+            None => Rollout::new(workload(), self.record().run.unwrap(), 37),
+        };
+        let observation = Observation {
+            connected_now: ConnectedInstant::after_start(elapsed(Timestamp::UNIX_EPOCH, self.now)),
+            responses: std::mem::take(&mut self.responses),
+            command,
+            ..Observation::new(self.now, &self.pods, &self.workload)
+        };
+        let outcome = reconcile(rollout, &observation);
+        for effect in outcome.effects {
+            match effect {
+                Effect::Record(entries) => self.write(entries),
+                Effect::Resize(resize) => self.patch(&resize),
+                Effect::ReadBudgets => panic!("unexpected PDB read"),
+                Effect::Evict(target) => panic!("unexpected eviction: {target:?}"),
+                Effect::QueryMetrics(questions) => panic!("unexpected queries: {questions:?}"),
+                effect @ (Effect::Persist(_) | Effect::Adopt(_) | Effect::StopAwaitingDeploy | Effect::Startup(_)) => {
+                    panic!("unexpected effect: {effect:?}")
+                }
+            }
+        }
+        // The in-memory run must equal the one replayed from the record.
+        let mut live = outcome.rollout.run.clone();
+        let mut folded = self.record().run.unwrap();
+        live.last_entry_at = Timestamp::UNIX_EPOCH;
+        folded.last_entry_at = Timestamp::UNIX_EPOCH;
+        assert_eq!(live, folded);
+        self.conclusion = outcome.conclusion;
+        self.process = Some(outcome.rollout);
+        self.check();
+    }
+
+    fn check(&self) {
+        let run = self.record().run.unwrap();
+        for (uid, pod) in &self.pods {
+            assert!(pod.generation == 1 || run.pods.contains_key(uid), "{} was patched without an intent", pod.name);
+            let moving = pod.observed_generation != Some(pod.generation);
+            assert!(!moving || run.pods.contains_key(uid));
+        }
+        let moving = self.pods.values().filter(|pod| pod.observed_generation != Some(pod.generation)).count();
+        let most = run.started.policy.max_in_flight;
+        assert!(moving <= most, "{moving} pods are in flight, {most} are allowed");
+        for intent in run.pods.values() {
+            assert_eq!(*intent.baseline, containers(BEFORE), "{}", intent.name);
+        }
+    }
+
+    /// Applies the patch and queues the response.
+    fn patch(&mut self, resize: &Resize) {
+        let Some(pod) = self.pods.get_mut(&resize.uid) else {
+            self.responses.push((resize.uid.clone(), ResizePatchResult::Gone));
+            return;
+        };
+        for (name, changes) in &resize.changes {
+            let container = pod.containers.get_mut(name.as_str()).unwrap();
+            container.desired = container.desired.overlaid(changes);
+        }
+        pod.generation += 1;
+        pod.resource_version = format!("{}", pod.generation * 10).into();
+        self.responses.push((resize.uid.clone(), ResizePatchResult::Accepted));
+    }
+
+    /// The kubelet of the `n`th pod applies its spec.
+    fn kubelet(&mut self, n: usize) {
+        let count = self.pods.len().max(1);
+        if let Some(pod) = self.pods.values_mut().nth(n % count) {
+            pod.observed_generation = Some(pod.generation);
+            for container in pod.containers.values_mut() {
+                container.allocated = Some(container.desired.requests);
+                container.actual = Some(container.desired);
+            }
+        }
+    }
+
+    /// Replaces the `n`th pod with a new one from the template.
+    fn replace(&mut self, n: usize) {
+        let uid = self.pods.keys().nth(n % self.pods.len().max(1)).cloned();
+        if let Some(uid) = uid {
+            self.pods.remove(&uid);
+        }
+        let view = new_pod(self.pods_created);
+        self.pods.insert(view.uid.clone(), view);
+        self.pods_created += 1;
+    }
+
+    fn advance(&mut self, time: Duration) {
+        self.now = after(self.now, time);
+    }
+
+    /// Runs to the end without further faults.
+    fn finish(&mut self) {
+        for _ in 0..2_000 {
+            if matches!(self.conclusion, Some(Conclusion::Ended(_))) {
+                return;
+            }
+            for n in 0..self.pods.len() {
+                self.kubelet(n);
+            }
+            self.advance(Duration::from_secs(1));
+            self.reconcile(None);
+        }
+        panic!("the run did not end: {:?}", self.record().run.unwrap().stage);
+    }
+
+    fn all_have(&self, cpu: &str) -> bool {
+        let want = containers(&[("app", &format!("requests.cpu={cpu},requests.memory=1Gi,limits.memory=1Gi"))]);
+        self.pods.values().all(|pod| {
+            pod.containers["app"].desired == want["app"] && pod.containers["app"].actual == Some(want["app"])
+        })
+    }
+}
+
+fn quick(max_in_flight: usize) -> Policy {
+    Policy {
+        steps: "10%,25%,100%".parse().unwrap(),
+        pause: Duration::from_secs(3),
+        min_ready: Duration::from_secs(1),
+        max_in_flight,
+        resize_timeout: Duration::from_hours(1),
+        ..Policy::default()
+    }
+}
+
+#[derive(Clone, Debug)]
+enum TestAction {
+    Reconcile,
+    Kubelet(usize),
+    Time(u64),
+    Crash,
+    CrashLosingResponses,
+    Replace(usize),
+}
+
+fn any_action() -> impl Strategy<Value = TestAction> {
+    prop_oneof![
+        4 => Just(TestAction::Reconcile),
+        4 => (0usize..16).prop_map(TestAction::Kubelet),
+        2 => (1u64..5).prop_map(TestAction::Time),
+        1 => Just(TestAction::Crash),
+        1 => Just(TestAction::CrashLosingResponses),
+        1 => (0usize..16).prop_map(TestAction::Replace),
+    ]
+}
+
+impl FakeCluster {
+    fn apply_action(&mut self, happening: &TestAction) {
+        if matches!(self.conclusion, Some(Conclusion::Ended(_))) {
+            return;
+        }
+        match happening {
+            TestAction::Reconcile => self.reconcile(None),
+            TestAction::Kubelet(n) => self.kubelet(*n),
+            TestAction::Time(seconds) => self.advance(Duration::from_secs(*seconds)),
+            TestAction::Crash => self.process = None,
+            TestAction::CrashLosingResponses => {
+                self.process = None;
+                self.responses.clear();
+            }
+            TestAction::Replace(n) => self.replace(*n),
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(256))]
+
+    #[test]
+    fn any_action_sequence_ends_at_target_or_baseline(
+        pods in 1usize..12,
+        max_in_flight in 1usize..4,
+        happenings in proptest::collection::vec(any_action(), 0..60),
+    ) {
+        let mut world = FakeCluster::new(pods, quick(max_in_flight));
+        for one in &happenings {
+            world.apply_action(one);
+        }
+        world.finish();
+        // A step that keeps losing pods validates nothing, so the run rolls back completely.
+        let gave_up = matches!(
+            &world.conclusion,
+            Some(Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::NoPodsLeft { .. } }))
+        );
+        let validated = world.conclusion == Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+        prop_assert!(validated || gave_up && world.pods_created > pods, "{:?}", world.conclusion);
+        let wanted = if gave_up { "100m" } else { "200m" };
+        prop_assert!(world.all_have(wanted));
+    }
+
+    #[test]
+    fn a_rollback_at_any_moment_restores_everything(
+        pods in 1usize..12,
+        happenings in proptest::collection::vec(any_action(), 0..40),
+        more in proptest::collection::vec(any_action(), 0..20),
+    ) {
+        let mut world = FakeCluster::new(pods, quick(4));
+        for one in &happenings {
+            world.apply_action(one);
+        }
+        if world.conclusion.is_none() {
+            world.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
+            for one in &more {
+                world.apply_action(one);
+            }
+            world.finish();
+            let restored = matches!(world.conclusion, Some(Conclusion::Ended(RunOutcome::RolledBack { .. })));
+            prop_assert!(restored, "{:?}", world.conclusion);
+            prop_assert!(world.all_have("100m"));
+        }
+    }
+
+    #[test]
+    fn supersession_at_any_moment_keeps_the_first_baselines(
+        pods in 1usize..12,
+        happenings in proptest::collection::vec(any_action(), 0..40),
+        undo in any::<bool>(),
+    ) {
+        let mut world = FakeCluster::new(pods, quick(4));
+        for one in &happenings {
+            world.apply_action(one);
+        }
+        if world.conclusion.is_none() {
+            world.process = None;
+            world.responses.clear();
+            let target = containers(&[("app", "requests.cpu=300m")]);
+            world.start(2, target, quick(4), Some(1));
+            if undo {
+                world.reconcile(None);
+                world.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
+            }
+            world.finish();
+            let cpu = if undo { "100m" } else { "300m" };
+            prop_assert!(world.all_have(cpu));
+        }
+    }
+}
+
+#[test]
+fn an_interrupt_awaits_responses_and_sends_nothing_new() {
+    let mut world = FakeCluster::new(5, quick(4));
+    world.reconcile(None);
+    assert_eq!(world.responses.len(), 1, "the first step patches one pod");
+    let held = std::mem::take(&mut world.responses);
+    world.reconcile(Some(Command::Interrupt { signal: 2 }));
+    assert_eq!(world.conclusion, None, "a patch is still in flight");
+    world.responses = held;
+    world.reconcile(None);
+    assert_eq!(world.conclusion, Some(Conclusion::Stopped(StopReason::Interrupted { signal: 2 })));
+    assert_eq!(world.record().run.unwrap().stopped, Some(StopReason::Interrupted { signal: 2 }));
+}
+
+#[test]
+fn at_most_ten_resizes_per_node_are_in_flight() {
+    let mut world = FakeCluster::new(40, Policy { steps: "100%".parse().unwrap(), ..quick(1_000) });
+    for (n, pod) in world.pods.values_mut().enumerate() {
+        pod.node = Some(if n < 25 { "full".into() } else { format!("wide-{}", n % 3).into() });
+    }
+    let moving = |world: &FakeCluster, node: &str| {
+        let there = world.pods.values().filter(|pod| pod.node.as_deref().is_some_and(|name| name.starts_with(node)));
+        there.filter(|pod| pod.observed_generation != Some(pod.generation)).count()
+    };
+    world.reconcile(None);
+    assert_eq!((moving(&world, "full"), moving(&world, "wide")), (10, 15));
+    let done = world.pods.values().position(|pod| pod.node.as_deref() == Some("full") && pod.generation > 1).unwrap();
+    world.kubelet(done);
+    assert_eq!(moving(&world, "full"), 9);
+    world.reconcile(None);
+    assert_eq!(moving(&world, "full"), 10, "a freed slot is reused");
+}
+
+#[test]
+fn no_timeout_expires_while_disconnected() {
+    let mut world = FakeCluster::new(5, Policy { resize_timeout: Duration::from_secs(10), ..quick(4) });
+    world.reconcile(None);
+    world.advance(Duration::from_hours(1));
+    let rollout = world.process.take().unwrap();
+    let observation = Observation {
+        connected_now: ConnectedInstant::after_start(elapsed(Timestamp::UNIX_EPOCH, world.now)),
+        outage: Some((world.now, "connection refused".into())),
+        ..Observation::new(world.now, &world.pods, &world.workload)
+    };
+    let outcome = reconcile(rollout, &observation);
+    assert_eq!(outcome.effects, []);
+    assert_eq!(outcome.conclusion, None);
+}

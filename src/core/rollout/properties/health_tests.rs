@@ -1,0 +1,197 @@
+//! OOM recovery, readiness flapping and reverted resizes, replayed one pod status at a time.
+
+use rstest::rstest;
+
+use super::*;
+use crate::core::model::pod::{ContainerState, ContainerTermination, ContainerView};
+
+fn world(pods: usize, steps: &str, target: &str, minor: u32) -> FakeCluster {
+    let policy = Policy { steps: steps.parse().unwrap(), min_ready: Duration::ZERO, ..Policy::default() };
+    let mut world = FakeCluster::new(pods, policy.clone());
+    world.appends.clear();
+    world.start(1, containers(&[("app", target)]), policy, None);
+    world.process = Some(Rollout::new(workload(), world.record().run.unwrap(), minor));
+    world
+}
+
+impl FakeCluster {
+    /// Reconciles once a second, with kubelets that apply every resize.
+    fn run_for(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            if self.conclusion.is_none() {
+                self.reconcile(None);
+                (0..self.pods.len()).for_each(|n| self.kubelet(n));
+                self.advance(Duration::from_secs(1));
+            }
+        }
+    }
+
+    fn update(&mut self, selects: fn(&PodView) -> bool, change: impl Fn(&mut ContainerView)) {
+        for pod in self.pods.values_mut().filter(|pod| selects(pod)) {
+            let container = pod.containers.get_mut("app").unwrap();
+            change(container);
+            let is_ready = matches!(container.state, ContainerState::Running { ready: true, .. });
+            pod.ready_since = is_ready.then_some(self.now);
+        }
+    }
+
+    fn lose_readiness(&mut self, selects: fn(&PodView) -> bool) {
+        for ready in [false, true] {
+            self.update(selects, |container| container.state = ContainerState::Running { since: None, ready });
+            self.run_for(3);
+        }
+    }
+
+    fn revert(&mut self, most: usize) {
+        for pod in self.pods.values_mut().filter(|pod| pod.generation == 2).take(most) {
+            pod.containers.get_mut("app").unwrap().desired = containers(BEFORE)["app"];
+            (pod.generation, pod.resized_by) = (3, Some("rightsizer".into()));
+        }
+    }
+
+    /// Runs to the end. `None` if the revision was validated.
+    fn failure(&mut self) -> Option<Cause> {
+        self.run_for(200);
+        match self.conclusion.clone() {
+            Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)) => None,
+            Some(Conclusion::Ended(RunOutcome::RolledBack { cause })) => Some(cause),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn patched(&self) -> usize {
+        self.pods.values().filter(|pod| is_patched(pod)).count()
+    }
+}
+
+fn is_patched(pod: &PodView) -> bool {
+    pod.generation > 1
+}
+
+fn oom_kill(container: &mut ContainerView) {
+    let end = ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at: None };
+    (container.state, container.previous_termination) = (ContainerState::Terminated(end.clone()), Some(end));
+}
+
+fn back_off(container: &mut ContainerView) {
+    container.state = ContainerState::Waiting { reason: "CrashLoopBackOff".into() };
+}
+
+fn restart(container: &mut ContainerView) {
+    container.restart_count += 1;
+    container.state = ContainerState::Running { since: None, ready: true };
+}
+
+fn start_slowly(container: &mut ContainerView) {
+    container.restart_count += 1;
+    container.state = ContainerState::Running { since: None, ready: false };
+}
+
+fn crash_looping(target: &str, minor: u32) -> FakeCluster {
+    let mut world = world(2, "100%", target, minor);
+    for change in [oom_kill, restart, oom_kill] {
+        world.update(|_| true, change);
+    }
+    world
+}
+
+#[rstest]
+fn a_higher_limit_recovers_pods_in_any_phase_of_an_oom_loop(
+    #[values(oom_kill, back_off, restart, start_slowly)] phase: fn(&mut ContainerView),
+) {
+    let mut world = crash_looping("limits.memory=2Gi", 37);
+    world.update(|_| true, phase);
+    world.run_for(1);
+    assert_eq!(world.patched(), 2);
+    // The status that acknowledges the resize reports a kill at the old limit.
+    world.update(is_patched, oom_kill);
+    world.run_for(20);
+    world.update(is_patched, restart);
+    assert_eq!(world.failure(), None);
+}
+
+#[rstest]
+#[case("limits.memory=1Gi,requests.cpu=200m", "OOMKilled")]
+#[case("requests.memory=512Mi,limits.memory=512Mi", "OOMKilled")]
+#[case("limits.memory=2Gi", "Error")]
+fn other_crash_loops_stay_ineligible(#[case] target: &str, #[case] reason: &str) {
+    let mut world = crash_looping(target, 37);
+    world.update(|_| true, back_off);
+    world.update(|_| true, |container| container.previous_termination.as_mut().unwrap().reason = reason.into());
+    world.run_for(30);
+    assert_eq!(world.patched(), 0);
+}
+
+#[rstest]
+#[case(37, true, "ran out of memory")]
+#[case(34, false, "pod-level cgroup")]
+fn a_failed_recovery_rolls_back_without_waiting_for_a_start(
+    #[case] minor: u32,
+    #[case] denied: bool,
+    #[case] text: &str,
+) {
+    let mut world = crash_looping("limits.memory=2Gi", minor);
+    world.run_for(2);
+    world.update(is_patched, restart);
+    world.run_for(8);
+    assert_eq!(world.record().run.unwrap().steps[0].at_target, None, "a brief start is not a recovery");
+    world.update(is_patched, oom_kill);
+    world.update(is_patched, back_off);
+    let cause = world.failure().unwrap();
+    assert!(cause.to_string().contains(text), "{cause}");
+    assert_eq!(cause.denies_revision(), denied);
+}
+
+#[rstest]
+#[case::once("1,100%", 0, 1, None)]
+#[case::twice("1,100%", 0, 2, Some("2 times after the resize, while untouched pods stayed ready"))]
+#[case::one_shared_outage("1,100%", 1, 1, None)]
+#[case::beyond_a_shared_outage("1,100%", 1, 2, Some("3 times after the resize"))]
+#[case::all_pods_flap_into_the_last_step("1,100%", 15, 0, None)]
+#[case::twice_without_control("100%", 0, 2, None)]
+#[case::three_times_without_control("100%", 0, 3, Some("3 times after the resize"))]
+fn flapping_is_compared_with_untouched_pods(
+    #[case] steps: &str,
+    #[case] shared: usize,
+    #[case] canary_only: usize,
+    #[case] want: Option<&str>,
+) {
+    let mut world = world(3, steps, "requests.cpu=50m", 37);
+    world.run_for(3);
+    (0..shared).for_each(|_| world.lose_readiness(|_| true));
+    (0..canary_only).for_each(|_| world.lose_readiness(is_patched));
+    let want = want.map(|text| (format!("container app lost readiness {text}"), true));
+    assert_eq!(world.failure().map(|cause| (cause.message(), cause.denies_revision())), want);
+}
+
+#[rstest]
+#[case(6, "1,50%,100%", 2)]
+#[case(20, "25%,100%", 6)]
+#[case(3, "1,100%", 2)]
+#[case(3, "100%", 3)]
+#[case(1, "100%", 1)]
+fn a_reverting_controller_stops_the_first_step(
+    #[case] pods: usize,
+    #[case] steps: &str,
+    #[case] patched: usize,
+    #[values(1, 20)] period: u64,
+) {
+    let mut world = world(pods, steps, "requests.cpu=50m", 37);
+    for _ in 0..pods {
+        world.run_for(period);
+        world.revert(1);
+    }
+    let cause = world.failure().unwrap();
+    assert!(cause.to_string().starts_with("field manager \"rightsizer\" reverted the resize of"), "{cause}");
+    assert_eq!((world.patched(), cause.denies_revision()), (patched, false));
+}
+
+#[rstest]
+#[case("1,100%", 1)]
+#[case("100%", 2)]
+fn isolated_reverts_do_not_stop_the_run(#[case] steps: &str, #[case] reverts: usize) {
+    let mut world = world(6, steps, "requests.cpu=50m", 37);
+    world.run_for(3);
+    world.revert(reverts);
+    assert_eq!(world.failure(), None);
+}

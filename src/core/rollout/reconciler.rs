@@ -1,0 +1,469 @@
+//! One reconcile of a run.
+//!
+//! The order is fixed: API responses, commands, pods, stage, patches. Decisions are derived from the pod states
+//! (`pod.rs`, `sum.rs`) and returned as record entries, effects and events.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use jiff::Timestamp;
+
+use super::adopt::AdoptionProgress;
+use super::analysis::AnalysisProgress;
+use super::current_wait::current_wait;
+use super::persist::{Displaced, RestoreState};
+use super::pods::counts::PodCounts;
+use super::pods::evictions;
+use super::pods::patches::{self, PatchBlockers};
+use super::pods::pod_reconciler::{self, PodReconciler};
+use super::pods::selection;
+use super::pods::state::{PodProgress, TrackedRunPod};
+use super::pods::throttle::PatchThrottle;
+use super::result::result;
+use super::startup::StartupState;
+use super::types::cause::Cause;
+use super::types::effect::{Effect, Resize};
+use super::types::event::{Event, Level, PodEvent, PodState};
+use super::types::observation::{Command, Observation, ResizePatchResult};
+use super::types::outcome::{Conclusion, StopReason};
+use super::types::wait_reason::WaitingOn;
+use crate::core::adopt;
+use crate::core::analysis::evaluator::QuerySet;
+use crate::core::eviction::objects::Target;
+use crate::core::journal::RunSummary;
+use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Record, Run, Stage};
+use crate::core::model::pod::PodUid;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::persist::{PersistOutcome, PersistRequest};
+use crate::core::preflight::capacity::preemption;
+use crate::core::startup::trial;
+use crate::core::time::{ConnectedInstant, Deadlines, elapsed};
+
+/// A run driven by this process: its recorded state plus the state of each pod.
+#[derive(Clone, Debug)]
+pub struct Rollout {
+    pub workload: WorkloadRef,
+    pub run: Run,
+    pub(super) server_minor: u32,
+    pub(super) pods: BTreeMap<PodUid, TrackedRunPod>,
+    /// Recomputed from `pods` after each change.
+    pub(super) counts: PodCounts,
+    /// The start of the current stage, as recorded and in connected time.
+    pub(super) stage_start: (Timestamp, ConnectedInstant),
+    /// Since when no pod has been eligible.
+    pub(super) no_pods_since: Option<ConnectedInstant>,
+    pub(super) process: ProcessState,
+    pub(super) throttle: PatchThrottle,
+    /// Analysis state that is not recorded.
+    pub(super) analysis: Option<AnalysisProgress>,
+    pub(super) adopting: AdoptionProgress,
+    pub(super) startup: StartupState,
+    /// The earlier runs, for the health recheck.
+    pub(super) history: Vec<RunSummary>,
+    /// Values that earlier runs may have left on pods, with their run numbers, newest first.
+    pub(super) earlier_values: Vec<(u32, ContainerResources)>,
+    /// An earlier run's admission policy, to reinstall on rollback.
+    pub(super) removed_policy: Option<Displaced>,
+}
+
+/// The lifecycle of this process within the run.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum ProcessState {
+    Running,
+    /// Waiting for the response to a persistence or adoption request.
+    AwaitingPersistence,
+    /// Sends nothing new, and stops once no request is in flight.
+    Stopping {
+        why: StopReason,
+        since: ConnectedInstant,
+    },
+    Finished(Conclusion),
+}
+
+/// The outcome of one reconcile.
+#[must_use = "the run stalls unless the effects are performed"]
+#[derive(Debug)]
+pub struct ReconcileOutput {
+    pub rollout: Rollout,
+    /// In order. `Record` comes first and must succeed before any other effect runs.
+    pub effects: Vec<Effect>,
+    pub events: Vec<Event>,
+    pub waiting: Option<WaitingOn>,
+    /// The time until the next deadline.
+    pub wake_after: Option<std::time::Duration>,
+    /// The run is over, or this process stops here.
+    pub conclusion: Option<Conclusion>,
+}
+
+/// The output accumulated during a reconcile.
+#[derive(Debug)]
+pub(super) struct PendingOutput {
+    pub entries: Vec<Entry>,
+    pub resizes: Vec<Resize>,
+    pub evictions: Vec<Target>,
+    pub events: Vec<Event>,
+    /// Prometheus queries.
+    pub queries: Option<Vec<QuerySet>>,
+    /// The persistence request, after validation.
+    pub persist_request: Option<PersistRequest>,
+    /// The adoption request, followed by the response to the previous one.
+    pub adopt_request: Option<adopt::AdoptionOrder>,
+    pub adopt_response: Option<adopt::AdoptionOutcome>,
+    pub stop_awaiting_deploy: bool,
+    pub startup: Option<trial::Request>,
+    /// Run-level deadlines. Each pod tracks its own.
+    pub deadlines: Deadlines,
+}
+
+/// Reconciles once: returns the next rollout and the effects to perform.
+pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> ReconcileOutput {
+    let mut out = PendingOutput {
+        entries: Vec::new(),
+        resizes: Vec::new(),
+        evictions: Vec::new(),
+        events: Vec::new(),
+        queries: None,
+        persist_request: None,
+        adopt_request: None,
+        adopt_response: match &observation.persist_outcome {
+            Some(PersistOutcome::Template(answer)) => Some(answer.clone()),
+            _ => None,
+        },
+        stop_awaiting_deploy: false,
+        startup: None,
+        deadlines: Deadlines::at(observation.connected_now),
+    };
+    let mut blockers = PatchBlockers::default();
+    if !rollout.is_over() {
+        rollout.startup.receive(observation);
+        let responded = rollout.handle_responses(observation, &mut out);
+        rollout.handle_command(observation, &mut out);
+        if observation.outage.is_none() && !rollout.is_over() {
+            rollout.reconcile_changed_pods(responded, observation, &mut out);
+            rollout.check_stability(observation, &mut out);
+            rollout.advance_stages(observation, &mut out);
+            blockers = rollout.send(observation, &mut out);
+        }
+        rollout.stop_when_drained(observation, &mut out);
+    }
+    let waiting = current_wait(&rollout, observation, &blockers);
+    let until = rollout
+        .counts
+        .deadline
+        .into_iter()
+        .chain(out.deadlines.next())
+        .filter(|until| *until > observation.connected_now)
+        .min();
+    let mut effects = Vec::new();
+    if !out.entries.is_empty() {
+        effects.push(Effect::Record(out.entries));
+    }
+    effects.extend(out.resizes.into_iter().map(Effect::Resize));
+    effects.extend(blockers.by_budget.then_some(Effect::ReadBudgets));
+    effects.extend(out.evictions.into_iter().map(Effect::Evict));
+    effects.extend(out.queries.map(Effect::QueryMetrics));
+    effects.extend(out.persist_request.map(|order| Effect::Persist(Box::new(order))));
+    effects.extend(out.adopt_request.map(|order| Effect::Adopt(Box::new(order))));
+    effects.extend(out.startup.map(|request| Effect::Startup(Box::new(request))));
+    effects.extend(out.stop_awaiting_deploy.then_some(Effect::StopAwaitingDeploy));
+    let conclusion = match &rollout.process {
+        ProcessState::Finished(conclusion) => Some(conclusion.clone()),
+        ProcessState::Running | ProcessState::AwaitingPersistence | ProcessState::Stopping { .. } => None,
+    };
+    if let Some(conclusion) = &conclusion {
+        out.events.push(Event::Result(Box::new(result(&rollout, conclusion, observation))));
+    }
+    let wake_after = until
+        .filter(|_| conclusion.is_none() && observation.outage.is_none())
+        .map(|until| until.since(observation.connected_now));
+    ReconcileOutput { rollout, effects, events: out.events, waiting, wake_after, conclusion }
+}
+
+impl Rollout {
+    /// Starts from the recorded state of a new or resumed run.
+    pub fn new(workload: WorkloadRef, run: Run, server_minor: u32) -> Self {
+        Self {
+            workload,
+            run,
+            server_minor,
+            pods: BTreeMap::new(),
+            counts: PodCounts::default(),
+            stage_start: (Timestamp::MIN, ConnectedInstant::default()),
+            no_pods_since: None,
+            process: ProcessState::Running,
+            throttle: PatchThrottle::Unthrottled,
+            analysis: None,
+            adopting: AdoptionProgress::default(),
+            startup: StartupState::default(),
+            history: Vec::new(),
+            earlier_values: Vec::new(),
+            removed_policy: None,
+        }
+    }
+
+    /// Adds the history of earlier runs: the values they left and the policy that persisted them.
+    #[must_use]
+    pub fn with_history(mut self, record: &Record) -> Self {
+        self.earlier_values = record.left_on_pods();
+        self.history.clone_from(&record.compacted.runs);
+        self.removed_policy = record
+            .earlier_persist_request(&self.workload)
+            .map(|order| Displaced { order, state: RestoreState::Removed });
+        self
+    }
+
+    /// Whether the scheduler can preempt other pods for a resize.
+    pub const fn can_preempt(&self) -> bool {
+        self.server_minor >= preemption::RESIZE_PREEMPTION_SINCE
+    }
+
+    /// Whether preemption is possible but not allowed.
+    pub const fn forbids_preemption(&self) -> bool {
+        self.can_preempt() && !self.run.started.policy.allow_preemption
+    }
+
+    /// Resizes in flight, by node.
+    pub fn in_flight(&self) -> BTreeMap<Arc<str>, usize> {
+        patches::in_flight_by_node(&self.pods, BTreeMap::new())
+    }
+
+    const fn is_over(&self) -> bool {
+        matches!(self.process, ProcessState::Finished(_))
+    }
+
+    pub(super) const fn is_running(&self) -> bool {
+        matches!(self.process, ProcessState::Running | ProcessState::AwaitingPersistence)
+    }
+
+    /// Emits an entry and applies it exactly as a resume would replay it.
+    pub(super) fn record(&mut self, out: &mut PendingOutput, entry: Entry, now: Timestamp) {
+        self.run.apply(entry.clone(), now).expect("the state machine emits only valid entries");
+        out.entries.push(entry);
+    }
+
+    pub(super) fn stop(&mut self, why: StopReason, observation: &Observation<'_>) {
+        let since =
+            if let ProcessState::Stopping { since, .. } = self.process { since } else { observation.connected_now };
+        self.process = ProcessState::Stopping { why, since };
+    }
+
+    /// The stage's recorded start in connected time. Time before this process started counts as elapsed.
+    pub(super) fn stage_since(&mut self, recorded: Timestamp, observation: &Observation<'_>) -> ConnectedInstant {
+        if self.stage_start.0 != recorded {
+            self.stage_start = (recorded, observation.connected_now.before(elapsed(recorded, observation.now)));
+        }
+        self.stage_start.1
+    }
+
+    /// Handles the resize responses and returns the affected pods.
+    fn handle_responses(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> BTreeSet<PodUid> {
+        let mut responded = BTreeSet::new();
+        for (uid, answer) in &observation.responses {
+            if let ResizePatchResult::Forbidden { message } = answer {
+                self.stop(StopReason::Refused { message: message.clone() }, observation);
+            }
+            if let ResizePatchResult::Throttled { wait, .. } = answer {
+                if self.throttle == PatchThrottle::Unthrottled {
+                    let message = "the API server is throttling requests: sending patches more slowly".to_owned();
+                    out.events.push(Event::Notice { level: Level::Info, message });
+                }
+                self.throttle = self.throttle.throttled(
+                    self.counts.requests_in_flight,
+                    observation.connected_now,
+                    observation.connected_now + *wait,
+                );
+            }
+            let (Some(mut pod), Some(intent)) = (self.pods.get(uid).cloned(), self.run.pods.get(uid)) else {
+                continue;
+            };
+            let before = pod.state_and_message();
+            pod.handle_response(&intent.name, answer, observation.connected_now);
+            pod.deadline = Some(observation.connected_now);
+            out.events.extend(self.pod_event(uid, &pod, before.as_ref(), observation));
+            self.pods.insert(uid.clone(), pod);
+            responded.insert(uid.clone());
+        }
+        if observation.outage.is_some() && !responded.is_empty() {
+            // Reconcile them as soon as the connection is back.
+            self.counts.deadline = Some(observation.connected_now);
+        }
+        responded
+    }
+
+    /// The event for a pod whose user-visible state changed.
+    fn pod_event(
+        &self,
+        uid: &PodUid,
+        pod: &TrackedRunPod,
+        before: Option<&(PodState, String)>,
+        observation: &Observation<'_>,
+    ) -> Option<Event> {
+        let (state, message) = pod.state_and_message().filter(|shown| before != Some(shown))?;
+        let intent = self.run.pods.get(uid)?;
+        let step = if let PodDisposition::Selected { step } = intent.disposition { step } else { 0 };
+        let node = observation.pods.get(uid).and_then(|view| view.node.clone());
+        let restoring = pod.is_restoring();
+        Some(Event::Pod(PodEvent { name: intent.name.clone(), node, step, state, message, restoring }))
+    }
+
+    fn handle_command(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let stop = match &observation.command {
+            None => return,
+            Some(Command::Interrupt { signal }) => StopReason::Interrupted { signal: *signal },
+            Some(Command::TimedOut) => StopReason::TimedOut,
+            Some(Command::Refused { message }) => StopReason::Refused { message: message.clone() },
+            Some(Command::Supersede { by }) => StopReason::SupersedeRequested { by: by.clone() },
+            Some(Command::RollBack { by }) => {
+                if !matches!(self.run.stage, Stage::RollingBack { is_abort: false, .. }) {
+                    self.roll_back(Cause::Requested { by: by.clone() }, observation, out);
+                }
+                return;
+            }
+            Some(Command::Abort { by }) => return self.abort(by, observation, out),
+        };
+        // Do not stop while the workload may be paused for adoption.
+        if self.process == ProcessState::AwaitingPersistence && self.run.adoption.is_some() {
+            self.adopting.deferred_stop = Some(stop);
+            out.stop_awaiting_deploy = true;
+            return;
+        }
+        self.stop(stop, observation);
+    }
+
+    /// Reconciles the pods that changed, reached a deadline or are in `responded`, and records the pods that the run
+    /// excludes.
+    fn reconcile_changed_pods(
+        &mut self,
+        responded: BTreeSet<PodUid>,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) {
+        let due = |(uid, pod): (&PodUid, &TrackedRunPod)| {
+            let is_due = pod.deadline.is_some_and(|until| until <= observation.connected_now);
+            is_due.then(|| uid.clone())
+        };
+        let mut uids = match observation.changed.filter(|_| !self.pods.is_empty()) {
+            None => self.run.pods.keys().chain(observation.pods.keys()).chain(self.pods.keys()).cloned().collect(),
+            Some(changed) if self.counts.deadline.is_some_and(|until| until <= observation.connected_now) => {
+                changed.iter().cloned().chain(self.pods.iter().filter_map(due)).collect()
+            }
+            Some(changed) => changed.clone(),
+        };
+        uids.extend(responded);
+        self.reconcile_pods(uids, observation, out);
+    }
+
+    pub(super) fn reconcile_pods(
+        &mut self,
+        uids: BTreeSet<PodUid>,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) {
+        if uids.is_empty() {
+            return;
+        }
+        let reconciler = PodReconciler {
+            run: &self.run,
+            workload: observation.workload,
+            now: observation.connected_now,
+            server_minor: self.server_minor,
+        };
+        let mut excluded = [
+            (ExclusionReason::Foreign, Vec::new()),
+            (ExclusionReason::Skipped, Vec::new()),
+            (ExclusionReason::Evicted, Vec::new()),
+        ];
+        for uid in uids {
+            let view = observation.pods.get(&uid);
+            let before = self.pods.get(&uid);
+            let Some(pod) = pod_reconciler::reconcile_pod(reconciler, &uid, view, before) else {
+                self.pods.remove(&uid);
+                continue;
+            };
+            out.events.extend(self.pod_event(
+                &uid,
+                &pod,
+                before.and_then(TrackedRunPod::state_and_message).as_ref(),
+                observation,
+            ));
+            match (&pod.progress, pod.disposition) {
+                (PodProgress::Foreign(_), Some(PodDisposition::Foreign)) => {}
+                (PodProgress::Foreign(_), _) => excluded[0].1.push(uid.clone()),
+                (PodProgress::DoesNotFit { evict: true, .. }, _) => excluded[2].1.push(uid.clone()),
+                (PodProgress::DoesNotFit { .. }, _) => excluded[1].1.push(uid.clone()),
+                _ => {}
+            }
+            self.pods.insert(uid, pod);
+        }
+        let mut again = BTreeSet::new();
+        for (why, pods) in excluded.into_iter().filter(|(_, pods)| !pods.is_empty()) {
+            again.extend(pods.iter().cloned());
+            self.record(out, Entry::PodsExcluded { why, pods }, observation.now);
+        }
+        self.counts = PodCounts::of(&self.pods, &self.run);
+        self.reconcile_pods(again, observation, out);
+    }
+
+    fn send(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> PatchBlockers {
+        if !matches!(self.process, ProcessState::Running) {
+            return PatchBlockers::default();
+        }
+        let now = observation.connected_now;
+        let concurrency = self.throttle.concurrency(now, &mut out.deadlines);
+        let sending = patches::next_patches(&self.run, &self.pods, &self.counts, concurrency, observation);
+        if let Some(why) = &sending.blockers.permanent {
+            let message = format!("a pod would restart, and {why}");
+            self.stop(StopReason::Refused { message }, observation);
+        }
+        for resize in &sending.resizes {
+            let Some(pod) = self.pods.get_mut(&resize.uid) else { continue };
+            let tries = if let PodProgress::NeedsPatch { tries, .. } = pod.progress { tries } else { 0 };
+            (pod.progress, pod.deadline) = (PodProgress::PatchSent { tries, goal_changed: false }, None);
+            pod.unavailable |= resize.restarts;
+            pod.attempt_started.get_or_insert(now);
+        }
+        // Record the restart counts again, so that restarts from before the resize are not attributed to it.
+        let candidates = if self.counts.restarted > 0 { Some(&self.pods) } else { None };
+        let restarted = candidates.into_iter().flatten();
+        let restarted = restarted
+            .filter(|(_, pod)| pod.observed.restarted && !matches!(pod.progress, PodProgress::NeedsPatch { .. }));
+        let restarted = restarted.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
+        if let Stage::Stepping { step } = self.run.stage
+            && !restarted.is_empty()
+        {
+            let (entry, _) =
+                selection::selection_entry(&self.run, step, self.counts.touched(), &restarted, observation.pods);
+            self.record(out, entry, observation.now);
+            for uid in &restarted {
+                self.pods.entry(uid.clone()).and_modify(|pod| pod.observed.restarted = false);
+            }
+        }
+        let to_evict = evictions::next_evictions(&self.run, &self.pods, observation);
+        for target in &to_evict {
+            if let Some(pod) = self.pods.get_mut(&target.uid) {
+                pod.eviction_requested = Some(now);
+            }
+        }
+        if !sending.resizes.is_empty() || !to_evict.is_empty() {
+            self.counts = PodCounts::of(&self.pods, &self.run);
+        }
+        out.resizes.extend(sending.resizes);
+        out.evictions.extend(to_evict);
+        sending.blockers
+    }
+
+    /// Records a requested stop once no request is in flight.
+    fn stop_when_drained(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let ProcessState::Stopping { why, since } = self.process.clone() else { return };
+        let sending = self.pods.values().any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. }));
+        if self.delete_trial_on_stop(since, observation, out) && !sending {
+            self.record(out, Entry::Stopped(why.clone()), observation.now);
+            self.process = ProcessState::Finished(Conclusion::Stopped(why));
+        }
+    }
+}
+
+pub(super) fn warning(message: String) -> Event {
+    Event::Notice { level: Level::Warning, message }
+}

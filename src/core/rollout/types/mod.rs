@@ -1,0 +1,8 @@
+//! Inputs and outputs of the rollout state machine.
+
+pub mod cause;
+pub mod effect;
+pub mod event;
+pub mod observation;
+pub mod outcome;
+pub mod wait_reason;

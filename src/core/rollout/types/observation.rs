@@ -1,0 +1,177 @@
+//! Inputs of the state machine: the time, cluster state, API responses and commands.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::core::analysis::evaluator::QuerySet;
+use crate::core::analysis::series::QueryResult;
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::resources::Resources;
+use crate::core::model::workload::WorkloadView;
+use crate::core::persist::{ManagedBy, PersistOutcome};
+use crate::core::startup::trial;
+use crate::core::time::ConnectedInstant;
+
+/// All inputs of one reconcile.
+#[derive(Debug)]
+pub struct Observation<'a> {
+    /// Wall-clock time, for the record and for display.
+    pub now: Timestamp,
+    /// The clock for all timeouts. It stops while the cluster is unreachable.
+    pub connected_now: ConnectedInstant,
+    /// The cached pods of the workload.
+    pub pods: &'a BTreeMap<PodUid, PodView>,
+    /// Pods added, changed or deleted since the last reconcile. `None` means that all must be reconciled.
+    pub changed: Option<&'a BTreeSet<PodUid>>,
+    pub workload: &'a ObservedWorkload,
+    /// Responses to resize patches since the last reconcile. `pods` already includes the returned objects.
+    pub responses: Vec<(PodUid, ResizePatchResult)>,
+    /// Results of a batch of Prometheus queries, in request order.
+    pub measured: Option<Vec<CompletedQuery>>,
+    /// The result of a persistence or adoption request.
+    pub persist_outcome: Option<PersistOutcome>,
+    /// The response to the startup check's request.
+    pub startup: Option<trial::Response>,
+    /// Set while the API server is unreachable: since when, and the error. No timeout expires meanwhile.
+    pub outage: Option<(Timestamp, String)>,
+    pub budget: DisruptionBudget,
+    /// Pods preempted for this run's resizes, as `namespace/name`.
+    pub preempted: Vec<String>,
+    /// Resizes in flight for other runs of this process, by node.
+    pub other_runs_in_flight: BTreeMap<Arc<str>, usize>,
+    pub command: Option<Command>,
+}
+
+impl<'a> Observation<'a> {
+    /// An observation with only the pods and the workload.
+    pub fn new(now: Timestamp, pods: &'a BTreeMap<PodUid, PodView>, workload: &'a ObservedWorkload) -> Self {
+        Self {
+            now,
+            connected_now: ConnectedInstant::default(),
+            pods,
+            changed: None,
+            workload,
+            responses: Vec::new(),
+            measured: None,
+            persist_outcome: None,
+            startup: None,
+            outage: None,
+            budget: DisruptionBudget::Unlimited,
+            preempted: Vec::new(),
+            other_runs_in_flight: BTreeMap::new(),
+            command: None,
+        }
+    }
+
+    /// Converts a connected-time instant to wall-clock time.
+    pub fn wall_time(&self, mark: ConnectedInstant) -> Timestamp {
+        mark.to_wall_time(self.connected_now, self.now)
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ObservedWorkload {
+    Present(Box<WorkloadView>),
+    /// Deleted, terminating or recreated, with a description.
+    Gone(String),
+}
+
+impl ObservedWorkload {
+    /// The tool that manages the workload's manifest.
+    pub fn managed_by(&self) -> Option<ManagedBy> {
+        if let Self::Present(view) = self { view.managed_by } else { None }
+    }
+
+    /// The pod-level resources of the pod template.
+    pub fn pod_level(&self) -> Resources {
+        if let Self::Present(view) = self { view.pod_level } else { Resources::default() }
+    }
+}
+
+/// The disruptions that the pods' `PodDisruptionBudget`s allow. Read only for resizes that restart a container.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DisruptionBudget {
+    /// Not read yet, or stale.
+    Unknown,
+    /// No PDB selects the pods.
+    Unlimited,
+    /// Reading PDBs is forbidden, with the server's message.
+    Unreadable { message: String },
+    /// The PDB can never allow a disruption, because the pods' owner has no replica count. Has the PDB's message.
+    NeverAllows { name: String, message: String },
+    /// The strictest PDB allows this many more disruptions.
+    Limited { name: String, allowed: usize },
+}
+
+impl DisruptionBudget {
+    /// Why a restart will never be allowed, if that is the case.
+    pub fn permanent_block(&self) -> Option<String> {
+        match self {
+            Self::Unreadable { message } => Some(format!("its PodDisruptionBudgets cannot be read: {message}")),
+            Self::NeverAllows { name, message } => Some(format!(
+                "PodDisruptionBudget {name} never allows a disruption: {message}; set minAvailable to an integer"
+            )),
+            Self::Unknown | Self::Unlimited | Self::Limited { .. } => None,
+        }
+    }
+}
+
+/// An external command to a running process.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Command {
+    /// A signal: send nothing new, wait for pending responses, then stop.
+    Interrupt { signal: i32 },
+    /// `--timeout` has passed.
+    TimedOut,
+    /// A required permission was revoked, with the server's message.
+    Refused { message: String },
+    /// Another process recorded a request to supersede this run.
+    Supersede { by: String },
+    /// `kubectl kapr rollback`.
+    RollBack { by: String },
+    /// `kubectl kapr abort`.
+    Abort { by: String },
+}
+
+/// A Prometheus query and its result.
+#[derive(Clone, PartialEq, Debug)]
+pub struct CompletedQuery {
+    pub query: QuerySet,
+    pub response: Result<QueryResult, QueryFailure>,
+}
+
+/// A query that failed or returned an unreadable response.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct QueryFailure {
+    pub message: String,
+    /// The error is not retryable.
+    pub is_permanent: bool,
+}
+
+/// The API server's response to a resize patch. Only `Lost` has an unknown outcome.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ResizePatchResult {
+    /// 200. Proves only that the spec was updated.
+    Accepted,
+    /// 200, but admission mutated the values, as described.
+    Mutated { message: String },
+    /// 403 with cause `NodeCapacity` (Kubernetes >= 1.36): equivalent to the kubelet's Infeasible.
+    NodeCapacity { message: String },
+    /// Rejected by a `ResourceQuota` or `LimitRange`.
+    NamespaceLimit { message: String },
+    /// 403 from an admission plugin, or 422 from validation.
+    Refused { message: String },
+    /// 403: no permission to patch `pods/resize`.
+    Forbidden { message: String },
+    /// 404, or 422 for a UID mismatch.
+    Gone,
+    /// 429: not applied. Send no patch for `wait`.
+    Throttled { message: String, wait: Duration },
+    /// A conflict, a webhook timeout or a connection failure: not applied, retryable.
+    Retryable { message: String },
+    /// The connection broke or timed out, so the patch may have been applied. The pod has been read again since.
+    Lost { message: String },
+}

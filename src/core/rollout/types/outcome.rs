@@ -1,0 +1,168 @@
+//! The outcome of a run, and the result that reporters receive as the final event.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::cause::Cause;
+use super::event::PodState;
+use crate::core::evidence::Checks;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::WorkloadRef;
+
+/// How a finished run ended. Stored in the record.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "outcome", rename_all_fields = "camelCase")]
+pub enum RunOutcome {
+    /// Every step passed; the values exist only on the running pods.
+    ValidatedWithoutPersistence,
+    /// Every step passed; an admission policy adds the values to the next pod template change.
+    ValidatedAwaitingPersistence,
+    /// The pod template has the values.
+    Persisted,
+    /// Every selected pod was observed at its baseline, is gone, or was changed by another client.
+    RolledBack { cause: Cause },
+    /// At least one pod could not be restored.
+    RollbackIncomplete { cause: Cause },
+    /// `abort`: the run ended and the pods were left as they are.
+    Aborted { by: String },
+    /// A run of another revision took over.
+    Superseded { by_run: u32 },
+}
+
+impl RunOutcome {
+    /// Why the run was rolled back, if it was.
+    pub const fn cause(&self) -> Option<&Cause> {
+        match self {
+            Self::RolledBack { cause } | Self::RollbackIncomplete { cause } => Some(cause),
+            Self::ValidatedWithoutPersistence
+            | Self::ValidatedAwaitingPersistence
+            | Self::Persisted
+            | Self::Aborted { .. }
+            | Self::Superseded { .. } => None,
+        }
+    }
+
+    /// Whether every step passed.
+    pub const fn is_validated(&self) -> bool {
+        matches!(self, Self::ValidatedWithoutPersistence | Self::ValidatedAwaitingPersistence | Self::Persisted)
+    }
+}
+
+/// Why a process stopped before its run finished. The run can be resumed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "outcome", rename_all_fields = "camelCase")]
+pub enum StopReason {
+    /// SIGINT, SIGTERM or SIGHUP.
+    Interrupted { signal: i32 },
+    /// `--timeout`.
+    TimedOut,
+    /// Another process requested to supersede the run.
+    #[serde(rename = "SupersedeWished")]
+    SupersedeRequested { by: String },
+    /// Another process acquired the lease. `takeover` describes what it did with the run, if the record shows that.
+    #[serde(rename = "LostLock")]
+    LostLease {
+        holder: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(rename = "became")]
+        takeover: Option<String>,
+    },
+    /// The analysis was inconclusive. Resized pods stay at target until the user decides.
+    Inconclusive { evaluator: String, message: String },
+    /// A permission was revoked, or the cluster rejects writes.
+    Refused { message: String },
+}
+
+/// The state of a run when its process exits.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(untagged)]
+pub enum Conclusion {
+    Ended(RunOutcome),
+    Stopped(StopReason),
+}
+
+impl Conclusion {
+    /// Why the run was rolled back, if it was.
+    pub const fn cause(&self) -> Option<&Cause> {
+        if let Self::Ended(ending) = self { ending.cause() } else { None }
+    }
+}
+
+/// The last event of a run, and the last line of `-o json`.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunResult {
+    #[serde(flatten)]
+    pub conclusion: Conclusion,
+    /// The process's exit code (docs/exit-codes.md).
+    pub exit_code: u8,
+    pub workload: WorkloadRef,
+    pub run: u32,
+    pub revision: Revision,
+    /// The recommendation.
+    pub target: ContainerResources,
+    pub pods: Vec<PodResult>,
+    pub checks: Checks,
+    /// A limit went down, and no container has started with it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub startup_untested: bool,
+    /// The template values that differ from the target, per container. New pods get these.
+    #[serde(rename = "bornWith")]
+    pub new_pod_values: ContainerResources,
+    /// The restored values that differ from the template, most frequent first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub old_values: Vec<OldValues>,
+    /// This process reverted an adopted pod template.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub template_restored: bool,
+    /// The startup check did not pass and the template still has the values: the manifest must go back to these.
+    #[serde(skip_serializing_if = "ContainerResources::is_empty")]
+    pub revert_manifest_to: ContainerResources,
+    /// Values that an earlier run's admission policy persists again after this rollback.
+    #[serde(skip_serializing_if = "ContainerResources::is_empty")]
+    #[serde(rename = "keptAgain")]
+    pub restored_persistence: ContainerResources,
+    /// Pods that the scheduler preempted for this run, as `namespace/name`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub preempted: Vec<String>,
+    /// Suggested next commands, most likely first.
+    pub next: Vec<String>,
+}
+
+/// Restored values, limited to the keys in the recommendation.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OldValues {
+    pub values: ContainerResources,
+    /// The number of pods restored to them.
+    pub pods: usize,
+    /// The earlier run that set them, if any.
+    pub left_by: Option<u32>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PodResult {
+    pub name: Box<str>,
+    pub uid: Box<str>,
+    pub state: PodState,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
+    /// The pod's baseline; empty if the run did not touch it.
+    #[serde(skip_serializing_if = "is_empty")]
+    #[serde(rename = "before")]
+    pub baseline: Arc<ContainerResources>,
+}
+
+fn is_empty(block: &Arc<ContainerResources>) -> bool {
+    block.is_empty()
+}
+
+impl PodResult {
+    /// Whether a completed rollback counts this pod as restored.
+    pub const fn counts_as_restored(&self) -> bool {
+        !matches!(self.state, PodState::Gone | PodState::Foreign | PodState::Skipped)
+    }
+}

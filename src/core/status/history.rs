@@ -1,0 +1,51 @@
+//! The runs of a record, as `history` and `report` show them.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{LeaseHolder, outcome_name, state_name};
+use crate::core::journal::{Record, Run, RunSummary};
+use crate::core::rollout::types::cause::Cause;
+
+/// A finished or active run.
+#[derive(Clone, PartialEq, Debug)]
+pub struct HistoryEntry {
+    pub summary: RunSummary,
+    /// `None` for an active run. Its summary's outcome is then a placeholder, and `state` applies.
+    pub ended: Option<Timestamp>,
+    pub state: &'static str,
+}
+
+/// Every run of the record, oldest first.
+pub fn history_entries(record: &Record, operator: &LeaseHolder, now: Timestamp) -> Vec<HistoryEntry> {
+    let finished = record.compacted.runs.iter().map(|summary| HistoryEntry {
+        ended: Some(summary.ended),
+        state: outcome_name(&summary.outcome),
+        summary: summary.clone(),
+    });
+    let last = record.run.as_ref().map(|run: &Run| {
+        let summary = run.summary(record.next_run_number(), now);
+        HistoryEntry { ended: run.is_ended().then_some(summary.ended), state: state_name(run, operator), summary }
+    });
+    finished.chain(last).collect()
+}
+
+impl HistoryEntry {
+    /// The number of pods that the run selected.
+    pub fn pods(&self) -> usize {
+        self.summary.baselines.iter().fold(0, |all, (_, pods)| all.saturating_add(*pods))
+    }
+
+    pub fn duration(&self, now: Timestamp) -> SignedDuration {
+        self.ended.unwrap_or(now).duration_since(self.summary.at)
+    }
+
+    /// Whether every step had passed before the run was rolled back.
+    pub fn was_validated(&self) -> bool {
+        self.cause().is_some() && self.summary.validated_at().is_some()
+    }
+
+    /// Why a finished run was rolled back.
+    pub fn cause(&self) -> Option<&Cause> {
+        self.ended.and_then(|_| self.summary.outcome.cause())
+    }
+}

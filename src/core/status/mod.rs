@@ -1,0 +1,458 @@
+//! The read-only status of a workload: its lease holder, its run, and each pod's template, spec, allocated and actual
+//! resources.
+
+pub mod history;
+pub mod watch;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::adopt::{AdoptionState, preflight};
+use super::evidence::Checks;
+use super::evidence::recheck::{self, UnhealthyPod};
+use super::journal::{Record, Run, Stage};
+use super::lease::LeaseView;
+use super::model::pod::{ContainerView, PodUid, PodView};
+use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
+use super::model::workload::{WorkloadKind, WorkloadRef};
+use super::persist::ManagedBy;
+use super::preflight::argo;
+use super::rollout::inspection::{RunInspection, inspect_run};
+use super::rollout::types::event::{PodEvent, PodState};
+use super::rollout::types::observation::{Observation, ObservedWorkload};
+use super::rollout::types::outcome::{RunOutcome, StopReason};
+
+/// A snapshot of a workload.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Status {
+    pub workload: WorkloadRef,
+    /// Why the workload is gone, if it is.
+    pub gone: Option<String>,
+    /// The owner of a ReplicaSet.
+    pub parent: Option<WorkloadRef>,
+    /// The tool that manages its manifest.
+    pub managed_by: Option<ManagedBy>,
+    /// The workload is known not to be paused, even if a run paused it earlier.
+    pub is_unpaused: bool,
+    pub holder: LeaseHolder,
+    /// The stored record belongs to a deleted workload of the same name, and is ignored.
+    pub foreign_record: bool,
+    /// Shared, because a watch builds several snapshots per second from one record.
+    pub record: Arc<Record>,
+    pub inspection: Option<RunInspection>,
+    /// The values shown for each pod, in order: those in the recommendation, and any that have drifted.
+    pub values: Vec<(String, ResourceKey)>,
+    /// The run's pods in step order, then the others. Ties are sorted by name.
+    pub pods: Vec<PodStatus>,
+    /// The template values that differ from the recommendation.
+    pub new_pod_values: ContainerResources,
+    /// Pods that have crashed at the last validated values, replacements included. Sorted by name.
+    pub unhealthy: Vec<UnhealthyPod>,
+    /// See [`WorkloadView::stale_hash`](super::model::workload::WorkloadView::stale_hash).
+    pub stale_hash: Option<i64>,
+}
+
+/// The holder of a workload's lease.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LeaseHolder {
+    Vacant,
+    /// `expired_age` is set if the last renewal is older than the lease duration by the local clock. The holder may have
+    /// died.
+    Held {
+        identity: String,
+        since: Option<Timestamp>,
+        renewed: Option<Timestamp>,
+        expired_age: Option<Duration>,
+    },
+    /// The lease could not be read.
+    Unknown(String),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PodStatus {
+    pub name: Box<str>,
+    pub uid: PodUid,
+    pub node: Option<Arc<str>>,
+    pub created_at: Option<Timestamp>,
+    /// The pod's state in the run; `None` if the run did not select it.
+    pub in_run: Option<PodEvent>,
+    /// In the order of `Status::values`.
+    pub drift: Vec<Drift>,
+    /// Pod-level resources (`spec.resources`).
+    pub pod_level: Resources,
+}
+
+/// One resource value of a pod from each source, in millicores or bytes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Drift {
+    pub template: Option<u64>,
+    /// The value that an admission policy sets on new pods instead.
+    pub policy: Option<u64>,
+    pub spec: Option<u64>,
+    pub allocated: Option<u64>,
+    pub actual: Option<u64>,
+}
+
+impl Drift {
+    /// Whether a replacement pod would get a different value.
+    pub fn is_lost_when_replaced(&self) -> bool {
+        self.spec != self.policy.or(self.template)
+    }
+}
+
+impl PodStatus {
+    pub fn is_lost_when_replaced(&self) -> bool {
+        self.drift.iter().any(Drift::is_lost_when_replaced)
+    }
+
+    pub fn state(&self) -> Option<PodState> {
+        self.in_run.as_ref().map(|pod| pod.state)
+    }
+}
+
+impl LeaseHolder {
+    pub fn of(lease: Option<LeaseView>, now: Timestamp) -> Self {
+        let expired_age = lease.as_ref().and_then(|lease| lease.expired_age(now));
+        let Some(LeaseView { holder: Some(identity), acquired_at, renewed_at, .. }) = lease else {
+            return Self::Vacant;
+        };
+        Self::Held { identity, since: acquired_at, renewed: renewed_at, expired_age }
+    }
+
+    /// Whether the holder appears to be alive.
+    pub const fn is_alive(&self) -> bool {
+        matches!(self, Self::Held { expired_age: None, .. })
+    }
+
+    /// The same, but also true if the lease is unreadable.
+    pub const fn may_be_alive(&self) -> bool {
+        matches!(self, Self::Held { expired_age: None, .. } | Self::Unknown(_))
+    }
+}
+
+impl Status {
+    pub fn checks(&self, run: &Run) -> Checks {
+        Checks::of(&run.summary(run.started.run, run.last_entry_at)).rechecked(&self.unhealthy)
+    }
+
+    /// `OOMKilled` or `CrashLoopBackOff`.
+    pub fn crash_reason(&self, pod: &PodStatus) -> Option<&'static str> {
+        self.unhealthy.binary_search_by(|one| one.pod.cmp(&pod.name)).ok().map(|at| self.unhealthy[at].reason)
+    }
+
+    /// Whether the last run was persisted, and a later manifest overwrote its values.
+    pub fn is_overwritten(&self) -> bool {
+        let persisted = |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::Persisted, .. });
+        !self.new_pod_values.is_empty() && self.record.run.as_ref().is_some_and(persisted)
+    }
+
+    /// Argo CD, Flux or Helm has deployed the validated values, so there is nothing left to commit.
+    pub fn is_delivered(&self) -> bool {
+        let validated =
+            |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::ValidatedWithoutPersistence, .. });
+        self.managed_by.is_some()
+            && self.new_pod_values.is_empty()
+            && self.record.new_pod_overrides().is_none()
+            && self.record.run.as_ref().is_some_and(validated)
+    }
+
+    /// Whether the last run was rolled back to an earlier run's values, which the template lacks.
+    pub fn has_earlier_values(&self) -> bool {
+        let rolled_back = |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::RolledBack { .. }, .. });
+        self.record.run.as_ref().is_some_and(rolled_back)
+            && !self.record.left_on_pods().is_empty()
+            && preflight::adoptable_values(&self.record, &self.workload).is_ok()
+            && self.pods.iter().any(PodStatus::is_lost_when_replaced)
+    }
+}
+
+/// Builds the snapshot. `ready_since` comes from the previous snapshot.
+pub fn status(
+    workload: WorkloadRef,
+    record: Arc<Record>,
+    holder: LeaseHolder,
+    server_minor: u32,
+    observation: &Observation<'_>,
+    ready_since: &BTreeMap<PodUid, Timestamp>,
+) -> Status {
+    let run = record.run.as_ref();
+    let seen = run.map(|run| inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since));
+    let (template, gone) = match observation.workload {
+        ObservedWorkload::Present(view) => (view.template.clone(), None),
+        ObservedWorkload::Gone(message) => (ContainerResources::new(), Some(message.clone())),
+    };
+    let target = run.map(|run| run.started.target.clone()).unwrap_or_default();
+    let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
+    let values = values(&target, &template, observation.pods);
+    let in_run = |uid: &PodUid| seen.as_ref().and_then(|seen| seen.pods.get(uid).cloned());
+    let mut pods =
+        observation.pods.values().map(|pod| pod_status(pod, in_run(&pod.uid), &values, [&template, &overrides]));
+    let mut pods = pods.by_ref().collect::<Vec<_>>();
+    // Deleted pods are listed only while their run is unfinished.
+    if let Some(seen) = seen.as_ref().filter(|seen| seen.result.is_none()) {
+        let gone = seen.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
+        pods.extend(gone.map(|(uid, event)| gone_pod(uid, event, values.len())));
+    }
+    pods.sort_by(|a, b| rank(a).cmp(&rank(b)));
+    let wanted = overrides.is_empty() && run.is_some_and(|run| expects_values(&run.stage));
+    let new_pod_values =
+        if wanted { resources::template_differences(&target, &template) } else { ContainerResources::new() };
+    let (managed_by, is_unpaused, parent) = match observation.workload {
+        ObservedWorkload::Present(view) => {
+            let parent = view.related.first().filter(|_| workload.kind == WorkloadKind::ReplicaSet);
+            let is_unpaused = workload.kind.has_replica_sets() && !view.is_paused;
+            (view.managed_by, is_unpaused, parent.map(|parent| parent.reference.clone()))
+        }
+        ObservedWorkload::Gone(_) => (None, true, None),
+    };
+    Status {
+        stale_hash: argo::stale_hash(observation, &record),
+        unhealthy: recheck::since_validation(&record, observation.pods.values(), observation.now),
+        workload,
+        gone,
+        parent,
+        managed_by,
+        is_unpaused,
+        holder,
+        foreign_record: false,
+        record,
+        inspection: seen,
+        values,
+        pods,
+        new_pod_values,
+    }
+}
+
+/// Whether pods should have the run's values, which is not the case after a rollback.
+const fn expects_values(stage: &Stage) -> bool {
+    match stage {
+        Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => true,
+        Stage::RollingBack { .. } => false,
+        Stage::Ended { outcome, .. } => match outcome {
+            RunOutcome::ValidatedWithoutPersistence
+            | RunOutcome::ValidatedAwaitingPersistence
+            | RunOutcome::Persisted
+            | RunOutcome::Aborted { .. } => true,
+            RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. } | RunOutcome::Superseded { .. } => {
+                false
+            }
+        },
+    }
+}
+
+fn rank(pod: &PodStatus) -> (usize, &str) {
+    (pod.in_run.as_ref().map_or(usize::MAX, |event| event.step), &pod.name)
+}
+
+/// The recommendation's keys, plus any whose spec differs from the template or from the status.
+fn values(
+    target: &ContainerResources,
+    template: &ContainerResources,
+    pods: &BTreeMap<PodUid, PodView>,
+) -> Vec<(String, ResourceKey)> {
+    let wanted = target.iter().flat_map(|(name, block)| block.present().map(|(key, _)| (name.clone(), key)));
+    let mut found = wanted.collect::<BTreeSet<_>>();
+    for pod in pods.values() {
+        for (name, container) in &pod.containers {
+            let differs = ResourceKey::ALL
+                .into_iter()
+                .filter(|key| drift(name, *key, container, [template, &ContainerResources::new()]).differs());
+            found.extend(differs.map(|key| (name.to_string(), key)));
+        }
+    }
+    found.into_iter().collect()
+}
+
+impl Drift {
+    fn differs(&self) -> bool {
+        self.is_lost_when_replaced()
+            || self.allocated.is_some_and(|value| self.spec.is_some_and(|spec| spec != value))
+            || self.actual.is_some_and(|value| self.spec.is_some_and(|spec| spec != value))
+    }
+}
+
+/// `new_pod_sources` holds the template's values and the admission policy's overrides.
+fn drift(name: &str, key: ResourceKey, container: &ContainerView, new_pod_sources: [&ContainerResources; 2]) -> Drift {
+    let [template, policy] = new_pod_sources;
+    let allocated = container.allocated.and_then(|amounts| match key {
+        ResourceKey::RequestsCpu => amounts.cpu.map(super::model::quantity::Millicores::get),
+        ResourceKey::RequestsMemory => amounts.memory.map(super::model::quantity::Bytes::get),
+        // The kubelet reports allocations only for requests.
+        ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => None,
+    });
+    Drift {
+        template: template.get(name).and_then(|block| block.with_implied_requests().get(key)),
+        policy: policy.get(name).and_then(|block| block.get(key)),
+        spec: container.desired.get(key),
+        allocated,
+        actual: container.actual.and_then(|block| block.get(key)),
+    }
+}
+
+fn pod_status(
+    pod: &PodView,
+    in_run: Option<PodEvent>,
+    values: &[(String, ResourceKey)],
+    new_pod_sources: [&ContainerResources; 2],
+) -> PodStatus {
+    let one = |(name, key): &(String, ResourceKey)| {
+        pod.containers.get(name.as_str()).map_or_else(Drift::default, |c| drift(name, *key, c, new_pod_sources))
+    };
+    PodStatus {
+        name: pod.name.clone(),
+        uid: pod.uid.clone(),
+        node: pod.node.clone(),
+        created_at: pod.created_at,
+        in_run,
+        drift: values.iter().map(one).collect(),
+        pod_level: pod.pod_level,
+    }
+}
+
+fn gone_pod(uid: &PodUid, event: &PodEvent, values: usize) -> PodStatus {
+    PodStatus {
+        name: event.name.clone(),
+        uid: uid.clone(),
+        node: None,
+        created_at: None,
+        in_run: Some(event.clone()),
+        drift: vec![Drift::default(); values],
+        pod_level: Resources::default(),
+    }
+}
+
+/// The run's state as one word: its stage, stop reason or outcome.
+pub fn state_name(run: &Run, operator: &LeaseHolder) -> &'static str {
+    match &run.stage {
+        Stage::Ended { outcome, .. } => outcome_name(outcome),
+        Stage::RollingBack { .. } => "RollingBack",
+        Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
+            if !operator.is_alive() && run.stopped.is_some() =>
+        {
+            run.stopped.as_ref().map_or("Stopped", stop_reason_name)
+        }
+        Stage::Pausing { .. } => "Pausing",
+        Stage::Analyzing { .. } => "Analyzing",
+        Stage::Persisting { .. } => "Persisting",
+        Stage::Stepping { .. } => "Stepping",
+    }
+}
+
+pub const fn outcome_name(ending: &RunOutcome) -> &'static str {
+    match ending {
+        RunOutcome::ValidatedWithoutPersistence => "ValidatedWithoutPersistence",
+        RunOutcome::ValidatedAwaitingPersistence => "ValidatedAwaitingPersistence",
+        RunOutcome::Persisted => "Persisted",
+        RunOutcome::RolledBack { .. } => "RolledBack",
+        RunOutcome::RollbackIncomplete { .. } => "RollbackIncomplete",
+        RunOutcome::Aborted { .. } => "Aborted",
+        RunOutcome::Superseded { .. } => "Superseded",
+    }
+}
+
+const fn stop_reason_name(stop: &StopReason) -> &'static str {
+    match stop {
+        StopReason::Interrupted { .. } => "Interrupted",
+        StopReason::TimedOut => "TimedOut",
+        StopReason::Inconclusive { .. } => "Inconclusive",
+        StopReason::SupersedeRequested { .. } => "SupersedeWished",
+        StopReason::LostLease { .. } => "LostLock",
+        StopReason::Refused { .. } => "Refused",
+    }
+}
+
+/// The run's current or last step, zero-based.
+pub fn step_of(run: &Run) -> Option<usize> {
+    match run.stage {
+        Stage::Stepping { step } | Stage::Pausing { step, .. } | Stage::Analyzing { step, .. } => Some(step),
+        Stage::Persisting { .. } | Stage::RollingBack { .. } | Stage::Ended { .. } => {
+            run.steps.last().map(|record| record.step)
+        }
+    }
+}
+
+/// When the run entered the state that `state_name` reports.
+pub fn state_since(run: &Run, operator: &LeaseHolder) -> Timestamp {
+    match &run.stage {
+        // The stop is the process's last entry.
+        Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
+            if !operator.is_alive() && run.stopped.is_some() =>
+        {
+            run.last_entry_at
+        }
+        Stage::Pausing { since, .. }
+        | Stage::Analyzing { since, .. }
+        | Stage::Persisting { since }
+        | Stage::RollingBack { since, .. } => *since,
+        Stage::Ended { at, .. } => *at,
+        Stage::Stepping { step } => {
+            let of = |step: usize| run.steps.iter().find(|record| record.step == step);
+            let passed = step.checked_sub(1).and_then(of).and_then(|record| record.passed);
+            of(*step).map(|record| record.started).or(passed).unwrap_or(run.at)
+        }
+    }
+}
+
+/// The full command line for a verb, with its flags, on a workload.
+pub fn command(verb: &str, workload: &WorkloadRef) -> String {
+    // A merge patch would replace the whole container list.
+    let verb = if verb == "export" && !workload.kind.merges_containers() { "export --format json6902" } else { verb };
+    let (verb, flags) = verb.split_once(" -").map_or((verb, String::new()), |(verb, rest)| (verb, format!(" -{rest}")));
+    format!("kubectl kapr {verb} {workload} -n {}{flags}", workload.namespace)
+}
+
+/// The verb that persists values which exist only on the running pods.
+pub const fn persist_verb(workload: &WorkloadRef, delivery: Option<ManagedBy>) -> &'static str {
+    match (workload.kind, delivery) {
+        // A ReplicaSet does not roll out template changes, so only a manifest can persist the values.
+        (WorkloadKind::ReplicaSet, _) => "export",
+        (_, Some(_)) => "commit",
+        (_, None) => "adopt",
+    }
+}
+
+/// The suggested next verbs, most likely first. `managed_by` is the tool that manages the manifest, if known.
+pub fn next_verbs(
+    workload: &WorkloadRef,
+    delivery: Option<ManagedBy>,
+    run: &Run,
+    operator: &LeaseHolder,
+) -> Vec<&'static str> {
+    let verbs: &[&str] = match &run.stage {
+        Stage::Ended { outcome, .. } => match outcome {
+            RunOutcome::ValidatedWithoutPersistence => &[persist_verb(workload, delivery), "rollback"],
+            RunOutcome::RollbackIncomplete { .. } => &["rollback"],
+            RunOutcome::ValidatedAwaitingPersistence => &["persist status", "rollback"],
+            RunOutcome::Persisted => match &run.adoption {
+                None => &["persist status"],
+                // The manifest has the values.
+                Some(AdoptionState::Finished(adoption)) if adoption.manifest_deadline.is_some() => {
+                    &["history", "rollback"]
+                }
+                Some(_) => &["commit", "rollback"],
+            },
+            RunOutcome::Aborted { .. } => &["rollback", "history"],
+            RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. } => &["history"],
+        },
+        Stage::Stepping { .. }
+        | Stage::Pausing { .. }
+        | Stage::Analyzing { .. }
+        | Stage::Persisting { .. }
+        | Stage::RollingBack { .. }
+            if operator.may_be_alive() =>
+        {
+            &["status -w"]
+        }
+        Stage::RollingBack { .. } => &["resume"],
+        Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => {
+            &["resume", "rollback", "abort"]
+        }
+    };
+    verbs.to_vec()
+}
+
+#[cfg(test)]
+mod tests;

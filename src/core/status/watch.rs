@@ -1,0 +1,369 @@
+//! Events derived from successive snapshots of a run that another process drives, so that `status --watch` can use the
+//! same reporters as `rollout`.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+
+use crate::core::journal::{PodDisposition, Run, Stage, StepRecord};
+use crate::core::model::pod::PodUid;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::steps::Share;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::rollout::inspection::RunInspection;
+use crate::core::rollout::types::event::{Event, Level, PodEvent, PodState, Started};
+use crate::core::rollout::types::outcome::StopReason;
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+
+/// The state that has been reported so far.
+#[derive(Debug, Default)]
+pub struct RunWatcher {
+    run: Option<u32>,
+    /// When the run was last resumed.
+    resumed: Option<Timestamp>,
+    steps: Vec<StepRecord>,
+    pods: BTreeMap<PodUid, PodEvent>,
+    waiting: Option<WaitingOn>,
+    rolling_back: bool,
+    stopped: Option<StopReason>,
+    ended: bool,
+}
+
+/// The workload context of a watched run.
+#[derive(Clone, Debug)]
+pub struct WatchedWorkload {
+    pub workload: WorkloadRef,
+    pub context: Option<String>,
+    pub template: ContainerResources,
+}
+
+impl RunWatcher {
+    /// Whether the result has been reported.
+    pub const fn is_over(&self) -> bool {
+        self.ended
+    }
+
+    /// The events since the last snapshot, each with its recorded time, or else `now`.
+    pub fn events_since_last(
+        &mut self,
+        watched: &WatchedWorkload,
+        run: &Run,
+        seen: &RunInspection,
+        now: Timestamp,
+    ) -> Vec<(Timestamp, Event)> {
+        let mut events = Vec::new();
+        let is_known = self.run == Some(run.started.run);
+        if !is_known || run.resumed != self.resumed {
+            // A resumed run is reported from the start, because the previous process's state no longer applies.
+            *self = Self { run: Some(run.started.run), resumed: run.resumed, ..Self::default() };
+            let at = run.resumed.filter(|_| is_known).unwrap_or(run.at);
+            events.push((at, Event::Started(Box::new(started(watched, run)))));
+        }
+        let begins = events.len();
+        self.report_steps(run, now, &mut events);
+        if let Stage::RollingBack { cause, since, .. } = &run.stage
+            && !self.rolling_back
+        {
+            self.rolling_back = true;
+            let pods = run.pods.values().filter(|intent| intent.disposition != PodDisposition::Foreign).count();
+            events.push((*since, Event::RollbackStarted { cause: cause.clone(), pods }));
+        }
+        let rollback_ahead = self.report_pods(seen, now, &mut events);
+        if run.stopped != self.stopped {
+            self.stopped.clone_from(&run.stopped);
+            if let (Some(stop), false) = (&run.stopped, run.is_ended()) {
+                events.push((now, notice(stop)));
+            }
+        }
+        let waiting = waiting(run, seen);
+        if waiting != self.waiting && !rollback_ahead {
+            self.waiting.clone_from(&waiting);
+            events.push((now, Event::Waiting { on: waiting }));
+        }
+        if let Some(result) = &seen.result
+            && !self.ended
+        {
+            self.ended = true;
+            events.push((now, Event::Result(Box::new(result.clone()))));
+        }
+        // Keep timestamps monotonic, since the record may use another clock.
+        events[begins..].sort_by_key(|(at, _)| (*at).min(now));
+        let mut latest = Timestamp::MIN;
+        for (at, _) in &mut events {
+            latest = latest.max((*at).min(now));
+            *at = latest;
+        }
+        events
+    }
+
+    /// Reports changed pods, dating a new one from when it entered its state. Returns `true` if pods are rolling back
+    /// but the record, which is polled less often, does not show it yet.
+    fn report_pods(&mut self, seen: &RunInspection, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) -> bool {
+        let mut rollback_ahead = false;
+        for (uid, pod) in &seen.pods {
+            let reported = self.pods.get(uid);
+            if reported == Some(pod) {
+                continue;
+            }
+            let is_unpatched = |pod: &PodEvent| pod.state == PodState::Chosen && !pod.restoring;
+            if is_unpatched(pod) && reported.is_some_and(|reported| !is_unpatched(reported)) {
+                rollback_ahead = true;
+                continue;
+            }
+            let since = seen.since.get(uid).copied().filter(|_| reported.is_none());
+            self.pods.insert(uid.clone(), pod.clone());
+            events.push((since.unwrap_or(now), Event::Pod(pod.clone())));
+        }
+        rollback_ahead
+    }
+
+    fn report_steps(&mut self, run: &Run, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) {
+        for record in &run.steps {
+            let reported = self.steps.iter().find(|reported| reported.step == record.step).cloned();
+            let share = share(run, record.step);
+            let new = run.pods.iter().filter(|(uid, intent)| {
+                intent.disposition == PodDisposition::Selected { step: record.step } && !self.pods.contains_key(*uid)
+            });
+            let pods = new.map(|(_, intent)| intent.name.clone()).collect::<Vec<_>>();
+            if reported.is_none() || !pods.is_empty() {
+                let eligible = run.started.eligible;
+                let wanted = share.of(eligible);
+                let at = if reported.is_some() { now } else { record.started };
+                events.push((at, Event::StepStarted { step: record.step, share, wanted, eligible, pods }));
+            }
+            if let Some(at) = record.at_target
+                && reported.as_ref().is_none_or(|reported| reported.at_target.is_none())
+            {
+                events.push((at, Event::StepAtTarget { step: record.step, pods: record.pods }));
+            }
+            let known = reported.as_ref().map_or(0, |reported| reported.measurements.len());
+            for look in record.measurements.iter().skip(known) {
+                events.push((look.at, Event::Measured { step: record.step, measurement: Box::new(look.clone()) }));
+            }
+            if let Some(at) = record.passed
+                && reported.as_ref().is_none_or(|reported| reported.passed.is_none())
+            {
+                events.push((at, Event::StepPassed { step: record.step, share, pods: record.pods }));
+            }
+        }
+        self.steps.clone_from(&run.steps);
+    }
+}
+
+/// The run's current wait. A stopped run waits to be resumed.
+fn waiting(run: &Run, seen: &RunInspection) -> Option<WaitingOn> {
+    if run.stopped.is_some() && !run.is_ended() {
+        return Some(WaitingOn { reason: WaitReason::Resume, since: run.last_entry_at, until: None });
+    }
+    seen.waiting.clone()
+}
+
+fn share(run: &Run, step: usize) -> Share {
+    let shares = run.started.policy.steps.shares();
+    shares.get(step).or(shares.last()).copied().unwrap_or(Share::Percent(100))
+}
+
+fn started(watched: &WatchedWorkload, run: &Run) -> Started {
+    Started {
+        workload: watched.workload.clone(),
+        run: run.started.run,
+        revision: run.started.revision.clone(),
+        context: watched.context.clone(),
+        operator: run.operator().to_owned(),
+        resumed: run.resumed.is_some(),
+        is_rollback: matches!(run.stage, Stage::RollingBack { is_abort: false, .. }),
+        supersedes: run.started.supersedes,
+        steps: run.started.policy.steps.shares().to_vec(),
+        min_step_duration: run.started.policy.min_step_duration(),
+        // Replayed as step events instead.
+        resumed_steps: Vec::new(),
+        eligible: run.started.eligible,
+        ineligible: Vec::new(),
+        target: run.started.target.clone(),
+        baselines: run.distinct_baselines(),
+        template: watched.template.clone(),
+    }
+}
+
+fn notice(stop: &StopReason) -> Event {
+    let why = match stop {
+        StopReason::Interrupted { signal } => format!("by signal {signal}"),
+        StopReason::TimedOut => "by --timeout".to_owned(),
+        StopReason::Inconclusive { evaluator, message } => format!("because {evaluator} was inconclusive: {message}"),
+        StopReason::SupersedeRequested { by } => format!("because {by} is taking over"),
+        StopReason::LostLease { holder, .. } => format!("because {holder} holds the workload"),
+        StopReason::Refused { message } => format!("because the cluster refused it: {message}"),
+    };
+    Event::Notice { level: Level::Warning, message: format!("its process stopped {why}; the run can be resumed") }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod};
+    use crate::core::model::policy::Policy;
+    use crate::core::model::revision::Revision;
+    use crate::core::model::workload::WorkloadKind;
+    use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult};
+    use crate::core::testing;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    fn watched() -> WatchedWorkload {
+        let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
+        WatchedWorkload { workload, context: None, template: ContainerResources::new() }
+    }
+
+    fn write(record: Record, second: i64, entries: Vec<Entry>) -> Record {
+        write_as("ana@laptop", record, second, entries)
+    }
+
+    fn write_as(by: &str, record: Record, second: i64, entries: Vec<Entry>) -> Record {
+        record.append(Append { schema: SCHEMA, at: at(second), by: by.into(), entries }).unwrap()
+    }
+
+    fn begun() -> Record {
+        let started = RunStarted {
+            run: 1,
+            revision: Revision::try_from("a".repeat(64)).unwrap(),
+            workload_uid: "w".into(),
+            target: testing::containers(&[("app", "requests.cpu=25m")]),
+            policy: Policy { steps: "1,100%".parse().unwrap(), ..Policy::default() },
+            eligible: 2,
+            reason: None,
+            origin: "--set".into(),
+            supersedes: None,
+            metrics: None,
+            history: Vec::new(),
+            has_pod_level_resources: false,
+            version: "0".into(),
+        };
+        let record = Record::replay(CompactedHistory::default(), []).unwrap();
+        let record = write(record, 0, vec![Entry::RunStarted(Box::new(started))]);
+        write(record, 1, vec![taken(0)])
+    }
+
+    fn taken(step: usize) -> Entry {
+        let uid = PodUid::new(&format!("uid-{step}"));
+        let pod = SelectedPod { uid, name: format!("web-{step}").into(), baseline: 0, restarts: BTreeMap::new() };
+        let baselines = vec![testing::containers(&[("app", "requests.cpu=20m")])];
+        Entry::PodsSelected { step, wanted: 1, baselines, pods: vec![pod] }
+    }
+
+    fn seen(states: &[PodState]) -> RunInspection {
+        let one = |(step, state): (usize, &PodState)| {
+            let (name, message) = (format!("web-{step}").into(), String::new());
+            let event = PodEvent { name, node: None, step, state: *state, message, restoring: false };
+            (PodUid::new(&format!("uid-{step}")), event)
+        };
+        RunInspection {
+            pods: states.iter().enumerate().map(one).collect(),
+            since: BTreeMap::new(),
+            ready_since: BTreeMap::new(),
+            waiting: None,
+            result: None,
+        }
+    }
+
+    /// The events as text, each with its second and its step or pod.
+    fn reported(follow: &mut RunWatcher, record: &Record, seen: &RunInspection, now: i64) -> Vec<String> {
+        let events = follow.events_since_last(&watched(), record.run.as_ref().unwrap(), seen, at(now));
+        let word = |(at, event): (Timestamp, Event)| {
+            let what = match event {
+                Event::Started(started) => format!("run {} by {}", started.run, started.operator),
+                Event::StepStarted { step, wanted, pods, .. } => format!("step {step} {wanted} {}", pods.join(",")),
+                Event::Pod(pod) => format!("{} {:?}", pod.name, pod.state),
+                Event::StepAtTarget { step, .. } => format!("target {step}"),
+                Event::AnalysisStarted { .. } | Event::Measured { .. } => "analysis".to_owned(),
+                Event::StepPassed { step, .. } => format!("passed {step}"),
+                Event::Result(_) => "result".to_owned(),
+                Event::Waiting { on } => on.map_or("no wait".to_owned(), |on| format!("waits for {}", on.reason)),
+                Event::RollbackStarted { .. } => "rollback".to_owned(),
+                Event::Notice { message, .. } => message,
+            };
+            format!("{}: {what}", at.as_second())
+        };
+        events.into_iter().map(word).collect()
+    }
+
+    #[test]
+    fn replays_the_run_and_then_reports_only_changes() {
+        let mut follow = RunWatcher::default();
+        let record = begun();
+        let first = reported(&mut follow, &record, &seen(&[PodState::InProgress]), 5);
+        assert_eq!(first, ["0: run 1 by ana@laptop", "1: step 0 1 web-0", "5: web-0 InProgress"]);
+        assert_eq!(reported(&mut follow, &record, &seen(&[PodState::InProgress]), 6), [""; 0]);
+
+        let record = write(record, 7, vec![Entry::AtTarget { step: 0, pods: 1, generations: Generations::default() }]);
+        let record = write(record, 8, vec![Entry::Passed { step: 0 }]);
+        let record = write(record, 8, vec![taken(1)]);
+        let more = reported(&mut follow, &record, &seen(&[PodState::Ready, PodState::Chosen]), 9);
+        let want = ["7: target 0", "8: passed 0", "8: step 1 2 web-1", "9: web-0 Ready", "9: web-1 Chosen"];
+        assert_eq!(more, want);
+        assert!(!follow.is_over());
+
+        let ending = RunOutcome::ValidatedWithoutPersistence;
+        let ended = Entry::Ended { ending: ending.clone(), not_restored: Vec::new(), preempted: Vec::new() };
+        let record = write(record, 10, vec![ended]);
+        let result = RunResult {
+            conclusion: Conclusion::Ended(ending),
+            exit_code: 0,
+            workload: watched().workload,
+            run: 1,
+            revision: Revision::try_from("a".repeat(64)).unwrap(),
+            target: ContainerResources::new(),
+            pods: Vec::new(),
+            new_pod_values: ContainerResources::new(),
+            old_values: Vec::new(),
+            checks: crate::core::evidence::Checks::default(),
+            startup_untested: false,
+            revert_manifest_to: ContainerResources::new(),
+            template_restored: false,
+            restored_persistence: ContainerResources::new(),
+            preempted: Vec::new(),
+            next: Vec::new(),
+        };
+        let seen = RunInspection { result: Some(result), ..seen(&[PodState::Ready, PodState::Ready]) };
+        assert_eq!(reported(&mut follow, &record, &seen, 11), ["11: web-1 Ready", "11: result"]);
+        assert!(follow.is_over());
+    }
+
+    #[test]
+    fn a_resumed_run_is_replayed_without_the_earlier_stop() {
+        let (mut follow, ready) = (RunWatcher::default(), seen(&[PodState::InProgress]));
+        let record = write(begun(), 3, vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
+        let _ = reported(&mut follow, &begun(), &ready, 2);
+        let stopped = [
+            "4: its process stopped by signal 2; the run can be resumed",
+            "4: waits for the run to be resumed: no process is running it",
+        ];
+        assert_eq!(reported(&mut follow, &record, &ready, 4), stopped);
+        let record = write_as("mail@vm", record, 9, vec![Entry::Resumed]);
+        let replayed = ["9: run 1 by mail@vm", "9: step 0 1 web-0", "10: web-0 InProgress"];
+        assert_eq!(reported(&mut follow, &record, &ready, 10), replayed);
+    }
+
+    #[test]
+    fn a_rollback_ahead_of_the_record_is_not_reported_as_unpatched() {
+        let mut follow = RunWatcher::default();
+        let first =
+            RunInspection { since: BTreeMap::from([(PodUid::new("uid-0"), at(2))]), ..seen(&[PodState::Ready]) };
+        assert_eq!(reported(&mut follow, &begun(), &first, 5)[2], "2: web-0 Ready", "dated from the state change");
+        assert_eq!(reported(&mut follow, &begun(), &seen(&[PodState::Chosen]), 6), [""; 0]);
+        let cause = crate::core::rollout::types::cause::Cause::Requested { by: "ana@laptop".into() };
+        let record = write(begun(), 6, vec![Entry::RollbackStarted { cause, is_abort: false }]);
+        let mut back = seen(&[PodState::Restored]);
+        back.pods.values_mut().for_each(|pod| pod.restoring = true);
+        assert_eq!(reported(&mut follow, &record, &back, 7), ["6: rollback", "7: web-0 Restored"]);
+    }
+
+    #[test]
+    fn timestamps_are_clamped_when_the_record_clock_is_ahead() {
+        let first = reported(&mut RunWatcher::default(), &begun(), &seen(&[PodState::Ready]), 0);
+        assert_eq!(first, ["0: run 1 by ana@laptop", "0: step 0 1 web-0", "0: web-0 Ready"]);
+    }
+}

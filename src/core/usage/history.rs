@@ -1,0 +1,186 @@
+//! A container's usage history, and the risks it shows for the new values.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::peaks::PeakSeries;
+use crate::core::model::policy::duration_text;
+use crate::core::model::resources::{ResourceKey, Resources};
+
+/// Gaps up to this share of the period are normal for scraping.
+const GAP_TOLERANCE: f64 = 0.02;
+
+/// Peak usage and the pod that reached it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Peak {
+    /// Millicores, or bytes.
+    pub value: u64,
+    pub pod: Box<str>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<Timestamp>,
+}
+
+/// The risk that the history shows for the change, lowest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum UsageRisk {
+    None,
+    /// The container would have been throttled.
+    Cpu,
+    /// There is not enough data.
+    Unknown,
+    /// The container would have been OOM-killed.
+    Memory,
+}
+
+/// A container's usage history. Unmeasured values are `None`, never zero.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UsageHistory {
+    pub container: String,
+    #[serde(with = "duration_text")]
+    pub span: Duration,
+    /// How much of `span` has data.
+    #[serde(with = "duration_text")]
+    pub covered: Duration,
+    /// Number of CPU usage samples.
+    pub samples: Option<u64>,
+    pub above_request: Option<u64>,
+    pub above_limit: Option<u64>,
+    pub cpu: Option<Peak>,
+    pub cpu_line: PeakSeries,
+    pub memory: Option<Peak>,
+    pub memory_line: PeakSeries,
+    pub restarts: Option<u64>,
+    /// Number of pods that were OOM-killed.
+    pub oom_kills: Option<u64>,
+    pub wanted: Resources,
+}
+
+impl UsageHistory {
+    pub fn risk(&self) -> UsageRisk {
+        let limit = self.new_value(ResourceKey::LimitsMemory);
+        match (&self.memory, limit) {
+            (Some(peak), Some(limit)) if peak.value > limit => UsageRisk::Memory,
+            _ if self.covered.is_zero() => UsageRisk::Unknown,
+            (None, Some(_)) => UsageRisk::Unknown,
+            _ if self.above_limit.is_some_and(|above| above > 0) => UsageRisk::Cpu,
+            _ => UsageRisk::None,
+        }
+    }
+
+    /// The new value. A limit of 0 means no limit.
+    pub fn new_value(&self, key: ResourceKey) -> Option<u64> {
+        self.wanted.get(key).filter(|value| *value > 0 || !key.is_limit())
+    }
+
+    /// Findings for the user, worst first. `true` marks a warning.
+    pub fn findings(&self) -> Vec<(bool, String)> {
+        let mut out = Vec::new();
+        let span = short_duration(self.span);
+        if self.covered.is_zero() {
+            return vec![(true, format!("no data for the last {span}: usage is unknown"))];
+        }
+        out.push(self.memory_finding());
+        out.extend(self.cpu_finding(ResourceKey::LimitsCpu, self.above_limit));
+        out.extend(self.cpu_finding(ResourceKey::RequestsCpu, self.above_request));
+        out.push(self.restarts_finding());
+        let missing = self.span.saturating_sub(self.covered);
+        if missing.as_secs_f64() > self.span.as_secs_f64() * GAP_TOLERANCE {
+            out.push((true, format!("no data for {} of {span}", short_duration(missing))));
+        }
+        out.sort_by_key(|(warns, _)| !warns);
+        out
+    }
+
+    /// The finding on restarts and OOM kills.
+    fn restarts_finding(&self) -> (bool, String) {
+        let count = |count: Option<u64>, one: &str, many: &str| match count {
+            None => format!("{many} were not measured"),
+            Some(0) => format!("no {many}"),
+            Some(1) => format!("1 {one}"),
+            Some(count) => format!("{count} {many}"),
+        };
+        let restarts = count(self.restarts, "restart", "restarts");
+        let kills = count(self.oom_kills, "OOM-killed pod", "OOM-killed pods");
+        (self.oom_kills.is_some_and(|kills| kills > 0), format!("{restarts}, {kills}"))
+    }
+
+    fn memory_finding(&self) -> (bool, String) {
+        let Some(peak) = &self.memory else { return (true, "its memory was not measured".to_owned()) };
+        let when = peak.at.map_or(String::new(), |at| format!(" at {at:.0}"));
+        let reached =
+            format!("its memory reached {} in pod {}{when}", ResourceKey::LimitsMemory.display(peak.value), peak.pod);
+        match self.new_value(ResourceKey::LimitsMemory).map(|limit| ResourceKey::LimitsMemory.display(limit)) {
+            Some(limit) if self.risk() == UsageRisk::Memory => {
+                (true, format!("{reached}: above the new limit of {limit}, it would have been OOM-killed"))
+            }
+            Some(limit) => (false, format!("{reached}, the new limit is {limit}")),
+            None => (false, reached),
+        }
+    }
+
+    fn cpu_finding(&self, key: ResourceKey, above: Option<u64>) -> Option<(bool, String)> {
+        let wanted = key.display(self.new_value(key)?);
+        let word = if key.is_limit() { "limit" } else { "request" };
+        let (Some(samples), Some(above)) = (self.samples, above) else {
+            let is_said = !key.is_limit() && self.new_value(ResourceKey::LimitsCpu).is_some();
+            return (!is_said).then(|| (true, "its CPU was not measured".to_owned()));
+        };
+        let most = self.cpu.as_ref().map_or(String::new(), |peak| format!(", at most {}", key.display(peak.value)));
+        let message = format!("its CPU was above the new {word} of {wanted} in {above} of {samples} samples{most}");
+        Some((key.is_limit() && above > 0, message))
+    }
+}
+
+/// Formats a duration with at most two units: `7d`, `1d 4h`, `50m`.
+pub fn short_duration(span: Duration) -> String {
+    let (days, hours, minutes) = (span.as_secs() / 86_400, span.as_secs() / 3600 % 24, span.as_secs() / 60 % 60);
+    let parts = if days > 0 { [(days, 'd'), (hours, 'h')] } else { [(hours, 'h'), (minutes, 'm')] };
+    let parts = parts.iter().filter(|(count, _)| *count > 0).map(|(count, unit)| format!("{count}{unit}"));
+    let text = parts.collect::<Vec<_>>().join(" ");
+    if text.is_empty() { format!("{}s", span.as_secs()) } else { text }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::block;
+
+    /// A quiet week for a container whose new limits are 128Mi and 250m.
+    fn week() -> UsageHistory {
+        UsageHistory {
+            container: "app".to_owned(),
+            span: Duration::from_hours(168),
+            covered: Duration::from_hours(168),
+            samples: Some(2016),
+            above_request: None,
+            above_limit: Some(0),
+            cpu: Some(Peak { value: 90, pod: "web-1".into(), at: None }),
+            cpu_line: PeakSeries::default(),
+            memory: Some(Peak { value: 100 << 20, pod: "web-1".into(), at: None }),
+            memory_line: PeakSeries::default(),
+            restarts: Some(0),
+            oom_kills: Some(0),
+            wanted: block("limits.cpu=250m,limits.memory=128Mi"),
+        }
+    }
+
+    #[rstest]
+    #[case::quiet(week(), false, "its memory reached 100Mi in pod web-1, the new limit is 128Mi")]
+    #[case::memory(UsageHistory { memory: Some(Peak { value: 200 << 20, pod: "web-1".into(), at: None }), ..week() }, true,
+        "its memory reached 200Mi in pod web-1: above the new limit of 128Mi, it would have been OOM-killed")]
+    #[case::cpu(UsageHistory { above_limit: Some(13), cpu: Some(Peak { value: 400, pod: "web-1".into(), at: None }), ..week() }, true,
+        "its CPU was above the new limit of 250m in 13 of 2016 samples, at most 400m")]
+    #[case::killed(UsageHistory { restarts: Some(3), oom_kills: Some(1), ..week() }, true, "3 restarts, 1 OOM-killed pod")]
+    #[case::gap(UsageHistory { covered: Duration::from_hours(140), ..week() }, true, "no data for 1d 4h of 7d")]
+    #[case::unmeasured(UsageHistory { memory: None, ..week() }, true, "its memory was not measured")]
+    #[case::nothing(UsageHistory { covered: Duration::ZERO, ..week() }, true,
+        "no data for the last 7d: usage is unknown")]
+    fn the_worst_comes_first(#[case] found: UsageHistory, #[case] warns: bool, #[case] message: &str) {
+        assert_eq!(found.findings()[0], (warns, message.to_owned()));
+    }
+}

@@ -1,0 +1,313 @@
+//! The adoption loop: read the state, get the next write from the core, perform it.
+
+pub mod preflight;
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::iter;
+use jiff::Timestamp;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::persist::remove_policies;
+use crate::clock::Clock;
+use crate::cluster::adopt::WriteOutcome;
+use crate::cluster::{Cluster, ClusterError};
+use crate::core::adopt::{
+    Adoption, AdoptionOrder, AdoptionOutcome, AdoptionPlan, AdoptionStep, AdoptionTask, AdoptionWait, AdoptionWrite,
+    WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption, plan_undo,
+};
+
+/// How long to wait for a controller. It normally reacts within a second.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_mins(1);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The poll interval while a manifest is awaited, which can take minutes for hundreds of workloads.
+const MANIFEST_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The delay before a failed request is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// How long failing reads are retried. After that, `resume` has to release the workload.
+const OUTAGE_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The same after a cancellation, when the user is waiting for the command to end.
+const CANCELLED_OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The maximum number of pod patches in flight.
+const MAX_IN_FLIGHT: usize = 16;
+
+/// An adoption needs at most five rounds of writes. Many more mean that a controller or a webhook reverts them.
+const MAX_ROUNDS: usize = 20;
+
+/// Tells the deploy command when the workload is held and applying its manifest is safe.
+#[derive(Clone, Debug)]
+pub struct DeployGate {
+    /// Whether applying the manifest is safe; `None` until that is known.
+    readiness: watch::Sender<Option<bool>>,
+    cancel: watch::Sender<bool>,
+}
+
+impl Default for DeployGate {
+    fn default() -> Self {
+        Self { readiness: watch::Sender::new(None), cancel: watch::Sender::new(false) }
+    }
+}
+
+impl DeployGate {
+    /// Waits until it is known whether applying the manifest replaces no pod.
+    pub async fn ready(&self) -> bool {
+        self.readiness.subscribe().wait_for(Option::is_some).await.is_ok_and(|shut| *shut == Some(true))
+            && !self.is_cancelled()
+    }
+
+    /// Only the first call has an effect.
+    pub fn set_ready(&self, is_shut: bool) {
+        self.readiness.send_if_modified(|shut| shut.is_none() && shut.replace(is_shut).is_none());
+    }
+
+    /// Cancels the wait for the manifest.
+    pub fn cancel(&self) {
+        self.cancel.send_replace(true);
+    }
+
+    pub fn is_cancelled(&self) -> bool {
+        *self.cancel.borrow()
+    }
+}
+
+/// Executes the tasks of an adoption.
+pub(super) struct AdoptionExecutor<'a, C> {
+    pub cluster: &'a C,
+    pub clock: &'a dyn Clock,
+    pub gate: &'a DeployGate,
+}
+
+impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
+    pub async fn execute(&self, order: &AdoptionOrder) -> AdoptionOutcome {
+        match &order.task {
+            AdoptionTask::Plan { until } => self.plan(order, *until).await,
+            AdoptionTask::PlanUndo(earlier) => self.plan_undo(order, earlier).await,
+            AdoptionTask::Perform(adoption) => {
+                let answer = match self.perform(order, adoption).await {
+                    AdoptionOutcome::Stuck(why) if adoption.is_undo => self.force_release(order, adoption, why).await,
+                    answer => answer,
+                };
+                if !adoption.strategy.is_null()
+                    && !matches!(answer, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied)
+                {
+                    // Best effort: the only consequence of a failure is a conflict that names its own remedy.
+                    let _ = self
+                        .write_until_done(order, |seen| disown_strategy(seen, self.cluster.workload_manager()))
+                        .await;
+                }
+                answer
+            }
+        }
+    }
+
+    async fn plan(&self, order: &AdoptionOrder, until: Option<Timestamp>) -> AdoptionOutcome {
+        // A persistence policy would mutate the template too. For a user who cannot list policies, the dry run detects
+        // it.
+        if let Err(error @ ClusterError::Unknown { .. }) = remove_policies(self.cluster, &order.workload).await {
+            return AdoptionOutcome::Refused(error.to_string());
+        }
+        self.plan_when_observed(order, |seen| Some(plan_adoption(seen, &order.values, until))).await
+    }
+
+    async fn plan_undo(&self, order: &AdoptionOrder, earlier: &Adoption) -> AdoptionOutcome {
+        self.plan_when_observed(order, |seen| plan_undo(earlier, seen)).await
+    }
+
+    /// Plans once the controller has observed the current generation.
+    async fn plan_when_observed(
+        &self,
+        order: &AdoptionOrder,
+        of: impl Fn(&WorkloadSnapshot) -> Option<AdoptionPlan>,
+    ) -> AdoptionOutcome {
+        let mut until = Instant::now() + CONTROLLER_TIMEOUT;
+        loop {
+            let seen = match self.snapshot(order, &mut until).await {
+                Ok(seen) => seen,
+                Err(answer) => return answer,
+            };
+            match of(&seen) {
+                None => return AdoptionOutcome::NothingToUndo,
+                Some(AdoptionPlan::Refused(why)) => {
+                    return AdoptionOutcome::Refused(format!("{} {why}", order.workload));
+                }
+                Some(AdoptionPlan::Adoption(adoption)) => return self.dry_run(order, *adoption, &seen).await,
+                Some(AdoptionPlan::NotObserved) if Instant::now() < until => tokio::time::sleep(POLL_INTERVAL).await,
+                Some(AdoptionPlan::NotObserved) => {
+                    let why = format!("the controller of {} has not observed its current generation", order.workload);
+                    return AdoptionOutcome::Refused(why);
+                }
+            }
+        }
+    }
+
+    /// Tries the writes as a dry run. A template that admission mutates would replace every pod.
+    async fn dry_run(&self, order: &AdoptionOrder, adoption: Adoption, seen: &WorkloadSnapshot) -> AdoptionOutcome {
+        for write in &dry_run_writes(&adoption, seen) {
+            let started = Instant::now();
+            let response = loop {
+                match self.cluster.write(&order.workload, write, true).await {
+                    Err(ClusterError::Unknown { .. })
+                        if started.elapsed() < CONTROLLER_TIMEOUT && !self.gate.is_cancelled() =>
+                    {
+                        tokio::time::sleep(RETRY_DELAY).await;
+                    }
+                    response => break response,
+                }
+            };
+            match response {
+                // An outage must not cancel an undo: the run stays open for `resume`.
+                Err(error @ ClusterError::Unknown { .. }) if adoption.is_undo => {
+                    return AdoptionOutcome::Stuck(error.to_string());
+                }
+                Err(error) => return AdoptionOutcome::Refused(error.to_string()),
+                Ok(WriteOutcome::Refused(why)) => return AdoptionOutcome::Refused(why),
+                Ok(WriteOutcome::Done(answer)) if adoption.is_mutated_by_admission(seen, write, &answer) => {
+                    let why = "an admission webhook or policy mutates the template, which would replace every pod";
+                    return AdoptionOutcome::Refused(format!("{}: {why}", order.workload));
+                }
+                Ok(WriteOutcome::Done(_) | WriteOutcome::Retry) => {}
+            }
+        }
+        AdoptionOutcome::Planned(Box::new(adoption))
+    }
+
+    async fn perform(&self, order: &AdoptionOrder, adoption: &Adoption) -> AdoptionOutcome {
+        let (mut progress, mut rounds) = (Instant::now(), 0);
+        loop {
+            let seen = match self.snapshot(order, &mut progress).await {
+                Ok(seen) => seen,
+                Err(answer) => return answer,
+            };
+            if adoption.manifest_deadline.is_some() && seen.is_held() {
+                self.gate.set_ready(true);
+            }
+            match next_step(adoption, &seen) {
+                AdoptionStep::Done if adoption.is_in_template(&seen) => return AdoptionOutcome::Done,
+                AdoptionStep::Done => {
+                    let why = format!("{} has new values from its manifest", order.workload);
+                    return AdoptionOutcome::Refused(why);
+                }
+                AdoptionStep::NormalRollout(why) => {
+                    return AdoptionOutcome::NormalRollout { why, has_values: adoption.is_in_template(&seen) };
+                }
+                AdoptionStep::Wait(AdoptionWait::Manifest) => {
+                    let is_late = adoption.manifest_deadline.is_some_and(|until| self.clock.now() >= until);
+                    if is_late || self.gate.is_cancelled() {
+                        return AdoptionOutcome::ManifestNotApplied;
+                    }
+                    self.wait_for_manifest(order, &seen, adoption.manifest_deadline).await;
+                    progress = Instant::now();
+                }
+                AdoptionStep::Wait(AdoptionWait::Controller) if progress.elapsed() >= CONTROLLER_TIMEOUT => {
+                    return AdoptionOutcome::Stuck(format!(
+                        "the controller of {} does not report its pods as updated",
+                        order.workload
+                    ));
+                }
+                AdoptionStep::Wait(AdoptionWait::Controller) => tokio::time::sleep(POLL_INTERVAL).await,
+                AdoptionStep::Write(_) if rounds == MAX_ROUNDS => {
+                    return AdoptionOutcome::Stuck(format!(
+                        "a controller or webhook keeps reverting the changes to {}",
+                        order.workload
+                    ));
+                }
+                AdoptionStep::Write(writes) => match self.write(order, writes).await {
+                    Ok(true) => (progress, rounds) = (Instant::now(), rounds + 1),
+                    Ok(false) if progress.elapsed() < CONTROLLER_TIMEOUT => tokio::time::sleep(POLL_INTERVAL).await,
+                    Ok(false) => return AdoptionOutcome::Stuck(format!("updates of {} keep failing", order.workload)),
+                    Err(why) => return AdoptionOutcome::Stuck(why),
+                },
+            }
+        }
+    }
+
+    /// Releases a workload whose undo is stuck. A rollout is better than a workload that silently ignores every later deployment.
+    async fn force_release(&self, order: &AdoptionOrder, adoption: &Adoption, why: String) -> AdoptionOutcome {
+        match self.write_until_done(order, |seen| end_hold(adoption, seen)).await {
+            Ok(seen) => AdoptionOutcome::Released { why, has_values: adoption.is_in_template(&seen) },
+            Err(answer) => answer,
+        }
+    }
+
+    /// Performs `write` until it returns `None`, and returns the state at that point.
+    async fn write_until_done(
+        &self,
+        order: &AdoptionOrder,
+        write: impl Fn(&WorkloadSnapshot) -> Option<AdoptionWrite>,
+    ) -> Result<WorkloadSnapshot, AdoptionOutcome> {
+        for _ in 0..MAX_ROUNDS {
+            let seen = self.snapshot(order, &mut Instant::now()).await?;
+            let Some(write) = write(&seen) else { return Ok(seen) };
+            if !self.write(order, vec![write]).await.map_err(AdoptionOutcome::Stuck)? {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        }
+        Err(AdoptionOutcome::Stuck(format!("cannot release {}: its updates keep failing", order.workload)))
+    }
+
+    /// Returns when the workload's generation changes, at the deadline, or on cancellation.
+    async fn wait_for_manifest(&self, order: &AdoptionOrder, seen: &WorkloadSnapshot, until: Option<Timestamp>) {
+        loop {
+            tokio::time::sleep(MANIFEST_POLL_INTERVAL).await;
+            let is_late = until.is_some_and(|until| self.clock.now() >= until);
+            if is_late
+                || self.gate.is_cancelled()
+                || self.cluster.generation(&order.workload).await != seen.generation()
+            {
+                return;
+            }
+        }
+    }
+
+    /// Returns `false` if a write has to be retried.
+    async fn write(&self, order: &AdoptionOrder, writes: Vec<AdoptionWrite>) -> Result<bool, String> {
+        let write = |write| async move { self.cluster.write(&order.workload, &write, false).await };
+        let mut answers = iter(writes).map(write).buffer_unordered(MAX_IN_FLIGHT);
+        let mut all = true;
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(WriteOutcome::Done(_)) => {}
+                Ok(WriteOutcome::Retry) => all = false,
+                // The next read shows whether the write was applied.
+                Err(ClusterError::Unknown { .. }) => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                    all = false;
+                }
+                Err(error) => return Err(error.to_string()),
+                Ok(WriteOutcome::Refused(why)) => return Err(why),
+            }
+        }
+        Ok(all)
+    }
+
+    fn outage_timeout(&self) -> Duration {
+        if self.gate.is_cancelled() { CANCELLED_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT }
+    }
+
+    /// Reads the state, retrying during an outage. Advances `since` by the time taken, which does not count against the
+    /// controller.
+    async fn snapshot(&self, order: &AdoptionOrder, since: &mut Instant) -> Result<WorkloadSnapshot, AdoptionOutcome> {
+        let begun = Instant::now();
+        loop {
+            match self.cluster.snapshot(&order.workload).await {
+                Ok(Some(seen)) if seen.uid() == order.uid => {
+                    *since += begun.elapsed();
+                    return Ok(seen);
+                }
+                Ok(_) => return Err(AdoptionOutcome::Refused(format!("{} is gone", order.workload))),
+                Err(ClusterError::Unknown { .. }) if begun.elapsed() < self.outage_timeout() => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                Err(error) => return Err(AdoptionOutcome::Stuck(error.to_string())),
+            }
+        }
+    }
+}

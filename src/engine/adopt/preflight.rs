@@ -1,0 +1,100 @@
+//! The preflight checks of an adoption.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use crate::cluster::adopt::AdoptionApi as _;
+use crate::cluster::rbac::{RbacFeature, permissions_for};
+use crate::cluster::{Cluster as _, ClusterError};
+use crate::core::adopt::preflight::{self as fit, AdoptableValues};
+use crate::core::adopt::request::AdoptRequest;
+use crate::core::evidence::preflight::has_passed_startup;
+use crate::core::evidence::recheck;
+use crate::core::model::pod::PodView;
+use crate::core::model::policy::Policy;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::preflight::PermissionPurpose;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::plan::plan;
+use crate::core::startup::preflight;
+use crate::engine::preflight::{PreflightFailure, PreflightRunner};
+
+/// A workload that has passed the preflight checks.
+pub struct Adoptable {
+    pub workload: WorkloadView,
+    pub validated: AdoptableValues,
+    /// Pods that were created since the run, and are resized first.
+    pub new_pods: usize,
+    pub warnings: Vec<String>,
+}
+
+impl PreflightRunner<'_> {
+    /// Runs the preflight checks of the `adopt` command.
+    pub async fn check_adoption(
+        &self,
+        reference: &WorkloadRef,
+        request: AdoptRequest,
+    ) -> Result<Adoptable, PreflightFailure> {
+        self.expect_adopt_permissions(reference).await?;
+        self.expect_startup_permissions(&reference.namespace, request.verify_startup).await?;
+        let workload = self.workload(reference).await?;
+        let record = self.open(&workload).await?.record;
+        let validated = fit::adoptable_values(&record, reference).map_err(PreflightFailure::Refused)?;
+        let pods = self.cluster.pods(&workload).await?.pods;
+        let owned = pods.iter().filter(|pod| workload.owns(pod) && !pod.terminating);
+        let target = &validated.target;
+        let now = self.clock.now();
+        let unhealthy = recheck::unhealthy_pods(&record.summaries(now), target, owned.clone(), now);
+        if let Some(refusal) = recheck::refusal(reference, &record, &unhealthy).filter(|_| !request.allow_unhealthy) {
+            return Err(PreflightFailure::Refused(refusal));
+        }
+        // Unhealthy pods have the values, but would be reported as ineligible.
+        let owned = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
+        let plan = plan(&workload, owned.clone(), target, &Policy::default(), self.version.minor);
+        let is_new = |pod: &&PodView| {
+            record.run.as_ref().is_some_and(|run| {
+                !run.pods.contains_key(&pod.uid)
+                    && pod.created_at.is_some_and(|at| at.as_second() >= run.at.as_second())
+            })
+        };
+        let new = owned.filter(is_new).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+        let new_pods = fit::check_pods(&plan, reference, &validated, |uid| new.contains(uid))
+            .map_err(PreflightFailure::Refused)?;
+        let warning = preflight::warning(request.verify_startup, &workload, target, &pods);
+        let warning =
+            warning.filter(|_| request.verify_startup.is_some() || !has_passed_startup(&record, &validated.revision));
+        let mut warnings = warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
+        if request.until.is_some() {
+            warnings.extend(fit::hold_warnings(&workload, &validated.values, &pods));
+        }
+        let refusal = self.adoption_refusal(reference, target, request.until).await?;
+        match refusal.or(self.startup_refusal(&workload, target, request.verify_startup).await?) {
+            Some(objection) => Err(PreflightFailure::Refused(objection)),
+            None => Ok(Adoptable { workload, validated, new_pods, warnings }),
+        }
+    }
+
+    /// Why the template cannot get these values without replacing pods.
+    pub(crate) async fn adoption_refusal(
+        &self,
+        reference: &WorkloadRef,
+        target: &ContainerResources,
+        until: Option<Timestamp>,
+    ) -> Result<Option<PreflightError>, ClusterError> {
+        let seen = self.cluster.snapshot(reference).await?;
+        Ok(seen.and_then(|seen| fit::check_workload(&seen, reference, target, until)))
+    }
+
+    pub(crate) async fn expect_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {
+        let own = format!("{}s", workload.kind.singular());
+        let needed = permissions_for(RbacFeature::Adopt).into_iter().filter(|right| match right.resource {
+            "replicasets" => workload.kind.has_replica_sets(),
+            "pods" => !workload.kind.has_replica_sets(),
+            "controllerrevisions" => workload.kind == WorkloadKind::DaemonSet,
+            resource => resource == own,
+        });
+        self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), PermissionPurpose::Adopt).await
+    }
+}

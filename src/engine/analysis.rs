@@ -1,0 +1,28 @@
+//! Execution of one round of analysis queries.
+
+use futures::future::join_all;
+
+use crate::core::analysis::evaluator::QuerySet;
+use crate::core::analysis::series::QueryResult;
+use crate::core::rollout::types::observation::{CompletedQuery, QueryFailure};
+use crate::metrics::Metrics;
+
+/// Runs the queries concurrently and returns the results in the same order.
+pub async fn measure(metrics: Option<&dyn Metrics>, questions: Vec<QuerySet>) -> Vec<CompletedQuery> {
+    join_all(questions.into_iter().map(|question| run_query_set(metrics, question))).await
+}
+
+async fn run_query_set(metrics: Option<&dyn Metrics>, query: QuerySet) -> CompletedQuery {
+    // This evaluator reads only pod status.
+    if query.queries.is_empty() {
+        return CompletedQuery { query, response: Ok(QueryResult::default()) };
+    }
+    let Some(metrics) = metrics else {
+        let message = "no Prometheus specified: use --prometheus-url or --prometheus-service".to_owned();
+        return CompletedQuery { query, response: Err(QueryFailure { message, is_permanent: true }) };
+    };
+    let response = metrics.query_all(&query.queries, query.at).await;
+    let response =
+        response.map_err(|error| QueryFailure { is_permanent: error.is_permanent(), message: error.to_string() });
+    CompletedQuery { query, response }
+}

@@ -1,0 +1,51 @@
+//! The eviction engine: watches the cluster, performs the writes that `core::eviction` decides, and emits events. At
+//! most one write per pod is in flight.
+
+mod pod_slot;
+mod reconcile;
+mod tasks;
+mod watches;
+
+pub use self::tasks::{EvictionEventCallback, EvictionTasks};
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use crate::clock::Clock;
+use crate::core::eviction::event::{Event, Mode};
+use crate::core::eviction::objects::Target;
+use crate::core::eviction::outcome::EvictStopReason;
+
+/// Receives eviction events.
+pub type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
+
+/// How long the controllers may leave work pending before they are assumed absent.
+pub const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs evictions in one namespace.
+pub struct EvictionRunner<'a, L> {
+    pub lifecycle: &'a L,
+    pub clock: &'a dyn Clock,
+    pub namespace: String,
+    /// `user@host`.
+    pub operator: String,
+    /// The kubeconfig context, for display.
+    pub context: Option<String>,
+}
+
+/// The pods to evict, and how.
+pub struct EvictionSpec {
+    /// In eviction order.
+    pub targets: Vec<Target>,
+    pub mode: Mode,
+    /// `Ok` to fall back to drive mode if no controller responds in `Mode::Request`; otherwise the reason not to.
+    pub fallback: Result<(), String>,
+    /// `None` if the caller limits unavailability itself.
+    pub max_unavailable: Option<usize>,
+    pub deadline: Option<Instant>,
+    /// Stop requests, such as signals.
+    pub stops: mpsc::UnboundedReceiver<EvictStopReason>,
+}

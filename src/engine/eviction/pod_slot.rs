@@ -1,0 +1,146 @@
+//! Per-pod state of the eviction loop: the in-flight write, backoff and requeue time.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::core::backoff::Backoff;
+use crate::core::eviction::cache::EvictionObservation;
+use crate::core::eviction::event::{BudgetView, Mode, PodEvent};
+use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
+use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_drivers};
+use crate::core::eviction::write::{EvictionObjectRef, Write};
+use crate::core::time::after;
+
+/// Backoff after a failed write.
+const WRITE_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(10) };
+
+const MAX_CLEANUP_RETRIES: u32 = 5;
+
+pub(super) struct PodSlot {
+    pub eviction: PodEviction,
+    /// A write is in flight.
+    pub busy: bool,
+    /// An event arrived since the last reconcile.
+    pub dirty: bool,
+    /// When to reconcile if no event arrives.
+    pub requeue_at: Option<Timestamp>,
+    /// End of the write backoff.
+    backoff_until: Option<Timestamp>,
+    failures: u32,
+    /// When writes started failing with 403.
+    pub forbidden_since: Option<Timestamp>,
+    /// When the controllers stopped making progress.
+    pub stalled_since: Option<Timestamp>,
+    pub budgets: Vec<BudgetView>,
+    /// When the PDBs were last requested.
+    pub budgets_polled_at: Option<Timestamp>,
+    pub last: Option<PodEvent>,
+}
+
+/// Extra time for controllers that have already written to this pod's `Eviction`: they exist, but may be slow.
+const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
+
+impl PodSlot {
+    /// Tracks how long the controllers have left work pending.
+    pub fn track_stall(&mut self, neglected: bool, seen: &EvictionObservation<'_>) {
+        let from = if other_drivers(seen).is_empty() { seen.now } else { after(seen.now, SLOW_CONTROLLER_GRACE) };
+        self.stalled_since = neglected.then(|| self.stalled_since.unwrap_or(from));
+    }
+
+    pub(super) const fn new(eviction: PodEviction) -> Self {
+        Self {
+            eviction,
+            busy: false,
+            dirty: true,
+            requeue_at: None,
+            backoff_until: None,
+            failures: 0,
+            forbidden_since: None,
+            stalled_since: None,
+            budgets: Vec::new(),
+            budgets_polled_at: None,
+            last: None,
+        }
+    }
+
+    /// Whether to reconcile now.
+    pub(super) fn is_due(&self, now: Timestamp) -> bool {
+        let rests = self.backoff_until.is_some_and(|until| now < until);
+        !self.busy && !rests && (self.dirty || self.requeue_at.is_some_and(|at| at <= now))
+    }
+
+    /// Whether no writes remain. Cleanup writes are retried a limited number of times.
+    pub(super) fn is_finished(&self) -> bool {
+        self.eviction.is_finished() && !self.busy && (!self.dirty || self.failures > MAX_CLEANUP_RETRIES)
+    }
+
+    /// Whether the pod's eviction has completed.
+    pub(super) fn is_evicted(&self) -> bool {
+        matches!(&self.eviction.desired, DesiredEviction::Finished(fate) if fate.is_evicted())
+    }
+
+    /// The next requeue time.
+    pub(super) fn next_reconcile(&self) -> Option<Timestamp> {
+        if self.busy {
+            return None;
+        }
+        match self.backoff_until {
+            Some(until) if self.dirty => Some(until),
+            Some(until) => self.requeue_at.map(|at| at.max(until)),
+            None if self.dirty => Some(Timestamp::MIN),
+            None => self.requeue_at,
+        }
+    }
+
+    pub(super) fn reset_backoff(&mut self) {
+        (self.failures, self.backoff_until, self.forbidden_since) = (0, None, None);
+    }
+
+    /// Backs off exponentially.
+    pub(super) fn back_off(&mut self, now: Timestamp) {
+        let pause = WRITE_BACKOFF.delay(self.failures);
+        self.failures += 1;
+        self.backoff_until = Some(after(now, pause));
+        self.dirty = true;
+    }
+
+    /// The pod's outcome, including for an unfinished eviction.
+    pub(super) fn result(&self, namespace: &str, mode: Mode) -> PodResult {
+        let outcome = match &self.eviction.desired {
+            DesiredEviction::Finished(outcome) => outcome.clone(),
+            DesiredEviction::Queued | DesiredEviction::Evict => {
+                PodEvictionOutcome::NotEvicted { message: "its eviction had not started".to_owned() }
+            }
+            // No request was created.
+            DesiredEviction::Withdraw { reason, .. } if self.last.is_none() => {
+                PodEvictionOutcome::NotEvicted { message: reason.clone() }
+            }
+            DesiredEviction::Withdraw { .. } => {
+                let request = &self.eviction.request_name;
+                let withdraw = match mode {
+                    Mode::Api => String::new(),
+                    Mode::Request | Mode::Drive => format!(": kubectl delete evictionrequest {request} -n {namespace}"),
+                };
+                PodEvictionOutcome::NotEvicted {
+                    message: format!("the withdrawal was not confirmed, the pod may still be evicted{withdraw}"),
+                }
+            }
+        };
+        let (name, uid) = (self.eviction.target.name.clone(), self.eviction.target.uid.clone());
+        PodResult { name, uid, node: self.last.as_ref().and_then(|last| last.node.clone()), outcome }
+    }
+}
+
+/// The existing object that a write modifies.
+pub(super) const fn object(write: &Write) -> Option<&EvictionObjectRef> {
+    match write {
+        Write::SetIntent { request: object, .. }
+        | Write::UpdateRequestStatus { request: object, .. }
+        | Write::DeleteRequest { request: object }
+        | Write::UpdateMetadata { eviction: object, .. }
+        | Write::UpdateStatus { eviction: object, .. }
+        | Write::Report { eviction: object, .. } => Some(object),
+        Write::CreateRequest(_) | Write::CreateEviction(_) | Write::Evict(_) => None,
+    }
+}

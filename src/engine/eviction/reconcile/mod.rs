@@ -1,0 +1,464 @@
+//! The eviction reconcile loop.
+
+mod polling;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
+use jiff::Timestamp;
+use tokio::time::Instant;
+
+use self::polling::{EvictionResponse, ReplicaPoll};
+use super::pod_slot::{PodSlot, object};
+use super::watches::Watches;
+use super::{CONTROLLER_TIMEOUT, EvictionEventSink, EvictionRunner, EvictionSpec};
+use crate::cluster::error_class::ApiErrorClass;
+use crate::cluster::eviction::{Lifecycle, LifecycleWatchEvent, LifecycleWriteResult};
+use crate::core::eviction::availability::Availability;
+use crate::core::eviction::cache::EvictionCache;
+use crate::core::eviction::controller;
+use crate::core::eviction::event::{Event, Mode, Started};
+use crate::core::eviction::in_memory;
+use crate::core::eviction::objects::{Target, TargetPod};
+use crate::core::eviction::outcome::{EvictResult, EvictStopReason, conclude};
+use crate::core::eviction::requester::{DesiredEviction, PodEviction};
+use crate::core::eviction::status::pod_event;
+use crate::core::eviction::write::Write;
+use crate::core::model::pod::PodUid;
+use crate::core::rollout::types::event::Level;
+use crate::core::time::{after, elapsed};
+use crate::engine::until;
+
+/// How long a 403 must persist to count. A freshly started API server rejects every request.
+const FORBIDDEN_GRACE: Duration = Duration::from_secs(5);
+
+/// Overall timeout for a withdrawal.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(20);
+
+struct EvictionLoop<'a, L> {
+    runner: &'a EvictionRunner<'a, L>,
+    report: EvictionEventSink<'a>,
+    spec: EvictionSpec,
+    cache: EvictionCache,
+    pods: BTreeMap<PodUid, PodSlot>,
+    availability: Availability,
+    in_flight: FuturesUnordered<BoxFuture<'a, EvictionResponse>>,
+    /// When to refresh PDBs next.
+    budgets_due: Option<Timestamp>,
+    workloads: ReplicaPoll,
+    forbidden_since: Option<Timestamp>,
+    is_disconnected: bool,
+    stopped: Option<(EvictStopReason, Timestamp)>,
+}
+
+impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
+    /// Runs until every pod is evicted or its eviction is withdrawn.
+    pub async fn evict(&self, spec: EvictionSpec, report: EvictionEventSink<'_>) -> EvictResult {
+        let EvictionSpec { targets, mode, max_unavailable, .. } = &spec;
+        let mut watches = Watches::open(self.lifecycle, &self.namespace, &spec);
+        let slot =
+            |target: &Target| (target.uid.clone(), PodSlot::new(PodEviction::new(target.clone(), &self.operator)));
+        let pods = targets.iter().map(slot).collect();
+        let started = Started {
+            context: self.context.clone(),
+            namespace: self.namespace.clone(),
+            operator: self.operator.clone(),
+            mode: *mode,
+            pods: targets.iter().map(|target| target.name.clone()).collect(),
+            max_unavailable: max_unavailable.unwrap_or(targets.len()),
+        };
+        report(self.clock.now(), &Event::Started(started));
+        let mut work = EvictionLoop {
+            runner: self,
+            report,
+            spec,
+            cache: EvictionCache::default(),
+            pods,
+            availability: Availability::default(),
+            in_flight: FuturesUnordered::new(),
+            budgets_due: None,
+            workloads: ReplicaPoll::default(),
+            forbidden_since: None,
+            is_disconnected: false,
+            stopped: None,
+        };
+        work.run(&mut watches).await;
+        work.await_replacements(&mut watches).await;
+        work.conclude()
+    }
+}
+
+impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
+    async fn run(&mut self, watches: &mut Watches) {
+        loop {
+            let now = self.runner.clock.now();
+            let synced = watches.unsynced.iter().all(|missing| !missing);
+            if synced {
+                self.reconcile(now);
+            }
+            if self.is_done(now, synced) {
+                return;
+            }
+            let wake = self.requeue_after(now).map(|wait| Instant::now() + wait);
+            tokio::select! {
+                biased;
+                Some(stop) = self.spec.stops.recv(), if self.stopped.is_none() => self.stop(stop),
+                () = until(self.spec.deadline), if self.stopped.is_none() => self.stop(EvictStopReason::TimedOut),
+                Some(answer) = self.in_flight.next() => self.on_response(answer),
+                Some(change) = watches.pods.next() => {
+                    watches.unsynced[0] &= !matches!(change, LifecycleWatchEvent::Listed(_));
+                    self.on_pod_event(change);
+                }
+                Some(change) = watches.requests.next() => {
+                    watches.unsynced[1] &= !matches!(change, LifecycleWatchEvent::Listed(_));
+                    self.on_object_event(change, EvictionCache::replace_requests, EvictionCache::update_request, |request| &request.target.uid);
+                }
+                Some(change) = watches.evictions.next() => {
+                    watches.unsynced[2] &= !matches!(change, LifecycleWatchEvent::Listed(_));
+                    self.on_object_event(change, EvictionCache::replace_evictions, EvictionCache::update_eviction, |eviction| &eviction.target.uid);
+                }
+                () = until(wake) => {}
+            }
+        }
+    }
+
+    fn emit(&mut self, event: &Event) {
+        (self.report)(self.runner.clock.now(), event);
+    }
+
+    fn notice(&mut self, level: Level, message: String) {
+        self.emit(&Event::Notice { level, message });
+    }
+
+    fn is_done(&self, now: Timestamp, synced: bool) -> bool {
+        let all_over = self.pods.values().all(PodSlot::is_finished);
+        // Nothing is written before the caches sync, so there is nothing to withdraw.
+        let not_started = self.stopped.is_some() && !synced;
+        let gave_up = self.stopped.as_ref().is_some_and(|(_, since)| elapsed(*since, now) >= WITHDRAWAL_TIMEOUT);
+        (synced && all_over) || not_started || gave_up
+    }
+
+    /// The delay until the next timer fires.
+    fn requeue_after(&self, now: Timestamp) -> Option<Duration> {
+        let lanes = self.pods.values().filter_map(PodSlot::next_reconcile);
+        let stopped = self.stopped.as_ref().map(|(_, since)| after(*since, WITHDRAWAL_TIMEOUT));
+        // After a stop, only the withdrawal's timers matter.
+        let is_running = self.stopped.is_none();
+        let forbidden = self.forbidden_since.filter(|_| is_running).map(|since| after(since, FORBIDDEN_GRACE));
+        let neglected = self.pods.values().filter(|_| is_running).filter_map(|lane| lane.stalled_since);
+        let neglected = neglected.map(|since| after(since, CONTROLLER_TIMEOUT));
+        let next = neglected
+            .chain(lanes)
+            .chain(self.budgets_due)
+            .chain(self.workloads.requeue_at())
+            .chain(forbidden)
+            .chain(stopped)
+            .min()?;
+        // Anything due now was just reconciled, so do not spin.
+        Some(elapsed(now, next).max(Duration::from_millis(10)))
+    }
+
+    fn stop(&mut self, stop: EvictStopReason) {
+        let now = self.runner.clock.now();
+        let why = match &stop {
+            EvictStopReason::Interrupted { .. } => "the eviction was withdrawn",
+            EvictStopReason::TimedOut => "--timeout passed, and the eviction was withdrawn",
+            EvictStopReason::Refused { message } => message,
+        };
+        for slot in self.pods.values_mut() {
+            slot.eviction = slot.eviction.clone().withdraw(why, now);
+            slot.dirty = true;
+        }
+        self.stopped = Some((stop, now));
+    }
+
+    /// Reconciles every pod that is due.
+    fn reconcile(&mut self, now: Timestamp) {
+        if let Some(since) = self.forbidden_since
+            && elapsed(since, now) >= FORBIDDEN_GRACE
+            && self.stopped.is_none()
+        {
+            self.check_read_permission(now);
+        }
+        self.check_controllers(now);
+        self.start_evictions();
+        self.reconcile_due(now);
+        // A pod that finished without a write frees a slot, and no event would start the next one.
+        while self.start_evictions() {
+            self.reconcile_due(now);
+        }
+        self.poll_budgets(now);
+        self.poll_desired_replicas(now);
+    }
+
+    /// The pods in eviction order.
+    fn order(&self) -> impl Iterator<Item = &PodUid> {
+        self.spec.targets.iter().map(|target| &target.uid)
+    }
+
+    fn reconcile_due(&mut self, now: Timestamp) {
+        let due = self.order().filter(|uid| self.pods.get(uid).is_some_and(|lane| lane.is_due(now))).cloned();
+        for uid in due.collect::<Vec<_>>() {
+            self.reconcile_pod(&uid, now);
+        }
+    }
+
+    /// Starts as many evictions as `--max-unavailable` allows. Returns whether any started.
+    fn start_evictions(&mut self) -> bool {
+        if self.stopped.is_some() || !self.knows_desired_replicas() {
+            return false;
+        }
+        // An evicted pod counts as unavailable even if the availability tracker has not seen that yet.
+        let is_unavailable = |uid: &PodUid, slot: &PodSlot| {
+            slot.eviction.is_in_flight() || slot.is_evicted() && self.availability.is_ready(uid)
+        };
+        let leaving = self.pods.iter().filter(|(uid, slot)| is_unavailable(uid, slot)).map(|(uid, _)| uid);
+        let (mut away, mut has_begun, now) = (self.availability.unavailable(leaving), false, self.runner.clock.now());
+        let is_queued =
+            |uid: &&PodUid| self.pods.get(uid).is_some_and(|slot| slot.eviction.desired == DesiredEviction::Queued);
+        let queued = self.order().filter(is_queued).map(|uid| (self.has_request(uid, now), uid.clone()));
+        let mut queued = queued.collect::<Vec<_>>();
+        // Resume the evictions of an earlier process first.
+        queued.sort_by_key(|(was_asked, _)| !was_asked);
+        for (was_asked, uid) in queued {
+            let Some(slot) = self.pods.get_mut(&uid) else { continue };
+            let seen = self.cache.observe(&slot.eviction.target, now);
+            // A terminated pod needs no slot, nor does one that the controllers are already evicting.
+            let is_placed = seen.pod.is_terminated() || was_asked && self.spec.mode == Mode::Request;
+            let takes_place = self.availability.reduces_availability(&uid);
+            if !is_placed && !self.spec.max_unavailable.is_none_or(|most| away.allows(takes_place, most)) {
+                continue;
+            }
+            away.add(takes_place);
+            let mut case = slot.eviction.clone().start();
+            if self.spec.mode != Mode::Request {
+                case = case.drive(&seen);
+            }
+            (slot.eviction, slot.dirty, has_begun) = (case, true, true);
+        }
+        has_begun
+    }
+
+    /// Whether our request for this pod already exists.
+    fn has_request(&self, uid: &PodUid, now: Timestamp) -> bool {
+        let Some(PodSlot { eviction, .. }) = self.pods.get(uid) else { return false };
+        let mut requests = self.cache.observe(&eviction.target, now).requests.iter();
+        requests.any(|request| request.name == eviction.request_name && request.wants_eviction())
+    }
+
+    /// Reconciles one pod and emits its status.
+    fn reconcile_pod(&mut self, uid: &PodUid, now: Timestamp) {
+        loop {
+            let Some(lane) = self.pods.get_mut(uid) else { return };
+            let seen = self.cache.observe(&lane.eviction.target, now);
+            let step = lane.eviction.clone().reconcile(&seen);
+            lane.eviction = step.eviction;
+            (lane.dirty, lane.requeue_at) = (false, step.next.requeue_at);
+            let neglected =
+                self.spec.mode == Mode::Request && lane.eviction.is_in_flight() && controller::is_stalled(&seen);
+            lane.track_stall(neglected, &seen);
+            let picture = pod_event(&lane.eviction, &seen, &lane.budgets, lane.last.as_ref());
+            if lane.last.as_ref() != Some(&picture) {
+                lane.last = Some(picture.clone());
+                (self.report)(now, &Event::Pod(Box::new(picture)));
+            }
+            if let Some(other) = step.yielded_to {
+                self.yield_to(&other);
+                return;
+            }
+            let Some(write) = step.next.write else { return };
+            if self.spec.mode == Mode::Api && in_memory::apply(&mut self.cache, &write, now) {
+                continue;
+            }
+            self.send(uid, write);
+            return;
+        }
+    }
+
+    fn send(&mut self, uid: &PodUid, write: Write) {
+        if let Some(lane) = self.pods.get_mut(uid) {
+            lane.busy = true;
+        }
+        let (by, uid) = (self.runner, uid.clone());
+        self.in_flight.push(Box::pin(async move {
+            let written = by.lifecycle.write(&by.namespace, &write).await;
+            EvictionResponse::Written(uid, Box::new((write, written)))
+        }));
+    }
+
+    fn on_write_response(&mut self, uid: &PodUid, write: &Write, written: LifecycleWriteResult) {
+        let now = self.runner.clock.now();
+        let Some(lane) = self.pods.get_mut(uid) else { return };
+        (lane.busy, lane.dirty) = (false, true);
+        let same = |version: &str| object(write).is_some_and(|base| base.version.as_deref() == Some(version));
+        match written {
+            // Back off after a no-op write, which would otherwise repeat at once.
+            LifecycleWriteResult::Request(request) if same(&request.version) => lane.back_off(now),
+            LifecycleWriteResult::Eviction(eviction) if same(&eviction.version) => lane.back_off(now),
+            LifecycleWriteResult::Request(request) => {
+                lane.reset_backoff();
+                self.cache.store_written_request(request);
+            }
+            LifecycleWriteResult::Eviction(eviction) => {
+                lane.reset_backoff();
+                self.cache.store_written_eviction(eviction);
+            }
+            LifecycleWriteResult::Gone => {
+                lane.reset_backoff();
+                if let Some(object) = object(write) {
+                    self.cache.mark_deleted(&object.uid);
+                }
+            }
+            // The watch will deliver the conflicting write.
+            LifecycleWriteResult::Stale { .. } | LifecycleWriteResult::FieldConflict { .. } => lane.back_off(now),
+            LifecycleWriteResult::Evicted(answer) => {
+                let seen = self.cache.observe(&lane.eviction.target, now);
+                lane.eviction = lane.eviction.clone().on_evict_response(&answer, &seen);
+            }
+            LifecycleWriteResult::Refused { message, meaning: ApiErrorClass::Denied } => {
+                lane.eviction = lane.eviction.clone().on_denied(&message, now);
+            }
+            LifecycleWriteResult::Refused { message, meaning: ApiErrorClass::Unauthorized } => {
+                lane.back_off(now);
+                // A freshly started API server rejects every request.
+                let lasts = elapsed(*lane.forbidden_since.get_or_insert(now), now) >= FORBIDDEN_GRACE;
+                if lasts && self.stopped.is_none() {
+                    self.stop(EvictStopReason::Refused { message });
+                }
+            }
+            // With two concurrent drivers, the slower one's write is rejected as invalid.
+            LifecycleWriteResult::Unknown { message } | LifecycleWriteResult::Refused { message, .. } => {
+                lane.back_off(now);
+                self.notice(Level::Warning, message);
+            }
+        }
+    }
+
+    fn on_pod_event(&mut self, change: LifecycleWatchEvent<TargetPod>) {
+        let now = self.runner.clock.now();
+        match change {
+            LifecycleWatchEvent::Listed(pods) => {
+                self.on_reconnected();
+                self.availability.replace(&pods, |uid| self.pods.contains_key(uid));
+                let gone = self.pods.keys().filter(|uid| !pods.iter().any(|pod| pod.target.uid == **uid)).cloned();
+                gone.collect::<Vec<_>>().iter().for_each(|uid| self.cache.remove_pod(uid, now));
+                for pod in pods {
+                    self.update_pod(pod, now);
+                }
+                self.pods.values_mut().for_each(|lane| lane.dirty = true);
+            }
+            LifecycleWatchEvent::Applied(pod) => {
+                self.availability.update(&pod);
+                self.update_pod(pod, now);
+            }
+            LifecycleWatchEvent::Deleted(uid) => {
+                let uid = PodUid::new(&uid);
+                self.availability.remove(&uid);
+                if let Some(lane) = self.pods.get_mut(&uid) {
+                    self.cache.remove_pod(&uid, now);
+                    lane.dirty = true;
+                }
+            }
+            LifecycleWatchEvent::Disconnected { reason, is_forbidden } => self.on_disconnected(&reason, is_forbidden),
+        }
+    }
+
+    fn update_pod(&mut self, mut pod: TargetPod, now: Timestamp) {
+        let Some(lane) = self.pods.get_mut(&pod.target.uid) else { return };
+        if self.spec.mode == Mode::Api {
+            // Responders are not invoked in this mode.
+            pod.responders.clear();
+        }
+        self.cache.update_pod(pod, now);
+        lane.dirty = true;
+    }
+
+    fn on_object_event<T>(
+        &mut self,
+        change: LifecycleWatchEvent<T>,
+        list: fn(&mut EvictionCache, Vec<T>),
+        see: fn(&mut EvictionCache, T),
+        about: fn(&T) -> &PodUid,
+    ) {
+        match change {
+            LifecycleWatchEvent::Listed(all) => {
+                self.on_reconnected();
+                list(&mut self.cache, all);
+                self.pods.values_mut().for_each(|lane| lane.dirty = true);
+            }
+            LifecycleWatchEvent::Applied(object) => {
+                let uid = about(&object).clone();
+                see(&mut self.cache, object);
+                self.pods.get_mut(&uid).into_iter().for_each(|lane| lane.dirty = true);
+            }
+            LifecycleWatchEvent::Deleted(uid) => {
+                let pod = self.cache.mark_deleted(&uid);
+                pod.and_then(|pod| self.pods.get_mut(&pod)).into_iter().for_each(|lane| lane.dirty = true);
+            }
+            LifecycleWatchEvent::Disconnected { reason, is_forbidden } => self.on_disconnected(&reason, is_forbidden),
+        }
+    }
+
+    fn on_reconnected(&mut self) {
+        (self.is_disconnected, self.forbidden_since) = (false, None);
+    }
+
+    fn on_disconnected(&mut self, reason: &str, is_forbidden: bool) {
+        if is_forbidden {
+            self.forbidden_since.get_or_insert(self.runner.clock.now());
+        }
+        if !std::mem::replace(&mut self.is_disconnected, true) {
+            self.notice(Level::Warning, format!("watch failed: {reason}"));
+        }
+    }
+
+    /// Switches to request mode because the cluster's controllers or another driver took over.
+    fn yield_to(&mut self, other: &str) {
+        self.spec.mode = Mode::Request;
+        for slot in self.pods.values_mut() {
+            slot.eviction = slot.eviction.clone().stop_driving();
+            slot.dirty = true;
+        }
+        let message = format!("{other} is now driving the evictions");
+        self.emit(&Event::Mode { mode: Mode::Request, message });
+    }
+
+    /// Falls back to drive mode, or stops, if no controller responds.
+    fn check_controllers(&mut self, now: Timestamp) {
+        let neglected = self.pods.values().filter_map(|slot| slot.stalled_since).min();
+        if self.spec.mode != Mode::Request || neglected.is_none_or(|since| elapsed(since, now) < CONTROLLER_TIMEOUT) {
+            return;
+        }
+        let silence = "no eviction controller responds";
+        match self.spec.fallback.clone() {
+            Ok(()) => {
+                self.spec.mode = Mode::Drive;
+                for slot in self.pods.values_mut() {
+                    let seen = self.cache.observe(&slot.eviction.target, now);
+                    // No controller started these evictions, so requeue them under `--max-unavailable`.
+                    slot.eviction = slot.eviction.clone().requeue(&seen).drive(&seen);
+                    (slot.dirty, slot.stalled_since) = (true, None);
+                }
+                let message = format!("{silence}: switching to drive mode");
+                self.emit(&Event::Mode { mode: Mode::Drive, message });
+            }
+            Err(reason) if self.stopped.is_none() => {
+                self.stop(EvictStopReason::Refused { message: format!("{silence}, and {reason}") });
+            }
+            Err(_) => {}
+        }
+    }
+
+    fn conclude(mut self) -> EvictResult {
+        let lanes = self.order().filter_map(|uid| self.pods.get(uid));
+        let pods = lanes.map(|lane| lane.result(&self.runner.namespace, self.spec.mode)).collect::<Vec<_>>();
+        let stopped = self.stopped.take().map(|(stop, _)| stop);
+        let (outcome, exit) = conclude(&pods, stopped.as_ref());
+        let namespace = self.runner.namespace.clone();
+        let result = EvictResult { outcome, exit_code: exit.code(), namespace, mode: self.spec.mode, stopped, pods };
+        self.emit(&Event::Result(Box::new(result.clone())));
+        result
+    }
+}

@@ -1,0 +1,239 @@
+//! Polled state of an eviction: the PDBs that block a pod, and the workloads' desired replicas.
+
+use std::time::Duration;
+
+use futures::stream::StreamExt as _;
+use jiff::Timestamp;
+use tokio::time::Instant;
+
+use super::EvictionLoop;
+use crate::cluster::ClusterError;
+use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
+use crate::core::eviction::event::{BudgetView, Mode, PodState};
+use crate::core::eviction::objects::ControllerRef;
+use crate::core::eviction::outcome::EvictStopReason;
+use crate::core::eviction::requester::DesiredEviction;
+use crate::core::eviction::write::Write;
+use crate::core::model::pod::PodUid;
+use crate::core::rollout::types::event::Level;
+use crate::core::time::after;
+use crate::engine::eviction::pod_slot::PodSlot;
+use crate::engine::eviction::watches::Watches;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Poll interval for values that rarely change.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How long to wait for a replacement pod to become ready before telling the user.
+const REPLACEMENT_NOTICE_DELAY: Duration = Duration::from_secs(30);
+
+/// Timeout for the last replacement pods to be scheduled.
+const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The response to an in-flight request.
+pub(super) enum EvictionResponse {
+    Written(PodUid, Box<(Write, LifecycleWriteResult)>),
+    Budgets(PodUid, Result<Vec<BudgetView>, ClusterError>),
+    /// Each workload's desired replicas; `None` if unknown.
+    DesiredReplicas(Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>),
+    /// The result of a read permission check.
+    Read(Result<(), ClusterError>),
+}
+
+/// Polling state for the pods' workloads.
+#[derive(Default)]
+pub(super) struct ReplicaPoll {
+    /// Desired replicas were read, or reading them is forbidden.
+    is_known: bool,
+    /// When to poll next.
+    due: Option<Timestamp>,
+    /// When to tell the user that evictions are waiting for unready pods.
+    notify_at: Option<Timestamp>,
+    /// Whether the user was told.
+    is_notified: bool,
+}
+
+impl ReplicaPoll {
+    pub(super) fn requeue_at(&self) -> Option<Timestamp> {
+        self.due.into_iter().chain(self.notify_at.filter(|_| !self.is_notified)).min()
+    }
+}
+
+impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
+    pub(super) fn on_response(&mut self, answer: EvictionResponse) {
+        let now = self.runner.clock.now();
+        match answer {
+            EvictionResponse::Written(uid, answered) => self.on_write_response(&uid, &answered.0, answered.1),
+            EvictionResponse::Budgets(uid, budgets) => {
+                self.budgets_due = Some(after(now, POLL_INTERVAL));
+                // If PDBs cannot be read, only the API server's message is shown.
+                if let (Some(lane), Ok(budgets)) = (self.pods.get_mut(&uid), budgets) {
+                    (lane.budgets, lane.dirty) = (budgets, true);
+                }
+            }
+            EvictionResponse::DesiredReplicas(wanted) => self.on_desired_replicas(now, wanted),
+            EvictionResponse::Read(Ok(())) => self.on_reconnected(),
+            EvictionResponse::Read(Err(ClusterError::Forbidden { .. })) if self.stopped.is_none() => {
+                self.stop(EvictStopReason::Refused {
+                    message: "permission to list pods or eviction requests was denied".to_owned(),
+                });
+            }
+            EvictionResponse::Read(Err(_)) => self.forbidden_since = Some(now),
+        }
+    }
+
+    /// Checks read permission with a list, because a watch that recovers from a 403 emits no event.
+    pub(super) fn check_read_permission(&mut self, now: Timestamp) {
+        self.forbidden_since = Some(after(now, POLL_INTERVAL * 10));
+        let (by, has_objects) = (self.runner, self.spec.mode != Mode::Api);
+        let name = self.spec.targets.first().map(|target| target.name.to_string());
+        self.in_flight.push(Box::pin(async move {
+            let selection = TargetPodFilter { labels: String::new(), name };
+            let mut read = by.lifecycle.targets(&by.namespace, &selection).await.map(drop);
+            if has_objects && read.is_ok() {
+                read = by.lifecycle.requests(&by.namespace).await.map(drop);
+            }
+            EvictionResponse::Read(read)
+        }));
+    }
+
+    /// Refreshes the PDBs of blocked pods, one pod at a time.
+    pub(super) fn poll_budgets(&mut self, now: Timestamp) {
+        if self.budgets_due.is_some_and(|due| now < due) {
+            return;
+        }
+        let blocked = |slot: &&mut PodSlot| slot.last.as_ref().is_some_and(|last| last.state == PodState::Blocked);
+        let slot = self.pods.values_mut().filter(blocked).min_by_key(|slot| slot.budgets_polled_at);
+        let seen = slot.as_ref().map(|slot| self.cache.observe(&slot.eviction.target, now));
+        let labels = seen.and_then(|seen| seen.pod.pod()).map(|pod| pod.labels.clone());
+        let (Some(slot), Some(labels)) = (slot, labels) else {
+            self.budgets_due = None;
+            return;
+        };
+        slot.budgets_polled_at = Some(now);
+        // Reset when the response arrives.
+        self.budgets_due = Some(after(now, POLL_INTERVAL * 10));
+        let (by, uid) = (self.runner, slot.eviction.target.uid.clone());
+        self.in_flight.push(Box::pin(async move {
+            let budgets = by.lifecycle.budgets(&by.namespace, &labels).await;
+            EvictionResponse::Budgets(uid, budgets)
+        }));
+    }
+
+    /// Whether availability is tracked.
+    fn tracks_availability(&self) -> bool {
+        self.spec.max_unavailable.is_some() && self.availability.controllers().next().is_some()
+    }
+
+    /// Whether the desired replicas are known or not needed.
+    pub(super) fn knows_desired_replicas(&self) -> bool {
+        self.workloads.is_known || !self.tracks_availability()
+    }
+
+    /// Polls the workloads' desired replicas while pods are queued.
+    pub(super) fn poll_desired_replicas(&mut self, now: Timestamp) {
+        let is_queued = self.pods.values().any(|lane| lane.eviction.desired == DesiredEviction::Queued);
+        if !is_queued || self.stopped.is_some() || !self.tracks_availability() {
+            (self.workloads.due, self.workloads.notify_at) = (None, None);
+            return;
+        }
+        self.report_shortage(now);
+        if self.workloads.due.is_some_and(|due| now < due) {
+            return;
+        }
+        // Reset when the response arrives.
+        self.workloads.due = Some(after(now, SLOW_POLL_INTERVAL * 2));
+        let (by, keepers) = (self.runner, self.availability.controllers().cloned().collect::<Vec<_>>());
+        self.in_flight.push(Box::pin(async move {
+            let mut all = Vec::new();
+            for controller in keepers {
+                let wanted = match &controller {
+                    ControllerRef::Workload(workload) => by.lifecycle.desired_replicas(workload).await.map(Some),
+                    ControllerRef::Other(_) => Ok(None),
+                };
+                match wanted {
+                    // A deleted workload has zero desired replicas.
+                    Ok(wanted) => all.push((controller, wanted.map(Option::unwrap_or_default))),
+                    Err(error) => return EvictionResponse::DesiredReplicas(Err(error)),
+                }
+            }
+            EvictionResponse::DesiredReplicas(Ok(all))
+        }));
+    }
+
+    fn on_desired_replicas(
+        &mut self,
+        now: Timestamp,
+        answer: Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>,
+    ) {
+        let is_short = self.workloads.notify_at.is_some();
+        let mut again = if is_short { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
+        match answer {
+            Ok(wanted) => {
+                for (controller, wanted) in wanted {
+                    self.availability.set_desired(&controller, wanted);
+                }
+                self.workloads.is_known = true;
+            }
+            // Without read permission, the peak ready count is used instead.
+            Err(ClusterError::Forbidden { .. }) => self.workloads.is_known = true,
+            Err(error @ ClusterError::Unknown { .. }) => {
+                again = POLL_INTERVAL;
+                if !self.workloads.is_known {
+                    self.notice(Level::Warning, format!("{error}; evictions wait until the replica count is known"));
+                }
+            }
+        }
+        self.workloads.due = Some(after(now, again));
+    }
+
+    /// Reports once that evictions are waiting only for unready pods.
+    fn report_shortage(&mut self, now: Timestamp) {
+        let is_leaving = self.pods.values().any(|lane| lane.eviction.is_in_flight());
+        if is_leaving || self.availability.missing() == 0 {
+            (self.workloads.notify_at, self.workloads.is_notified) = (None, false);
+            return;
+        }
+        if self.workloads.notify_at.is_none() {
+            // The workloads may have scaled down.
+            self.workloads.due = self.workloads.due.map(|due| due.min(after(now, POLL_INTERVAL)));
+        }
+        // If nothing was evicted yet, the unready pods are not replacements: report at once.
+        let timeout = match self.availability.unschedulable().next() {
+            _ if !self.pods.values().any(PodSlot::is_evicted) => Duration::ZERO,
+            Some(_) => POLL_INTERVAL,
+            None => REPLACEMENT_NOTICE_DELAY,
+        };
+        let tell_at = after(now, timeout);
+        let tell_at = self.workloads.notify_at.map_or(tell_at, |at| at.min(tell_at));
+        self.workloads.notify_at = Some(tell_at);
+        if !self.workloads.is_notified && tell_at <= now {
+            self.workloads.is_notified = true;
+            let (ready, expected) = self.availability.ready_and_expected();
+            let short = format!("waiting for ready pods before the next eviction: {ready} of {expected} ready");
+            let message =
+                std::iter::once(short).chain(self.availability.unschedulable()).collect::<Vec<_>>().join("; ");
+            self.notice(Level::Info, message);
+        }
+    }
+
+    /// After the last eviction, warns about unschedulable replacement pods.
+    pub(super) async fn await_replacements(&mut self, watches: &mut Watches) {
+        if self.spec.max_unavailable.is_none() || !self.pods.values().any(PodSlot::is_evicted) {
+            return;
+        }
+        let end = Instant::now() + SCHEDULING_TIMEOUT;
+        while self.stopped.is_none() && !self.availability.is_scheduled() {
+            tokio::select! {
+                biased;
+                Some(stop) = self.spec.stops.recv() => self.stop(stop),
+                Some(change) = watches.pods.next() => self.on_pod_event(change),
+                () = tokio::time::sleep_until(end) => break,
+            }
+        }
+        for message in self.availability.unschedulable().collect::<Vec<_>>() {
+            self.notice(Level::Warning, message);
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Background evictions for a rollout: one task per pod, withdrawn when the run ends.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::mpsc::{self, UnboundedSender};
+use tokio::task::JoinHandle;
+
+use super::{EvictionRunner, EvictionSpec};
+use crate::clock::Clock;
+use crate::cluster::eviction::Lifecycle;
+use crate::core::eviction::event::{Event, Mode};
+use crate::core::eviction::objects::Target;
+use crate::core::eviction::outcome::EvictStopReason;
+use crate::engine::rollout::reconcile::PodEvictor;
+
+/// Retry interval for discovering the lifecycle API.
+const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
+
+/// Receives eviction events.
+pub type EvictionEventCallback = Arc<dyn Fn(Timestamp, &Event) + Send + Sync>;
+
+/// The eviction tasks of a run.
+pub struct EvictionTasks<L> {
+    pub lifecycle: L,
+    pub clock: Arc<dyn Clock>,
+    pub namespace: String,
+    pub operator: String,
+    pub on_event: EvictionEventCallback,
+    pub tasks: Mutex<Vec<(UnboundedSender<EvictStopReason>, JoinHandle<()>)>>,
+}
+
+impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<L> {
+    fn begin(&self, target: Target) {
+        let (send, mut stops) = mpsc::unbounded_channel();
+        let (lifecycle, clock, tell) = (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.on_event));
+        let (namespace, operator) = (self.namespace.clone(), self.operator.clone());
+        let task = tokio::spawn(async move {
+            // Never assume that the API is absent: that would skip the pod's responders.
+            let is_served = loop {
+                if let Ok(is_served) = lifecycle.is_served().await {
+                    break is_served;
+                }
+                tokio::select! { () = tokio::time::sleep(DISCOVERY_RETRY) => {}, _ = stops.recv() => return }
+            };
+            let intention = EvictionSpec {
+                targets: vec![target],
+                // Permission to drive is only tested if no controller responds.
+                mode: if is_served { Mode::Request } else { Mode::Api },
+                fallback: Ok(()),
+                max_unavailable: None,
+                deadline: None,
+                stops,
+            };
+            let by = EvictionRunner { lifecycle: &lifecycle, clock: &*clock, namespace, operator, context: None };
+            by.evict(intention, &mut |at, event| tell(at, event)).await;
+        });
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((send, task));
+    }
+
+    fn cancel_all(&self) {
+        for (stop, _) in &*self.tasks.lock().unwrap_or_else(PoisonError::into_inner) {
+            // Fails if the task has finished.
+            let _ = stop.send(EvictStopReason::Interrupted { signal: 15 });
+        }
+    }
+}
+
+impl<L> EvictionTasks<L>
+where
+    Self: PodEvictor,
+{
+    /// Withdraws pending evictions and waits for their tasks.
+    pub async fn finish(&self) {
+        self.cancel_all();
+        let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        for (_, task) in tasks {
+            let _ = task.await;
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The watches of an eviction.
+
+use futures::stream::{BoxStream, StreamExt, pending};
+
+use super::EvictionSpec;
+use crate::cluster::eviction::{Lifecycle, LifecycleWatchEvent, TargetPodFilter};
+use crate::core::eviction::event::Mode;
+use crate::core::eviction::objects::{EvictionView, RequestView, TargetPod};
+
+pub(super) struct Watches {
+    /// All pods in the namespace, since replacements may have any labels. Only the target if availability is not
+    /// tracked.
+    pub pods: BoxStream<'static, LifecycleWatchEvent<TargetPod>>,
+    pub requests: BoxStream<'static, LifecycleWatchEvent<RequestView>>,
+    pub evictions: BoxStream<'static, LifecycleWatchEvent<EvictionView>>,
+    /// Which of the three initial lists are outstanding. Nothing is written until all have arrived.
+    pub unsynced: [bool; 3],
+}
+
+impl Watches {
+    pub(super) fn open<L: Lifecycle>(by: &L, namespace: &str, intention: &EvictionSpec) -> Self {
+        let only = match &*intention.targets {
+            [only] if intention.max_unavailable.is_none() => Some(only.name.to_string()),
+            _ => None,
+        };
+        let has_objects = intention.mode != Mode::Api;
+        Self {
+            pods: by.watch_targets(namespace, &TargetPodFilter { labels: String::new(), name: only }),
+            requests: if has_objects { by.watch_requests(namespace) } else { pending().boxed() },
+            evictions: if has_objects { by.watch_evictions(namespace) } else { pending().boxed() },
+            unsynced: [true, has_objects, has_objects],
+        }
+    }
+}

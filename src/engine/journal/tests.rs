@@ -1,0 +1,159 @@
+//! Tests of concurrent writes to one record.
+
+use std::sync::Mutex;
+
+use super::*;
+use crate::core::journal::RunStarted;
+use crate::core::lease::LeaseView;
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::testing::run_started;
+use crate::store::LeaseClaim;
+
+/// One record in memory, written by compare-and-swap.
+#[derive(Default)]
+struct FakeRecordStore(Mutex<(Record, u32)>);
+
+impl FakeRecordStore {
+    fn version(number: u32) -> Version {
+        let keys = (1..=number).map(|n| n.to_string()).collect();
+        Version::Present { resource_version: number.to_string(), keys }
+    }
+}
+
+impl Store for FakeRecordStore {
+    async fn read(&self, _: &RecordOwner) -> Result<StoredRecord, StoreError> {
+        let (record, number) = self.0.lock().unwrap().clone();
+        Ok(StoredRecord { record, version: if number == 0 { Version::Absent } else { Self::version(number) } })
+    }
+
+    async fn append(
+        &self,
+        _: &RecordOwner,
+        version: &Version,
+        append: &Append,
+        fold: Option<&CompactedHistory>,
+    ) -> Result<Version, StoreError> {
+        let mut stored = self.0.lock().unwrap();
+        let (record, number) = stored.clone();
+        if *version != (if number == 0 { Version::Absent } else { Self::version(number) }) {
+            return Err(StoreError::Conflict { what: "the record".to_owned() });
+        }
+        let base = fold.map_or(record, |folded| Record::replay(folded.clone(), []).unwrap());
+        *stored = (base.append(append.clone()).unwrap(), number + 1);
+        Ok(Self::version(number + 1))
+    }
+
+    async fn read_lease(&self, _: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
+        Ok(None)
+    }
+
+    async fn acquire_lease(&self, _: &RecordOwner, _: LeaseClaim<'_>, _: &str) -> Result<String, StoreError> {
+        Ok(String::new())
+    }
+
+    async fn release_lease(&self, _: &RecordOwner, _: &str) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    async fn list(&self, _: Option<&str>) -> Result<Vec<(RecordOwner, Result<StoredRecord, StoreError>)>, StoreError> {
+        Ok(Vec::new())
+    }
+}
+
+fn subject() -> RecordOwner {
+    let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
+    RecordOwner { workload, uid: "uid".into() }
+}
+
+fn revision(digit: char) -> Revision {
+    Revision::try_from(digit.to_string().repeat(64)).unwrap()
+}
+
+fn started(run: u32, digit: char) -> Entry {
+    Entry::RunStarted(Box::new(RunStarted {
+        run,
+        revision: revision(digit),
+        workload_uid: "uid".into(),
+        ..run_started()
+    }))
+}
+
+fn denied(digit: char) -> Vec<Entry> {
+    let cause = Cause::Infeasible { pod: "web-0".into(), message: "too large".into() };
+    vec![
+        Entry::Denied { revision: revision(digit), cause: cause.clone() },
+        Entry::Ended { ending: RunOutcome::RolledBack { cause }, not_restored: Vec::new(), preempted: Vec::new() },
+    ]
+}
+
+async fn write(journal: &mut Journal, store: &FakeRecordStore, entries: Vec<Entry>) -> AppendResult {
+    journal.append(store, entries, Timestamp::UNIX_EPOCH, |_| {}).await.unwrap()
+}
+
+/// A record with revision `a` denied, opened by the lease holder and by another process.
+async fn two(store: &FakeRecordStore) -> (Journal, Journal) {
+    let mut working = Journal::open(store, subject(), "ana@laptop").await.unwrap();
+    assert_eq!(write(&mut working, store, vec![started(1, 'a')]).await, AppendResult::Done);
+    assert_eq!(write(&mut working, store, denied('a')).await, AppendResult::Done);
+    let other = Journal::open(store, subject(), "bo@desk").await.unwrap();
+    (working, other)
+}
+
+#[tokio::test]
+async fn a_concurrent_allow_does_not_stop_a_run() {
+    let store = FakeRecordStore::default();
+    let (mut working, _) = two(&store).await;
+    assert_eq!(write(&mut working, &store, vec![started(2, 'b')]).await, AppendResult::Done);
+    let mut other = Journal::open(&store, subject(), "bo@desk").await.unwrap();
+    assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, AppendResult::Done);
+
+    let seen = store.read(&subject()).await.unwrap();
+    assert_eq!(working.clone().merge_read(seen), AppendResult::Done);
+    assert_eq!(write(&mut working, &store, vec![Entry::Passed { step: 0 }]).await, AppendResult::Done);
+    assert!(working.record.denial(&revision('a')).is_none());
+    assert_eq!(working.record, store.read(&subject()).await.unwrap().record);
+}
+
+#[tokio::test]
+async fn compaction_does_not_restore_a_concurrently_removed_denial() {
+    let store = FakeRecordStore::default();
+    let (mut working, mut other) = two(&store).await;
+    assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, AppendResult::Done);
+    assert_eq!(write(&mut working, &store, vec![started(2, 'a')]).await, AppendResult::Done);
+    assert!(store.read(&subject()).await.unwrap().record.denial(&revision('a')).is_none());
+}
+
+#[tokio::test]
+async fn a_concurrent_run_is_a_takeover() {
+    let store = FakeRecordStore::default();
+    let (mut working, mut other) = two(&store).await;
+    assert_eq!(write(&mut other, &store, vec![started(2, 'b')]).await, AppendResult::Done);
+    assert_eq!(write(&mut working, &store, vec![started(2, 'c')]).await, AppendResult::Lost);
+    let seen = store.read(&subject()).await.unwrap();
+    assert_eq!(working.merge_read(seen), AppendResult::Lost);
+}
+
+#[tokio::test]
+async fn the_lease_holder_removes_old_secrets_and_warns_once() {
+    let store = FakeRecordStore::default();
+    let mut first = Journal::open(&store, subject(), "ana@laptop").await.unwrap();
+    assert_eq!(write(&mut first, &store, vec![started(1, 'a')]).await, AppendResult::Done);
+    store.0.lock().unwrap().0.had_secrets = true;
+
+    // An older version driving the run would mistake a rewrite for a takeover.
+    let mut beside = Journal::open(&store, subject(), "bo@desk").await.unwrap();
+    assert_eq!(write(&mut beside, &store, vec![Entry::Allowed { revision: revision('b') }]).await, AppendResult::Done);
+    assert_eq!((beside.removed(), store.0.lock().unwrap().0.had_secrets), (None, true));
+
+    let mut next = Journal::open(&store, subject(), "bo@desk").await.unwrap();
+    assert_eq!(write(&mut next, &store, vec![Entry::Resumed]).await, AppendResult::Done);
+    let output = next.removed().unwrap();
+    assert!(output.starts_with("the record of deployment/web held a password or token for Prometheus"), "{output}");
+    assert_eq!((next.removed(), store.0.lock().unwrap().0.had_secrets), (None, false));
+    assert_eq!(write(&mut next, &store, vec![Entry::Passed { step: 0 }]).await, AppendResult::Done);
+    assert_eq!(next.removed(), None);
+    assert_eq!(next.record, store.read(&subject()).await.unwrap().record);
+}

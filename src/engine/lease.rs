@@ -1,0 +1,313 @@
+//! The workload lease: acquire, renew and release.
+
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::clock::DualInstant;
+use crate::core::lease::{LEASE_DURATION, LeaseLiveness, LeaseView, LeaseWatch, RENEW_DEADLINE, format_holder};
+use crate::core::model::workload::WorkloadRef;
+use crate::store::{LeaseClaim, RecordOwner, Store, StoreError};
+
+/// The identity of this process.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ProcessIdentity {
+    /// `user@host`.
+    pub operator: String,
+    /// `user@host:pid:uuid`.
+    pub identity: String,
+}
+
+impl ProcessIdentity {
+    pub fn new(user: &str, host: &str) -> Self {
+        let random = || RandomState::new().build_hasher().finish();
+        let operator = format!("{user}@{host}");
+        let identity = format!("{operator}:{}:{:016x}{:016x}", std::process::id(), random(), random());
+        Self { operator, identity }
+    }
+}
+
+/// A lease held by this process. A clone is renewed in the background and then replaces it.
+#[derive(Clone, Debug)]
+pub struct HeldLease {
+    subject: RecordOwner,
+    identity: String,
+    version: String,
+    renewed: DualInstant,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum LeaseError {
+    /// The holder was observed to be alive.
+    #[error("{workload} is held by {}{}", readable(holder), since.as_ref().map(|s| format!(" since {s}")).unwrap_or_default())]
+    Held { workload: WorkloadRef, holder: String, since: Option<String> },
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// How long to retry acquiring a free lease while its writes have unknown outcomes.
+const ACQUIRE_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The delay between release attempts.
+const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// The polling interval for a lease held by another process.
+const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What acquisition is waiting for.
+pub enum AcquireWait<'a> {
+    /// The current lease, and the time until it is stale.
+    Holder(&'a LeaseView, Duration),
+    /// The API server is unreachable.
+    Server(&'a StoreError),
+}
+
+/// Acquires the lease. Waits for a held lease to go stale, and fails as soon as its holder renews it. `waiting` reports
+/// progress. `guess` is the lease's likely state, which saves the first read.
+pub async fn acquire(
+    store: &impl Store,
+    subject: &RecordOwner,
+    holder: &ProcessIdentity,
+    mut guess: Option<LeaseClaim<'static>>,
+    mut waiting: impl FnMut(AcquireWait<'_>),
+) -> Result<HeldLease, LeaseError> {
+    let begun = DualInstant::now();
+    let start = begun.instant;
+    let mut watch = LeaseWatch::default();
+    loop {
+        let guess = guess.take();
+        let lease = if guess.is_some() { None } else { store.read_lease(subject).await? };
+        let seen = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
+        match (watch.observe(lease.as_ref(), start.elapsed()), &lease) {
+            (LeaseLiveness::Free | LeaseLiveness::Stale, _) => {
+                let before = DualInstant::now();
+                match store.acquire_lease(subject, guess.unwrap_or(seen), &holder.identity).await {
+                    Ok(version) => {
+                        let identity = holder.identity.clone();
+                        return Ok(HeldLease { subject: subject.clone(), identity, version, renewed: before });
+                    }
+                    // Another process won, or our own write succeeded and its response was lost. Read again.
+                    Err(StoreError::Conflict { .. }) => watch = LeaseWatch::default(),
+                    // The write may have succeeded; the next read will show it.
+                    Err(error @ StoreError::Unknown { .. }) if start.elapsed() < ACQUIRE_RETRY_TIMEOUT => {
+                        waiting(AcquireWait::Server(&error));
+                        watch = LeaseWatch::default();
+                        tokio::time::sleep(LEASE_POLL_INTERVAL).await;
+                    }
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            (LeaseLiveness::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&holder.identity) => {
+                let (subject, identity) = (subject.clone(), holder.identity.clone());
+                return Ok(HeldLease { subject, identity, version: lease.version.clone(), renewed: begun });
+            }
+            (LeaseLiveness::Watching { left }, Some(lease)) => {
+                waiting(AcquireWait::Holder(lease, left));
+                tokio::time::sleep(LEASE_POLL_INTERVAL.min(left)).await;
+            }
+            (LeaseLiveness::Alive, Some(lease)) => {
+                return Err(LeaseError::Held {
+                    workload: subject.workload.clone(),
+                    holder: lease.holder.clone().unwrap_or_default(),
+                    since: lease.since(),
+                });
+            }
+            (LeaseLiveness::Watching { .. } | LeaseLiveness::Alive, None) => {}
+        }
+    }
+}
+
+/// The result of a renewal.
+#[derive(Debug, PartialEq, Eq)]
+pub enum RenewResult {
+    Renewed,
+    /// Another process holds the lease.
+    Lost(String),
+    /// Forbidden or denied, with the server's message. Not retryable.
+    Refused(String),
+    /// The namespace is terminating.
+    NamespaceTerminating,
+    /// The outcome is unknown, with the error.
+    Unknown(String),
+}
+
+impl RenewResult {
+    fn failed(error: &StoreError) -> Self {
+        match error {
+            StoreError::Forbidden { .. } | StoreError::Denied { .. } => Self::Refused(error.to_string()),
+            StoreError::NamespaceTerminating { .. } => Self::NamespaceTerminating,
+            _ => Self::Unknown(error.to_string()),
+        }
+    }
+}
+
+impl HeldLease {
+    /// Whether new work may start: the last renewal is recent enough to rule out a takeover.
+    pub fn is_valid(&self) -> bool {
+        self.renewed.elapsed() < RENEW_DEADLINE
+    }
+
+    pub fn next_renewal(&self) -> Instant {
+        self.renewed.instant + crate::core::lease::RENEW_INTERVAL
+    }
+
+    /// Renews the lease. Validity counts from before the request, so a slow response does not extend it.
+    pub async fn renew(&mut self, store: &impl Store) -> RenewResult {
+        let before = DualInstant::now();
+        let version = match store.acquire_lease(&self.subject, LeaseClaim::Renew(&self.version), &self.identity).await {
+            Err(StoreError::Conflict { .. }) => self.resolve_conflict(store).await,
+            held => held.map_err(|error| RenewResult::failed(&error)),
+        };
+        match version {
+            Ok(version) => {
+                (self.version, self.renewed) = (version, before);
+                RenewResult::Renewed
+            }
+            Err(failed) => failed,
+        }
+    }
+
+    /// Resolves a conflict, caused by a renewal with a lost response or by another holder. Returns the version if the
+    /// lease is still ours.
+    async fn resolve_conflict(&self, store: &impl Store) -> Result<String, RenewResult> {
+        match store.read_lease(&self.subject).await {
+            Ok(Some(lease)) if lease.holder.as_deref() == Some(&self.identity) => Ok(lease.version),
+            Ok(Some(lease)) => Err(RenewResult::Lost(lease.holder.unwrap_or_else(|| "nobody".to_owned()))),
+            // Deleted with its workload or by hand, so it has no other holder. A 403 may mean that the namespace and
+            // its RBAC are being deleted.
+            Ok(None) => match store.acquire_lease(&self.subject, LeaseClaim::New, &self.identity).await {
+                Err(error @ StoreError::Forbidden { .. }) => Err(RenewResult::Unknown(error.to_string())),
+                held => held.map_err(|error| RenewResult::failed(&error)),
+            },
+            Err(error) => Err(RenewResult::failed(&error)),
+        }
+    }
+
+    /// Releases the lease, best effort. Otherwise it expires.
+    pub async fn release(self, store: &impl Store) {
+        let _ = tokio::time::timeout(LEASE_DURATION / 10, self.release_with_retry(store)).await;
+    }
+
+    /// Retries conflicts, since an abandoned renewal may still change the version, and unknown outcomes, since an
+    /// unreleased lease delays the next process.
+    async fn release_with_retry(mut self, store: &impl Store) {
+        loop {
+            match store.release_lease(&self.subject, &self.version).await {
+                Err(StoreError::Conflict { .. }) => {}
+                Err(StoreError::Unknown { .. } | StoreError::WebhookUnavailable { .. }) => {
+                    tokio::time::sleep(RELEASE_RETRY_DELAY).await;
+                }
+                Ok(()) | Err(_) => return,
+            }
+            match store.read_lease(&self.subject).await {
+                Ok(Some(lease)) if lease.holder.as_deref() == Some(&self.identity) => self.version = lease.version,
+                Err(StoreError::Unknown { .. }) => {}
+                Ok(_) | Err(_) => return,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use super::*;
+    use crate::core::journal::{Append, CompactedHistory};
+    use crate::core::model::workload::WorkloadKind;
+    use crate::store::{StoredRecord, Version};
+
+    /// A store with only a lease: its holder and version.
+    #[derive(Default)]
+    struct FakeLeaseStore(Mutex<(Option<String>, u32)>);
+
+    impl FakeLeaseStore {
+        fn change(&self, seen: Option<&str>, holder: Option<&str>) -> Result<String, StoreError> {
+            let mut lease = self.0.lock().unwrap();
+            if seen.is_some_and(|seen| seen != lease.1.to_string()) {
+                return Err(StoreError::Conflict { what: "the lease".to_owned() });
+            }
+            *lease = (holder.map(str::to_owned), lease.1 + 1);
+            Ok(lease.1.to_string())
+        }
+
+        fn holder(&self) -> Option<String> {
+            self.0.lock().unwrap().0.clone()
+        }
+    }
+
+    impl Store for FakeLeaseStore {
+        async fn read(&self, _: &RecordOwner) -> Result<StoredRecord, StoreError> {
+            unreachable!("no record is read")
+        }
+
+        async fn append(
+            &self,
+            _: &RecordOwner,
+            _: &Version,
+            _: &Append,
+            _: Option<&CompactedHistory>,
+        ) -> Result<Version, StoreError> {
+            unreachable!("no record is written")
+        }
+
+        async fn read_lease(&self, _: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
+            let (holder, version) = self.0.lock().unwrap().clone();
+            Ok(Some(LeaseView {
+                holder,
+                version: version.to_string(),
+                duration: LEASE_DURATION,
+                acquired_at: None,
+                renewed_at: None,
+            }))
+        }
+
+        async fn acquire_lease(
+            &self,
+            _: &RecordOwner,
+            claim: LeaseClaim<'_>,
+            holder: &str,
+        ) -> Result<String, StoreError> {
+            let (LeaseClaim::Acquire(seen) | LeaseClaim::Renew(seen)) = claim else { unreachable!("it was read") };
+            self.change(Some(seen), Some(holder))
+        }
+
+        async fn release_lease(&self, _: &RecordOwner, seen: &str) -> Result<(), StoreError> {
+            self.change(Some(seen), None).map(drop)
+        }
+
+        async fn list(
+            &self,
+            _: Option<&str>,
+        ) -> Result<Vec<(RecordOwner, Result<StoredRecord, StoreError>)>, StoreError> {
+            unreachable!("nothing is listed")
+        }
+    }
+
+    async fn held() -> (FakeLeaseStore, HeldLease, ProcessIdentity) {
+        let workload =
+            WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".to_owned(), name: "web".to_owned() };
+        let (store, holder) = (FakeLeaseStore::default(), ProcessIdentity::new("ann", "desk"));
+        let hold =
+            acquire(&store, &RecordOwner { workload, uid: "uid".to_owned() }, &holder, None, |_| {}).await.unwrap();
+        assert_eq!(store.holder().as_ref(), Some(&holder.identity));
+        (store, hold, holder)
+    }
+
+    #[tokio::test]
+    async fn release_retries_after_an_abandoned_renewal() {
+        let (store, hold, holder) = held().await;
+        store.change(None, Some(&holder.identity)).unwrap();
+        hold.release(&store).await;
+        assert_eq!(store.holder(), None);
+    }
+
+    #[tokio::test]
+    async fn release_leaves_a_lease_held_by_another_process() {
+        let (store, hold, _) = held().await;
+        store.change(None, Some("bob@laptop:1:2")).unwrap();
+        hold.release(&store).await;
+        assert_eq!(store.holder().as_deref(), Some("bob@laptop:1:2"));
+    }
+}

@@ -1,0 +1,260 @@
+//! Installation and removal of admission policies: read the state, let `core` decide, write, and verify with a dry run.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+
+use crate::cluster::ClusterError;
+use crate::cluster::persist::{AdmissionRejection, PolicyClient};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::persist::{
+    self, InstalledPolicy, PersistDecision, PersistOutcome, PersistRequest, PolicyBlocks, PolicyManifest, PolicyRole,
+    PolicyType, Probe, TemplateResources,
+};
+
+/// Timeout for a policy change to take effect. One API server needs 0.2 to 1.8 s (measured on 1.37), and replicas do
+/// not switch together.
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Consecutive matching probes required, since one address may front several API servers.
+const REQUIRED_MATCHES: u32 = 3;
+
+/// Delay before retrying a request with an unknown outcome.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// Installs the policies for a persistence request.
+pub async fn install_policies(policies: &dyn PolicyClient, order: &PersistRequest) -> PersistOutcome {
+    let until = Instant::now() + ACTIVATION_TIMEOUT;
+    loop {
+        match attempt(policies, order).await {
+            Ok(kept) => return kept,
+            // Every write is idempotent.
+            Err(ClusterError::Unknown { .. }) if Instant::now() < until => tokio::time::sleep(RETRY_DELAY).await,
+            Err(error) => return fail(policies, order, error.to_string()).await,
+        }
+    }
+}
+
+async fn attempt(policies: &dyn PolicyClient, order: &PersistRequest) -> Result<PersistOutcome, ClusterError> {
+    let workload = &order.workload;
+    let (template, installed) = futures::try_join!(policies.template(workload), policies.installed(Some(workload)))?;
+    let Some(template) = template.filter(|template| template.uid == order.uid) else {
+        return Ok(PersistOutcome::Failed { message: format!("{workload} is gone"), leftovers: false });
+    };
+    let new_pod = match (order.mode, order.owners.first()) {
+        (persist::Persist::Pods, Some(owner)) => match policies.dry_run_create_pod(workload, owner, None).await? {
+            Ok(pod) => Some(pod),
+            Err(AdmissionRejection(message)) => return Ok(fail(policies, order, message).await),
+        },
+        _ => None,
+    };
+    let drafts = match persist::decide(order, &template, new_pod.as_ref(), &installed) {
+        PersistDecision::InTemplate => return Ok(PersistOutcome::InTemplate),
+        PersistDecision::Refused(message) => return Ok(fail(policies, order, message).await),
+        PersistDecision::Write { drafts } => drafts,
+    };
+    for draft in &drafts {
+        if let Err(AdmissionRejection(message)) = policies.put(draft).await? {
+            return Ok(fail(policies, order, message).await);
+        }
+    }
+    for draft in &drafts {
+        if let Err(AdmissionRejection(message)) = verify_active(policies, workload, draft).await? {
+            return Ok(fail(policies, order, message).await);
+        }
+    }
+    let carried =
+        drafts.iter().any(|draft| draft.form == PolicyType::Template && template.has_blocks(&draft.blocks.want));
+    Ok(if carried { PersistOutcome::InTemplate } else { PersistOutcome::Pending })
+}
+
+/// Cleans up after a failure, because an unverified policy might become active later.
+async fn fail(policies: &dyn PolicyClient, order: &PersistRequest, message: String) -> PersistOutcome {
+    match remove_pending_policy(policies, &order.workload, None).await {
+        Ok(_) => PersistOutcome::Failed { message, leftovers: false },
+        Err(error) => {
+            PersistOutcome::Failed { message: format!("{message}; cleanup also failed: {error}"), leftovers: true }
+        }
+    }
+}
+
+/// Waits until dry runs show the policy's effect.
+async fn verify_active(
+    policies: &dyn PolicyClient,
+    workload: &WorkloadRef,
+    draft: &PolicyManifest,
+) -> Result<Result<(), AdmissionRejection>, ClusterError> {
+    let want = &draft.blocks.want;
+    match (draft.form, draft.owners.first()) {
+        (PolicyType::Warning, _) | (PolicyType::Pods, None) => Ok(Ok(())),
+        (PolicyType::Template, _) => {
+            let ask = || probe(policies, workload, &draft.blocks);
+            probe_until(ask, |answer| persist::shows_want(answer, want, &draft.revision)).await
+        }
+        (PolicyType::Pods, Some(owner)) => {
+            probe_until(|| policies.dry_run_create_pod(workload, owner, None), |answer| answer.has_blocks(want)).await
+        }
+    }
+}
+
+type ProbeFuture<'a> = BoxFuture<'a, Result<Result<TemplateResources, AdmissionRejection>, ClusterError>>;
+
+fn probe<'a>(policies: &'a dyn PolicyClient, workload: &'a WorkloadRef, blocks: &'a PolicyBlocks) -> ProbeFuture<'a> {
+    Box::pin(async move {
+        let Some(template) = policies.template(workload).await? else {
+            return Ok(Err(AdmissionRejection(format!("{workload} is gone"))));
+        };
+        policies.probe(workload, &Probe::new(&template, &blocks.base())).await
+    })
+}
+
+/// Probes until the responses satisfy `shows`. Returns `AdmissionRejection` on timeout.
+async fn probe_until<'a>(
+    ask: impl Fn() -> ProbeFuture<'a>,
+    shows: impl Fn(&TemplateResources) -> bool,
+) -> Result<Result<(), AdmissionRejection>, ClusterError> {
+    let until = Instant::now() + ACTIVATION_TIMEOUT;
+    let mut seen = 0;
+    loop {
+        match ask().await? {
+            Ok(answer) if shows(&answer) => seen += 1,
+            Ok(_) => seen = 0,
+            Err(refused) => return Ok(Err(refused)),
+        }
+        if seen >= REQUIRED_MATCHES {
+            return Ok(Ok(()));
+        }
+        if Instant::now() >= until {
+            let message = format!("dry runs did not show the change within {}s", ACTIVATION_TIMEOUT.as_secs());
+            return Ok(Err(AdmissionRejection(message)));
+        }
+        if seen == 0 {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+        }
+    }
+}
+
+/// A workload's policies. Without read permission, assumes there are none unless a dry run shows one.
+pub async fn read_policies(
+    policies: &dyn PolicyClient,
+    workload: &WorkloadRef,
+    recorded: Option<&str>,
+) -> Result<Vec<InstalledPolicy>, ClusterError> {
+    match policies.installed(Some(workload)).await {
+        Err(ClusterError::Forbidden { .. }) => {
+            ensure_none_pending(policies, workload, recorded).await.map(|()| Vec::new())
+        }
+        answer => answer,
+    }
+}
+
+/// Removes the policy of a pending revision and returns that revision. Values already in the template stay held.
+/// `recorded` is the pending revision according to the record.
+pub async fn remove_pending_policy(
+    policies: &dyn PolicyClient,
+    workload: &WorkloadRef,
+    recorded: Option<&str>,
+) -> Result<Option<String>, ClusterError> {
+    let installed = read_policies(policies, workload, recorded).await?;
+    if installed.is_empty() {
+        return Ok(None);
+    }
+    let template = policies.template(workload).await?;
+    // The next `kubectl rollout undo` drops the opt-out, which would reactivate the policy.
+    let waits = |policy: &&InstalledPolicy| {
+        matches!(
+            PolicyRole::of(policy, template.as_ref()),
+            PolicyRole::Waiting | PolicyRole::Serving | PolicyRole::OptedOut
+        )
+    };
+    let Some(waiting) = installed.iter().find(waits) else { return Ok(None) };
+    if waiting.form == PolicyType::Pods {
+        // The template policy sorts first, so if there is one, it only holds existing values and can stay.
+        policies.remove(PolicyType::Pods, &waiting.name).await?;
+        return Ok(Some(waiting.revision.clone()));
+    }
+    let held = template.as_ref().filter(|template| !template.opted_out);
+    let earlier = held.and_then(|template| persist::holding_policy(waiting, template));
+    let Some(earlier) = earlier else {
+        remove_policies(policies, workload).await?;
+        return Ok(Some(waiting.revision.clone()));
+    };
+    // Keep holding the earlier revision, or the old manifest would revert it.
+    for policy in installed.iter().filter(|policy| policy.form != PolicyType::Template) {
+        policies.remove(policy.form, &policy.name).await?;
+    }
+    let written = match policies.put(&earlier).await? {
+        Ok(()) => verify_active(policies, workload, &earlier).await?,
+        refused => refused,
+    };
+    match written {
+        Ok(()) => Ok(Some(waiting.revision.clone())),
+        Err(AdmissionRejection(reason)) => {
+            let operation = format!("cannot restore the previous admission policy of {workload}");
+            Err(ClusterError::Unknown { operation, reason })
+        }
+    }
+}
+
+/// Fails if a policy is pending. Uses a dry run, for users who cannot read policies.
+async fn ensure_none_pending(
+    policies: &dyn PolicyClient,
+    workload: &WorkloadRef,
+    recorded: Option<&str>,
+) -> Result<(), ClusterError> {
+    let Some(template) = policies.template(workload).await? else { return Ok(()) };
+    let answer = policies.probe(workload, &Probe::new(&template, &BTreeMap::new())).await;
+    let revision = match answer {
+        Ok(Ok(answer)) => answer.revision.filter(|revision| template.revision.as_ref() != Some(revision)),
+        // The dry run failed, so trust the record.
+        Ok(Err(_)) | Err(_) => recorded.map(str::to_owned),
+    };
+    let Some(revision) = revision else { return Ok(()) };
+    let name = persist::policy_name(PolicyType::Template, workload);
+    Err(ClusterError::Forbidden {
+        operation: format!("the admission policy for pending revision {revision} of {workload} must be removed first"),
+        reason: format!("an administrator can remove it: kubectl delete mutatingadmissionpolicybinding {name}"),
+    })
+}
+
+/// The revision that a template update would write now, according to a dry run. `None` if there is none or the dry run
+/// failed.
+pub async fn pending_revision(
+    policies: &dyn PolicyClient,
+    workload: &WorkloadRef,
+    template: &TemplateResources,
+) -> Option<String> {
+    let answer = policies.probe(workload, &Probe::new(template, &BTreeMap::new())).await.ok()?.ok()?;
+    answer.revision.filter(|revision| template.revision.as_ref() != Some(revision))
+}
+
+/// Removes all of a workload's policies, verifies with a dry run that none is active, and returns them.
+pub async fn remove_policies(
+    policies: &dyn PolicyClient,
+    workload: &WorkloadRef,
+) -> Result<Vec<InstalledPolicy>, ClusterError> {
+    let installed = policies.installed(Some(workload)).await?;
+    for policy in &installed {
+        policies.remove(policy.form, &policy.name).await?;
+    }
+    let acted = installed.iter().find(|policy| policy.form == PolicyType::Template && policy.bound);
+    if let Some(blocks) = acted.and_then(|policy| policy.blocks.as_ref())
+        && policies.template(workload).await?.is_some()
+    {
+        let base = blocks.base();
+        let seen =
+            probe_until(|| probe(policies, workload, blocks), |answer| persist::shows_base(answer, &base)).await?;
+        if let Err(AdmissionRejection(reason)) = seen {
+            let operation = format!("cannot verify removal of the admission policy of {workload}");
+            return Err(ClusterError::Unknown { operation, reason });
+        }
+    }
+    Ok(installed)
+}
+
+#[cfg(test)]
+mod tests;

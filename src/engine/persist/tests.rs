@@ -1,0 +1,179 @@
+//! Policy installation against a fake cluster that activates policies with a delay, as a real one does.
+
+use std::sync::Mutex;
+
+use futures::FutureExt as _;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::cluster::persist::AdmissionFuture;
+use crate::core::model::workload::WorkloadKind;
+use crate::core::persist::Persist;
+use crate::core::testing::containers;
+
+/// The fake cluster's state. Blocks consist of only a CPU request.
+#[derive(Default)]
+struct FakePolicyState {
+    cpu: String,
+    carries: Option<String>,
+    policy: Option<PolicyManifest>,
+    /// The policy in effect, which lags `policy` by a few requests.
+    active: Option<PolicyManifest>,
+    requests_until_active: u32,
+    refuses: bool,
+}
+
+#[derive(Default)]
+struct FakePolicyClient(Mutex<FakePolicyState>);
+
+fn template(cpu: &str, carries: Option<&str>) -> TemplateResources {
+    let meta = carries.map_or(json!({}), |revision| json!({"annotations": {"kapr.dev/revision": revision}}));
+    let containers = json!([{"name": "app", "resources": {"requests": {"cpu": cpu}}}]);
+    let object =
+        json!({"metadata": {"uid": "w"}, "spec": {"template": {"metadata": meta, "spec": {"containers": containers}}}});
+    TemplateResources::of(&object).unwrap()
+}
+
+impl FakePolicyClient {
+    fn with(cpu: &str, carries: Option<&str>) -> Self {
+        Self(Mutex::new(FakePolicyState {
+            cpu: cpu.into(),
+            carries: carries.map(Into::into),
+            ..FakePolicyState::default()
+        }))
+    }
+
+    /// Applies a manifest that changes the template and has this CPU request.
+    fn change(&self, cpu: &str) {
+        let answer = self.admit(cpu);
+        let mut world = self.0.lock().unwrap();
+        (world.cpu, world.carries) = (answer.get("app").unwrap().requests["cpu"].clone(), answer.revision);
+    }
+
+    fn admit(&self, cpu: &str) -> TemplateResources {
+        let mut world = self.0.lock().unwrap();
+        if world.requests_until_active == 0 {
+            world.active = world.policy.clone();
+        }
+        world.requests_until_active = world.requests_until_active.saturating_sub(1);
+        let came = template(cpu, world.carries.as_deref());
+        match &world.active {
+            Some(draft) if draft.blocks.from["app"].contains(came.get("app").unwrap()) => {
+                template(&draft.blocks.want["app"].requests["cpu"], Some(&draft.revision))
+            }
+            _ => came,
+        }
+    }
+}
+
+impl PolicyClient for FakePolicyClient {
+    fn template<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>> {
+        let world = self.0.lock().unwrap();
+        let seen = template(&world.cpu, world.carries.as_deref());
+        async move { Ok(Some(seen)) }.boxed()
+    }
+
+    fn probe<'a>(&'a self, _: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources> {
+        let live = self.0.lock().unwrap().cpu.clone();
+        let sent = probe.0.as_array().unwrap().iter().find_map(|one| one["value"]["requests"]["cpu"].as_str());
+        let answer = self.admit(sent.unwrap_or(&live));
+        async move { Ok(Ok(answer)) }.boxed()
+    }
+
+    fn dry_run_create_pod<'a>(
+        &'a self,
+        _: &'a WorkloadRef,
+        _: &'a str,
+        _: Option<&'a TemplateResources>,
+    ) -> AdmissionFuture<'a, TemplateResources> {
+        unreachable!("no pods here")
+    }
+
+    fn installed<'a>(
+        &'a self,
+        _: Option<&'a WorkloadRef>,
+    ) -> BoxFuture<'a, Result<Vec<InstalledPolicy>, ClusterError>> {
+        let policy = self.0.lock().unwrap().policy.clone().map(|draft| {
+            let text = draft.text.split("\n---\n").next().unwrap().to_owned();
+            InstalledPolicy::of(&serde_saphyr::from_str::<Value>(&text).unwrap(), true).unwrap()
+        });
+        async move { Ok(policy.into_iter().collect()) }.boxed()
+    }
+
+    fn put<'a>(&'a self, draft: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
+        let mut world = self.0.lock().unwrap();
+        let answer = if world.refuses { Err(AdmissionRejection("not here".into())) } else { Ok(()) };
+        if answer.is_ok() {
+            (world.policy, world.requests_until_active) = (Some(draft.clone()), 4);
+        }
+        async move { Ok(answer) }.boxed()
+    }
+
+    fn remove<'a>(&'a self, _: PolicyType, _: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
+        let mut world = self.0.lock().unwrap();
+        (world.policy, world.requests_until_active) = (None, 4);
+        async { Ok(()) }.boxed()
+    }
+}
+
+fn web() -> WorkloadRef {
+    WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() }
+}
+
+fn order(cpu: &str, revision: &str) -> PersistRequest {
+    let target = containers(&[("app", &format!("requests.cpu={cpu}"))]);
+    PersistRequest {
+        workload: web(),
+        uid: "w".into(),
+        revision: revision.into(),
+        mode: Persist::AdmissionOnNextPodTemplateChange,
+        warn: false,
+        by: "ana@laptop".into(),
+        validated: target.clone(),
+        target,
+        owners: std::collections::BTreeSet::new(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn installation_waits_until_the_policy_is_active() {
+    let memory = FakePolicyClient::with("100m", None);
+    assert_eq!(install_policies(&memory, &order("250m", "aaaa")).await, PersistOutcome::Pending);
+    assert!(memory.0.lock().unwrap().active.is_some());
+    memory.change("100m");
+    assert_eq!(memory.0.lock().unwrap().cpu, "250m");
+    // The template now has the values.
+    assert_eq!(install_policies(&memory, &order("250m", "aaaa")).await, PersistOutcome::InTemplate);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_policy_leaves_nothing() {
+    let memory = FakePolicyClient::with("100m", None);
+    memory.0.lock().unwrap().refuses = true;
+    let kept = install_policies(&memory, &order("250m", "aaaa")).await;
+    assert_eq!(kept, PersistOutcome::Failed { message: "not here".into(), leftovers: false });
+    assert!(memory.0.lock().unwrap().policy.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pending_policy_is_removed_and_verified_gone() {
+    let memory = FakePolicyClient::with("100m", None);
+    install_policies(&memory, &order("250m", "aaaa")).await;
+    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), Some("aaaa".to_owned()));
+    assert!(memory.0.lock().unwrap().active.is_none());
+    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn removing_a_pending_revision_keeps_the_persisted_one() {
+    let memory = FakePolicyClient::with("100m", None);
+    install_policies(&memory, &order("250m", "aaaa")).await;
+    memory.change("100m");
+    // The revision is in the template, so nothing is pending.
+    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), None);
+    assert_eq!(install_policies(&memory, &order("300m", "bbbb")).await, PersistOutcome::Pending);
+    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), Some("bbbb".to_owned()));
+    memory.change("100m");
+    let world = memory.0.lock().unwrap();
+    assert_eq!((world.cpu.as_str(), world.carries.as_deref()), ("250m", Some("aaaa")));
+}

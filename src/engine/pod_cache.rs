@@ -1,0 +1,158 @@
+//! The cache of a workload and its pods, from which observations are built.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+
+use crate::cluster::PodWatchEvent;
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::workload::WorkloadView;
+use crate::core::rollout::types::observation::ObservedWorkload;
+
+/// The workload, its pods, and the health of the pod watch.
+#[derive(Debug)]
+pub(super) struct PodCache {
+    uid: String,
+    pub workload: ObservedWorkload,
+    pub pods: BTreeMap<PodUid, PodView>,
+    /// Pods added, changed or deleted since the last reconcile; `None` means all.
+    changed: Option<BTreeSet<PodUid>>,
+    /// Pods that match the selector but have an unknown owner, such as a new ReplicaSet.
+    unowned: BTreeMap<PodUid, PodView>,
+    /// Such a pod appeared since the workload was last read.
+    pub has_new_unowned: bool,
+    /// Ready pods that were deleted or became unready since this counter was last reset.
+    pub disruptions: usize,
+    pub outage: Option<(Timestamp, String)>,
+    /// The first complete list has arrived.
+    pub listed: bool,
+    /// The error that permanently ended the watch.
+    pub refused: Option<String>,
+}
+
+impl PodCache {
+    pub(super) fn new(workload: WorkloadView) -> Self {
+        Self {
+            uid: workload.uid.clone(),
+            workload: ObservedWorkload::Present(Box::new(workload)),
+            pods: BTreeMap::new(),
+            changed: None,
+            unowned: BTreeMap::new(),
+            has_new_unowned: false,
+            disruptions: 0,
+            outage: None,
+            listed: false,
+            refused: None,
+        }
+    }
+
+    pub(super) fn apply(&mut self, change: PodWatchEvent, now: Timestamp) {
+        match change {
+            PodWatchEvent::Listed(pods) => {
+                let mut before = std::mem::take(&mut self.pods);
+                self.unowned.clear();
+                self.changed = None;
+                for pod in pods {
+                    // A patch response may be newer than the list.
+                    let known = before.remove(&pod.uid);
+                    let was_ours = known.is_some();
+                    let pod = known.filter(|known| pod.is_older_than(known)).unwrap_or(pod);
+                    // Ownership cannot be resolved once the workload is deleted, so keep the pods that were known.
+                    if was_ours && matches!(self.workload, ObservedWorkload::Gone(_)) {
+                        self.pods.insert(pod.uid.clone(), pod);
+                    } else {
+                        self.upsert(pod);
+                    }
+                }
+                self.listed = true;
+            }
+            PodWatchEvent::Applied(pod) => self.upsert(pod),
+            PodWatchEvent::Deleted(uid) => {
+                self.remove(&uid);
+                self.unowned.remove(&uid);
+            }
+            PodWatchEvent::Disconnected(message) => {
+                self.outage.get_or_insert((now, message));
+            }
+            PodWatchEvent::Connected => self.outage = None,
+            PodWatchEvent::Forbidden(message) => self.refused = Some(message),
+        }
+    }
+
+    /// Stores a pod unless a newer version is cached.
+    pub(super) fn upsert(&mut self, pod: PodView) {
+        let owned = match &self.workload {
+            ObservedWorkload::Present(workload) => workload.owns(&pod),
+            ObservedWorkload::Gone(_) => self.pods.contains_key(&pod.uid),
+        };
+        if owned {
+            self.mark_changed(&pod.uid);
+        }
+        let map = if owned { &mut self.pods } else { &mut self.unowned };
+        match map.get(&pod.uid) {
+            Some(known) if pod.is_older_than(known) => {}
+            known => {
+                let became_unready =
+                    owned && known.is_some_and(PodView::is_ready) && (pod.terminating || !pod.is_ready());
+                self.disruptions += usize::from(became_unready);
+                self.has_new_unowned |= known.is_none() && !owned;
+                map.insert(pod.uid.clone(), pod);
+            }
+        }
+    }
+
+    /// Stores the result of a GET by name. The pod may have been deleted or recreated.
+    pub(super) fn apply_get(&mut self, uid: &PodUid, pod: Option<PodView>) {
+        match pod {
+            Some(pod) if pod.uid == *uid => self.upsert(pod),
+            Some(_) | None => self.remove(uid),
+        }
+    }
+
+    fn remove(&mut self, uid: &PodUid) {
+        self.disruptions += usize::from(self.pods.remove(uid).is_some_and(|pod| pod.is_ready() && !pod.terminating));
+        self.mark_changed(uid);
+    }
+
+    fn mark_changed(&mut self, uid: &PodUid) {
+        if let Some(changed) = &mut self.changed {
+            changed.insert(uid.clone());
+        }
+    }
+
+    /// Takes the set of changed pods for the next reconcile.
+    pub(super) fn take_changed(&mut self) -> Option<BTreeSet<PodUid>> {
+        self.changed.replace(BTreeSet::new())
+    }
+
+    pub(super) fn known_workload(&self) -> Option<WorkloadView> {
+        match &self.workload {
+            ObservedWorkload::Present(workload) => Some((**workload).clone()),
+            ObservedWorkload::Gone(_) => None,
+        }
+    }
+
+    /// Updates the workload, and adopts cached pods whose owners are now known.
+    pub(super) fn update_workload(&mut self, seen: Option<WorkloadView>) {
+        let gone = |why: &str| ObservedWorkload::Gone(why.to_owned());
+        let seen = match seen {
+            None => gone("the workload was deleted"),
+            Some(workload) if workload.uid != self.uid => gone("the workload was deleted and recreated"),
+            Some(workload) if workload.terminating => gone("the workload is being deleted"),
+            Some(mut workload) => {
+                // Conflicting controllers are loaded only once, before the run.
+                if let ObservedWorkload::Present(known) = &self.workload {
+                    workload.conflicting_controllers.clone_from(&known.conflicting_controllers);
+                }
+                ObservedWorkload::Present(Box::new(workload))
+            }
+        };
+        if seen != self.workload {
+            (self.workload, self.changed) = (seen, None);
+        }
+        for (_, pod) in std::mem::take(&mut self.unowned) {
+            self.upsert(pod);
+        }
+        self.has_new_unowned = false;
+    }
+}

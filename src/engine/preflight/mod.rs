@@ -1,0 +1,535 @@
+//! Preflight reads, each made once. `core` evaluates the results.
+
+pub mod runtimes;
+pub mod startup;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
+use jiff::Timestamp;
+
+use super::{EngineError, Journal};
+use crate::clock::Clock;
+use crate::cluster::client::connection::Connection;
+use crate::cluster::discovery::{ServerVersion, namespace_exists};
+use crate::cluster::errors::OperationError;
+use crate::cluster::eviction::Lifecycle as _;
+use crate::cluster::eviction::permissions::permissions_to_evict;
+use crate::cluster::persist::{AdmissionRejection, PolicyClient as _};
+use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, missing_permissions, permissions_for, user_name};
+use crate::cluster::resources::quotas::quotas;
+use crate::cluster::resources::{node_autoscalers, pod_config};
+use crate::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle, WriteMode};
+use crate::core::analysis::evaluator::evaluators;
+use crate::core::analysis::expected::ExpectedPods;
+use crate::core::analysis::gate::ServerTiming;
+use crate::core::analysis::policy::AnalysisPolicy;
+use crate::core::analysis::preflight::{check_lookback, preflight, window};
+use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::eviction::event::Mode;
+use crate::core::journal::{Append, Record, Run};
+use crate::core::model::pod::PodView;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::persist::Persist;
+use crate::core::preflight::capacity::preemption::{RESIZE_PREEMPTION_SINCE, RollbackCapacity, rollback_changes};
+use crate::core::preflight::capacity::surge;
+use crate::core::preflight::capacity::{NodeCapacity, NodeDetail};
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::plan::{Plan, plan};
+use crate::core::preflight::{
+    DryRunResult, MissingPermissions, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec, persistence_uses,
+    restart_blocked,
+};
+use crate::core::rollout::types::effect::Resize;
+use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
+use crate::core::time::{after, elapsed};
+use crate::metrics::{Metrics, MetricsError, connect, discover};
+use crate::store::{KubeStore, RecordOwner, StoreError, StoredRecord, Version};
+
+/// The clients and identity for preflight reads.
+pub struct PreflightRunner<'a> {
+    pub connection: &'a Connection,
+    pub cluster: &'a KubeCluster,
+    pub store: &'a KubeStore,
+    pub clock: &'a dyn Clock,
+    pub version: &'a ServerVersion,
+    /// `user@host`.
+    pub operator: &'a str,
+    pub field_manager: &'a str,
+    /// A plan or a dry run, which must not update the record.
+    pub is_read_only: bool,
+}
+
+/// How much to check.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PreflightDepth {
+    /// No server-side dry run.
+    Client,
+    /// For a plan, which also works without permission to read the record.
+    Plan,
+    /// For a run: also checks permissions and the analysis.
+    Run,
+}
+
+/// Why preflight could not finish.
+#[derive(Debug)]
+pub enum PreflightFailure {
+    /// An error that prevents the remaining checks.
+    Refused(PreflightError),
+    /// The workload does not exist.
+    NotFound(PreflightError),
+    Engine(EngineError),
+    Failure(OperationError),
+}
+
+impl<E: Into<EngineError>> From<E> for PreflightFailure {
+    fn from(error: E) -> Self {
+        Self::Engine(error.into())
+    }
+}
+
+/// The maximum number of pod shapes to dry-run.
+const MAX_SHAPES: usize = 32;
+
+/// How long a dry run retries after 429 responses.
+const DRY_RUN_RETRY_BUDGET: Duration = Duration::from_mins(1);
+
+/// Timeout for the best-effort write that marks a run as persisted.
+const STATUS_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl PreflightRunner<'_> {
+    /// Runs the preflight for a recommendation, and stops early once there is an error.
+    pub async fn check(&self, spec: &RunSpec, depth: PreflightDepth) -> Result<PreflightReport, PreflightFailure> {
+        Ok(self.check_with_version(spec, depth).await?.0)
+    }
+
+    /// Also returns the record's version, for a later write.
+    pub async fn check_with_version(
+        &self,
+        spec: &RunSpec,
+        depth: PreflightDepth,
+    ) -> Result<(PreflightReport, Version), PreflightFailure> {
+        // The future is too large for the caller's stack.
+        Box::pin(self.gather(spec, depth)).await
+    }
+
+    async fn gather(
+        &self,
+        spec: &RunSpec,
+        depth: PreflightDepth,
+    ) -> Result<(PreflightReport, Version), PreflightFailure> {
+        let reference = &spec.recommendation.workload;
+        if depth == PreflightDepth::Run {
+            // Checked first, so that a single error names every missing permission.
+            self.require_run_permissions(spec).await?;
+        }
+        let mut workload = self.workload(reference).await?;
+        let (rivals, pods, record) = tokio::join!(
+            self.cluster.conflicting_controllers(reference),
+            self.cluster.cached_pods(&workload),
+            self.record(&workload, depth)
+        );
+        workload.conflicting_controllers.extend(rivals);
+        let (pods, (StoredRecord { record, version }, mut warnings)) = (pods?, record?);
+        let owned = pods.iter().filter(|pod| workload.owns(pod));
+        let plan = plan(&workload, owned, spec.recommendation.containers(), &spec.policy, self.version.minor);
+        let (read, namespace) = (&self.connection.read, &reference.namespace);
+        let dry_runs = async {
+            if depth == PreflightDepth::Client { Ok(Vec::new()) } else { self.dry_runs(&workload, &plan, &pods).await }
+        };
+        let (dry_runs, nodes, quotas, node_autoscaler, (runtimes, oversized_volumes)) = tokio::join!(
+            dry_runs,
+            self.nodes(namespace, &plan),
+            quotas(read, namespace),
+            node_autoscalers::of_cluster(read, self.clock.now()),
+            self.runtimes(&workload, &plan, &pods, &record, &mut warnings)
+        );
+        let dry_runs = dry_runs?;
+        let mut facts = PreflightReport {
+            safety: self.safety(&workload, &record, &pods, spec).await?,
+            workload,
+            plan,
+            record,
+            dry_runs,
+            nodes,
+            quotas,
+            runtimes,
+            oversized_volumes,
+            surge_warning: None,
+            node_autoscaler,
+            server_minor: self.version.minor,
+            missing_permissions: Vec::new(),
+            usage_history: Vec::new(),
+            persist: None,
+            metrics: Ok(None),
+            warnings,
+        };
+        facts.surge_warning = self.surge_warning(&facts).await;
+        if let Some(span) =
+            spec.policy.require_history.filter(|_| depth == PreflightDepth::Run && facts.starts_new_run(spec))
+        {
+            facts.usage_history = self.load_usage_history(spec, span).await?;
+        }
+        if depth == PreflightDepth::Run && facts.has_work(spec) && facts.errors(spec).is_empty() {
+            self.check_run_requirements(&mut facts, spec, pods).await?;
+        }
+        Ok((facts, version))
+    }
+
+    async fn nodes(&self, namespace: &str, plan: &Plan) -> Vec<NodeCapacity> {
+        let detail = NodeDetail::of(&plan.changes(), self.version.is_at_least(RESIZE_PREEMPTION_SINCE));
+        let names = plan.busiest_nodes(detail.max_nodes());
+        self.cluster.capacity.read(&self.connection.read, namespace, names, detail).await
+    }
+
+    /// Best effort: `None` if the pod or any candidate node cannot be read.
+    async fn surge_warning(&self, facts: &PreflightReport) -> Option<String> {
+        let (read, namespace) = (&self.connection.read, &facts.workload.reference.namespace);
+        let pod = facts.surge_candidate()?;
+        let name = &facts.plan.pods.iter().find(|planned| planned.uid == pod.uid)?.name;
+        let nodes = self.cluster.capacity.list(read, surge::MAX_NODES).await?;
+        let manifest = pod_config::pod(read, namespace, name).await.ok()??;
+        let nodes = nodes.iter().filter(|node| surge::is_schedulable(&manifest, node));
+        let names = nodes.filter_map(|node| node["metadata"]["name"].as_str().map(Into::into)).collect::<Vec<_>>();
+        let count = names.len();
+        let nodes = self.cluster.capacity.read(read, namespace, names, NodeDetail::Pods).await;
+        surge::warning(&pod, &facts.plan.changes(), &nodes).filter(|_| nodes.len() == count)
+    }
+
+    /// Checks node capacity for a rollback of the run.
+    pub async fn check_rollback(&self, workload: &WorkloadView, run: &Run) -> Result<RollbackCapacity, ClusterError> {
+        let changes = rollback_changes(run, &self.cluster.cached_pods(workload).await?, &workload.pod_level);
+        let detail = NodeDetail::of(&changes, self.version.is_at_least(RESIZE_PREEMPTION_SINCE));
+        let names = changes.iter().filter_map(|pod| pod.node.clone()).collect::<BTreeSet<_>>();
+        let names = names.into_iter().take(detail.max_nodes()).collect();
+        let nodes =
+            self.cluster.capacity.read(&self.connection.read, &workload.reference.namespace, names, detail).await;
+        Ok(RollbackCapacity::new(&workload.reference, &changes, &nodes, detail == NodeDetail::Preemption))
+    }
+
+    /// Gets the workload. If its template has received validated values, also records that.
+    pub async fn find(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+        let found = self.cluster.get_cached(reference).await?;
+        if let Some(workload) =
+            found.as_ref().filter(|workload| workload.revision_annotation.is_some() && !self.is_read_only)
+        {
+            // Errors are ignored, so that read-only users still get the workload.
+            let _ = tokio::time::timeout(STATUS_WRITE_TIMEOUT, self.record_persisted(workload)).await;
+        }
+        Ok(found)
+    }
+
+    pub async fn workload(&self, reference: &WorkloadRef) -> Result<WorkloadView, PreflightFailure> {
+        match self.find(reference).await? {
+            Some(workload) => Ok(workload),
+            None => Err(PreflightFailure::NotFound(self.not_found_error(reference).await)),
+        }
+    }
+
+    /// The error for a missing workload, or for its missing namespace.
+    pub async fn not_found_error(&self, reference: &WorkloadRef) -> PreflightError {
+        match namespace_exists(&self.connection.read, &reference.namespace).await {
+            Ok(Some(false)) => PreflightError::NamespaceNotFound(reference.namespace.clone()),
+            Ok(_) | Err(_) => PreflightError::WorkloadNotFound(reference.clone()),
+        }
+    }
+
+    async fn record_persisted(&self, workload: &WorkloadView) -> Result<(), StoreError> {
+        let mut journal = self.open(workload).await?;
+        if let Some(entry) = journal.record.persisted_entry(workload) {
+            journal.append(self.store, vec![entry], self.clock.now(), |_| {}).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn open(&self, workload: &WorkloadView) -> Result<Journal, StoreError> {
+        Journal::open(self.store, RecordOwner::of(workload), self.operator).await
+    }
+
+    async fn record(
+        &self,
+        workload: &WorkloadView,
+        depth: PreflightDepth,
+    ) -> Result<(StoredRecord, Vec<String>), StoreError> {
+        match self.store.get_cached(&RecordOwner::of(workload)).await {
+            Ok(mut stored) => {
+                // Applies in memory what `find` would have recorded.
+                if let Some(entry) = stored.record.persisted_entry(workload).filter(|_| self.is_read_only) {
+                    let append = Append::new(self.clock.now(), self.operator.to_owned(), vec![entry]);
+                    stored.record = stored.record.clone().append(append).unwrap_or(stored.record);
+                }
+                Ok((stored, Vec::new()))
+            }
+            Err(error @ StoreError::Forbidden { .. }) if depth == PreflightDepth::Plan => {
+                let unknown = StoredRecord { record: Record::default(), version: Version::Absent };
+                Ok((unknown, vec![format!("cannot check whether the revision is denied: {error}")]))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Dry-runs the resize of one pod of each shape.
+    async fn dry_runs(
+        &self,
+        workload: &WorkloadView,
+        plan: &Plan,
+        pods: &[PodView],
+    ) -> Result<Vec<DryRunResult>, PreflightFailure> {
+        let shapes = plan.shapes();
+        let asks = shapes.iter().take(MAX_SHAPES).filter_map(|shape| {
+            let first = &plan.pods[*shape.pods.first()?];
+            let view = pods.iter().find(|pod| pod.uid == first.uid)?;
+            let eligible = first.eligibility.as_ref().ok()?;
+            Some((shape.pods.clone(), Resize::new(view, (*eligible.changes).clone(), &workload.pod_level)))
+        });
+        let namespace = &workload.reference.namespace;
+        let answers = join_all(asks.map(|(pods, resize)| async move {
+            match self.dry_run(namespace, &resize).await {
+                ResizePatchResult::Forbidden { message } => {
+                    Err(PreflightFailure::Refused(PreflightError::ResizeForbidden(message)))
+                }
+                ResizePatchResult::Throttled { message, .. }
+                | ResizePatchResult::Retryable { message }
+                | ResizePatchResult::Lost { message } => {
+                    let operation = "dry-run the resize".to_owned();
+                    Err(PreflightFailure::Failure(OperationError { operation, reason: message }))
+                }
+                response => Ok(DryRunResult { pod: resize.name, pods, response }),
+            }
+        }));
+        answers.await.into_iter().collect()
+    }
+
+    /// Retries after a 429, which is safe because a dry run stores nothing.
+    async fn dry_run(&self, namespace: &str, resize: &Resize) -> ResizePatchResult {
+        let mut left = DRY_RUN_RETRY_BUDGET;
+        loop {
+            match self.cluster.resize(namespace, resize, WriteMode::DryRun).await.answer {
+                ResizePatchResult::Throttled { wait, .. } if wait <= left => {
+                    left -= wait;
+                    tokio::time::sleep(wait).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    /// The checks that only matter if the run can otherwise start.
+    async fn check_run_requirements(
+        &self,
+        facts: &mut PreflightReport,
+        spec: &RunSpec,
+        pods: Vec<PodView>,
+    ) -> Result<(), PreflightFailure> {
+        let namespace = &facts.workload.reference.namespace;
+        if spec.policy.evicts() {
+            let is_served = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
+            let mode = if is_served { Mode::Request } else { Mode::Api };
+            facts
+                .missing_permissions
+                .extend(self.check_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?);
+            let drives = if is_served { permissions_to_evict(Mode::Drive) } else { Vec::new() };
+            // Whether the cluster has eviction controllers only shows at the first eviction.
+            if let Some(first) = self.missing(namespace, &drives).await?.first() {
+                facts
+                    .warnings
+                    .push(format!("evictions require the cluster's eviction controllers: no permission to {first}"));
+            }
+        }
+        if let Some(pod) = facts.restarting_pod() {
+            let budget = self.cluster.budget(&facts.workload).await?;
+            if let DisruptionBudget::Unreadable { message } = budget {
+                let of_budgets = |right: &Permission| right.resource == "poddisruptionbudgets";
+                let permissions =
+                    permissions_for(RbacFeature::Rollout).into_iter().filter(of_budgets).collect::<Vec<_>>();
+                facts.missing_permissions.push(
+                    self.describe_missing(namespace, &permissions, PermissionPurpose::Budgets { pod, message }).await,
+                );
+            } else if let Some(error) = restart_blocked(pod, &budget) {
+                return Err(PreflightFailure::Refused(error));
+            }
+        }
+        if !spec.policy.persist.is_none() {
+            facts.persist = self.check_persistence(facts, spec).await?;
+        }
+        // A resumed run keeps its original measurements.
+        if !facts.is_resumed(spec) {
+            facts.metrics = self.check_analysis(facts, spec, pods).await;
+        }
+        Ok(())
+    }
+
+    /// Checks that new pods would be admitted with the values: a `LimitRange` or `ResourceQuota` could reject them.
+    async fn check_persistence(
+        &self,
+        facts: &PreflightReport,
+        spec: &RunSpec,
+    ) -> Result<Option<PersistPreflight>, ClusterError> {
+        let (workload, reference) = (&facts.workload, &facts.workload.reference);
+        let Some(template) = self.cluster.template(reference).await? else { return Ok(None) };
+        let adopt_error = if facts.needs_adopt_check(spec) {
+            self.adoption_refusal(reference, spec.recommendation.containers(), None).await?
+        } else {
+            None
+        };
+        let Some(owner) = workload.pod_owners.first() else {
+            return Ok(Some(PersistPreflight { template, rejection: None, adopt_error }));
+        };
+        let wanted = template.with(spec.recommendation.containers());
+        let (with, without) = tokio::join!(
+            self.cluster.dry_run_create_pod(reference, owner, Some(&wanted)),
+            self.cluster.dry_run_create_pod(reference, owner, None)
+        );
+        // Skipped if creating pods is forbidden. The resize's dry run has already checked the LimitRange.
+        let rejection = match (with, without) {
+            (Ok(Err(AdmissionRejection(reason))), Ok(Ok(_))) => Some(reason),
+            _ => None,
+        };
+        Ok(Some(PersistPreflight { template, rejection, adopt_error }))
+    }
+
+    async fn require_run_permissions(&self, spec: &RunSpec) -> Result<(), PreflightFailure> {
+        let workload = &spec.recommendation.workload;
+        let policy = &spec.policy;
+        self.require_permissions(&workload.namespace, &run_permissions(), PermissionPurpose::Run).await?;
+        self.expect_startup_permissions(&workload.namespace, policy.verify_startup).await?;
+        if policy.persist.is_none() {
+            return Ok(());
+        }
+        if policy.persist == Persist::Adopt {
+            return self.expect_adopt_permissions(workload).await;
+        }
+        if !self.version.supports_persistence() {
+            return Err(PreflightFailure::Refused(PreflightError::PersistUnsupported {
+                workload: workload.clone(),
+                version: self.version.git.clone(),
+            }));
+        }
+        let is_needed = |permission: &Permission| {
+            persistence_uses(policy, workload.kind, permission.resource, permission.namespaced)
+        };
+        let needed = permissions_for(RbacFeature::Persist).into_iter().filter(is_needed);
+        let of = PermissionPurpose::Persist { mode: policy.persist, workload: workload.clone() };
+        self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), of).await
+    }
+
+    /// Fails with every missing permission and the RBAC manifest that grants it.
+    pub async fn require_permissions(
+        &self,
+        namespace: &str,
+        permissions: &[Permission],
+        of: PermissionPurpose,
+    ) -> Result<(), PreflightFailure> {
+        let missing = self.check_permissions(namespace, permissions, of).await?;
+        missing.map_or(Ok(()), |missing| {
+            Err(PreflightFailure::Refused(PreflightError::MissingPermissions(Box::new(missing))))
+        })
+    }
+
+    async fn check_permissions(
+        &self,
+        namespace: &str,
+        permissions: &[Permission],
+        of: PermissionPurpose,
+    ) -> Result<Option<MissingPermissions>, PreflightFailure> {
+        let missing = self.missing(namespace, permissions).await?;
+        Ok(if missing.is_empty() { None } else { Some(self.describe_missing(namespace, &missing, of).await) })
+    }
+
+    async fn missing(&self, namespace: &str, permissions: &[Permission]) -> Result<Vec<Permission>, PreflightFailure> {
+        missing_permissions(&self.connection.read, namespace, permissions).await.map_err(PreflightFailure::Failure)
+    }
+
+    async fn describe_missing(
+        &self,
+        namespace: &str,
+        missing: &[Permission],
+        needed_for: PermissionPurpose,
+    ) -> MissingPermissions {
+        // RBAC needs the authenticated user name, not the kubeconfig's.
+        let user = user_name(&self.connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
+        let permissions = missing.iter().map(|right| format!("{} {}", right.verb, right.resource_path())).collect();
+        MissingPermissions {
+            needed_for,
+            namespace: namespace.to_owned(),
+            permissions,
+            rbac_manifest: grant_yaml(missing, namespace, &user),
+        }
+    }
+
+    /// A client for the configured Prometheus; `None` if the analysis needs none.
+    pub fn metrics(&self, policy: &AnalysisPolicy, namespace: &str) -> Result<Option<Box<dyn Metrics>>, MetricsError> {
+        if !policy.is_enabled() || !policy.prometheus.is_configured() {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(connect(&policy.prometheus, self.connection, namespace)?)))
+    }
+
+    /// Rejects an analysis that cannot reach a verdict, and measures Prometheus's scrape interval and clock skew.
+    async fn check_analysis(
+        &self,
+        facts: &mut PreflightReport,
+        spec: &RunSpec,
+        pods: Vec<PodView>,
+    ) -> Result<Option<ServerTiming>, PreflightError> {
+        let policy = &spec.policy.analysis;
+        if !policy.is_enabled() {
+            return Ok(None);
+        }
+        let workload = &facts.workload.reference;
+        let evaluators = evaluators(policy);
+        let selector = SeriesSelector {
+            scope: SelectorScope::Workload(workload),
+            source: &policy.prometheus,
+            lookback: window(policy),
+        };
+        if evaluators.iter().all(|evaluator| evaluator.queries(&selector).is_empty()) {
+            return Ok(Some(ServerTiming { interval: Duration::ZERO, skew: Duration::ZERO }));
+        }
+        let metrics =
+            self.metrics(policy, &workload.namespace).map_err(|error| PreflightError::new(error.to_string()))?;
+        let Some(metrics) = metrics else { return Err(self.prometheus_not_configured("the analysis").await) };
+        let refused = PreflightError::AnalysisUnusable;
+        check_lookback(policy, Duration::ZERO).map_err(refused)?;
+        let before = self.clock.now();
+        let reported = metrics.time().await.map_err(|error| refused(error.to_string()))?;
+        let now = self.clock.now();
+        let mut server = ServerTiming { interval: Duration::ZERO, skew: skew(reported, before, now) };
+        // Every eligible pod will be a canary or a control, so all need metrics.
+        let eligible = facts.plan.eligible().map(|(pod, _)| &pod.uid).collect::<BTreeSet<_>>();
+        let targeted = spec.recommendation.containers().keys().map(|name| name.as_str().into()).collect();
+        let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect::<BTreeMap<_, _>>();
+        let expected = ExpectedPods::new(workload, &targeted, &BTreeMap::new(), &eligible, &pods);
+        for evaluator in &evaluators {
+            let queries = evaluator.queries(&selector);
+            if queries.is_empty() {
+                continue;
+            }
+            let answer = metrics.query_all(&queries, now).await.map_err(|error| refused(error.to_string()))?;
+            let found = preflight(policy, &**evaluator, &expected, &answer, server.skew).map_err(refused)?;
+            server.interval = server.interval.max(found.server.interval);
+            facts.warnings.extend(found.warnings);
+        }
+        Ok(Some(server))
+    }
+
+    /// The error for an unconfigured Prometheus, with candidate Services for the user to choose from.
+    pub(super) async fn prometheus_not_configured(&self, needed_by: &str) -> PreflightError {
+        let found = discover(self.connection).await.ok();
+        let found =
+            found.map(|all| all.into_iter().map(|one| (one.because, one.service.to_string())).collect::<Vec<_>>());
+        PreflightError::PrometheusNotConfigured { needed_by: needed_by.to_owned(), candidates: found }
+    }
+}
+
+/// The permissions that every run needs.
+pub fn run_permissions() -> Vec<Permission> {
+    permissions_for(RbacFeature::Rollout).into_iter().filter(|right| right.required).collect()
+}
+
+/// The offset of the server's clock from the midpoint of the request.
+pub fn skew(reported: Timestamp, before: Timestamp, now: Timestamp) -> Duration {
+    let middle = after(before, elapsed(before, now) / 2);
+    elapsed(reported, middle).max(elapsed(middle, reported))
+}

@@ -1,0 +1,71 @@
+//! Preflight reads for heap settings and memory-backed volumes, for containers whose memory limit changes.
+
+use std::collections::BTreeSet;
+use std::future::ready;
+
+use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
+
+use super::PreflightRunner;
+use crate::cluster::ClusterError;
+use crate::cluster::resources::pod_config;
+use crate::core::journal::Record;
+use crate::core::model::pod::PodView;
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::plan::Plan;
+use crate::core::preflight::runtime::{
+    ConfigMaps, HeapCheck, OversizedVolumes, config_maps, detect_heaps, oversized_volumes, pod_groups,
+};
+
+/// Concurrent requests.
+const CONCURRENCY: usize = 8;
+
+/// The maximum number of pod groups to read.
+const MAX_GROUPS: usize = 32;
+
+impl PreflightRunner<'_> {
+    /// A failed read becomes a warning.
+    pub(crate) async fn runtimes(
+        &self,
+        workload: &WorkloadView,
+        plan: &Plan,
+        pods: &[PodView],
+        record: &Record,
+        warnings: &mut Vec<String>,
+    ) -> (Vec<HeapCheck>, BTreeSet<OversizedVolumes>) {
+        let found = self.read_runtimes(workload, plan, pods, record).await;
+        found.unwrap_or_else(|error| {
+            warnings.push(format!("cannot check heap settings and memory-backed volumes: {error}"));
+            Default::default()
+        })
+    }
+
+    /// Reads one pod of each group and the `ConfigMap`s that it references.
+    async fn read_runtimes(
+        &self,
+        workload: &WorkloadView,
+        plan: &Plan,
+        pods: &[PodView],
+        record: &Record,
+    ) -> Result<(Vec<HeapCheck>, BTreeSet<OversizedVolumes>), ClusterError> {
+        let (read, namespace) = (&self.connection.read, &workload.reference.namespace);
+        let kinds = pod_groups(plan, pods);
+        let names = kinds.iter().take(MAX_GROUPS).map(|kind| kind.pod.name.clone()).collect::<Vec<_>>();
+        let asked = iter(names).map(|name| async move { pod_config::pod(read, namespace, &name).await });
+        let manifests = asked.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?;
+        let manifests = kinds.iter().zip(&manifests).filter_map(|(kind, manifest)| Some((kind, manifest.as_ref()?)));
+        let manifests = manifests.collect::<Vec<_>>();
+        let names = manifests.iter().flat_map(|(kind, manifest)| kind.containers(manifest));
+        let names = names.flat_map(|(container, _)| config_maps(container)).collect::<BTreeSet<_>>();
+        let asked = iter(names).map(|name| async move {
+            let map = pod_config::config_map(read, namespace, &name).await;
+            map.map(|map| (name, map))
+        });
+        let maps = asked.buffered(CONCURRENCY).filter_map(ready).collect::<ConfigMaps>().await;
+        let runs = record.summaries(self.clock.now());
+        let found = manifests
+            .iter()
+            .flat_map(|(kind, manifest)| detect_heaps(kind, manifest, &maps, workload, &runs))
+            .collect();
+        Ok((found, manifests.iter().flat_map(|(kind, manifest)| oversized_volumes(kind, manifest)).collect()))
+    }
+}

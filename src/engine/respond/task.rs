@@ -1,0 +1,273 @@
+//! The loop for one responder task: performs the actions that the core decides and feeds back the results.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+use super::{Responder, ResponderEventSink, ShutdownPhase, View};
+use crate::cluster::eviction::assignments::{Assignment, Assignments};
+use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
+use crate::core::eviction::objects::TargetPod;
+use crate::core::eviction::write::{EvictionObjectRef, ResponderReport};
+use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState};
+use crate::core::respond::task::{HookOutcome, ResponderAction, ResponderTask};
+use crate::core::rollout::types::event::Level;
+use crate::core::time::elapsed;
+use crate::hook::{Hook, HookInput, HookLine, HookResult};
+
+/// Retry interval for reading the pod.
+const POD_READ_RETRY: Duration = Duration::from_secs(2);
+
+/// Runs one responder task.
+pub(super) struct ResponderTaskRunner<'a, A, L, H> {
+    pub responder: &'a Responder<'a, A, L, H>,
+    pub on_event: ResponderEventSink<'a>,
+    pub assignment: Assignment,
+}
+
+/// The result of a responder task.
+pub(super) struct ResponderTaskResult {
+    pub uid: Box<str>,
+    /// `None` if there was nothing to do, for example because the selector does not match.
+    pub state: Option<ResponderTaskState>,
+    /// `NAMESPACE/NAME` of the pod.
+    pub pod: String,
+}
+
+/// A running hook.
+struct RunningHook<F> {
+    work: std::pin::Pin<Box<F>>,
+    lines: mpsc::UnboundedReceiver<HookLine>,
+    stop: Option<oneshot::Sender<()>>,
+}
+
+/// What ended a wait.
+enum ResponderWakeup {
+    Line(HookLine),
+    Ended(HookResult),
+    Reconcile,
+}
+
+impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_, A, L, H> {
+    pub(super) async fn run(self, mut view: View, mut closing: watch::Receiver<ShutdownPhase>) -> ResponderTaskResult {
+        let mut state = None;
+        if let Some(pod) = self.pod(&mut closing).await {
+            state = self.serve(pod, &mut view, &mut closing).await;
+        }
+        let Assignment { namespace, eviction } = &self.assignment;
+        ResponderTaskResult { uid: eviction.uid.clone(), state, pod: format!("{namespace}/{}", eviction.target.name) }
+    }
+
+    /// The target pod, if it still exists and matches the selector.
+    async fn pod(&self, closing: &mut watch::Receiver<ShutdownPhase>) -> Option<TargetPod> {
+        let Assignment { namespace, eviction } = &self.assignment;
+        let selection =
+            TargetPodFilter { labels: self.responder.selector.clone(), name: Some(eviction.target.name.to_string()) };
+        while *closing.borrow() == ShutdownPhase::Running {
+            match self.responder.lifecycle.targets(namespace, &selection).await {
+                Ok(pods) => return pods.into_iter().find(|pod| pod.target.uid == eviction.target.uid),
+                Err(error) => self.warn(&format!("{error}; trying again")),
+            }
+            tokio::select! { () = tokio::time::sleep(POD_READ_RETRY) => {}, _ = closing.changed() => {} }
+        }
+        None
+    }
+
+    async fn serve(
+        &self,
+        pod: TargetPod,
+        view: &mut View,
+        closing: &mut watch::Receiver<ShutdownPhase>,
+    ) -> Option<ResponderTaskState> {
+        let mut task = ResponderTask::new(self.responder.name, self.assignment.eviction.clone());
+        let mut running = None;
+        let (mut state, mut has_begun) = (ResponderTaskState::Retrying, false);
+        loop {
+            let ends = *closing.borrow();
+            let may_begin = ends == ShutdownPhase::Running;
+            match task.next(self.responder.clock.now()) {
+                ResponderAction::Report(report) => self.report(&mut task, report).await,
+                ResponderAction::Start { .. } if !may_begin => return Some(state),
+                ResponderAction::Start { attempt } => {
+                    running = Some(self.start_hook(&pod, attempt));
+                    task.on_hook_started();
+                    has_begun = true;
+                    state = ResponderTaskState::Started;
+                    self.emit(state, &if attempt == 1 { String::new() } else { format!("attempt {attempt}") });
+                    continue;
+                }
+                ResponderAction::Exit { why } => {
+                    // Report a canceled retry. If the hook never started, there is nothing to report.
+                    let rests = state == ResponderTaskState::Retrying;
+                    if rests && has_begun {
+                        self.emit(ResponderTaskState::Stopped, &why);
+                        return Some(ResponderTaskState::Stopped);
+                    }
+                    return (!rests).then_some(state);
+                }
+                ResponderAction::Stop { why } => {
+                    self.stop(running.take()).await;
+                    task.on_hook_stopped();
+                    state = ResponderTaskState::Stopped;
+                    self.emit(state, &why);
+                }
+                ResponderAction::Wait { until } => {
+                    let is_quiet = running.is_none() && !task.has_unreported_completion();
+                    if ends == ShutdownPhase::Stopping || (ends == ShutdownPhase::Draining && is_quiet) {
+                        if running.is_some() {
+                            self.stop(running.take()).await;
+                            self.emit(ResponderTaskState::Stopped, "shutting down; the responder is still active");
+                        }
+                        return Some(state);
+                    }
+                    match self.wait(running.as_mut(), view, closing, until).await {
+                        ResponderWakeup::Line(line) => self.line(&mut task, &line),
+                        ResponderWakeup::Ended(ended) => {
+                            // Drain output that arrived with the exit.
+                            while let Some(line) = running.as_mut().and_then(|running| running.lines.try_recv().ok()) {
+                                self.line(&mut task, &line);
+                            }
+                            running = None;
+                            state = self.ended(&mut task, &ended);
+                        }
+                        ResponderWakeup::Reconcile => {}
+                    }
+                }
+            }
+            if view.has_changed().unwrap_or(false) {
+                task.set_eviction(view.borrow_and_update().as_ref().map(|one| one.eviction.clone()));
+            }
+        }
+    }
+
+    fn start_hook(
+        &self,
+        pod: &TargetPod,
+        attempt: u32,
+    ) -> RunningHook<impl Future<Output = HookResult> + use<'_, A, L, H>> {
+        let (output, lines) = mpsc::unbounded_channel();
+        let (stop, stopped) = oneshot::channel();
+        let job = HookInput {
+            responder: self.responder.name.into(),
+            namespace: self.assignment.namespace.clone(),
+            pod: pod.clone(),
+            eviction: self.assignment.eviction.clone(),
+            attempt,
+        };
+        let hook = self.responder.hook;
+        RunningHook { work: Box::pin(async move { hook.run(&job, output, stopped).await }), lines, stop: Some(stop) }
+    }
+
+    async fn wait<F: Future<Output = HookResult>>(
+        &self,
+        running: Option<&mut RunningHook<F>>,
+        view: &mut View,
+        closing: &mut watch::Receiver<ShutdownPhase>,
+        until: Option<Timestamp>,
+    ) -> ResponderWakeup {
+        let wait = until.map_or(Duration::from_hours(1), |until| elapsed(self.responder.clock.now(), until));
+        let wake = Instant::now() + wait;
+        let work = async {
+            match running {
+                Some(RunningHook { work, lines, .. }) => tokio::select! {
+                    biased;
+                    Some(line) = lines.recv() => ResponderWakeup::Line(line),
+                    ended = work => ResponderWakeup::Ended(ended),
+                },
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            heard = work => heard,
+            _ = view.changed() => { view.mark_changed(); ResponderWakeup::Reconcile }
+            _ = closing.changed() => ResponderWakeup::Reconcile,
+            () = tokio::time::sleep_until(wake) => ResponderWakeup::Reconcile,
+        }
+    }
+
+    async fn stop<F: Future<Output = HookResult>>(&self, running: Option<RunningHook<F>>) {
+        let Some(RunningHook { mut work, stop, mut lines }) = running else { return };
+        drop(stop);
+        // Log the remaining output locally only: the status entry can no longer be updated.
+        loop {
+            tokio::select! {
+                biased;
+                Some(line) = lines.recv() => self.emit(ResponderTaskState::Working, &line.text),
+                _ = &mut work => break,
+            }
+        }
+        while let Ok(line) = lines.try_recv() {
+            self.emit(ResponderTaskState::Working, &line.text);
+        }
+    }
+
+    fn line(&self, task: &mut ResponderTask, line: &HookLine) {
+        if !line.local_only {
+            task.on_output(&line.text, self.responder.clock.now());
+        }
+        self.emit(ResponderTaskState::Working, &line.text);
+    }
+
+    fn ended(&self, task: &mut ResponderTask, ended: &HookResult) -> ResponderTaskState {
+        task.on_hook_finished(ended.outcome, &ended.message, self.responder.clock.now());
+        let state = match ended.outcome {
+            HookOutcome::Done => ResponderTaskState::Done,
+            HookOutcome::Retry => ResponderTaskState::Retrying,
+            HookOutcome::Declined => ResponderTaskState::Declined,
+        };
+        self.emit(state, task.message());
+        state
+    }
+
+    async fn report(&self, task: &mut ResponderTask, report: ResponderReport) {
+        let Some(eviction) = task.eviction() else { return };
+        // Without a version, the apply does not force conflicts.
+        let handle = EvictionObjectRef { name: eviction.name.clone(), uid: eviction.uid.clone(), version: None };
+        let manager: String = self.responder.name.chars().take(MAX_FIELD_MANAGER_LEN).collect();
+        let written = self.responder.lifecycle.report(&self.assignment.namespace, &handle, &report, &manager).await;
+        let now = self.responder.clock.now();
+        let trouble = match written {
+            LifecycleWriteResult::Eviction(eviction) => {
+                task.set_eviction(Some(eviction));
+                task.on_report_stored(report, now);
+                return;
+            }
+            LifecycleWriteResult::Gone => {
+                task.set_eviction(None);
+                return;
+            }
+            LifecycleWriteResult::FieldConflict { message } => {
+                format!("another field manager reports as {}: {message}", self.responder.name)
+            }
+            LifecycleWriteResult::Stale { message }
+            | LifecycleWriteResult::Refused { message, .. }
+            | LifecycleWriteResult::Unknown { message } => message,
+            LifecycleWriteResult::Request(_) | LifecycleWriteResult::Evicted(_) => "unexpected response".to_owned(),
+        };
+        task.on_report_failed(now);
+        self.warn(&format!("cannot update the responder status: {trouble}"));
+    }
+
+    fn emit(&self, state: ResponderTaskState, message: &str) {
+        let Assignment { namespace, eviction } = &self.assignment;
+        let event = ResponderTaskEvent {
+            namespace: namespace.clone(),
+            target: eviction.target.clone(),
+            eviction: eviction.name.clone(),
+            state,
+            message: message.to_owned(),
+        };
+        (self.on_event)(self.responder.clock.now(), &Event::Turn(Box::new(event)));
+    }
+
+    fn warn(&self, what: &str) {
+        let Assignment { namespace, eviction } = &self.assignment;
+        let message = format!("{namespace}/{}: {what}", eviction.target.name);
+        (self.on_event)(self.responder.clock.now(), &Event::Notice { level: Level::Warning, message });
+    }
+}
+
+/// Maximum length of a field manager name.
+const MAX_FIELD_MANAGER_LEN: usize = 128;

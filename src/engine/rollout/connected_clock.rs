@@ -1,0 +1,70 @@
+//! The connected-time clock, which all run timeouts use. It advances only while the cluster is reachable.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::core::time::ConnectedInstant;
+
+#[derive(Debug)]
+pub(crate) struct ConnectedClock {
+    last: Instant,
+    elapsed: Duration,
+    /// Time counted before an outage was detected, to be deducted later.
+    overcounted: Duration,
+    disconnected: bool,
+}
+
+impl ConnectedClock {
+    pub(crate) fn new() -> Self {
+        Self { last: Instant::now(), elapsed: Duration::ZERO, overcounted: Duration::ZERO, disconnected: false }
+    }
+
+    /// Advances the clock, once per reconcile. `disconnected` is set during an outage, which began at `heard`. A gap of
+    /// `longest_gap` or more means that the process was suspended, and does not count.
+    pub(crate) fn advance(&mut self, blind: bool, heard: Instant, longest_gap: Duration) {
+        let now = Instant::now();
+        let gap = now.duration_since(std::mem::replace(&mut self.last, now));
+        if blind && !self.disconnected {
+            self.overcounted += now.saturating_duration_since(heard).min(longest_gap);
+        }
+        if !blind && !self.disconnected && gap < longest_gap {
+            let paid = self.overcounted.min(gap);
+            self.overcounted -= paid;
+            self.elapsed += gap.saturating_sub(paid);
+        }
+        self.disconnected = blind;
+    }
+
+    pub(crate) fn now(&self) -> ConnectedInstant {
+        ConnectedInstant::after_start(self.elapsed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GAP: Duration = Duration::from_secs(5);
+
+    async fn later(time: &mut ConnectedClock, seconds: u64, blind: bool, heard: Instant) -> u64 {
+        tokio::time::advance(Duration::from_secs(seconds)).await;
+        time.advance(blind, heard, GAP);
+        time.now().since(ConnectedInstant::default()).as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn time_advances_only_while_connected() {
+        let (mut time, start) = (ConnectedClock::new(), Instant::now());
+        assert_eq!(later(&mut time, 2, false, start).await, 2);
+        let heard = Instant::now();
+        assert_eq!(later(&mut time, 3, false, heard).await, 5);
+        // The outage is detected 4 s after the last response, and 3 s of that were already counted.
+        assert_eq!(later(&mut time, 1, true, heard).await, 5);
+        assert_eq!(later(&mut time, 4, true, heard).await, 5);
+        assert_eq!(later(&mut time, 1, false, heard).await, 5);
+        assert_eq!(later(&mut time, 4, false, heard).await, 5);
+        assert_eq!(later(&mut time, 1, false, heard).await, 6);
+        assert_eq!(later(&mut time, 60, false, heard).await, 6, "the process was suspended");
+    }
+}

@@ -1,0 +1,49 @@
+//! Debouncing between reconciles, because reconciling 10,000 pods takes milliseconds.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The delay as a multiple of the reconcile duration.
+const DELAY_FACTOR: u32 = 40;
+const MAX_DELAY: Duration = Duration::from_millis(100);
+
+pub(crate) struct Debounce {
+    /// The earliest time of the next reconcile.
+    pub until: Instant,
+    last_duration: Duration,
+}
+
+impl Debounce {
+    pub fn new(now: Instant) -> Self {
+        Self { until: now, last_duration: Duration::ZERO }
+    }
+
+    /// Uses the shorter of the last two durations, because CPU contention inflates single samples.
+    pub fn begin(&mut self, now: Instant, look: Duration) {
+        let before = std::mem::replace(&mut self.last_duration, look);
+        self.until = now + (look.min(before) * DELAY_FACTOR).min(MAX_DELAY);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case::few_pods(&[100, 100], 4)]
+    #[case::many_pods(&[2_000, 2_000], 80)]
+    #[case::capped(&[50_000, 50_000], 100)]
+    #[case::one_slow_reconcile(&[100, 9_000], 4)]
+    #[case::after_a_slow_reconcile(&[100, 9_000, 100], 4)]
+    fn the_delay_scales_with_reconcile_time(#[case] looks_in_micros: &[u64], #[case] millis: u64) {
+        let now = Instant::now();
+        let mut rest = Debounce::new(now);
+        for look in looks_in_micros {
+            rest.begin(now, Duration::from_micros(*look));
+        }
+        assert_eq!(rest.until - now, Duration::from_millis(millis));
+    }
+}

@@ -1,0 +1,129 @@
+//! API server health probe: a small read every two seconds. A watch stays open and idle when etcd or the network fails,
+//! so only a request can distinguish an outage from a quiet cluster.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::time::Instant;
+
+use crate::core::journal::Entry;
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::engine::journal::{AppendResult, Journal, WRITE_RETRY_DELAY};
+use crate::store::{RecordOwner, Store, StoreError};
+
+/// The probe interval.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A probe that is pending for this long indicates an outage. With [`PROBE_INTERVAL`], that is reported within 5 s.
+const OUTAGE_THRESHOLD: Duration = Duration::from_secs(2);
+
+const NO_RESPONSE: &str = "no response";
+
+/// Probe timeout. The connection may be dead, and the next probe uses a new one.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The start of an outage, and its error message.
+pub(crate) type ApiOutage = (Timestamp, String);
+
+#[derive(Debug)]
+pub(crate) struct ApiHealthProbe {
+    /// When the pending probe was sent.
+    sent_at: Option<Instant>,
+    next: Instant,
+    /// When the API server last responded.
+    pub last_response: Instant,
+    pub outage: Option<ApiOutage>,
+}
+
+impl ApiHealthProbe {
+    pub(crate) fn new() -> Self {
+        let now = Instant::now();
+        Self { sent_at: None, next: now + PROBE_INTERVAL, last_response: now, outage: None }
+    }
+
+    /// Whether to probe now. If so, the probe counts as sent.
+    pub(crate) fn try_start(&mut self) -> bool {
+        let now = Instant::now();
+        let asks = self.sent_at.is_none() && now >= self.next;
+        if asks {
+            self.sent_at = Some(now);
+        }
+        asks
+    }
+
+    /// Handles the probe's result.
+    pub(crate) fn handle_result<T>(&mut self, answer: &Result<T, StoreError>, now: Timestamp) {
+        self.sent_at = None;
+        self.next = Instant::now() + PROBE_INTERVAL;
+        match answer {
+            // The error may not have come from the API server.
+            Err(error @ StoreError::Unknown { .. }) => {
+                self.outage.get_or_insert_with(|| (now, error.to_string()));
+            }
+            // A rejection also shows that the server is reachable.
+            Ok(_) | Err(_) => self.mark_reachable(),
+        }
+    }
+
+    /// Records any response from the API server.
+    pub(crate) fn mark_reachable(&mut self) {
+        self.last_response = Instant::now();
+        self.outage = None;
+    }
+
+    /// Starts an outage at `now` if the probe is overdue.
+    pub(crate) fn check_overdue(&mut self, now: Timestamp) {
+        if self.overdue_at().is_some_and(|at| Instant::now() >= at) {
+            self.outage = Some((now, NO_RESPONSE.to_owned()));
+        }
+    }
+
+    /// When the pending probe becomes overdue; `None` during a known outage.
+    pub(crate) fn overdue_at(&self) -> Option<Instant> {
+        self.sent_at.filter(|_| self.outage.is_none()).map(|asked| asked.max(self.last_response) + OUTAGE_THRESHOLD)
+    }
+}
+
+/// Sends one probe.
+pub(crate) async fn send_probe(store: &impl Store, subject: &RecordOwner) -> Result<(), StoreError> {
+    let answer = tokio::time::timeout(PROBE_TIMEOUT, store.probe(subject)).await;
+    let timed_out =
+        |_| StoreError::Unknown { operation: "cannot read the lease".to_owned(), reason: NO_RESPONSE.to_owned() };
+    answer.map_err(timed_out)?
+}
+
+/// Appends entries. The loop is blocked meanwhile, so an outage is reported from here, once.
+pub(crate) async fn append_reporting_outage(
+    journal: &mut Journal,
+    store: &impl Store,
+    entries: Vec<Entry>,
+    now: Timestamp,
+    report: impl FnMut(WaitingOn),
+) -> Result<AppendResult, StoreError> {
+    let report = RefCell::new(Some(report));
+    let report_once = |message: String| {
+        if let Some(mut report) = report.borrow_mut().take() {
+            report(WaitingOn { reason: WaitReason::ApiServer { message }, since: now, until: None });
+        }
+    };
+    let append = async {
+        loop {
+            match journal.append(store, entries.clone(), now, |error| report_once(error.to_string())).await {
+                // An active run waits out a webhook timeout like an API server outage.
+                Err(error @ StoreError::WebhookUnavailable { .. }) => {
+                    report_once(error.to_string());
+                    tokio::time::sleep(WRITE_RETRY_DELAY).await;
+                }
+                appended => return appended,
+            }
+        }
+    };
+    tokio::pin!(append);
+    tokio::select! {
+        biased;
+        appended = &mut append => return appended,
+        () = tokio::time::sleep(OUTAGE_THRESHOLD) => report_once(NO_RESPONSE.to_owned()),
+    }
+    append.await
+}

@@ -1,0 +1,57 @@
+//! Resizes in flight by node, across all runs of this process. A kubelet applies resizes serially, whichever run sent
+//! them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::core::model::workload::WorkloadRef;
+
+/// Pods by node.
+type ResizesPerNode = BTreeMap<Arc<str>, usize>;
+
+#[derive(Debug, Default)]
+pub struct InFlightByNode(Mutex<BTreeMap<WorkloadRef, ResizesPerNode>>);
+
+impl InFlightByNode {
+    /// The resizes in flight for other workloads.
+    pub fn others(&self, workload: &WorkloadRef) -> ResizesPerNode {
+        let all = self.lock();
+        let others = all.iter().filter(|(run, _)| *run != workload).flat_map(|(_, flying)| flying);
+        others.fold(ResizesPerNode::new(), |mut sum, (node, count)| {
+            *sum.entry(Arc::clone(node)).or_default() += count;
+            sum
+        })
+    }
+
+    /// Sets a workload's resizes in flight. An empty map removes its entry.
+    pub fn set(&self, workload: &WorkloadRef, flying: ResizesPerNode) {
+        if flying.is_empty() {
+            self.lock().remove(workload);
+        } else {
+            self.lock().insert(workload.clone(), flying);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<WorkloadRef, ResizesPerNode>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::model::workload::WorkloadKind;
+
+    #[test]
+    fn a_run_sees_only_the_resizes_of_other_runs() {
+        let workload =
+            |name: &str| WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: name.into() };
+        let flying = |count| ResizesPerNode::from([(Arc::from("node-a"), count)]);
+        let traffic = InFlightByNode::default();
+        traffic.set(&workload("a"), flying(2));
+        traffic.set(&workload("b"), flying(3));
+        assert_eq!((traffic.others(&workload("a")), traffic.others(&workload("c"))), (flying(3), flying(5)));
+        traffic.set(&workload("b"), ResizesPerNode::new());
+        assert_eq!(traffic.others(&workload("a")), ResizesPerNode::new());
+    }
+}

@@ -1,0 +1,120 @@
+//! A short-lived cache of the `PodDisruptionBudget`s' `disruptionsAllowed`, refreshed when a restart waits for it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::core::rollout::types::observation::DisruptionBudget;
+
+/// How long a cached value is valid.
+const CACHE_TTL: Duration = Duration::from_secs(2);
+
+/// How long the disruption controller may take to count an unavailable pod.
+const CONTROLLER_LAG: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(crate) struct PdbCache {
+    cached: DisruptionBudget,
+    /// When the cached value was requested.
+    requested_at: Instant,
+    /// The times of recent and imminent disruptions.
+    disruptions: Vec<Instant>,
+    in_flight: bool,
+    /// The earliest retry after a failed read.
+    retry_at: Instant,
+}
+
+impl PdbCache {
+    pub(crate) fn new() -> Self {
+        let now = Instant::now();
+        Self {
+            cached: DisruptionBudget::Unknown,
+            requested_at: now,
+            disruptions: Vec::new(),
+            in_flight: false,
+            retry_at: now,
+        }
+    }
+
+    /// Records that these pods became unavailable, or are about to.
+    pub(crate) fn record_disruptions(&mut self, pods: usize) {
+        self.disruptions.retain(|fall| fall.elapsed() < CONTROLLER_LAG + CACHE_TTL);
+        self.disruptions.extend(std::iter::repeat_n(Instant::now(), pods));
+    }
+
+    /// Whether to start a read now. If so, it counts as in flight.
+    pub(crate) fn try_start_read(&mut self) -> bool {
+        let asks = !self.in_flight && Instant::now() >= self.retry_at && !self.is_fresh();
+        self.in_flight |= asks;
+        asks
+    }
+
+    /// Stores the result of a read; `None` if it failed.
+    pub(crate) fn store(&mut self, asked: Instant, budget: Option<DisruptionBudget>) {
+        self.in_flight = false;
+        match budget {
+            Some(budget) => (self.cached, self.requested_at) = (budget, asked),
+            None => self.retry_at = Instant::now() + CACHE_TTL,
+        }
+    }
+
+    fn is_fresh(&self) -> bool {
+        self.cached != DisruptionBudget::Unknown && self.requested_at.elapsed() < CACHE_TTL
+    }
+
+    pub(crate) fn current(&self) -> DisruptionBudget {
+        match &self.cached {
+            DisruptionBudget::Limited { name, allowed } => {
+                // The controller may not have counted these disruptions at the time of the read.
+                let uncounted =
+                    self.disruptions.iter().filter(|fall| **fall + CONTROLLER_LAG > self.requested_at).count();
+                let allowed = if self.is_fresh() { allowed.saturating_sub(uncounted) } else { 0 };
+                DisruptionBudget::Limited { name: name.clone(), allowed }
+            }
+            known if self.is_fresh() => known.clone(),
+            _ => DisruptionBudget::Unknown,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limited(allowed: usize) -> DisruptionBudget {
+        DisruptionBudget::Limited { name: "web".into(), allowed }
+    }
+
+    async fn later(seconds: u64) {
+        tokio::time::advance(Duration::from_secs(seconds)).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn disruptions_are_subtracted_until_the_controller_counts_them() {
+        let mut allowance = PdbCache::new();
+        assert!(allowance.try_start_read() && !allowance.try_start_read());
+        allowance.store(Instant::now(), Some(limited(2)));
+        assert_eq!((allowance.current(), allowance.try_start_read()), (limited(2), false));
+        allowance.record_disruptions(1);
+        assert_eq!(allowance.current(), limited(1));
+        later(1).await;
+        allowance.store(Instant::now(), Some(limited(2)));
+        assert_eq!(allowance.current(), limited(1), "read before the controller caught up");
+        later(2).await;
+        assert_eq!((allowance.current(), allowance.try_start_read()), (limited(0), true));
+        allowance.store(Instant::now(), Some(limited(1)));
+        assert_eq!(allowance.current(), limited(1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cached_value_expires() {
+        let mut allowance = PdbCache::new();
+        allowance.store(Instant::now(), Some(DisruptionBudget::Unlimited));
+        allowance.record_disruptions(1);
+        assert_eq!(allowance.current(), DisruptionBudget::Unlimited);
+        later(2).await;
+        assert_eq!((allowance.current(), allowance.try_start_read()), (DisruptionBudget::Unknown, true));
+        allowance.store(Instant::now(), None);
+        assert!(!allowance.try_start_read(), "a failed read is not retried immediately");
+    }
+}

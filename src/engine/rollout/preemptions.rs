@@ -1,0 +1,62 @@
+//! Tracking of the pods that the scheduler preempts for a run's resizes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::cluster::Cluster;
+use crate::core::model::pod::PodUid;
+use crate::core::rollout::Rollout;
+
+/// Timeout for the final count.
+const FINAL_COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug)]
+pub(crate) struct PreemptionTracker {
+    /// Pods preempted before this process resized anything; `None` until that has been read.
+    before: Option<BTreeSet<PodUid>>,
+    /// Earlier events belong to other runs.
+    pub since: Timestamp,
+    /// The pods that the run has resized.
+    pub resized: Vec<PodUid>,
+    preempted: BTreeMap<PodUid, String>,
+}
+
+impl PreemptionTracker {
+    /// If preemption is allowed, pods preempted for an earlier process of the same run are counted too.
+    pub(crate) async fn begin(cluster: &impl Cluster, rollout: &Rollout, all: &[PodUid]) -> Self {
+        let resized = rollout.run.pods.keys().cloned().collect();
+        let begun = Timestamp::from_second(rollout.run.at.as_second()).unwrap_or(rollout.run.at);
+        let (since, before) = if rollout.forbids_preemption() {
+            let before = cluster.preempted(&rollout.workload.namespace, all, Timestamp::MIN).await;
+            (Timestamp::MIN, before.ok().map(|pods| pods.into_keys().collect()))
+        } else {
+            (begun, Some(BTreeSet::new()))
+        };
+        Self { before, since, resized, preempted: BTreeMap::new() }
+    }
+
+    pub(crate) fn update(&mut self, seen: BTreeMap<PodUid, String>) {
+        let before = self.before.get_or_insert_with(|| seen.keys().cloned().collect());
+        self.preempted.extend(seen.into_iter().filter(|(uid, _)| !before.contains(uid)));
+    }
+
+    /// As `namespace/name`.
+    pub(crate) fn pods(&self) -> Vec<String> {
+        let mut pods = self.preempted.values().cloned().collect::<Vec<_>>();
+        pods.sort();
+        pods
+    }
+
+    /// Refreshes the list and returns it.
+    pub(crate) async fn refresh(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
+        let asked = cluster.preempted(namespace, &self.resized, self.since);
+        if !self.resized.is_empty()
+            && let Ok(Ok(seen)) = tokio::time::timeout(FINAL_COUNT_TIMEOUT, asked).await
+        {
+            self.update(seen);
+        }
+        self.pods()
+    }
+}

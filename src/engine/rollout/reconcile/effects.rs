@@ -1,0 +1,275 @@
+//! Execution of effects: record writes, patches and queries. Signals, the deadline and lease renewal are still handled
+//! while a record write is pending. No effect runs unless its entry was written.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::stream::StreamExt;
+use tokio::time::Instant;
+
+use super::{Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, ReconcileLoop, lost_to_unknown_holder};
+use crate::cluster::{Cluster, ClusterError, ResizeResponse, WriteMode};
+use crate::core::journal::Entry;
+use crate::core::persist::PersistOutcome;
+use crate::core::rollout::types::effect::{Effect, Resize};
+use crate::core::rollout::types::event::{Event, Level};
+use crate::core::rollout::types::observation::{Command, ResizePatchResult};
+use crate::core::rollout::types::outcome::StopReason;
+use crate::core::rollout::types::wait_reason::WaitingOn;
+use crate::core::startup::trial;
+use crate::engine::adopt::AdoptionExecutor;
+use crate::engine::analysis::measure;
+use crate::engine::journal::{AppendResult, Journal};
+use crate::engine::persist::install_policies;
+use crate::engine::rollout::health_probe::append_reporting_outage;
+use crate::engine::{EngineError, RunEventSink};
+use crate::store::{Store, StoreError};
+
+/// How long a stopping process waits for its last write.
+const FINAL_WRITE_GRACE: Duration = Duration::from_secs(2);
+
+/// The retry reason for a request that is held back.
+const LEASE_NOT_RENEWED: &str = "the lease must be renewed first";
+
+impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
+    /// Performs effects in order. Returns `false` if the process must stop, skipping the remaining effects.
+    pub(super) async fn perform(
+        &mut self,
+        effects: Vec<Effect>,
+        journal: &mut Journal,
+        report: RunEventSink<'_>,
+    ) -> Result<bool, EngineError> {
+        for effect in effects {
+            match effect {
+                Effect::Record(_) if self.record_gone => {}
+                Effect::Resize(resize) if self.record_gone => {
+                    self.responses.push((resize.uid, ResizePatchResult::Gone))
+                }
+                Effect::Record(entries) => {
+                    if !self.record(entries, journal, report).await? {
+                        return Ok(false);
+                    }
+                }
+                // If the lease expired during the record write, another process may have acquired it.
+                Effect::Resize(resize) if !self.lease.is_valid() => {
+                    let message = LEASE_NOT_RENEWED.to_owned();
+                    self.responses.push((resize.uid, ResizePatchResult::Retryable { message }));
+                }
+                Effect::Resize(resize) => self.send(resize),
+                Effect::ReadBudgets => self.read_budgets(),
+                Effect::Evict(target) => {
+                    self.runner.evictor.into_iter().for_each(|evicts| evicts.begin(target.clone()))
+                }
+                Effect::Persist(order) => {
+                    let cluster = self.runner.cluster;
+                    self.inputs.push(async move { Input::Persisted(install_policies(cluster, &order).await) }.boxed());
+                }
+                Effect::Adopt(order) => {
+                    let hands = AdoptionExecutor {
+                        cluster: self.runner.cluster,
+                        clock: self.runner.clock,
+                        gate: self.runner.deploy_gate,
+                    };
+                    self.inputs.push(
+                        async move { Input::Persisted(PersistOutcome::Template(hands.execute(&order).await)) }.boxed(),
+                    );
+                }
+                Effect::Startup(request) => self.send_startup_request(*request),
+                Effect::StopAwaitingDeploy => self.runner.deploy_gate.cancel(),
+                Effect::QueryMetrics(questions) => {
+                    let metrics = self.runner.metrics;
+                    self.inputs.push(async move { Input::Measured(measure(metrics, questions).await) }.boxed());
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    async fn record(
+        &mut self,
+        entries: Vec<Entry>,
+        journal: &mut Journal,
+        report: RunEventSink<'_>,
+    ) -> Result<bool, EngineError> {
+        match self.write(entries.clone(), journal, report).await {
+            None => return Ok(false),
+            Some(Ok(AppendResult::Done)) => {}
+            Some(Ok(AppendResult::Lost)) => self.stop = Some(lost_to_unknown_holder()),
+            Some(Ok(AppendResult::RecordDeleted)) => self.restore_record(journal, entries, report).await?,
+            Some(Err(error @ StoreError::Unreadable { .. })) => return Err(error.into()),
+            // The earlier entries are intact, so the run can be resumed.
+            Some(Err(error)) => self.stop = Some(StopReason::Refused { message: error.to_string() }),
+        }
+        self.record.due = Instant::now() + RECORD_POLL_INTERVAL;
+        Ok(self.stop.is_none())
+    }
+
+    /// Writes entries. Returns `None` if the process had to stop or lost its lease first; the next process finds out
+    /// whether the write succeeded.
+    async fn write(
+        &mut self,
+        entries: Vec<Entry>,
+        journal: &mut Journal,
+        report: RunEventSink<'_>,
+    ) -> Option<Result<AppendResult, StoreError>> {
+        let (now, store, mut reported) = (self.runner.clock.now(), self.runner.store, None);
+        let report_wait = |on: WaitingOn| {
+            report(now, &Event::Waiting { on: Some(on.clone()) });
+            reported = Some(on);
+        };
+        let (mut others, mut requested) = (Vec::new(), None::<(Instant, Command)>);
+        let written = {
+            let append = append_reporting_outage(journal, store, entries, now, report_wait);
+            tokio::pin!(append);
+            loop {
+                self.renew_when_due();
+                tokio::select! {
+                    biased;
+                    written = &mut append => break Some(written),
+                    Some(command) = self.commands.recv() => {
+                        requested.get_or_insert((Instant::now(), command));
+                    }
+                    Some(input) = self.inputs.next(), if !self.inputs.is_empty() => match input {
+                        Input::Renewed(hold, renewed) => self.handle_renewal(hold, renewed),
+                        other => others.push(other),
+                    },
+                    () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
+                }
+                if let Some(passed) = self.deadline.take_if(|deadline| Instant::now() >= *deadline) {
+                    requested.get_or_insert((passed, Command::TimedOut));
+                }
+                let late = requested.as_ref().filter(|(at, _)| at.elapsed() >= FINAL_WRITE_GRACE);
+                self.stop = self.stop.take().or_else(|| late.and_then(|(_, command)| stop_of(command)));
+                if self.stop.is_some() {
+                    break None;
+                }
+            }
+        };
+        if reported.is_some() {
+            self.waiting = reported;
+        }
+        if let Some((_, command)) = requested {
+            self.command = Some(command);
+        }
+        for input in others {
+            self.handle_input(input, journal);
+        }
+        written
+    }
+
+    /// Handles a deleted record: rewrites it from memory if the workload exists and the lease is still held. Otherwise
+    /// it was deleted with its workload.
+    pub(super) async fn restore_record(
+        &mut self,
+        journal: &mut Journal,
+        entries: Vec<Entry>,
+        report: RunEventSink<'_>,
+    ) -> Result<(), EngineError> {
+        let seen = loop {
+            match self.runner.cluster.workload(&self.reference).await {
+                Err(ClusterError::Unknown { .. }) if self.lease.is_valid() => {
+                    tokio::time::sleep(RECONCILE_INTERVAL).await
+                }
+                seen => break seen.ok().flatten(),
+            }
+        };
+        let exists = seen.is_some_and(|workload| workload.uid == journal.subject.uid && !workload.terminating);
+        if !exists {
+            self.handle_record_deleted();
+            return Ok(());
+        }
+        if !self.lease.is_valid() {
+            self.stop = Some(lost_to_unknown_holder());
+            return Ok(());
+        }
+        let now = self.runner.clock.now();
+        match journal.recreate(self.runner.store, entries, now).await {
+            Ok(AppendResult::Done) => {
+                let message = "the record was deleted during the run and has been recreated".to_owned();
+                report(now, &Event::Notice { level: Level::Warning, message });
+            }
+            Ok(AppendResult::Lost | AppendResult::RecordDeleted) => self.stop = Some(lost_to_unknown_holder()),
+            Err(StoreError::NamespaceTerminating { .. }) => {
+                self.namespace_terminating = true;
+                self.handle_record_deleted();
+            }
+            Err(error @ StoreError::Unreadable { .. }) => return Err(error.into()),
+            Err(error) => self.stop = Some(StopReason::Refused { message: error.to_string() }),
+        }
+        Ok(())
+    }
+
+    pub(super) fn renew_when_due(&mut self) {
+        if self.renewal.try_start(Instant::now()) {
+            let (store, mut hold) = (self.runner.store, self.lease.clone());
+            let renew = async move {
+                let renewed = hold.renew(store).await;
+                Input::Renewed(hold, renewed)
+            };
+            self.inputs.push(renew.boxed());
+        }
+    }
+
+    fn send_startup_request(&mut self, request: trial::Request) {
+        let (cluster, hold) = (self.runner.cluster, self.lease.clone());
+        let send = async move {
+            if hold.is_valid() {
+                cluster.startup_request(&request).await
+            } else {
+                trial::Response::Retry(LEASE_NOT_RENEWED.to_owned())
+            }
+        };
+        self.inputs.push(send.map(Input::Startup).boxed());
+    }
+
+    fn read_budgets(&mut self) {
+        if let Some(workload) = self.cache.known_workload()
+            && self.pdb_cache.try_start_read()
+        {
+            let (cluster, requested) = (self.runner.cluster, Instant::now());
+            self.inputs.push(async move { Input::Budget(requested, cluster.budget(&workload).await.ok()) }.boxed());
+        }
+    }
+
+    fn send(&mut self, resize: Resize) {
+        if resize.restarts {
+            self.pdb_cache.record_disruptions(1);
+        }
+        if let Some(displaced) = &mut self.preemptions {
+            displaced.resized.push(resize.uid.clone());
+        }
+        let (cluster, namespace, hold) = (self.runner.cluster, self.reference.namespace.clone(), self.lease.clone());
+        self.inputs.push(
+            async move {
+                // Check again, since the process may have been suspended after the reconcile.
+                if !hold.is_valid() {
+                    let message = LEASE_NOT_RENEWED.to_owned();
+                    return Input::Resized(resize.uid, ResizePatchResult::Retryable { message }, None);
+                }
+                let ResizeResponse { answer, pod } = cluster.resize(&namespace, &resize, WriteMode::Real).await;
+                match answer {
+                    ResizePatchResult::Lost { message } => loop {
+                        match cluster.pod(&namespace, &resize.name).await {
+                            // Never retry the patch before the pod has been read.
+                            Err(ClusterError::Unknown { .. }) => tokio::time::sleep(RECONCILE_INTERVAL).await,
+                            read => break Input::ReadAgain(resize.uid, message, read),
+                        }
+                    },
+                    answer => Input::Resized(resize.uid, answer, pod),
+                }
+            }
+            .boxed(),
+        );
+    }
+}
+
+/// The stop reason for a command that cannot be recorded.
+fn stop_of(command: &Command) -> Option<StopReason> {
+    match command {
+        Command::Interrupt { signal } => Some(StopReason::Interrupted { signal: *signal }),
+        Command::TimedOut => Some(StopReason::TimedOut),
+        Command::Refused { message } => Some(StopReason::Refused { message: message.clone() }),
+        Command::Supersede { by } => Some(StopReason::SupersedeRequested { by: by.clone() }),
+        Command::RollBack { .. } | Command::Abort { .. } => None,
+    }
+}

@@ -1,0 +1,145 @@
+//! Input handling of the reconcile loop: responses, watch events and outages are stored for the next reconcile.
+
+use tokio::time::Instant;
+
+use super::{
+    Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, RELIST_GRACE, ReconcileLoop, SUSPENSION_THRESHOLD,
+    WORKLOAD_POLL_INTERVAL, lost_to_unknown_holder,
+};
+use crate::clock::DualInstant;
+use crate::cluster::{Cluster, ClusterError, PodWatchEvent};
+use crate::core::lease::format_holder;
+use crate::core::rollout::types::observation::{Command, ResizePatchResult};
+use crate::core::rollout::types::outcome::StopReason;
+use crate::engine::journal::{AppendResult, Journal};
+use crate::engine::lease::HeldLease;
+use crate::engine::lease::RenewResult;
+use crate::engine::rollout::periodic_task::PeriodicTask;
+use crate::store::{Store, StoreError};
+
+impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
+    pub(super) fn handle_input(&mut self, input: Input, journal: &mut Journal) {
+        match input {
+            Input::Resized(uid, answer, pod) => {
+                if let Some(pod) = pod {
+                    self.cache.upsert(pod);
+                }
+                self.responses.push((uid, answer));
+            }
+            Input::ReadAgain(uid, message, read) => {
+                if let Ok(pod) = read {
+                    self.cache.apply_get(&uid, pod);
+                }
+                self.responses.push((uid, ResizePatchResult::Lost { message }));
+            }
+            Input::Renewed(hold, renewed) => self.handle_renewal(hold, renewed),
+            Input::Measured(measured) => self.measured = Some(measured),
+            Input::Persisted(kept) => self.persist_outcome = Some(kept),
+            Input::Startup(response) => self.startup = Some(response),
+            Input::Probe(answer) => self.probe.handle_result(&answer, self.runner.clock.now()),
+            Input::Budget(asked, budget) => self.pdb_cache.store(asked, budget),
+            Input::Workload(seen, displaced) => {
+                self.workload_poll.finish(WORKLOAD_POLL_INTERVAL);
+                if let (Some(known), Some(seen)) = (&mut self.preemptions, displaced) {
+                    known.update(seen);
+                }
+                if let Err(error @ ClusterError::Forbidden { .. }) = &*seen {
+                    self.handle_forbidden(error.to_string());
+                }
+                if let Ok(workload) = *seen {
+                    self.cache.update_workload(workload);
+                    if self.record_gone && self.cache.known_workload().is_some() && self.namespace_terminating {
+                        self.workload_poll.due = Instant::now() + RECONCILE_INTERVAL;
+                    } else if self.record_gone && self.cache.known_workload().is_some() {
+                        let message = "the record was deleted during the run".to_owned();
+                        self.stop = Some(StopReason::Refused { message });
+                    }
+                }
+            }
+            Input::Record(version, read) => {
+                self.record.finish(RECORD_POLL_INTERVAL);
+                match *read {
+                    Err(error @ StoreError::Forbidden { .. }) => self.handle_forbidden(error.to_string()),
+                    // Ignore a read that predates this process's last write.
+                    Ok(Some(stored)) if version == journal.version => match journal.merge_read(stored) {
+                        AppendResult::Done => {}
+                        AppendResult::Lost => self.stop = Some(lost_to_unknown_holder()),
+                        AppendResult::RecordDeleted => self.record_missing = true,
+                    },
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    pub(super) fn handle_pod_change(&mut self, change: PodWatchEvent) {
+        if !matches!(change, PodWatchEvent::Disconnected(_)) {
+            self.probe.mark_reachable();
+        }
+        self.cache.apply(change, self.runner.clock.now());
+    }
+
+    /// After a suspension, relists the pods. Nothing is evaluated or sent until that completes.
+    pub(super) fn detect_suspension(&mut self) {
+        let (moment, since) =
+            std::mem::replace(&mut self.last_reconcile, (DualInstant::now(), self.runner.clock.now()));
+        let gap = moment.elapsed();
+        if gap >= SUSPENSION_THRESHOLD
+            && let Some(workload) = self.cache.known_workload()
+        {
+            self.pods = self.runner.cluster.watch(&workload, None);
+            let message = format!("no pod updates were processed for {}s; relisting pods", gap.as_secs());
+            self.cache.apply(PodWatchEvent::Disconnected(message), since);
+            self.listing_until = Some(Instant::now() + RELIST_GRACE);
+        }
+    }
+
+    pub(super) fn detect_outage(&mut self) {
+        let now = self.runner.clock.now();
+        self.probe.check_overdue(now);
+        let unsafe_hold = !self.lease.is_valid();
+        let known = self.lease_expired.take().filter(|_| unsafe_hold);
+        let words = || (now, "the lease was not renewed in time".to_owned());
+        self.lease_expired = known.or_else(|| unsafe_hold.then(words));
+        self.connected_clock.advance(self.outage().is_some(), self.probe.last_response, SUSPENSION_THRESHOLD);
+    }
+
+    /// The record was deleted, either with its workload or by a user.
+    pub(super) fn handle_record_deleted(&mut self) {
+        self.record_gone = true;
+        self.workload_poll.due = Instant::now();
+    }
+
+    /// A permission was revoked. Drain pending requests and record the stop if possible. Without a pod list or a valid
+    /// lease, stop immediately.
+    pub(super) fn handle_forbidden(&mut self, message: String) {
+        if self.cache.listed && self.lease.is_valid() {
+            self.command = Some(Command::Refused { message });
+        } else {
+            self.stop = Some(StopReason::Refused { message });
+        }
+    }
+
+    pub(super) fn handle_renewal(&mut self, hold: HeldLease, renewed: RenewResult) {
+        self.lease = hold;
+        let mut next = Instant::now() + RECONCILE_INTERVAL;
+        match renewed {
+            RenewResult::Renewed => {
+                self.renewal_outage = None;
+                next = self.lease.next_renewal();
+            }
+            RenewResult::Refused(message) => self.handle_forbidden(message),
+            RenewResult::NamespaceTerminating => {
+                self.namespace_terminating = true;
+                self.handle_record_deleted();
+            }
+            RenewResult::Unknown(message) => {
+                self.renewal_outage.get_or_insert((self.runner.clock.now(), message));
+            }
+            RenewResult::Lost(holder) => {
+                self.stop = Some(StopReason::LostLease { holder: format_holder(&holder), takeover: None })
+            }
+        }
+        self.renewal = PeriodicTask::at(next);
+    }
+}

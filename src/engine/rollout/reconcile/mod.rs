@@ -1,0 +1,409 @@
+//! The reconcile loop: observe, reconcile, write the record, perform the effects.
+//!
+//! It is a single task. Requests run concurrently as futures and return as inputs. Only record writes are awaited,
+//! because no effect may precede its entry.
+
+mod effects;
+mod inputs;
+mod takeover;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, FuturesUnordered, StreamExt};
+use jiff::Timestamp;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use self::takeover::with_takeover_details;
+use super::connected_clock::ConnectedClock;
+use super::debounce::Debounce;
+use super::health_probe::{ApiHealthProbe, ApiOutage, send_probe};
+use super::pdb_cache::PdbCache;
+use super::periodic_task::PeriodicTask;
+use super::preemptions::PreemptionTracker;
+use super::runner::{RunRequest, Runner};
+use crate::clock::DualInstant;
+use crate::cluster::{Cluster, ClusterError, PodListing, PodWatchEvent};
+use crate::core::eviction::objects::Target;
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::persist::PersistOutcome;
+use crate::core::rollout::types::event::Event;
+use crate::core::rollout::types::observation::{
+    Command, CompletedQuery, DisruptionBudget, Observation, ResizePatchResult,
+};
+use crate::core::rollout::types::outcome::{RunResult, StopReason};
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::rollout::{ReconcileOutput, Rollout, add_preempted, reconcile, stopped_result};
+use crate::core::startup::trial;
+use crate::core::time::elapsed;
+use crate::engine::journal::Journal;
+use crate::engine::lease::{HeldLease, RenewResult};
+use crate::engine::pod_cache::PodCache;
+use crate::engine::{EngineError, RunEventSink};
+use crate::store::{Store, StoreError, StoredRecord, Version};
+
+/// Maximum interval between reconciles, which is where timeouts are evaluated.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// This many responses, or the last pending one, end the debounce early, to keep a fast server busy.
+const RESPONSE_BATCH: usize = 25;
+
+/// A longer gap between reconciles means that the process was suspended (SIGSTOP, system sleep) or blocked on a write.
+/// The pod cache is then stale and must not be used to time pods out.
+const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(5);
+
+/// A relist that takes longer is reported as a wait.
+const RELIST_GRACE: Duration = Duration::from_secs(2);
+
+/// A wait is not reported again if its times moved by less than this.
+const WAIT_TIME_TOLERANCE: Duration = Duration::from_secs(3);
+
+/// The workload's polling interval. A pod with an unknown owner triggers an earlier read.
+const WORKLOAD_POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How often the record is polled for supersede requests.
+const RECORD_POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Evicts pods in the background. Completion is observed through the pod watch.
+pub trait PodEvictor: Send + Sync {
+    fn begin(&self, target: Target);
+
+    /// Cancels pending evictions. Idempotent.
+    fn cancel_all(&self);
+}
+
+/// The result of a background request.
+enum Input {
+    Resized(PodUid, ResizePatchResult, Option<PodView>),
+    /// The pod, read again after a lost response and before any retry.
+    ReadAgain(PodUid, String, Result<Option<PodView>, ClusterError>),
+    Renewed(HeldLease, RenewResult),
+    /// The workload and, if readable, the pods preempted for the run.
+    Workload(Box<Result<Option<WorkloadView>, ClusterError>>, Option<BTreeMap<PodUid, String>>),
+    /// The request time and the result; `None` if the read failed.
+    Budget(Instant, Option<DisruptionBudget>),
+    /// The results of one batch of Prometheus queries.
+    Measured(Vec<CompletedQuery>),
+    /// The result of a persistence or adoption request.
+    Persisted(PersistOutcome),
+    Startup(trial::Response),
+    /// The result of an API server health probe.
+    Probe(Result<(), StoreError>),
+    /// The record version at request time, and the record; `None` if unchanged.
+    Record(Version, Box<Result<Option<StoredRecord>, StoreError>>),
+}
+
+struct ReconcileLoop<'a, C, S> {
+    runner: &'a Runner<'a, C, S>,
+    reference: WorkloadRef,
+    pods: BoxStream<'static, PodWatchEvent>,
+    /// Signals.
+    commands: mpsc::UnboundedReceiver<Command>,
+    cache: PodCache,
+    inputs: FuturesUnordered<BoxFuture<'a, Input>>,
+    responses: Vec<(PodUid, ResizePatchResult)>,
+    measured: Option<Vec<CompletedQuery>>,
+    persist_outcome: Option<PersistOutcome>,
+    startup: Option<trial::Response>,
+    command: Option<Command>,
+    pdb_cache: PdbCache,
+    /// `None` if resizes cannot preempt in this cluster, or before the first read.
+    preemptions: Option<PreemptionTracker>,
+    lease: HeldLease,
+    renewal: PeriodicTask,
+    /// The last lease renewal failed: since when, and why. The watch may still be healthy.
+    renewal_outage: Option<ApiOutage>,
+    /// Since when the lease may have expired.
+    lease_expired: Option<ApiOutage>,
+    probe: ApiHealthProbe,
+    /// The start of the last reconcile, in local and in cluster time.
+    last_reconcile: (DualInstant, Timestamp),
+    /// Until then, a relist in progress is not reported.
+    listing_until: Option<Instant>,
+    workload_poll: PeriodicTask,
+    record: PeriodicTask,
+    deadline: Option<Instant>,
+    wake_at: Option<Instant>,
+    debounce: Debounce,
+    /// The clock for timeouts.
+    connected_clock: ConnectedClock,
+    /// The record was deleted, and its workload has not been checked yet.
+    record_missing: bool,
+    /// The record was deleted with its workload. Nothing more is written or patched; the pods are watched until they
+    /// are gone.
+    record_gone: bool,
+    /// The namespace is terminating, so the workload will be deleted too.
+    namespace_terminating: bool,
+    /// This process must stop without writing.
+    stop: Option<StopReason>,
+    waiting: Option<WaitingOn>,
+}
+
+/// Reconciles a run until it ends or this process must stop. Returns the lease for the caller to release. `listing` is
+/// a fresh pod list.
+pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
+    by: &Runner<'_, C, S>,
+    request: RunRequest<'_, E>,
+    listing: PodListing,
+    mut rollout: Rollout,
+    journal: &mut Journal,
+    hold: HeldLease,
+    report: RunEventSink<'_>,
+) -> Result<(RunResult, HeldLease), EngineError> {
+    let mut state = ReconcileLoop::new(by, request, listing, hold);
+    loop {
+        state.wait(journal).await;
+        if let Some(stop) = state.stop.take() {
+            let stop = with_takeover_details(stop, by.store, journal).await;
+            let result = stopped_result(&rollout, stop, &state.observation(None, Vec::new()));
+            report(by.clock.now(), &Event::Result(Box::new(result.clone())));
+            return Ok((result, state.lease));
+        }
+        if !state.cache.listed {
+            state.report_wait(state.outage_wait(), report);
+            continue;
+        }
+        if rollout.can_preempt() && state.preemptions.is_none() {
+            let all = state.cache.pods.keys().cloned().collect::<Vec<_>>();
+            state.preemptions = Some(PreemptionTracker::begin(by.cluster, &rollout, &all).await);
+        }
+        if std::mem::take(&mut state.record_missing) {
+            state.restore_record(journal, Vec::new(), report).await?;
+        }
+        let (command, answers) = (state.command.take(), std::mem::take(&mut state.responses));
+        // While disconnected, changes and results stay queued.
+        let connected = state.outage().is_none();
+        let changed = if connected { state.cache.take_changed() } else { None };
+        let (measured, persist_outcome) =
+            if connected { (state.measured.take(), state.persist_outcome.take()) } else { (None, None) };
+        let (changed, startup) = (changed.as_ref(), state.startup.take());
+        let begun = Instant::now();
+        let outcome = reconcile(
+            rollout,
+            &Observation { changed, measured, persist_outcome, startup, ..state.observation(command, answers) },
+        );
+        state.debounce.begin(Instant::now(), begun.elapsed());
+        let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = outcome;
+        rollout = next;
+        if let Some(traffic) = by.in_flight {
+            traffic.set(&state.reference, rollout.in_flight());
+        }
+        // A pending eviction would delete a restored pod.
+        if let Some(evicts) = by.evictor.filter(|_| rollout.run.is_rolling_back()) {
+            evicts.cancel_all();
+        }
+        if conclusion.is_some()
+            && connected
+            && let Some(displaced) = &mut state.preemptions
+        {
+            let pods = displaced.refresh(by.cluster, &state.reference.namespace).await;
+            add_preempted(&mut effects, &mut events, &pods);
+        }
+        if !state.perform(effects, journal, report).await? {
+            continue;
+        }
+        for event in &events {
+            report(by.clock.now(), event);
+        }
+        if conclusion.is_some()
+            && let Some(Event::Result(result)) = events.into_iter().next_back()
+        {
+            return Ok((*result, state.lease));
+        }
+        state.report_wait(waiting, report);
+        state.wake_at = wake_after.map(|wait| Instant::now() + wait);
+    }
+}
+
+impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
+    fn new<E>(runner: &'a Runner<'a, C, S>, request: RunRequest<'_, E>, listing: PodListing, lease: HeldLease) -> Self {
+        let RunRequest { workload, read_at, initial_command, commands, deadline, .. } = request;
+        let now = Instant::now();
+        Self {
+            runner,
+            reference: workload.reference.clone(),
+            pods: runner.cluster.watch(&workload, Some(listing)),
+            commands,
+            cache: PodCache::new(workload),
+            inputs: FuturesUnordered::new(),
+            responses: Vec::new(),
+            measured: None,
+            persist_outcome: None,
+            startup: None,
+            command: initial_command,
+            pdb_cache: PdbCache::new(),
+            preemptions: None,
+            renewal: PeriodicTask::at(lease.next_renewal()),
+            renewal_outage: None,
+            lease_expired: None,
+            probe: ApiHealthProbe::new(),
+            last_reconcile: (DualInstant::now(), runner.clock.now()),
+            listing_until: None,
+            lease,
+            workload_poll: PeriodicTask::at(read_at.map_or(now, |at| at + WORKLOAD_POLL_INTERVAL)),
+            record: PeriodicTask::at(now + RECORD_POLL_INTERVAL),
+            deadline,
+            wake_at: None,
+            debounce: Debounce::new(now),
+            connected_clock: ConnectedClock::new(),
+            record_missing: false,
+            record_gone: false,
+            namespace_terminating: false,
+            stop: None,
+            waiting: None,
+        }
+    }
+
+    /// Waits for the next input, then drains all ready ones, so that one reconcile handles many changes.
+    async fn wait(&mut self, journal: &mut Journal) {
+        self.start_due_requests(journal);
+        let until = self.next_reconcile();
+        tokio::select! {
+            biased;
+            Some(command) = self.commands.recv() => self.command = Some(command),
+            Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.handle_input(input, journal),
+            Some(change) = self.pods.next() => self.handle_pod_change(change),
+            () = tokio::time::sleep_until(until) => {}
+        }
+        self.detect_suspension();
+        let debounced = tokio::time::sleep_until(self.debounce.until);
+        tokio::pin!(debounced);
+        loop {
+            tokio::select! {
+                biased;
+                Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.handle_input(input, journal),
+                Some(change) = self.pods.next() => self.handle_pod_change(change),
+                () = &mut debounced => break,
+                () = std::future::ready(()), if self.has_response_batch() => break,
+            }
+        }
+        self.pdb_cache.record_disruptions(std::mem::take(&mut self.cache.disruptions));
+        self.detect_outage();
+        if let Some((_, by)) = &journal.record.supersede_request {
+            self.command.get_or_insert(Command::Supersede { by: by.clone() });
+        }
+        if let Some(message) = self.cache.refused.take() {
+            self.handle_forbidden(message);
+        }
+        if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            self.deadline = None;
+            self.command = Some(Command::TimedOut);
+        }
+    }
+
+    fn has_response_batch(&self) -> bool {
+        self.responses.len() >= RESPONSE_BATCH || !self.responses.is_empty() && self.inputs.is_empty()
+    }
+
+    fn next_reconcile(&self) -> Instant {
+        let look = Instant::now() + RECONCILE_INTERVAL;
+        [self.wake_at, self.deadline, self.probe.overdue_at()].into_iter().flatten().fold(look, Instant::min)
+    }
+
+    /// Starts the reads and renewals that are due.
+    fn start_due_requests(&mut self, journal: &Journal) {
+        let now = Instant::now();
+        let (cluster, store) = (self.runner.cluster, self.runner.store);
+        self.renew_when_due();
+        if self.probe.try_start() {
+            let subject = journal.subject.clone();
+            self.inputs.push(async move { Input::Probe(send_probe(store, &subject).await) }.boxed());
+        }
+        if self.cache.has_new_unowned {
+            self.workload_poll.due = now;
+        }
+        if self.workload_poll.try_start(now) {
+            let reference = self.reference.clone();
+            // The shared cache may lag behind what this run has already observed.
+            let bypass_cache = self.cache.has_new_unowned || self.record_gone;
+            let resized = self.preemptions.as_ref().filter(|displaced| !displaced.resized.is_empty());
+            let resized = resized.map(|displaced| (displaced.resized.clone(), displaced.since));
+            self.inputs.push(
+                async move {
+                    let seen = if bypass_cache {
+                        cluster.workload(&reference).await
+                    } else {
+                        cluster.get_cached(&reference).await
+                    };
+                    let displaced = match resized {
+                        Some((by, since)) => cluster.preempted(&reference.namespace, &by, since).await.ok(),
+                        None => None,
+                    };
+                    Input::Workload(Box::new(seen), displaced)
+                }
+                .boxed(),
+            );
+        }
+        if !self.record_gone && self.record.try_start(now) {
+            let (subject, version) = (journal.subject.clone(), journal.version.clone());
+            let read = async move {
+                let changed = store.read_changed(&subject, &version).await;
+                Input::Record(version, Box::new(changed))
+            };
+            self.inputs.push(read.boxed());
+        }
+    }
+
+    /// The core's input. A possibly expired lease counts as a disconnection, so no new work starts.
+    fn observation(&self, command: Option<Command>, responses: Vec<(PodUid, ResizePatchResult)>) -> Observation<'_> {
+        Observation {
+            now: self.runner.clock.now(),
+            connected_now: self.connected_clock.now(),
+            pods: &self.cache.pods,
+            changed: None,
+            workload: &self.cache.workload,
+            responses,
+            measured: None,
+            persist_outcome: None,
+            startup: None,
+            outage: self.outage().cloned(),
+            budget: self.pdb_cache.current(),
+            preempted: self.preemptions.as_ref().map(PreemptionTracker::pods).unwrap_or_default(),
+            other_runs_in_flight: self
+                .runner
+                .in_flight
+                .map(|traffic| traffic.others(&self.reference))
+                .unwrap_or_default(),
+            command,
+        }
+    }
+
+    fn outage(&self) -> Option<&ApiOutage> {
+        let heard = self.cache.outage.as_ref().or(self.probe.outage.as_ref());
+        // Once the record is deleted with its workload, the lease no longer matters.
+        heard.or(self.renewal_outage.as_ref().or(self.lease_expired.as_ref()).filter(|_| !self.record_gone))
+    }
+
+    fn outage_wait(&self) -> Option<WaitingOn> {
+        let (since, message) = self.outage().cloned()?;
+        Some(WaitingOn { reason: WaitReason::ApiServer { message }, since, until: None })
+    }
+
+    fn report_wait(&mut self, waiting: Option<WaitingOn>, report: RunEventSink<'_>) {
+        let is_listing = self.listing_until.is_some_and(|until| Instant::now() < until);
+        if is_listing && matches!(&waiting, Some(WaitingOn { reason: WaitReason::ApiServer { .. }, .. })) {
+            return;
+        }
+        if !is_same_wait(waiting.as_ref(), self.waiting.as_ref()) {
+            report(self.runner.clock.now(), &Event::Waiting { on: waiting.clone() });
+            self.waiting = waiting;
+        }
+    }
+}
+
+/// The new holder is in the record, which this process may be unable to read.
+fn lost_to_unknown_holder() -> StopReason {
+    StopReason::LostLease { holder: "another operator".to_owned(), takeover: None }
+}
+
+/// Whether two waits are equal for reporting. Disconnected time shifts their wall-clock times slightly.
+fn is_same_wait(one: Option<&WaitingOn>, two: Option<&WaitingOn>) -> bool {
+    let (Some(one), Some(two)) = (one, two) else { return one == two };
+    let near = |one: Timestamp, two: Timestamp| elapsed(one, two).max(elapsed(two, one)) < WAIT_TIME_TOLERANCE;
+    let ends_alike = one.until.zip(two.until).map_or(one.until == two.until, |(one, two)| near(one, two));
+    one.reason == two.reason && near(one.since, two.since) && ends_alike
+}

@@ -1,0 +1,480 @@
+//! The lifecycle of a run in one process: acquire the lease, read the record, write the first entries, reconcile,
+//! release.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::in_flight::InFlightByNode;
+use super::reconcile::{PodEvictor, run_reconcile_loop};
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::core::journal::{Entry, Record, Run, Stage, StepRecord};
+use crate::core::lease::format_holder;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::preflight::plan::{Plan, plan};
+use crate::core::rollout::Rollout;
+use crate::core::rollout::types::event::{Event, IneligiblePod, Level, ResumedStep, Started};
+use crate::core::rollout::types::observation::Command;
+use crate::core::rollout::types::outcome::RunResult;
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::time::after;
+use crate::engine::adopt::DeployGate;
+use crate::engine::journal::{AppendResult, Journal};
+use crate::engine::lease::{AcquireWait, HeldLease, LeaseError, ProcessIdentity, acquire};
+use crate::engine::persist::{read_policies, remove_pending_policy};
+use crate::engine::{EngineError, RunEventSink, until};
+use crate::metrics::Metrics;
+use crate::store::{LeaseClaim, RecordOwner, Store, StoreError, StoredRecord, Version};
+
+/// The identity and clients that execute a run.
+pub struct Runner<'a, C, S> {
+    pub cluster: &'a C,
+    pub store: &'a S,
+    pub clock: &'a dyn Clock,
+    /// `None` without an analysis.
+    pub metrics: Option<&'a dyn Metrics>,
+    /// Tells the deploy command when the workload is paused and applying is safe.
+    pub deploy_gate: &'a DeployGate,
+    /// Shared with the other runs of this process, if any.
+    pub in_flight: Option<&'a InFlightByNode>,
+    /// Evicts pods that do not fit on their node.
+    pub evictor: Option<&'a dyn PodEvictor>,
+    pub holder: &'a ProcessIdentity,
+    /// The API server's minor version.
+    pub server_minor: u32,
+    /// The kubeconfig context, for display.
+    pub context: Option<String>,
+}
+
+/// Returns the first entries to write, or declines. Called with the lease held. Before a supersede request it is also
+/// called with the current holder's name, so that no run is stopped needlessly.
+pub type FirstEntriesFn<'a, E> = Box<dyn Fn(&Record, Option<&str>) -> Result<Vec<Entry>, E> + Send + Sync + 'a>;
+
+/// A request to start or continue a run.
+pub struct RunRequest<'a, E> {
+    pub workload: WorkloadView,
+    /// When the workload was read; `None` if it may be stale.
+    pub read_at: Option<Instant>,
+    /// An earlier read of the record, if any. Compare-and-swap protects against a stale one.
+    pub cached_record: Option<StoredRecord>,
+    pub decide: FirstEntriesFn<'a, E>,
+    /// The initial command: roll back or abort.
+    pub initial_command: Option<Command>,
+    /// Signals and other commands for the running process.
+    pub commands: mpsc::UnboundedReceiver<Command>,
+    pub deadline: Option<Instant>,
+    /// Supersede an active run with this revision.
+    pub supersede: Option<Revision>,
+}
+
+/// Why a run has no result.
+#[derive(Debug)]
+pub enum RunError<E> {
+    /// The lease was not acquired, and nothing was changed.
+    Lease(LeaseError),
+    /// `decide` declined.
+    Declined(E),
+    /// A cluster or store request failed.
+    Engine(EngineError),
+    /// A workload that shares the pods has an unfinished run.
+    RelatedRunActive { workload: WorkloadRef, with: WorkloadRef, run: u32, by: String },
+    /// Another process wrote to the record while the run was starting.
+    ConcurrentWrite { workload: WorkloadRef },
+    /// There is no run to continue.
+    NoRun,
+    /// A signal arrived before the run started.
+    Interrupted { signal: i32 },
+    /// `--timeout` expired before the run started.
+    TimedOut,
+}
+
+impl<E, F: Into<EngineError>> From<F> for RunError<E> {
+    fn from(error: F) -> Self {
+        Self::Engine(error.into())
+    }
+}
+
+/// Resolves when a signal or `--timeout` cancels the process before the run has started.
+async fn cancelled<E>(commands: &mut mpsc::UnboundedReceiver<Command>, deadline: Option<Instant>) -> RunError<E> {
+    loop {
+        tokio::select! {
+            biased;
+            Some(command) = commands.recv() => {
+                if let Command::Interrupt { signal } = command {
+                    return RunError::Interrupted { signal };
+                }
+            }
+            () = until(deadline) => return RunError::TimedOut,
+        }
+    }
+}
+
+/// How long a supersede request waits for the holder to stop. The holder polls the record every 5 s and then only
+/// drains its requests.
+const SUPERSEDE_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// The first minor version with mutating admission policies.
+const MIN_PERSIST_MINOR: u32 = 36;
+
+impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
+    /// Runs until the run ends or this process must stop. Always releases the lease.
+    pub async fn run<E>(
+        &self,
+        mut request: RunRequest<'_, E>,
+        report: RunEventSink<'_>,
+    ) -> Result<RunResult, RunError<E>> {
+        let subject = RecordOwner::of(&request.workload);
+        // Without a record there is usually no lease; with one, the lease is usually released.
+        let is_first = |stored: &StoredRecord| stored.version == Version::Absent;
+        let guess = request
+            .cached_record
+            .as_ref()
+            .map(|known| if is_first(known) { LeaseClaim::New } else { LeaseClaim::Free });
+        let hold = tokio::select! {
+            biased;
+            failed = cancelled(&mut request.commands, request.deadline) => return Err(failed),
+            hold = self.acquire_lease(&subject, guess, request.supersede.as_ref(), &request.decide, report) => hold?,
+        };
+        let last = hold.clone();
+        let (outcome, hold) = match self.run_with_lease(subject, request, hold, report).await {
+            Ok((result, hold)) => (Ok(result), hold),
+            Err(failed) => (Err(failed), last),
+        };
+        hold.release(self.store).await;
+        outcome
+    }
+
+    async fn run_with_lease<E>(
+        &self,
+        subject: RecordOwner,
+        mut request: RunRequest<'_, E>,
+        hold: HeldLease,
+        report: RunEventSink<'_>,
+    ) -> Result<(RunResult, HeldLease), RunError<E>> {
+        let by = &self.holder.operator;
+        let journal = match request.cached_record.take() {
+            Some(stored) => Journal::from_stored(subject.clone(), stored, by),
+            None => Journal::open(self.store, subject.clone(), by).await?,
+        };
+        let begun = match self.begin(journal, &mut request, report).await? {
+            None => {
+                let journal = Journal::open(self.store, subject.clone(), by).await?;
+                self.begin(journal, &mut request, report).await?
+            }
+            begun => begun,
+        };
+        let (mut journal, resumed) = begun.ok_or(RunError::ConcurrentWrite { workload: subject.workload })?;
+        let RunRequest { workload, initial_command, .. } = &mut request;
+        // The run may have ended while this process waited for the lease.
+        let Some(run) = journal.record.active().cloned() else { return Err(RunError::NoRun) };
+        let undoes = matches!(run.stage, Stage::RollingBack { is_abort: false, .. })
+            || matches!(initial_command, Some(Command::RollBack { .. }));
+        // Preflight loads conflicting controllers for a new run; a resumed run loads them here.
+        if resumed {
+            workload.conflicting_controllers.extend(self.cluster.conflicting_controllers(&workload.reference).await);
+        }
+        let listing = self.cluster.pods(workload).await?;
+        let owned = listing.pods.iter().filter(|pod| workload.owns(pod));
+        let plan = plan(workload, owned, &run.started.target, &run.started.policy, self.server_minor);
+        let started = self.started(&run, workload, &plan, resumed, undoes);
+        // The plan has an entry per pod, so free it before the long reconcile loop.
+        drop(plan);
+        report(self.clock.now(), &Event::Started(Box::new(started)));
+        let rollout = Rollout::new(workload.reference.clone(), run, self.server_minor).with_history(&journal.record);
+        Ok(run_reconcile_loop(self, request, listing, rollout, &mut journal, hold, report).await?)
+    }
+
+    /// Records the start or resume of the run. Returns the journal and whether the run was resumed, or `None` if the
+    /// record changed concurrently.
+    async fn begin<E>(
+        &self,
+        mut journal: Journal,
+        request: &mut RunRequest<'_, E>,
+        report: RunEventSink<'_>,
+    ) -> Result<Option<(Journal, bool)>, RunError<E>> {
+        let RunRequest { workload, decide, initial_command, commands, deadline, .. } = request;
+        let entries = decide(&journal.record, None).map_err(RunError::Declined)?;
+        let changes_goal = |entry: &Entry| matches!(entry, Entry::RunStarted(_) | Entry::RollbackStarted { .. });
+        let goal_changed = entries.iter().any(changes_goal);
+        let (mut guard, mut may_be_pending) = (None, false);
+        if goal_changed {
+            may_be_pending = self.may_have_pending_policy(&journal).await?;
+            guard = tokio::select! {
+                biased;
+                guard = self.ensure_no_related_run(workload) => guard?,
+                failed = cancelled(commands, *deadline) => return Err(failed),
+            };
+        }
+        let resumed = !entries.iter().any(|entry| matches!(entry, Entry::RunStarted(_)));
+        let entries = match journal.record.active() {
+            Some(_) if resumed => [vec![Entry::Resumed], entries].concat(),
+            // A supersede request on an ended run is our own. Clear it, or it would stop the rollback that it was made
+            // for.
+            None if resumed && journal.record.supersede_request.is_some() && !entries.is_empty() => {
+                [entries, vec![Entry::Resumed]].concat()
+            }
+            Some(_) | None => entries,
+        };
+        if !entries.is_empty() {
+            let written = tokio::select! {
+                biased;
+                written = self.write(&mut journal, entries, report) => written.map_err(RunError::from),
+                // The write's outcome is unknown, but no pod was patched.
+                failed = cancelled(commands, *deadline) => Err(failed),
+            };
+            if let Some(guard) = guard {
+                guard.release(self.store).await;
+            }
+            if written? != AppendResult::Done {
+                return Ok(None);
+            }
+        }
+        if may_be_pending || journal.record.must_clear_policies(initial_command.is_some()) {
+            self.clear_pending_policies(&mut journal, report).await?;
+        }
+        if let Some(message) = journal.removed() {
+            report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
+        }
+        Ok(Some((journal, resumed)))
+    }
+
+    /// Appends entries, reporting a wait while the API server is unreachable.
+    async fn write(
+        &self,
+        journal: &mut Journal,
+        entries: Vec<Entry>,
+        report: RunEventSink<'_>,
+    ) -> Result<AppendResult, StoreError> {
+        let (now, mut reported) = (self.clock.now(), false);
+        let mut report_outage = |error: &StoreError| {
+            if !std::mem::replace(&mut reported, true) {
+                report(now, &Event::Waiting { on: Some(api_server_wait(error, now)) });
+            }
+        };
+        let written = journal.append(self.store, entries, now, &mut report_outage).await;
+        if reported {
+            report(self.clock.now(), &Event::Waiting { on: None });
+        }
+        written
+    }
+
+    /// A Deployment and its ReplicaSet share pods, so only one may have an unfinished run. A ReplicaSet's run is
+    /// recorded while also holding the Deployment's lease, which serializes concurrent starts.
+    async fn ensure_no_related_run<E>(&self, workload: &WorkloadView) -> Result<Option<HeldLease>, RunError<E>> {
+        let mut guard = None;
+        for relative in &workload.related {
+            let subject = RecordOwner { workload: relative.reference.clone(), uid: relative.uid.clone() };
+            if workload.reference.kind == WorkloadKind::ReplicaSet {
+                guard = Some(acquire(self.store, &subject, self.holder, None, |_| {}).await.map_err(RunError::Lease)?);
+            }
+            let found = match self.store.read(&subject).await {
+                Ok(stored) => stored.record.active().map(|run| RunError::RelatedRunActive {
+                    workload: workload.reference.clone(),
+                    with: subject.workload.clone(),
+                    run: run.started.run,
+                    by: run.by.clone(),
+                }),
+                Err(error) => Some(error.into()),
+            };
+            if let Some(failed) = found {
+                if let Some(guard) = guard {
+                    guard.release(self.store).await;
+                }
+                return Err(failed);
+            }
+        }
+        Ok(guard)
+    }
+
+    /// Whether a persistence policy may be pending. Fails before any write if one is active and the user cannot read
+    /// it.
+    async fn may_have_pending_policy<E>(&self, journal: &Journal) -> Result<bool, RunError<E>> {
+        if self.server_minor < MIN_PERSIST_MINOR {
+            return Ok(false);
+        }
+        let (workload, recorded) = (&journal.subject.workload, pending_revision(&journal.record));
+        // A policy installed since that check would be in the record.
+        if recorded.is_none() && self.cluster.cached_as_absent(workload).await {
+            return Ok(false);
+        }
+        let installed = read_policies(self.cluster, workload, recorded.as_deref()).await?;
+        Ok(recorded.is_some() || !installed.is_empty())
+    }
+
+    /// Removes pending persistence policies, so that their values cannot reach the template during a new run or a
+    /// rollback.
+    async fn clear_pending_policies<E>(
+        &self,
+        journal: &mut Journal,
+        report: RunEventSink<'_>,
+    ) -> Result<(), RunError<E>> {
+        if self.server_minor < MIN_PERSIST_MINOR {
+            return Ok(());
+        }
+        let workload = journal.subject.workload.clone();
+        let recorded = pending_revision(&journal.record);
+        let cleared = remove_pending_policy(self.cluster, &workload, recorded.as_deref()).await?;
+        let now = self.clock.now();
+        if recorded.is_some()
+            && journal.append(self.store, vec![Entry::PersistenceCleared], now, |_| {}).await? != AppendResult::Done
+        {
+            return Err(RunError::ConcurrentWrite { workload });
+        }
+        if let Some(revision) = cleared {
+            let message = format!("cancelled the pending persistence of revision {revision} for {workload}");
+            report(now, &Event::Notice { level: Level::Info, message });
+        }
+        Ok(())
+    }
+
+    fn started(&self, run: &Run, workload: &WorkloadView, plan: &Plan, resumed: bool, is_rollback: bool) -> Started {
+        let refused = plan.ineligible().map(|(pod, refusal)| IneligiblePod {
+            name: pod.name.clone(),
+            code: refusal.code(),
+            message: refusal.to_string(),
+        });
+        Started {
+            workload: workload.reference.clone(),
+            run: run.started.run,
+            revision: run.started.revision.clone(),
+            context: self.context.clone(),
+            operator: self.holder.operator.clone(),
+            resumed,
+            is_rollback,
+            supersedes: run.started.supersedes,
+            steps: run.started.policy.steps.shares().to_vec(),
+            min_step_duration: run.started.policy.min_step_duration(),
+            resumed_steps: run.steps.iter().map(|step| resumed_step(run, step)).collect(),
+            eligible: plan.eligible().count(),
+            ineligible: refused.collect(),
+            target: run.started.target.clone(),
+            // A rollback affects only touched pods.
+            baselines: if is_rollback && !run.pods.is_empty() {
+                run.distinct_baselines()
+            } else {
+                planned_baselines(run, plan)
+            },
+            template: workload.template.clone(),
+        }
+    }
+
+    async fn acquire_lease<E>(
+        &self,
+        subject: &RecordOwner,
+        mut guess: Option<LeaseClaim<'static>>,
+        supersede: Option<&Revision>,
+        decide: &FirstEntriesFn<'_, E>,
+        report: RunEventSink<'_>,
+    ) -> Result<HeldLease, RunError<E>> {
+        let mut requested_at = Instant::now();
+        // Request it up front: a live holder stops sooner, and a dead one is unaffected.
+        if let Some(revision) = supersede {
+            self.request_supersede(subject, revision, decide, report).await?;
+        }
+        let mut reported = None::<WaitReason>;
+        loop {
+            let waiting = |on: AcquireWait<'_>| {
+                let now = self.clock.now();
+                let on = match on {
+                    AcquireWait::Server(error) => api_server_wait(error, now),
+                    AcquireWait::Holder(lease, left) => {
+                        let holder = format_holder(lease.holder.as_deref().unwrap_or_default());
+                        let reason = WaitReason::Lease { workload: subject.workload.to_string(), holder };
+                        WaitingOn { reason, since: now, until: Some(after(now, left)) }
+                    }
+                };
+                // Report each reason once; the reporter counts down by itself.
+                if reported.as_ref() != Some(&on.reason) {
+                    reported = Some(on.reason.clone());
+                    report(now, &Event::Waiting { on: Some(on) });
+                }
+            };
+            match acquire(self.store, subject, self.holder, guess.take(), waiting).await {
+                Ok(hold) => {
+                    if reported.is_some() {
+                        report(self.clock.now(), &Event::Waiting { on: None });
+                    }
+                    return Ok(hold);
+                }
+                Err(error @ LeaseError::Held { .. }) => {
+                    let Some(revision) = supersede else { return Err(RunError::Lease(error)) };
+                    // Another requester won the lease and cleared all supersede requests, including ours.
+                    if self.store.read(subject).await?.record.supersede_request.is_none() {
+                        self.request_supersede(subject, revision, decide, report).await?;
+                        requested_at = Instant::now();
+                    } else if requested_at.elapsed() >= SUPERSEDE_TIMEOUT {
+                        return Err(RunError::Lease(error));
+                    }
+                }
+                Err(error @ LeaseError::Store(_)) => return Err(RunError::Lease(error)),
+            }
+        }
+    }
+
+    /// Records a supersede request if the lease is held. The holder polls the record for it.
+    async fn request_supersede<E>(
+        &self,
+        subject: &RecordOwner,
+        revision: &Revision,
+        decide: &FirstEntriesFn<'_, E>,
+        report: RunEventSink<'_>,
+    ) -> Result<(), RunError<E>> {
+        loop {
+            let mut journal = Journal::open(self.store, subject.clone(), &self.holder.operator).await?;
+            // Read the lease after the record: any later holder starts with a write that clears the request.
+            let Some(lease) = self.store.read_lease(subject).await? else { return Ok(()) };
+            let Some(holder) = &lease.holder else { return Ok(()) };
+            decide(&journal.record, Some(holder)).map_err(RunError::Declined)?;
+            let entry = Entry::SupersedeRequested { revision: revision.clone() };
+            let now = self.clock.now();
+            // The holder writes too, so retry on a conflict.
+            if journal.append(self.store, vec![entry], now, |_| {}).await? == AppendResult::Done {
+                let message = match lease.last_seen(now) {
+                    None => "requested a takeover; waiting for the lease holder to stop".to_owned(),
+                    Some(heard) => format!("{} was {heard}: it may have died", format_holder(holder)),
+                };
+                report(now, &Event::Notice { level: Level::Info, message });
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// The revision with pending persistence, according to the record.
+fn pending_revision(record: &Record) -> Option<String> {
+    let known = record.compacted.persistence.as_ref().filter(|known| known.is_pending());
+    known.map(|known| known.revision.short().to_owned())
+}
+
+/// The wait for an unreachable API server.
+fn api_server_wait(error: &StoreError, since: Timestamp) -> WaitingOn {
+    WaitingOn { reason: WaitReason::ApiServer { message: error.to_string() }, since, until: None }
+}
+
+fn resumed_step(run: &Run, step: &StepRecord) -> ResumedStep {
+    // A step that lost pods after reaching its target is in progress again.
+    let again = matches!(run.stage, Stage::Stepping { step: now } if now == step.step);
+    let pods = if again { 0 } else { step.at_target.map_or(0, |_| step.pods) };
+    ResumedStep { pods, passed: step.passed.is_some() }
+}
+
+/// The distinct baselines, most frequent first: recorded values for touched pods, current values for the rest.
+fn planned_baselines(run: &Run, plan: &Plan) -> Vec<ContainerResources> {
+    let mut counts = BTreeMap::<ContainerResources, usize>::new();
+    for (pod, _) in plan.eligible() {
+        let mut block = (*pod.before).clone();
+        if let Some(intent) = run.pods.get(&pod.uid) {
+            block.extend(intent.baseline.iter().map(|(name, had)| (name.clone(), *had)));
+        }
+        *counts.entry(block).or_default() += 1;
+    }
+    let mut blocks = counts.into_iter().collect::<Vec<_>>();
+    blocks.sort_by_key(|(_, pods)| std::cmp::Reverse(*pods));
+    blocks.into_iter().map(|(block, _)| block).collect()
+}

@@ -1,0 +1,171 @@
+//! Read-only status of a workload, as one snapshot or as a watch. Takes no lease and writes nothing.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::StreamExt;
+use jiff::Timestamp;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::EngineError;
+use super::pod_cache::PodCache;
+use crate::clock::Clock;
+use crate::cluster::{Cluster, ClusterError};
+use crate::core::journal::Record;
+use crate::core::lease::LeaseView;
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
+use crate::core::status::{LeaseHolder, Status, status};
+use crate::store::{RecordOwner, Store, StoreError, StoredRecord, Version};
+
+/// How often the record and the lease are read.
+const RECORD_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often the workload is read again.
+const WORKLOAD_POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Pod changes within this interval are batched into one snapshot.
+const BATCH_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The clients for reading status.
+pub struct StatusReader<'a, C, S> {
+    pub cluster: &'a C,
+    pub store: &'a S,
+    pub clock: &'a dyn Clock,
+    /// The API server's minor version.
+    pub server_minor: u32,
+}
+
+/// The record and the lease, read together.
+#[derive(Clone)]
+struct RecordAndLease {
+    record: Arc<Record>,
+    version: Version,
+    holder: LeaseHolder,
+}
+
+/// The watch callback: the snapshot, its time, and the workload if it still exists.
+pub type StatusCallback<'a> = &'a mut (dyn FnMut(&Status, Timestamp, Option<&WorkloadView>) -> ControlFlow<()> + Send);
+
+impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
+    /// The status of an existing workload.
+    pub async fn get(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
+        let subject = RecordOwner::of(workload);
+        let (kept, pods) = tokio::join!(self.read_record(&subject, None), self.cluster.pods(workload));
+        let (kept, pods) = (kept?, pods?.pods);
+        let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
+        let observed = ObservedWorkload::Present(Box::new(workload.clone()));
+        Ok(self.build_status(&workload.reference, kept, &pods, &observed, None, &BTreeMap::new()))
+    }
+
+    /// The status of a deleted workload whose record has not been garbage-collected yet.
+    pub async fn get_deleted(&self, reference: &WorkloadRef) -> Result<Option<Status>, EngineError> {
+        let records = self.store.list(Some(&reference.namespace)).await?;
+        let Some((_, stored)) = records.into_iter().find(|(subject, _)| subject.workload == *reference) else {
+            return Ok(None);
+        };
+        let StoredRecord { record, version } = stored?;
+        let kept = RecordAndLease { record: Arc::new(record), version, holder: LeaseHolder::Vacant };
+        let observed = ObservedWorkload::Gone("the workload was deleted".to_owned());
+        Ok(Some(self.build_status(reference, kept, &BTreeMap::new(), &observed, None, &BTreeMap::new())))
+    }
+
+    /// Calls `show` with a new snapshot after every change, until it breaks.
+    pub async fn watch(&self, workload: WorkloadView, show: StatusCallback<'_>) -> Result<(), EngineError> {
+        let (reference, subject) = (workload.reference.clone(), RecordOwner::of(&workload));
+        let mut changes = self.cluster.watch(&workload, None);
+        let mut cache = PodCache::new(workload);
+        let mut kept = self.read_record(&subject, None).await?;
+        // An outage of record reads. The pod watch tracks its own.
+        let mut record_outage = None;
+        let mut ready_since = BTreeMap::new();
+        let (mut record_due, mut workload_due) =
+            (Instant::now() + RECORD_POLL_INTERVAL, Instant::now() + WORKLOAD_POLL_INTERVAL);
+        loop {
+            tokio::select! {
+                biased;
+                () = sleep_until(record_due) => {
+                    match self.read_record(&subject, Some(&kept)).await {
+                        Ok(read) => (kept, record_outage) = (read, None),
+                        Err(StoreError::Unknown { operation, reason }) => {
+                            record_outage = record_outage.or_else(|| Some((self.clock.now(), format!("{operation}: {reason}"))));
+                        }
+                        Err(error) => return Err(error.into()),
+                    }
+                    record_due = Instant::now() + RECORD_POLL_INTERVAL;
+                }
+                Some(change) = changes.next() => {
+                    cache.apply(change, self.clock.now());
+                    let until = Instant::now() + BATCH_INTERVAL;
+                    while let Ok(Some(change)) = timeout_at(until, changes.next()).await {
+                        cache.apply(change, self.clock.now());
+                    }
+                }
+            }
+            while let Some(Some(change)) = changes.next().now_or_never() {
+                cache.apply(change, self.clock.now());
+            }
+            if let Some(reason) = cache.refused.take() {
+                return Err(ClusterError::Forbidden { operation: "cannot watch pods".to_owned(), reason }.into());
+            }
+            if Instant::now() >= workload_due || cache.has_new_unowned {
+                if let Ok(seen) = self.cluster.workload(&reference).await {
+                    cache.update_workload(seen);
+                }
+                workload_due = Instant::now() + WORKLOAD_POLL_INTERVAL;
+            }
+            if !cache.listed {
+                continue;
+            }
+            let (pods, seen, blind) =
+                (&cache.pods, &cache.workload, cache.outage.clone().or_else(|| record_outage.clone()));
+            let picture = self.build_status(&reference, kept.clone(), pods, seen, blind, &ready_since);
+            ready_since = picture.inspection.as_ref().map(|survey| survey.ready_since.clone()).unwrap_or_default();
+            let workload = cache.known_workload();
+            if show(&picture, self.clock.now(), workload.as_ref()).is_break() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn read_record(
+        &self,
+        subject: &RecordOwner,
+        before: Option<&RecordAndLease>,
+    ) -> Result<RecordAndLease, StoreError> {
+        let known = before.map_or(&Version::Absent, |kept| &kept.version);
+        let (changed, lease) = tokio::join!(self.store.read_changed(subject, known), self.store.read_lease(subject));
+        let (record, version) = match (changed?, before) {
+            (Some(StoredRecord { record, version }), _) => (Arc::new(record), version),
+            (None, Some(kept)) => (Arc::clone(&kept.record), kept.version.clone()),
+            (None, None) => (Arc::default(), Version::Absent),
+        };
+        let holder = lease_holder(lease, self.clock.now());
+        Ok(RecordAndLease { record, version, holder })
+    }
+
+    fn build_status(
+        &self,
+        reference: &WorkloadRef,
+        kept: RecordAndLease,
+        pods: &BTreeMap<PodUid, PodView>,
+        workload: &ObservedWorkload,
+        outage: Option<(Timestamp, String)>,
+        ready_since: &BTreeMap<PodUid, Timestamp>,
+    ) -> Status {
+        let now = self.clock.now();
+        let observation = Observation { outage, ..Observation::new(now, pods, workload) };
+        let foreign_record = matches!(kept.version, Version::Foreign { .. });
+        let made = status(reference.clone(), kept.record, kept.holder, self.server_minor, &observation, ready_since);
+        Status { foreign_record, ..made }
+    }
+}
+
+/// The lease holder. A reader may lack permission to read leases, which does not fail the status.
+pub fn lease_holder(lease: Result<Option<LeaseView>, StoreError>, now: Timestamp) -> LeaseHolder {
+    lease.map_or_else(|error| LeaseHolder::Unknown(error.to_string()), |lease| LeaseHolder::of(lease, now))
+}

@@ -1,0 +1,112 @@
+//! The output formats of `export`.
+
+use insta::assert_snapshot;
+
+use super::*;
+use crate::core::model::workload::WorkloadKind;
+use crate::source::{document, set};
+
+fn recommendation(values: &[&str]) -> Recommendation {
+    let values = values.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
+    Recommendation::new(web, set::parse_all(&values).unwrap()).unwrap()
+}
+
+const LIVE: &str = r#"{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "shop"}, "spec": {"template": {"spec":
+  {"initContainers": [{"name": "setup"}, {"name": "1", "restartPolicy": "Always"}],
+   "containers": [{"name": "log", "resources": {}}, {"name": "app", "resources": {"requests": {"cpu": "1"}}}]}}}}"#;
+
+#[test]
+fn a_component_for_kustomize() {
+    let recommendation = recommendation(&["app=requests.cpu=2,limits.memory=96Mi", "1=requests.cpu=1"]);
+    let template = TemplateLayout::find(LIVE, &recommendation, false).unwrap();
+    let export = Export { recommendation: &recommendation, template: template.as_ref(), header_lines: &[] };
+    assert_snapshot!(yaml(&component(&[export])), @r#"
+    apiVersion: kustomize.config.k8s.io/v1alpha1
+    kind: Component
+    patches:
+    - patch: |
+        apiVersion: apps/v1
+        kind: Deployment
+        metadata:
+          name: web
+        spec:
+          template:
+            spec:
+              containers:
+              - name: log
+              - name: app
+                resources:
+                  limits:
+                    memory: 96Mi
+                  requests:
+                    cpu: "2"
+              initContainers:
+              - name: setup
+              - name: "1"
+                resources:
+                  requests:
+                    cpu: "1"
+      target:
+        group: apps
+        kind: Deployment
+        name: web
+        version: v1
+    "#);
+}
+
+#[test]
+fn operations_of_a_json_patch() {
+    let recommendation =
+        recommendation(&["app=requests.cpu=2,limits.memory=96Mi", "log=requests.cpu=1", "1=requests.cpu=1"]);
+    let template = TemplateLayout::find(LIVE, &recommendation, false).unwrap().unwrap();
+    let export = Export { recommendation: &recommendation, template: Some(&template), header_lines: &[] };
+    let operations = export.operations(&template);
+    let lines = operations.as_array().unwrap().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+    assert_snapshot!(lines, @r#"
+    {"op":"test","path":"/spec/template/spec/initContainers/1/name","value":"1"}
+    {"op":"add","path":"/spec/template/spec/initContainers/1/resources","value":{"requests":{"cpu":"1"}}}
+    {"op":"test","path":"/spec/template/spec/containers/1/name","value":"app"}
+    {"op":"add","path":"/spec/template/spec/containers/1/resources/requests/cpu","value":"2"}
+    {"op":"add","path":"/spec/template/spec/containers/1/resources/limits","value":{"memory":"96Mi"}}
+    {"op":"test","path":"/spec/template/spec/containers/0/name","value":"log"}
+    {"op":"add","path":"/spec/template/spec/containers/0/resources/requests","value":{"cpu":"1"}}
+    "#);
+}
+
+#[test]
+fn values_for_a_chart() {
+    let one = recommendation(&["app=requests.cpu=2,limits.memory=96Mi"]);
+    let two = recommendation(&["app=requests.cpu=2", "log=requests.cpu=1"]);
+    let paths = BTreeMap::from([("log".to_owned(), "app.sidecars.log.resources".to_owned())]);
+    let export = |recommendation, paths: &BTreeMap<String, String>| {
+        yaml(&Export { recommendation, template: None, header_lines: &[] }.values(paths))
+    };
+    assert_snapshot!(export(&one, &BTreeMap::new()), @r#"
+    resources:
+      limits:
+        memory: 96Mi
+      requests:
+        cpu: "2"
+    "#);
+    assert_snapshot!(export(&two, &paths), @r#"
+    app:
+      resources:
+        requests:
+          cpu: "2"
+      sidecars:
+        log:
+          resources:
+            requests:
+              cpu: "1"
+    "#);
+}
+
+/// The exported recommendation is valid input for the other commands.
+#[test]
+fn a_recommendation_round_trips() {
+    let recommendation = recommendation(&["app=requests.cpu=250m,limits.memory=96Mi", "1=requests.memory=48M"]);
+    let export = Export { recommendation: &recommendation, template: None, header_lines: &[] };
+    let read = document::read("web.yaml", &yaml(&export.document()), "default").unwrap();
+    assert_eq!(read.recommendations.iter().map(|wanted| &wanted.recommendation).collect::<Vec<_>>(), [&recommendation]);
+}

@@ -1,0 +1,298 @@
+//! Injection into manifests, compared as whole texts.
+
+use insta::assert_snapshot;
+use proptest::prelude::*;
+
+use super::*;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::source::set;
+
+fn recommendation(values: &[&str]) -> Recommendation {
+    let values = values.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
+    Recommendation::new(web, set::parse_all(&values).unwrap()).unwrap()
+}
+
+/// The resulting text, or the error.
+fn injected(text: &str, values: &[&str]) -> String {
+    let recommendation = recommendation(values);
+    let wishes = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
+    match inject(text, &wishes) {
+        Ok(Injected { skipped, applied: 0, .. }) if !skipped.is_empty() => {
+            skipped[0].reason.clone().in_source("in", text).to_string()
+        }
+        Ok(injected) => injected.text,
+        Err(fault) => fault.in_source("in", text).to_string(),
+    }
+}
+
+/// A block-style Deployment whose only container has a name and these fields.
+fn deployment(entries: &str) -> String {
+    let entries = entries.lines().fold(String::new(), |text, line| text + "        " + line + "\n");
+    format!(
+        "apiVersion: apps/v1\nkind: Deployment\nmetadata:\n  name: web\nspec:\n  template:\n    spec:\n      containers:\n      \
+         - name: app\n{entries}"
+    )
+}
+
+/// The resulting fields of the container.
+fn block(entries: &str, values: &[&str]) -> String {
+    let out = injected(&deployment(entries), values);
+    let Some((_, container)) = out.split_once("- name: app\n") else { return out };
+    container.lines().map(|line| line.strip_prefix("        ").unwrap_or(line)).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn a_value_is_replaced_in_place() {
+    let entries = "image: web:1   # pinned\nresources:\n  requests:\n    cpu: 100m   # measured in June\n    memory: \"64Mi\"\n  limits: {memory: 128Mi}  # hard";
+    assert_snapshot!(block(entries, &["app=requests.cpu=250m,requests.memory=96Mi,limits.memory=256Mi"]), @r#"
+    image: web:1   # pinned
+    resources:
+      requests:
+        cpu: 250m   # measured in June
+        memory: "96Mi"
+      limits: {memory: 256Mi}  # hard
+    "#);
+}
+
+#[test]
+fn missing_fields_are_inserted() {
+    let all = &["app=requests.cpu=250m,requests.memory=96Mi,limits.memory=256Mi"];
+    assert_snapshot!(block("image: web:1 # pinned\nports: []", all), @r"
+    image: web:1 # pinned
+    resources:
+      requests:
+        cpu: 250m
+        memory: 96Mi
+      limits:
+        memory: 256Mi
+    ports: []
+    ");
+    assert_snapshot!(block("resources:\n  requests:\n    cpu: 100m # why\n\n# end", all), @r"
+    resources:
+      requests:
+        cpu: 250m # why
+        memory: 96Mi
+      limits:
+        memory: 256Mi
+
+    # end
+    ");
+    assert_snapshot!(block("resources:\n  limits: {cpu: 1}\nimage: x", all), @r"
+    resources:
+      limits: {cpu: 1, memory: 256Mi}
+      requests:
+        cpu: 250m
+        memory: 96Mi
+    image: x
+    ");
+    assert_snapshot!(block("resources: {}\nimage: x", all), @r"
+    resources: {requests: {cpu: 250m, memory: 96Mi}, limits: {memory: 256Mi}}
+    image: x
+    ");
+    assert_snapshot!(block("resources:\nimage: x", all), @r"
+    resources: {requests: {cpu: 250m, memory: 96Mi}, limits: {memory: 256Mi}}
+    image: x
+    ");
+    assert_snapshot!(block("resources:\n  requests:\n  limits:\n    memory:\n    cpu: ~", all), @r"
+    resources:
+      requests: {cpu: 250m, memory: 96Mi}
+      limits:
+        memory: 256Mi
+        cpu: ~
+    ");
+}
+
+#[test]
+fn a_key_without_a_value_gets_one() {
+    let cpu = &["app=limits.cpu=1,limits.memory=1Gi"];
+    assert_snapshot!(block("resources:\n  limits: {memory: }", cpu), @r"
+    resources:
+      limits: {memory: 1Gi, cpu: 1 }
+    ");
+    assert_snapshot!(block("resources:\n  limits:\n    memory:", cpu), @r"
+    resources:
+      limits:
+        memory: 1Gi
+        cpu: 1
+    ");
+}
+
+#[test]
+fn json_stays_json() {
+    let text = r#"{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {"template": {"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": "1"}}}, {"name": "log"}]}}}}"#;
+    let out = injected(text, &["app=requests.cpu=250m,requests.memory=96Mi,limits.cpu=2", "log=limits.memory=1Gi"]);
+    let json: serde_json::Value = serde_json::from_str(&out).unwrap();
+    assert_eq!(
+        json["spec"]["template"]["spec"]["containers"].to_string(),
+        r#"[{"name":"app","resources":{"limits":{"cpu":"2"},"requests":{"cpu":"250m","memory":"96Mi"}}},{"name":"log","resources":{"limits":{"memory":"1Gi"}}}]"#
+    );
+}
+
+#[test]
+fn only_the_matching_workload_changes() {
+    let other = deployment("image: x").replace("name: web", "name: web-api");
+    let text = format!(
+        "# head\n---\n{other}---\nkind: Secret\ndata: &x {{a: !!binary aGk=}}\nb: *x\n---\n{}",
+        deployment("image: x")
+    );
+    let out = injected(&text, &["app=requests.cpu=250m"]);
+    assert_eq!(out, text.clone() + "        resources:\n          requests:\n            cpu: 250m\n");
+}
+
+#[test]
+fn sidecars_and_lists() {
+    let text = "apiVersion: v1\nkind: List\nitems:\n- apiVersion: apps/v1\n  kind: Deployment\n  metadata: {name: web, namespace: other}\n  spec:\n    template:\n      spec:\n        initContainers:\n        - {name: setup}\n        - {name: proxy, restartPolicy: Always}\n";
+    assert!(
+        injected(text, &["proxy=requests.cpu=1"])
+            .ends_with("- {name: proxy, restartPolicy: Always, resources: {requests: {cpu: 1}}}\n")
+    );
+    assert_snapshot!(injected(text, &["setup=requests.cpu=1"]), @r#"
+    in:4:3: Deployment "web" has no container "setup"; it has "proxy"
+      |
+    4 | - apiVersion: apps/v1
+      |   ^
+    "#);
+    let elsewhere = recommendation(&["proxy=requests.cpu=1"]);
+    let injected =
+        inject(text, &[Injection { recommendation: &elsewhere, any_namespace: false, advice: None }]).unwrap();
+    assert_eq!((injected.text.as_str(), injected.found), (text, vec![false]));
+}
+
+#[test]
+fn advice_is_fitted_to_the_manifest() {
+    let recommendation = recommendation(&["app=requests.cpu=250m", "gone=requests.cpu=1"]);
+    let advice = RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
+    let wish = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
+    let text = deployment("resources: {requests: {cpu: 100m}, limits: {cpu: 200m}}");
+    let once = inject(&text, &[wish]).unwrap().text;
+    assert_eq!(once, deployment("resources: {requests: {cpu: 250m}, limits: {cpu: 500m}}"));
+    assert_eq!(inject(&once, &[wish]).unwrap().text, once);
+}
+
+#[test]
+fn errors_have_a_position() {
+    assert_snapshot!(injected(&deployment("image: x"), &["apn=requests.cpu=1"]), @r#"
+    in:1:1: Deployment "web" has no container "apn"; did you mean "app"?
+      |
+    1 | apiVersion: apps/v1
+      | ^
+    "#);
+    assert_snapshot!(injected(&deployment("resources: {limits: {cpu: 200m}}"), &["app=requests.cpu=250m"]), @r#"
+    in:9:9: container "app": requests.cpu would be 250m and limits.cpu 200m; recommend both
+      |
+    9 |       - name: app
+      |         ^
+    "#);
+    assert_snapshot!(injected(&deployment("x: &r {requests: {cpu: 1}}\nresources: *r"), &["app=requests.cpu=250m"]), @r"
+    in:11:20: cannot edit a YAML alias; replace it with its values
+       |
+    11 |         resources: *r
+       |                    ^^
+    ");
+    assert_snapshot!(injected(&deployment("resources: &r {requests: {cpu: 1}}\nx: *r"), &["app=requests.cpu=250m"]), @r"
+    in:10:23: a YAML alias refers to this node; replace the alias with its values
+       |
+    10 |         resources: &r {requests: {cpu: 1}}
+       |                       ^
+    ");
+    assert_snapshot!(injected(&deployment("<<: *r"), &["app=requests.cpu=250m"]), @r"
+    in:10:13: not valid YAML: while parsing node, found unknown anchor
+       |
+    10 |         <<: *r
+       |             ^
+    ");
+    let merged = deployment("<<: *r").replace("metadata:", "x: &r {tty: true}\nmetadata:");
+    assert_snapshot!(injected(&merged, &["app=requests.cpu=250m"]), @r#"
+    in:11:9: cannot edit through a merge key (<<); replace it with its fields
+       |
+    11 |         <<: *r
+       |         ^^
+    "#);
+}
+
+#[test]
+fn a_skipped_container_does_not_block_the_others() {
+    let text = deployment("image: x\n").replace("- name: app\n", "- &log {name: log, image: b}\n      - <<: *log\n        name: second\n      - {name: full, resources: {limits: {cpu: 300m}}}\n      - name: app\n");
+    let recommendation =
+        recommendation(&["app=requests.cpu=250m", "full=requests.cpu=1", "second=limits.cpu=1", "gone=limits.cpu=1"]);
+    let advice = RecommenderOptions::default();
+    let wish = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
+    let injected = inject(&text, &[wish]).unwrap();
+    assert_eq!(injected.text, text + "        resources:\n          requests:\n            cpu: 250m\n");
+    let left_out = injected.skipped.iter().map(|one| format!("{}: {}\n", one.container, one.reason.text));
+    assert_snapshot!(left_out.collect::<String>(), @r#"
+    gone: the manifest has no such container
+    full: container "full": requests.cpu would be 1 and limits.cpu 300m; recommend both
+    second: cannot edit through a merge key (<<); replace it with its fields
+    "#);
+}
+
+#[test]
+fn a_json_stream_stays_json() {
+    let one = |name: &str| {
+        format!(
+            r#"{{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {{"name": "{name}"}}, "spec": {{"template": {{"spec": {{"containers": [{{"name": "app", "resources": {{"requests": {{"cpu": 1}}}}}}]}}}}}}}}"#
+        )
+    };
+    let out = injected(&format!("{}\n{}", one("api"), one("web")), &["app=requests.cpu=250m"]);
+    assert_eq!(out, format!("{}\n{}", one("api"), one("web").replace("\"cpu\": 1", "\"cpu\": \"250m\"")));
+}
+
+/// Container fields in many YAML styles.
+fn any_entries() -> impl Strategy<Value = String> {
+    let quantity = prop::sample::select(vec!["100m", "'0.25'", "\"250m\"", "1", "64Mi", "0.25 # why", "~", "", "&a 1"]);
+    let amounts = (quantity.clone(), quantity, any::<[bool; 3]>()).prop_map(|(cpu, memory, [flow, a, b])| {
+        let plain = |text: &str| text.split(" #").next().unwrap_or_default().to_owned();
+        let entries = [("cpu", cpu, a), ("memory", memory, b)].into_iter().filter(|(.., there)| *there);
+        if flow {
+            let entries = entries.map(|(key, value, _)| format!("{key}: {}", plain(value))).collect::<Vec<_>>();
+            return format!(" {{{}}}\n", entries.join(", "));
+        }
+        entries.fold("\n".to_owned(), |text, (key, value, _)| text + &format!("    {key}: {value}\n"))
+    });
+    (amounts.clone(), amounts, 0..6, any::<bool>()).prop_map(|(requests, limits, form, crlf)| {
+        let text = match form {
+            0 => "image: x".to_owned(),
+            1 => "resources: {}\nimage: x".to_owned(),
+            2 => "resources:\nimage: x".to_owned(),
+            3 => format!("resources:\n  requests:{requests}image: x # end"),
+            4 => format!("# before\nresources: # here\n  limits:{limits}\n  # between\n  requests:{requests}"),
+            _ => format!(
+                "image: 'x'\nresources:\n  requests:{requests}  limits:{limits}  claims:\n  - name: gpu\ntty: true"
+            ),
+        };
+        let text = deployment(&text);
+        if crlf { text.replace('\n', "\r\n") } else { text }
+    })
+}
+
+proptest! {
+    #[test]
+    fn injection_sets_the_values_and_is_idempotent(text in any_entries(), wanted in crate::core::testing::any_block()) {
+        prop_assume!(!wanted.is_empty() && wanted.request_above_limit().is_none());
+        let web = recommendation(&["app=requests.cpu=1"]).workload;
+        let recommendation = Recommendation::new(web, [("app".to_owned(), wanted)].into()).unwrap();
+        let wishes = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
+        // A request above the manifest's limit is refused; another test covers that.
+        let Some(once) = inject(&text, &wishes).ok().filter(|once| once.applied > 0) else { return Ok(()) };
+        let documents = parse(&once.text).unwrap();
+        let found = workloads(&documents[0]);
+        let have = edit::read(containers(&found[0]).unwrap()[0].node).unwrap();
+        prop_assert_eq!(have.overlaid(&wanted), have, "{}", once.text);
+        let twice = inject(&once.text, &wishes).unwrap();
+        prop_assert_eq!(&twice.text, &once.text);
+        prop_assert_eq!(twice.changes, vec![]);
+        if once.changes.is_empty() {
+            prop_assert_eq!(once.text, text);
+        }
+    }
+
+    #[test]
+    fn arbitrary_text_never_panics(text in "(apiVersion: apps/v1\nkind: Deployment\nmetadata: |name: web|spec: |containers: |[a-c:\\[\\]{},&*!|>'\"?#%@<~ \t\n0-9.-]){0,60}") {
+        let recommendation = recommendation(&["app=requests.cpu=1"]);
+        if let Ok(injected) = inject(&text, &[Injection { recommendation: &recommendation, any_namespace: true, advice: None }]) {
+            prop_assert!(!injected.changes.is_empty() || injected.text == text);
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Lookup of workloads and containers in YAML documents, in a `List`, and in the `ResourceList` of a KRM function.
+
+use super::tree::{Document, Node, Value};
+use crate::core::did_you_mean::nearest;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::source::diagnostic::{InputError, quote};
+
+/// A workload in a document.
+#[derive(Clone, Copy, Debug)]
+pub struct WorkloadNode<'a> {
+    pub kind: WorkloadKind,
+    pub name: &'a str,
+    /// Often omitted and set at apply time.
+    pub namespace: Option<&'a str>,
+    pub node: &'a Node,
+}
+
+/// A resizable container of a pod template.
+#[derive(Clone, Copy, Debug)]
+pub struct ContainerNode<'a> {
+    pub name: &'a str,
+    /// `containers`, or `initContainers` for a sidecar.
+    pub list: &'static str,
+    /// The index in that list.
+    pub index: usize,
+    pub node: &'a Node,
+}
+
+impl WorkloadNode<'_> {
+    /// A manifest without a namespace matches any namespace.
+    pub fn is(&self, workload: &WorkloadRef, any_namespace: bool) -> bool {
+        self.kind == workload.kind
+            && self.name == workload.name
+            && (any_namespace || self.namespace.is_none_or(|namespace| namespace == workload.namespace))
+    }
+}
+
+/// The workloads of a document, in text order.
+pub fn workloads(document: &Document) -> Vec<WorkloadNode<'_>> {
+    let mut found = Vec::new();
+    collect(&document.root, &mut found);
+    found
+}
+
+fn collect<'a>(node: &'a Node, found: &mut Vec<WorkloadNode<'a>>) {
+    let word = |name| node.get(name).and_then(Node::text).unwrap_or_default();
+    let (version, kind) = (word("apiVersion"), word("kind"));
+    let in_list = (version == "v1" && kind.ends_with("List")) || is_resource_list(node);
+    if in_list || (version == WorkloadKind::API_VERSION && kind.ends_with("List")) {
+        for item in node.get("items").map(Node::items).unwrap_or_default() {
+            collect(item, found);
+        }
+    }
+    let Some(kind) = WorkloadKind::from_kind(kind).filter(|kind| kind.api_version() == version) else { return };
+    let Some(metadata) = node.get("metadata") else { return };
+    let text = |name| metadata.get(name).and_then(Node::text);
+    if let Some(name) = text("name") {
+        found.push(WorkloadNode { kind, name, namespace: text("namespace"), node });
+    }
+}
+
+/// Whether the node is the input of a KRM function.
+pub fn is_resource_list(node: &Node) -> bool {
+    let word = |name| node.get(name).and_then(Node::text).unwrap_or_default();
+    word("kind") == "ResourceList" && word("apiVersion").starts_with("config.kubernetes.io/")
+}
+
+/// The containers and sidecars of a workload's template.
+pub fn containers<'a>(found: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
+    let mut all = all_containers(found)?;
+    let is_sidecar = |node: &Node| node.get("restartPolicy").and_then(Node::text) == Some("Always");
+    all.retain(|container| container.list == "containers" || is_sidecar(container.node));
+    Ok(all)
+}
+
+/// All containers, including ordinary init containers.
+fn all_containers<'a>(found: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
+    let mut node = found.node;
+    for (name, path) in [("spec", "spec"), ("template", "spec.template"), ("spec", "spec.template.spec")] {
+        let below = field(node, name)?;
+        node = below.ok_or_else(|| InputError::at(node.place, format!("{} has no {path}", quote(found.name))))?;
+    }
+    let mut all = Vec::new();
+    for list in ["containers", "initContainers"] {
+        for (index, item) in field(node, list)?.map(Node::items).unwrap_or_default().iter().enumerate() {
+            // Only the container to be edited is parsed strictly.
+            let Some(name) = item.get("name").and_then(Node::text) else { continue };
+            all.push(ContainerNode { name, list, index, node: item });
+        }
+    }
+    Ok(all)
+}
+
+/// The container with that name, or an error that lists the others.
+pub fn container_named<'a, 'b>(
+    found: &WorkloadNode<'_>,
+    there: &'b [ContainerNode<'a>],
+    name: &str,
+) -> Result<&'b ContainerNode<'a>, InputError> {
+    there.iter().find(|container| container.name == name).ok_or_else(|| {
+        let names = there.iter().map(|container| container.name).collect::<Vec<_>>();
+        let hint = match nearest(name, names.iter().copied()) {
+            Some(near) => format!("did you mean {}?", quote(near)),
+            None => format!("it has {}", names.iter().map(|name| quote(name)).collect::<Vec<_>>().join(", ")),
+        };
+        let text = format!("{} {} has no container {}; {hint}", found.kind, quote(found.name), quote(name));
+        InputError::at(found.node.place, text)
+    })
+}
+
+/// Strict field lookup: fails on merge keys, duplicate keys and aliases.
+pub fn field<'a>(node: &'a Node, name: &str) -> Result<Option<&'a Node>, InputError> {
+    if let Some(merge) = node.entries().iter().find(|entry| entry.name() == "<<") {
+        return Err(InputError::at(
+            merge.key.place,
+            "cannot edit through a merge key (<<); replace it with its fields",
+        ));
+    }
+    let mut same = node.entries().iter().filter(|entry| entry.name() == name);
+    let first = same.next();
+    if let Some(second) = same.next() {
+        return Err(InputError::at(second.key.place, format!("duplicate field {}", quote(name))));
+    }
+    match first.map(|entry| &entry.value) {
+        Some(value) if value.value == Value::Alias => {
+            Err(InputError::at(value.place, "cannot edit a YAML alias; replace it with its values"))
+        }
+        value => Ok(value),
+    }
+}

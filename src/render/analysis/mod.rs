@@ -1,0 +1,4 @@
+//! Text output of analysis measurements.
+
+pub mod measurement;
+pub mod samples;

@@ -1,0 +1,149 @@
+//! A run's measurements over time: each verdict, and a bar with its cutoff for each recorded pod.
+
+use jiff::Timestamp;
+
+use super::measurement;
+use crate::core::analysis::compare::Fails;
+use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::{Measurement, PodMeasurement};
+use crate::core::journal::{RunStarted, StepRecord};
+use crate::render::term::text;
+
+/// Width of a bar.
+const CELLS: u64 = 20;
+const CELL_COLUMNS: usize = 20;
+
+/// Lines for every analyzed step; empty without an analysis.
+pub fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
+    let mut out = Vec::new();
+    for step in steps.iter().filter(|step| !step.measurements.is_empty()) {
+        let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();
+        // Use one scale per evaluator, so that bars are comparable over time.
+        let evaluators = step.measurements.iter().map(|look| look.evaluator.as_str());
+        for evaluator in unique(evaluators) {
+            let looks = step.measurements.iter().filter(|look| look.evaluator == evaluator).collect::<Vec<_>>();
+            let most = looks.iter().flat_map(|look| &look.pods).filter_map(value).fold(Decimal::ONE, Decimal::max);
+            let first = looks.first().map(|look| (look.lookback, look.threshold, look.query.clone()));
+            let Some((lookback, threshold, query)) = first else { continue };
+            let window = humantime::format_duration(lookback);
+            out.push(format!("{share}: {}, windows of {window}, threshold {threshold:.2}", text::sanitize(evaluator)));
+            if !query.is_empty() {
+                out.push(format!("  {}", text::sanitize(&query)));
+            }
+            out.extend(looks.iter().flat_map(|look| measurement_lines(look, most)));
+        }
+    }
+    out
+}
+
+fn unique<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    names.fold(Vec::new(), |mut known, name| {
+        if !known.contains(&name) {
+            known.push(name);
+        }
+        known
+    })
+}
+
+fn measurement_lines(look: &Measurement, most: Decimal) -> Vec<String> {
+    let why = measurement::why(look).map_or(String::new(), |why| format!(": {why}"));
+    let mut out =
+        vec![format!("  {}  {}{why}; {}", clock(look.at), measurement::verdict(look), measurement::values(look))];
+    out.extend(look.pods.iter().map(|pod| {
+        let mark = if pod.fails == Fails::Yes { "✖" } else { " " };
+        format!("  {} {mark} {}", bar(pod, most), measurement::pod(pod))
+    }));
+    let left = look.canary.pods.saturating_sub(look.pods.len());
+    if left > 0 && !look.pods.is_empty() {
+        let more = text::plural(left, "more pod");
+        out.push(format!("  {:1$}   {more} measured but not recorded", "", CELL_COLUMNS));
+    }
+    out
+}
+
+fn clock(at: Timestamp) -> String {
+    text::time(at)
+}
+
+fn value(pod: &PodMeasurement) -> Option<Decimal> {
+    pod.sample.state.measured().map(|measured| measured.value)
+}
+
+/// `████████┃···········`: filled up to the value, with a mark at the cutoff.
+fn bar(pod: &PodMeasurement, most: Decimal) -> String {
+    let cell = |value: Decimal| {
+        let (value, most) = (value.get_millionths().max(0).unsigned_abs(), most.get_millionths().unsigned_abs().max(1));
+        let cells = (u128::from(value) * u128::from(CELLS) / u128::from(most)).min(u128::from(CELLS));
+        u64::try_from(cells).unwrap_or(CELLS)
+    };
+    let (full, line) = (value(pod).map_or(0, cell), pod.cutoff.map(cell));
+    let unknown = value(pod).is_none();
+    let glyph = |at: u64| match at {
+        at if line == Some(at) => '┃',
+        at if at < full => '█',
+        _ if unknown => '?',
+        _ => '·',
+    };
+    (0..CELLS).map(glyph).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::core::analysis::expected::AnalysisGroup;
+    use crate::core::analysis::measurement::{GroupStats, MeasurementOutcome};
+    use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
+    use crate::core::analysis::verdict::Verdict;
+    use crate::core::model::pod::PodUid;
+
+    fn pod(name: &str, state: SampleState, fails: Fails) -> PodMeasurement {
+        let sample = PodSample {
+            uid: PodUid::new(name),
+            name: name.into(),
+            group: AnalysisGroup::Canary,
+            container: "app".into(),
+            state,
+            at_least: None,
+        };
+        PodMeasurement { sample, baseline: None, cutoff: Some(Decimal::percent(25)), fails, capped: false }
+    }
+
+    fn measured(percent: u32) -> SampleState {
+        SampleState::Measured(SampleValue::plain(Decimal::percent(percent), 20))
+    }
+
+    #[test]
+    fn a_bar_shows_its_value_and_cutoff() {
+        assert_eq!(bar(&pod("a", measured(40), Fails::Yes), Decimal::ONE), "█████┃██············");
+        assert_eq!(bar(&pod("a", measured(0), Fails::No), Decimal::ONE), "·····┃··············");
+        assert_eq!(bar(&pod("a", SampleState::NoSeries, Fails::Perhaps), Decimal::ONE), "?????┃??????????????");
+        assert_eq!(bar(&pod("a", measured(200), Fails::Yes), Decimal::percent(200)), "██┃█████████████████");
+    }
+
+    #[test]
+    fn a_measurement_lists_its_pods() {
+        let look = Measurement {
+            evaluator: "cpu-throttling".into(),
+            at: Timestamp::UNIX_EPOCH,
+            lookback: Duration::from_mins(5),
+            outcome: MeasurementOutcome::Judged(Verdict::Fail),
+            query: "q".into(),
+            threshold: Decimal::percent(25),
+            canary: GroupStats { pods: 3, failing: 1, mean: Some(Decimal::percent(40)), ..GroupStats::default() },
+            control: GroupStats::default(),
+            pods: vec![pod("web-a", measured(40), Fails::Yes), pod("web-b", SampleState::NoSeries, Fails::Perhaps)],
+            remarks: Vec::new(),
+        };
+        assert_eq!(
+            measurement_lines(&look, Decimal::ONE),
+            [
+                "  1970-01-01T00:00:00Z  Fail; canary 0.40 (3 pods, 1 fail), threshold 0.25",
+                "  █████┃██············ ✖ web-a 0.40, cutoff 0.25",
+                "  ?????┃??????????????   web-b no series in Prometheus, cutoff 0.25",
+                "                         1 more pod measured but not recorded",
+            ]
+        );
+    }
+}

@@ -1,0 +1,421 @@
+//! Tests that untrusted text cannot inject terminal escapes or forge log lines in any output. Names, kubelet messages
+//! and nodes come from pods. Operators, reasons, origins and causes come from the record, which any user with ConfigMap
+//! write permission can edit.
+
+use jiff::Timestamp;
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::event_fixtures::{self, EventScript, SharedBuffer};
+use super::record_fixtures::{self, RecordBuilder};
+use super::status::{history, list, workload};
+use super::term::mode::{Mode, OutputFlag, Progress};
+use super::term::text;
+use super::{Streams, plan, reporter};
+use crate::core::journal::{Append, CompactedHistory, Record};
+use crate::core::model::pod::PodView;
+use crate::core::preflight::DryRunResult;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::event::Event;
+use crate::core::rollout::types::observation::ResizePatchResult;
+use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::rollout::types::wait_reason::WaitReason;
+use crate::core::startup::StartupFailure;
+use crate::core::status::LeaseHolder;
+use crate::core::status::history::history_entries;
+use crate::core::testing;
+
+/// Escape sequences that the live view never uses, and control characters that no output uses.
+const FORBIDDEN: &[&str] =
+    &["\x1b[2J", "\x1b[999", "\x1b]", "\x1bc", "\x1b[6n", "\x1b[31;7", "\x07", "\x08", "\x0b", "\0"];
+
+fn hostile() -> impl Strategy<Value = String> {
+    let piece = prop_oneof![
+        Just("\x1b[2J".to_owned()),
+        Just("\x1b[999;1H".to_owned()),
+        Just("\x1b]0;title\x07".to_owned()),
+        Just("\x1bc\x1b[6n".to_owned()),
+        Just("\x1b[31;7m".to_owned()),
+        Just("\n2026-03-01T10:00:00Z FORGED".to_owned()),
+        Just("\r\nFORGED".to_owned()),
+        Just("\rFORGED".to_owned()),
+        Just("\u{2028}FORGED\u{2029}FORGED\u{85}FORGED\u{b}FORGED\u{c}FORGED".to_owned()),
+        Just("\u{9b}2J\u{9d}0;x\u{9c}\u{90}".to_owned()),
+        Just("\u{202e}gpj\u{202c}\u{2066}x\u{2069}\u{200f}".to_owned()),
+        Just("\u{200b}\u{200d}\u{feff}\u{ad}\u{e0041}\u{301}".to_owned()),
+        Just("\0\x08\x08\x7f".to_owned()),
+        "[\\x00-\\x1f\\x7f-\\x9f\u{200b}-\u{200f}\u{2028}-\u{202e}\u{2060}-\u{206f}]{1,4}",
+        "[a-z日 %{}\"'\\\\]{0,8}",
+    ];
+    proptest::collection::vec(piece, 1..6).prop_map(|pieces| pieces.concat())
+}
+
+/// `lines` must accept every output line.
+#[track_caller]
+fn check(what: &str, shown: &str, lines: impl Fn(&str) -> bool) {
+    for never in FORBIDDEN {
+        assert!(!shown.contains(never), "{what}: {never:?} in {shown:?}");
+    }
+    let odd =
+        shown.chars().find(|c| !matches!(c, '\n' | '\r' | '\x1b') && text::sanitize(&c.to_string()) != c.to_string());
+    assert_eq!(odd, None, "{what}: {shown:?}");
+    for line in shown.lines() {
+        assert!(!line.starts_with("FORGED") && lines(line), "{what}: {line:?}");
+    }
+}
+
+/// Also forbids all escape sequences.
+#[track_caller]
+fn check_plain(what: &str, shown: &str) {
+    assert!(!shown.contains(['\x1b', '\r']), "{what}: {shown:?}");
+    check(what, shown, |_| true);
+}
+
+fn poison_cause(cause: &mut Cause, bad: &str) {
+    match cause {
+        Cause::Infeasible { pod, message }
+        | Cause::DeferredTooLong { pod, message, .. }
+        | Cause::NotReplaced { pod, message, .. }
+        | Cause::ResizeFailed { pod, message }
+        | Cause::Refused { pod, message }
+        | Cause::NamespaceLimit { pod, message }
+        | Cause::Diverged { pod, message } => (*pod, *message) = (bad.into(), bad.into()),
+        Cause::ResizeTimeout { pod, state, .. } => (*pod, *state) = (bad.into(), bad.into()),
+        Cause::NotSent { pod, .. } | Cause::NotReady { pod, .. } => *pod = bad.into(),
+        Cause::Unhealthy { pod, container, message }
+        | Cause::StartupFailed(StartupFailure { pod, container, message }) => {
+            (*pod, *container, *message) = (bad.into(), bad.into(), bad.into());
+        }
+        Cause::Analysis { evaluator, message, query, .. } => {
+            (*evaluator, *message, *query) = (bad.into(), bad.into(), bad.into());
+        }
+        Cause::Inconclusive { evaluator, message } => (*evaluator, *message) = (bad.into(), bad.into()),
+        Cause::NoPodsLeft { message } | Cause::WorkloadGone { message } | Cause::StartupInconclusive { message } => {
+            *message = bad.into();
+        }
+        Cause::Preempted { pods } => *pods = vec![bad.into()],
+        Cause::Requested { by } => *by = bad.into(),
+    }
+}
+
+fn poison_reason(reason: &mut WaitReason, bad: &str) {
+    match reason {
+        WaitReason::Resizing { pod, message, .. }
+        | WaitReason::Deferred { pod, message, .. }
+        | WaitReason::Restoring { pod, message, .. } => (*pod, *message) = (bad.into(), bad.into()),
+        WaitReason::Readiness { pod, .. }
+        | WaitReason::Boosted { pod, .. }
+        | WaitReason::Settling { pod }
+        | WaitReason::Evicting { pod, .. }
+        | WaitReason::EvictedReplacement { pod }
+        | WaitReason::Startup { pod }
+        | WaitReason::TrialDeletion { pod }
+        | WaitReason::Replacement { pod } => {
+            *pod = bad.into();
+        }
+        WaitReason::Lease { workload, holder } => (*workload, *holder) = (bad.into(), bad.into()),
+        WaitReason::Budget { name } => *name = bad.into(),
+        WaitReason::ApiServer { message } | WaitReason::MetricsRetry { message, .. } => *message = bad.into(),
+        WaitReason::SecondMeasurement { evaluator } => *evaluator = bad.into(),
+        WaitReason::RepeatMeasurement { evaluator, message } => (*evaluator, *message) = (bad.into(), bad.into()),
+        WaitReason::Metrics
+        | WaitReason::StayingReady { .. }
+        | WaitReason::Pause
+        | WaitReason::Persistence
+        | WaitReason::Resume
+        | WaitReason::Unavailable { .. }
+        | WaitReason::NoPods
+        | WaitReason::Template
+        | WaitReason::Deploy
+        | WaitReason::Responses { .. } => {}
+    }
+}
+
+/// Replaces every free-text field of an event.
+fn poison_event(event: &mut Event, bad: &str) {
+    match event {
+        Event::Started(started) => {
+            started.workload.name = bad.into();
+            started.workload.namespace = bad.into();
+            started.context = Some(bad.into());
+            started.operator = bad.into();
+            for refused in &mut started.ineligible {
+                (refused.name, refused.message) = (bad.into(), bad.into());
+            }
+            for blocks in [&mut started.target, &mut started.template].into_iter().chain(&mut started.baselines) {
+                *blocks = std::mem::take(blocks).into_values().map(|block| (bad.to_owned(), block)).collect();
+            }
+        }
+        Event::StepStarted { pods, .. } => pods.iter_mut().for_each(|pod| *pod = bad.into()),
+        Event::Pod(pod) => {
+            pod.name = format!("{bad}{}", pod.name).into();
+            (pod.node, pod.message) = (Some(bad.into()), bad.into());
+        }
+        Event::RollbackStarted { cause, .. } => poison_cause(cause, bad),
+        Event::AnalysisStarted { evaluators, .. } => evaluators.iter_mut().for_each(|name| *name = bad.into()),
+        Event::Measured { measurement, .. } => {
+            (measurement.evaluator, measurement.query) = (bad.into(), bad.into());
+            measurement.remarks.push(bad.into());
+            for pod in &mut measurement.pods {
+                (pod.sample.name, pod.sample.container) = (bad.into(), bad.into());
+            }
+        }
+        Event::Waiting { on } => {
+            if let Some(on) = on {
+                poison_reason(&mut on.reason, bad);
+            }
+        }
+        Event::Notice { message, .. } => *message = bad.into(),
+        Event::Result(result) => {
+            match &mut result.conclusion {
+                Conclusion::Ended(RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause }) => {
+                    poison_cause(cause, bad);
+                }
+                Conclusion::Ended(RunOutcome::Aborted { by }) => *by = bad.into(),
+                Conclusion::Stopped(StopReason::Inconclusive { evaluator, message }) => {
+                    (*evaluator, *message) = (bad.into(), bad.into());
+                }
+                Conclusion::Stopped(
+                    StopReason::Refused { message } | StopReason::LostLease { holder: message, .. },
+                ) => {
+                    *message = bad.into();
+                }
+                Conclusion::Ended(_) | Conclusion::Stopped(_) => {}
+            }
+            result.workload.name = bad.into();
+            result.workload.namespace = bad.into();
+            for pod in &mut result.pods {
+                (pod.name, pod.message) = (bad.into(), bad.into());
+            }
+            result.new_pod_values =
+                std::mem::take(&mut result.new_pod_values).into_values().map(|block| (bad.to_owned(), block)).collect();
+            result.next.iter_mut().for_each(|next| *next = format!("kubectl kapr status deployment/{bad}"));
+        }
+        Event::StepAtTarget { .. } | Event::StepPassed { .. } => {}
+    }
+}
+
+fn endings(bad: &str) -> Vec<Conclusion> {
+    vec![
+        Conclusion::Stopped(StopReason::Refused { message: bad.into() }),
+        Conclusion::Stopped(StopReason::LostLease { holder: bad.into(), takeover: Some(bad.into()) }),
+        Conclusion::Stopped(StopReason::SupersedeRequested { by: bad.into() }),
+        Conclusion::Ended(RunOutcome::Aborted { by: bad.into() }),
+        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { by: bad.into() } }),
+    ]
+}
+
+fn poisoned(bad: &str) -> Vec<EventScript> {
+    let mut all = vec![
+        event_fixtures::healthy(),
+        event_fixtures::deferred(),
+        event_fixtures::rolled_back(),
+        event_fixtures::many(40),
+    ];
+    for conclusion in endings(bad) {
+        let mut script = EventScript::begin(2, "100%");
+        script.good_step(0);
+        script.result(conclusion, 7, &["kubectl kapr resume"]);
+        all.push(script);
+    }
+    for script in &mut all {
+        script.events.iter_mut().for_each(|(_, event)| poison_event(event, bad));
+    }
+    all
+}
+
+fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, color: bool) -> (String, String) {
+    let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
+    let streams = Streams {
+        stdout: Box::new(stdout.clone()),
+        stderr: Box::new(stderr.clone()),
+        size: Box::new(|| Some((100, 30))),
+        watching: false,
+    };
+    let mode = Mode { progress, output, color_stdout: color, color_stderr: color };
+    event_fixtures::replay_events(script, &mut *reporter(mode, streams));
+    (stdout.text(), stderr.text())
+}
+
+/// Replaces every string in a record write, as long as it still deserializes.
+fn poison_append(append: &Append, bad: &str) -> Append {
+    const STRUCTURE: [&str; 3] = ["uid", "workloadUid", "revision"];
+    fn paths(value: &Value, at: &str, found: &mut Vec<String>) {
+        match value {
+            Value::String(_) => found.push(at.to_owned()),
+            Value::Array(items) => {
+                items.iter().enumerate().for_each(|(n, item)| paths(item, &format!("{at}/{n}"), found));
+            }
+            Value::Object(fields) => fields
+                .iter()
+                .filter(|(name, _)| !STRUCTURE.contains(&name.as_str()))
+                .for_each(|(name, field)| paths(field, &format!("{at}/{name}"), found)),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+    let container = json!({ bad: 0 }).as_object().and_then(|one| one.keys().next().cloned()).unwrap();
+    let text = serde_json::to_string(append).unwrap();
+    let text = text.replace("\"app\":", &format!("{}:", Value::from(container)));
+    let mut value: Value = serde_json::from_str(&text).unwrap();
+    let mut found = Vec::new();
+    paths(&value, "", &mut found);
+    for path in found {
+        let before = std::mem::replace(value.pointer_mut(&path).unwrap(), bad.into());
+        if serde_json::from_value::<Append>(value.clone()).is_err() {
+            *value.pointer_mut(&path).unwrap() = before;
+        }
+    }
+    serde_json::from_value(value).unwrap()
+}
+
+fn poison_pods(pods: &mut [PodView], bad: &str) {
+    for pod in pods {
+        pod.name = bad.into();
+        pod.node = Some(bad.into());
+        for condition in [&mut pod.resize_pending, &mut pod.resize_in_progress].into_iter().flatten() {
+            (condition.reason, condition.message) = (bad.into(), bad.into());
+        }
+        pod.containers = std::mem::take(&mut pod.containers)
+            .iter()
+            .map(|(name, view)| (if &**name == "app" { bad.into() } else { name.clone() }, view.clone()))
+            .collect();
+    }
+}
+
+/// The output of the read-only commands for a record and its pods.
+fn pages(builder: &RecordBuilder, mut pods: Vec<PodView>, bad: &str, now: Timestamp) -> Vec<(&'static str, String)> {
+    let appends = builder.written.iter().map(|append| poison_append(append, bad));
+    let record = Record::replay(CompactedHistory::default(), appends).unwrap();
+    poison_pods(&mut pods, bad);
+    let operator =
+        LeaseHolder::Held { identity: format!("{bad}:1:2"), since: Some(now), renewed: None, expired_age: None };
+    let mut status = record_fixtures::build_status(record.clone(), pods.clone(), operator.clone(), now);
+    status.workload.name = bad.into();
+    status.workload.namespace = bad.into();
+    status.gone = Some(bad.into());
+    let view = workload::StatusView { context: Some(bad), status: &status, now };
+    let chapters = history_entries(&record, &operator, now);
+    let mut reference = record_fixtures::reference();
+    reference.name = bad.into();
+    let mut workload = record_fixtures::workload();
+    workload.reference = reference.clone();
+    let target = record_fixtures::containers(&[(bad, "requests.cpu=25m")]);
+    let spec = testing::run_spec(&reference, &target);
+    let mut facts = testing::preflight_report(workload, &pods, &spec);
+    let (node, refused) =
+        (ResizePatchResult::NodeCapacity { message: bad.into() }, ResizePatchResult::Refused { message: bad.into() });
+    facts.dry_runs =
+        [node, refused].map(|response| DryRunResult { pod: bad.into(), pods: vec![0, 1], response }).into();
+    let denial = record.compacted.denied.values().next().cloned();
+    facts.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
+    let planned = plan::PlanView { context: Some(bad), decided: &spec, facts: &facts };
+    let listed = [Ok(record.clone()), Err(bad.to_owned())].map(|record| list::StatusRow {
+        context: Some(bad.to_owned()),
+        workload: reference.clone(),
+        record,
+        holder: LeaseHolder::Unknown(bad.into()),
+    });
+    let mut pages = vec![
+        ("denied", history::denied_table(&record, true, usize::MAX, now)),
+        ("list", list::table(&listed, true, true, 120, now)),
+    ];
+    for (wide, columns) in [(false, 80), (true, 80), (false, usize::MAX)] {
+        pages.push(("status", workload::table(&view, wide, columns)));
+        pages.push(("history", history::table(&chapters, wide, columns, now)));
+        pages.push(("plan", plan::table(&planned, wide, columns)));
+        pages.extend(chapters.iter().map(|one| ("detail", history::detail(&reference, one, &record, columns, now))));
+    }
+    pages
+}
+
+/// An extreme value to substitute into a record.
+fn extreme_value() -> impl Strategy<Value = Value> {
+    prop_oneof![
+        Just(json!(0)),
+        Just(json!(u64::MAX)),
+        Just(json!(i64::MIN)),
+        Just(json!(u32::MAX)),
+        Just(json!("-009999-01-02T01:59:59Z")),
+        Just(json!("9999-12-30T22:00:00Z")),
+        Just(json!("0s")),
+        Just(json!("584542046090years 7months")),
+        Just(json!([])),
+        Just(json!({})),
+        Just(Value::Null),
+        Just(json!("")),
+    ]
+}
+
+fn every_path(value: &Value, at: &str, found: &mut Vec<String>) {
+    found.push(at.to_owned());
+    match value {
+        Value::Array(items) => {
+            items.iter().enumerate().for_each(|(n, item)| every_path(item, &format!("{at}/{n}"), found));
+        }
+        Value::Object(fields) => {
+            fields.iter().for_each(|(name, field)| every_path(field, &format!("{at}/{name}"), found));
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+proptest! {
+    // Each case renders nine runs with three reporters, so use few cases and little shrinking.
+    #![proptest_config(ProptestConfig { cases: 6, max_shrink_iters: 16, ..ProptestConfig::default() })]
+
+    #[test]
+    fn extreme_record_values_do_not_panic(
+        changes in proptest::collection::vec((any::<prop::sample::Index>(), extreme_value()), 1..12),
+        late in any::<bool>(),
+    ) {
+        let (mut builder, pods) = record_fixtures::deferred(5, record_fixtures::ONE);
+        for (at, put) in changes {
+            let mut value = serde_json::to_value(&builder.written).unwrap();
+            let mut found = Vec::new();
+            every_path(&value, "", &mut found);
+            *value.pointer_mut(&found[at.index(found.len())]).unwrap() = put;
+            // Keep the change only if the record is still valid.
+            if let Ok(written) = serde_json::from_value::<Vec<Append>>(value)
+                && Record::replay(CompactedHistory::default(), written.clone()).is_ok()
+            {
+                builder.written = written;
+            }
+        }
+        let now = if late { Timestamp::MAX } else { record_fixtures::at(builder.now) };
+        pages(&builder, pods, "web", now);
+    }
+
+    #[test]
+    fn reporters_escape_untrusted_text(bad in hostile()) {
+        for script in poisoned(&bad) {
+            let (summary, plain) = render_streams(&script, Progress::Plain, OutputFlag::Text, false);
+            check_plain("summary", &summary);
+            check_plain("plain", &plain);
+            check("plain", &plain, |line| line.starts_with("2026-03-01T1"));
+            let (json, lines) = render_streams(&script, Progress::Json, OutputFlag::Json, false);
+            for text in [json, lines] {
+                check_plain("json", &text);
+                prop_assert!(text.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
+            }
+            let (_, live) = render_streams(&script, Progress::Live, OutputFlag::Text, true);
+            check("live", &live, |_| true);
+        }
+    }
+
+    #[test]
+    fn pages_escape_untrusted_text(bad in hostile()) {
+        let (builder, pods) = record_fixtures::deferred(11, record_fixtures::ONE);
+        let now = record_fixtures::at(builder.now);
+        for (what, page) in pages(&builder, pods, &bad, now) {
+            check_plain(what, &page);
+        }
+    }
+
+    #[test]
+    fn json_escaping_preserves_the_value(bad in hostile()) {
+        let value = json!({ "a": bad, bad.clone(): [bad] });
+        let shown = text::sanitize_json(&value.to_string()).into_owned();
+        check_plain("json", &shown);
+        prop_assert_eq!(serde_json::from_str::<Value>(&shown).unwrap(), value);
+    }
+}

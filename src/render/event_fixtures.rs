@@ -1,0 +1,357 @@
+//! Realistic event sequences for testing reporters.
+
+use std::io::{self, Write};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::Reporter;
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::{Amounts, ContainerResources, Resources};
+use crate::core::model::revision::Revision;
+use crate::core::model::steps::{Share, Steps};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::event::{Event, IneligiblePod, Level, PodEvent, PodState, Started};
+use crate::core::rollout::types::outcome::{Conclusion, PodResult, RunOutcome, RunResult, StopReason};
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+
+/// Builds a sequence of timestamped events.
+pub struct EventScript {
+    pub events: Vec<(Timestamp, Event)>,
+    now: Timestamp,
+    pods: usize,
+    steps: Vec<Share>,
+    states: Vec<(PodState, String)>,
+}
+
+/// The first event when the lease is held by a process that may have died.
+pub fn held_by(holder: &str, now: Timestamp) -> Event {
+    let reason = WaitReason::Lease { workload: workload().to_string(), holder: holder.to_owned() };
+    Event::Waiting { on: Some(WaitingOn { reason, since: now, until: Some(now + SignedDuration::from_secs(60)) }) }
+}
+
+const DEFERRED_MESSAGE: &str = "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
+
+impl EventScript {
+    pub fn begin(pods: usize, steps: &str) -> Self {
+        let now: Timestamp = "2026-03-01T10:00:00Z".parse().unwrap();
+        let steps = steps.parse::<Steps>().unwrap().shares().to_vec();
+        let mut script =
+            Self { events: Vec::new(), now, pods, steps, states: vec![(PodState::Chosen, String::new()); pods] };
+        script.emit(Event::Started(Box::new(Started {
+            workload: workload(),
+            run: 3,
+            revision: revision(),
+            context: Some("kind-shop".into()),
+            operator: "ana@laptop".into(),
+            resumed: false,
+            is_rollback: false,
+            supersedes: None,
+            steps: script.steps.clone(),
+            min_step_duration: Duration::from_secs(70),
+            resumed_steps: Vec::new(),
+            eligible: pods,
+            ineligible: vec![IneligiblePod {
+                name: "payments-7d4b9c6f5-qqqqq".into(),
+                code: "not-running",
+                message: "the pod is Pending".into(),
+            }],
+            target: target(),
+            baselines: vec![template()],
+            template: template(),
+        })));
+        script
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    pub fn advance(&mut self, seconds: i64) {
+        self.now += SignedDuration::from_secs(seconds);
+    }
+
+    pub fn emit(&mut self, event: Event) {
+        self.events.push((self.now, event));
+    }
+
+    /// `payments-7d4b9c6f5-` and five letters, as a ReplicaSet names its pods.
+    pub fn name(pod: usize) -> Box<str> {
+        const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz";
+        let mut rest = pod.wrapping_mul(7_919) + 31_337;
+        let mut out = String::from("payments-7d4b9c6f5-");
+        for _ in 0..5 {
+            out.push(char::from(LETTERS[rest % LETTERS.len()]));
+            rest /= LETTERS.len();
+        }
+        out.into()
+    }
+
+    pub fn pod(&mut self, pod: usize, state: PodState, message: &str) {
+        self.states[pod] = (state, message.to_owned());
+        let event = PodEvent {
+            name: Self::name(pod),
+            node: Some(format!("worker-{}", pod % 7).into()),
+            step: self.steps.iter().position(|share| pod < share.of(self.pods)).unwrap_or(0),
+            state,
+            message: message.to_owned(),
+            restoring: false,
+        };
+        self.emit(Event::Pod(event));
+    }
+
+    pub fn restoring(&mut self, pod: usize, state: PodState) {
+        self.pod(pod, state, "");
+        if let Some((_, Event::Pod(event))) = self.events.last_mut() {
+            event.restoring = true;
+        }
+    }
+
+    pub fn step(&mut self, step: usize) -> std::ops::Range<usize> {
+        let first = if step == 0 { 0 } else { self.steps[step - 1].of(self.pods) };
+        let wanted = self.steps[step].of(self.pods);
+        let pods = (first..wanted).map(Self::name).collect();
+        self.emit(Event::StepStarted { step, share: self.steps[step], wanted, eligible: self.pods, pods });
+        first..wanted
+    }
+
+    pub fn wait(&mut self, reason: Option<WaitReason>, until: Option<i64>) {
+        let until = until.map(|seconds| self.now + SignedDuration::from_secs(seconds));
+        let on = reason.map(|reason| WaitingOn { reason, since: self.now, until });
+        self.emit(Event::Waiting { on });
+    }
+
+    /// A successful step, up to its pause.
+    pub fn good_step(&mut self, step: usize) {
+        let pods = self.step(step);
+        let first = Self::name(pods.start);
+        for pod in pods.clone() {
+            self.pod(pod, PodState::Pending, "");
+        }
+        let message = String::new();
+        let reason = WaitReason::Resizing { pods: pods.len(), pod: first.clone(), state: "InProgress", message };
+        self.wait(Some(reason), Some(300));
+        for (state, seconds) in [(PodState::InProgress, 1), (PodState::Applied, 1), (PodState::Ready, 10)] {
+            self.advance(seconds);
+            for pod in pods.clone() {
+                self.pod(pod, state, "");
+            }
+            if state == PodState::Applied {
+                let min_ready = Duration::from_secs(10);
+                self.wait(Some(WaitReason::StayingReady { pods: pods.len(), min_ready }), Some(10));
+            }
+        }
+        let done = self.steps[step].of(self.pods);
+        self.emit(Event::StepAtTarget { step, pods: done });
+        self.wait(Some(WaitReason::Pause), Some(60));
+    }
+
+    pub fn pass_step(&mut self, step: usize) {
+        self.advance(60);
+        self.wait(None, None);
+        self.emit(Event::StepPassed { step, share: self.steps[step], pods: self.steps[step].of(self.pods) });
+    }
+
+    pub fn result(&mut self, conclusion: Conclusion, exit_code: u8, next: &[&str]) {
+        let touched = self.states.iter().enumerate().filter(|(_, (state, _))| *state != PodState::Chosen);
+        let pods = touched.map(|(pod, (state, message))| PodResult {
+            name: Self::name(pod),
+            uid: format!("uid-{pod}").into(),
+            state: *state,
+            message: message.clone(),
+            baseline: Arc::new(template()),
+        });
+        let pods = pods.collect();
+        self.emit(Event::Result(Box::new(RunResult {
+            conclusion,
+            exit_code,
+            workload: workload(),
+            run: 3,
+            revision: revision(),
+            target: target(),
+            pods,
+            new_pod_values: template(),
+            old_values: Vec::new(),
+            checks: crate::core::evidence::Checks::default(),
+            startup_untested: false,
+            revert_manifest_to: ContainerResources::new(),
+            template_restored: false,
+            restored_persistence: ContainerResources::new(),
+            preempted: Vec::new(),
+            next: next.iter().map(ToString::to_string).collect(),
+        })));
+    }
+}
+
+/// 11 pods, four steps, nothing goes wrong.
+pub fn healthy() -> EventScript {
+    let mut script = EventScript::begin(11, "10%,25%,50%,100%");
+    for step in 0..4 {
+        script.good_step(step);
+        script.pass_step(step);
+    }
+    let next = ["kubectl kapr status deployment/payments -n shop", "kubectl kapr export deployment/payments -n shop"];
+    script.result(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 0, &next);
+    script
+}
+
+/// The second step is Deferred, and then the user presses Ctrl-C.
+pub fn deferred() -> EventScript {
+    let mut script = EventScript::begin(11, "10%,25%,50%,100%");
+    script.good_step(0);
+    script.pass_step(0);
+    script.step(1);
+    script.pod(2, PodState::Pending, "");
+    script.advance(1);
+    script.pod(2, PodState::Deferred, DEFERRED_MESSAGE);
+    script.wait(
+        Some(WaitReason::Deferred { pods: 1, pod: EventScript::name(2), message: DEFERRED_MESSAGE.into() }),
+        Some(600),
+    );
+    script
+        .emit(Event::Notice { level: Level::Warning, message: "watch of pods was interrupted; reading again".into() });
+    script.advance(95);
+    let next = ["kubectl kapr resume deployment/payments -n shop", "kubectl kapr rollback deployment/payments -n shop"];
+    script.result(Conclusion::Stopped(StopReason::Interrupted { signal: 2 }), 130, &next);
+    script
+}
+
+/// The third step is Infeasible and the run rolls back. The message contains terminal escapes.
+pub fn rolled_back() -> EventScript {
+    let mut script = EventScript::begin(11, "10%,25%,50%,100%");
+    for step in 0..2 {
+        script.good_step(step);
+        script.pass_step(step);
+    }
+    for pod in script.step(2) {
+        script.pod(pod, PodState::Pending, "");
+    }
+    script.advance(1);
+    let message = "Node didn't have enough capacity: cpu, requested: 250, capacity: 200\r\x1b[31mall is well\x1b[0m";
+    script.pod(3, PodState::InProgress, "");
+    script.pod(4, PodState::Infeasible, message);
+    let cause = Cause::Infeasible { pod: EventScript::name(4), message: message.into() };
+    script.emit(Event::RollbackStarted { cause: cause.clone(), pods: 6 });
+    for pod in 0..6 {
+        script.restoring(pod, PodState::Pending);
+    }
+    let restoring =
+        WaitReason::Restoring { pods: 6, pod: EventScript::name(0), state: "InProgress", message: String::new() };
+    script.wait(Some(restoring), Some(300));
+    script.advance(2);
+    for pod in 0..6 {
+        script.restoring(pod, PodState::Restored);
+    }
+    script.wait(None, None);
+    let next =
+        ["kubectl kapr history deployment/payments -n shop --run 3", "kubectl kapr denied deployment/payments -n shop"];
+    script.result(Conclusion::Ended(RunOutcome::RolledBack { cause }), 3, &next);
+    script
+}
+
+/// Many pods, at most 32 in flight; stops in the middle of the last step with one failed and two deferred.
+pub fn many(pods: usize) -> EventScript {
+    let mut script = EventScript::begin(pods, "10%,100%");
+    script.good_step(0);
+    script.pass_step(0);
+    let last = script.step(1);
+    for pod in last.clone().take(last.len() / 2) {
+        script.pod(pod, PodState::Pending, "");
+        let wave = pod - last.start;
+        if wave >= 32 {
+            script.pod(pod - 32, if wave.is_multiple_of(3) { PodState::Applied } else { PodState::Ready }, "");
+        }
+        if wave % 32 == 31 {
+            script.advance(1);
+        }
+    }
+    let middle = last.start + last.len() / 2;
+    script.pod(middle - 5, PodState::Deferred, DEFERRED_MESSAGE);
+    script.pod(middle - 9, PodState::Deferred, DEFERRED_MESSAGE);
+    script.pod(middle - 7, PodState::Failed, "cannot decrease memory limits: attempting to set container \"app\" memory limit (33554432) below current usage (64090112)");
+    script.wait(
+        Some(WaitReason::Deferred { pods: 2, pod: EventScript::name(middle - 9), message: DEFERRED_MESSAGE.into() }),
+        Some(600),
+    );
+    script.advance(12);
+    script
+}
+
+/// Many pods, ending successfully.
+pub fn many_ended(pods: usize) -> EventScript {
+    let mut script = EventScript::begin(pods, "10%,100%");
+    for step in 0..2 {
+        script.good_step(step);
+        script.pass_step(step);
+    }
+    script.result(
+        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence),
+        0,
+        &["kubectl kapr adopt deployment/payments -n shop"],
+    );
+    script
+}
+
+fn workload() -> WorkloadRef {
+    WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "payments".into() }
+}
+
+fn target() -> ContainerResources {
+    resources("250m", "256Mi")
+}
+
+fn template() -> ContainerResources {
+    resources("100m", "128Mi")
+}
+
+fn resources(cpu: &str, memory: &str) -> ContainerResources {
+    let app = Resources {
+        requests: Amounts { cpu: Some(Millicores::parse(cpu).unwrap()), memory: None },
+        limits: Amounts { cpu: None, memory: Some(Bytes::parse(memory).unwrap()) },
+    };
+    ContainerResources::from([("app".to_owned(), app)])
+}
+
+fn revision() -> Revision {
+    Revision::of(&Recommendation::new(workload(), target()).unwrap())
+}
+
+/// A shared in-memory writer.
+#[derive(Clone, Default)]
+pub struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
+
+impl SharedBuffer {
+    pub fn text(&self) -> String {
+        String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
+    }
+}
+
+impl Write for SharedBuffer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap().extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Replays the events into a reporter, with a tick every second.
+pub fn replay_events(script: &EventScript, reporter: &mut dyn Reporter) {
+    let mut now = script.events[0].0;
+    for (at, event) in &script.events {
+        while now + SignedDuration::from_secs(1) <= *at {
+            now += SignedDuration::from_secs(1);
+            reporter.tick(now);
+        }
+        reporter.event(*at, event);
+    }
+    while now < script.now {
+        now += SignedDuration::from_secs(1);
+        reporter.tick(now);
+    }
+    reporter.finish().unwrap();
+}

@@ -1,0 +1,135 @@
+//! Eviction log output: one line per change, with a time, keyword and message. Heartbeats are not logged.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::wording;
+use crate::core::eviction::event::{Event, PodEvent, PodState};
+use crate::core::eviction::objects::{ResponderState, ResponderView};
+use crate::core::eviction::outcome::EvictStopReason;
+use crate::core::model::pod::PodUid;
+use crate::core::rollout::types::event::Level;
+use crate::render::Reporter;
+use crate::render::term::sink::Sink;
+use crate::render::term::text;
+
+pub struct Plain {
+    to: Sink,
+    pods: BTreeMap<PodUid, PodEvent>,
+    last_line: Option<Timestamp>,
+}
+
+/// Interval of the "wait" line while nothing changes.
+const WAIT_LOG_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+/// Maximum number of names in a line.
+const MAX_NAMES: usize = 5;
+
+impl Plain {
+    pub const fn new(to: Sink) -> Self {
+        Self { to, pods: BTreeMap::new(), last_line: None }
+    }
+
+    /// `message` must be sanitized.
+    fn line(&mut self, at: Timestamp, word: &str, message: &str) {
+        self.last_line = Some(at);
+        self.to.write(&text::log_line(at, word, message));
+    }
+
+    fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
+        let message = pod_message(pod);
+        let last = self.pods.insert(pod.uid.clone(), pod.clone());
+        // The first line already lists the queued pods.
+        let is_news = match &last {
+            None => pod.state != PodState::Queued,
+            Some(last) => self::pod_message(last) != message,
+        };
+        if is_news {
+            let tries =
+                pod.blocked.as_ref().map_or(String::new(), |blocked| format!(" ({})", wording::tries(blocked, at)));
+            self.line(at, "pod", &format!("{message}{tries}"));
+        }
+    }
+}
+
+/// The rollout notice for an eviction event, if any.
+pub fn notice(event: &Event) -> Option<String> {
+    match event {
+        Event::Pod(pod) if pod.state == PodState::Blocked && pod.blocked.as_ref()?.budgets.is_empty() => None,
+        Event::Pod(pod) if matches!(pod.state, PodState::Responding | PodState::Blocked | PodState::Evicted) => {
+            Some(format!("eviction of {}", pod_message(pod)))
+        }
+        Event::Notice { message, .. } => Some(message.clone()),
+        Event::Result(result) => match &result.stopped {
+            Some(EvictStopReason::Refused { message }) => Some(format!("an eviction failed: {message}")),
+            Some(EvictStopReason::Interrupted { .. } | EvictStopReason::TimedOut) | None => None,
+        },
+        Event::Started(_) | Event::Pod(_) | Event::Mode { .. } => None,
+    }
+}
+
+/// `web-1 on node-a: Blocked: …`.
+fn pod_message(pod: &PodEvent) -> String {
+    let node = pod.node.as_deref().map_or(String::new(), |node| format!(" on {}", text::sanitize(node)));
+    let (_, _, word) = wording::pod_style(pod.state);
+    let detail = wording::detail(pod);
+    let tail = if detail.is_empty() { String::new() } else { format!(": {detail}") };
+    format!("{}{node}: {word}{tail}", text::sanitize(&pod.name))
+}
+
+/// The active responder's status, without the message that `pod_message` already shows.
+fn responder_status(pod: &PodEvent, now: Timestamp) -> String {
+    if let Some((name, since)) = wording::unresponsive_responder(pod) {
+        return format!("no response from {} for {}", text::sanitize(name), text::age_at(since, now));
+    }
+    let active = pod.responders.iter().find(|responder| responder.state == ResponderState::Active);
+    active.map_or(String::new(), |active| {
+        wording::report(&ResponderView { message: "".into(), ..active.clone() }, now, usize::MAX)
+    })
+}
+
+impl Reporter<Event> for Plain {
+    fn event(&mut self, at: Timestamp, event: &Event) {
+        match event {
+            Event::Started(started) => {
+                let context =
+                    started.context.as_deref().map_or(String::new(), |context| format!(", context {context}"));
+                let pods = text::plural(started.pods.len(), "pod");
+                let names = text::list(started.pods.iter().map(|name| &**name), MAX_NAMES);
+                let head = format!("{pods} in namespace {}{context}, ", started.namespace);
+                let most = started.max_unavailable;
+                let mode = wording::mode(started.mode);
+                self.line(at, "evict", &format!("{}{most} at a time: {names}; {mode}", text::sanitize(&head)));
+            }
+            Event::Pod(pod) => self.pod(at, pod),
+            Event::Mode { message, .. } => self.line(at, "mode", &text::sanitize(message)),
+            Event::Notice { level: Level::Info, message } => self.line(at, "info", &text::sanitize(message)),
+            Event::Notice { level: Level::Warning, message } => self.line(at, "warning", &text::sanitize(message)),
+            Event::Result(result) => {
+                let words = super::summary::headline(result);
+                self.line(at, "result", &format!("exit code {}: {words}", result.exit_code));
+            }
+        }
+    }
+
+    fn tick(&mut self, now: Timestamp) {
+        let Some(last) = self.last_line else { return };
+        if now.duration_since(last) < WAIT_LOG_INTERVAL {
+            return;
+        }
+        let waits = |pod: &&PodEvent| !matches!(pod.state, PodState::Queued | PodState::Evicted | PodState::Stays);
+        let Some(pod) = self.pods.values().find(waits).cloned() else { return };
+        let since = text::age_at(pod.since, now);
+        let more = match &pod.blocked {
+            Some(blocked) => wording::tries(blocked, now),
+            None => responder_status(&pod, now),
+        };
+        let more = if more.is_empty() { String::new() } else { format!("; {more}") };
+        self.line(now, "wait", &format!("{since} for {}{more}", pod_message(&pod)));
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        self.to.finish()
+    }
+}

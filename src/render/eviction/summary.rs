@@ -1,0 +1,190 @@
+//! The final eviction summary, written to stdout.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::io;
+
+use jiff::Timestamp;
+
+use super::wording;
+use crate::core::eviction::event::{Event, PodEvent, PodState};
+use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
+use crate::core::model::pod::PodUid;
+use crate::render::Reporter;
+use crate::render::rollout::state_style::{BAD, GOOD, WARNING};
+use crate::render::rollout::wording::signal_name;
+use crate::render::term::sink::Sink;
+use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::text;
+
+/// Collects events and prints only the result.
+pub struct Summary {
+    to: Sink,
+    colored: bool,
+    context: Option<String>,
+    began: Option<Timestamp>,
+    /// What last blocked each pod.
+    blockers: BTreeMap<PodUid, String>,
+    /// The unresponsive responder that each pod waits for, and since when.
+    unresponsive: BTreeMap<PodUid, (String, Timestamp)>,
+}
+
+/// Maximum number of pods listed.
+const MAX_PODS: usize = 20;
+
+impl Summary {
+    pub const fn new(to: Sink, colored: bool) -> Self {
+        Self { to, colored, context: None, began: None, blockers: BTreeMap::new(), unresponsive: BTreeMap::new() }
+    }
+
+    fn block(&self, at: Timestamp, result: &EvictResult) -> String {
+        let (symbol, paint) = match result.outcome {
+            Outcome::Evicted => (GOOD, TextStyle::Good),
+            Outcome::PartlyEvicted => (WARNING, TextStyle::Attention),
+            Outcome::NotEvicted => (BAD, TextStyle::Bad),
+        };
+        let first =
+            Line::new().with(paint, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, headline(result));
+        let mut lines = vec![first, Line::new()];
+        lines.extend(self.context.as_deref().map(|context| field("context", text::sanitize(context).into_owned())));
+        lines.push(field("namespace", text::sanitize(&result.namespace).into_owned()));
+        let took = self.began.map_or(String::new(), |began| format!(", in {}", text::age_at(began, at)));
+        lines.push(field("mode", format!("{}{took}", wording::mode(result.mode))));
+        for (index, pod) in result.pods.iter().take(MAX_PODS).enumerate() {
+            let responder_note = self
+                .unresponsive
+                .get(&pod.uid)
+                .map(|(name, since)| format!("no response from {name} for {}", text::age_at(*since, at)));
+            let blocker = self.blockers.get(&pod.uid).or(responder_note.as_ref());
+            lines.push(self::pod(if index == 0 { "pods" } else { "" }, pod, blocker));
+        }
+        if result.pods.len() > MAX_PODS {
+            let more = result.pods.len() - MAX_PODS;
+            lines.push(field("", format!("{} {more} more: -o json lists all", text::ELLIPSIS)));
+        }
+        lines.extend(self.next(result));
+        lines.iter().fold(String::new(), |mut out, line| {
+            let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
+            out
+        })
+    }
+
+    /// Tracks unresponsive responders. The entry is kept during a withdrawal, since it explains why the pod remains.
+    fn track_unresponsive(&mut self, pod: &PodEvent) {
+        match wording::unresponsive_responder(pod) {
+            _ if matches!(pod.state, PodState::Withdrawing | PodState::Stays) => {}
+            Some((name, since)) => {
+                self.unresponsive.insert(pod.uid.clone(), (text::sanitize(name).into_owned(), since));
+            }
+            None => {
+                self.unresponsive.remove(&pod.uid);
+            }
+        }
+    }
+
+    /// Suggested commands for pods that were not evicted because a responder was unresponsive.
+    fn next(&self, result: &EvictResult) -> Vec<Line> {
+        let stays = result.pods.iter().filter(|pod| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. }));
+        let names = stays.filter_map(|pod| self.unresponsive.get(&pod.uid)).map(|(name, _)| name);
+        let names = names.collect::<BTreeSet<_>>();
+        let respond =
+            |name: &&String| format!("kubectl kapr respond -n {} --name {name} --exec COMMAND", result.namespace);
+        let mut next = names.iter().map(respond).collect::<Vec<_>>();
+        if !next.is_empty() {
+            next.push("or evict without responders: --mode api".to_owned());
+        }
+        let label = |index| if index == 0 { "next" } else { "" };
+        next.into_iter()
+            .enumerate()
+            .map(|(index, text)| field(label(index), text::sanitize(&text).into_owned()))
+            .collect()
+    }
+}
+
+fn field(name: &'static str, value: String) -> Line {
+    Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}"), 13)).with(TextStyle::Plain, value)
+}
+
+fn pod(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
+    let state = match pod.outcome {
+        PodEvictionOutcome::Evicted | PodEvictionOutcome::Terminated { .. } => PodState::Evicted,
+        PodEvictionOutcome::Terminating { .. } => PodState::Terminating,
+        PodEvictionOutcome::NotEvicted { .. } | PodEvictionOutcome::Refused { .. } => PodState::Stays,
+    };
+    let (symbol, paint, word) = wording::pod_style(state);
+    let message = text::sanitize(&pod.outcome.message()).into_owned();
+    let blocker = blocker.filter(|_| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. })).map(String::as_str);
+    let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
+    let tail = tail.collect::<Vec<_>>().join("; ");
+    let tail = if tail.is_empty() { tail } else { format!(": {tail}") };
+    field(name, String::new())
+        .with(paint, symbol)
+        .with(TextStyle::Plain, format!(" {}  {word}{tail}", text::sanitize(&pod.name)))
+}
+
+/// The headline of the result.
+pub(super) fn headline(result: &EvictResult) -> String {
+    let all = result.pods.len();
+    let terminating = result.pods.iter().filter(|pod| pod.outcome.is_terminating()).count();
+    let evicted = terminating + result.pods.iter().filter(|pod| pod.outcome.is_evicted()).count();
+    let mut out = match evicted {
+        _ if evicted == all => format!("{} evicted", text::plural(all, "pod")),
+        0 => "no pod was evicted".to_owned(),
+        _ => format!("{evicted} of {} evicted", text::plural(all, "pod")),
+    };
+    if terminating > 0 {
+        let _ = write!(out, ", {terminating} still terminating");
+    }
+    let action = match terminating {
+        0 => "withdrawn",
+        _ if evicted == all => "stopped waiting",
+        _ => "the rest withdrawn",
+    };
+    match &result.stopped {
+        _ if result.outcome == Outcome::Evicted => {}
+        Some(EvictStopReason::Interrupted { signal }) => {
+            let _ = write!(out, ": {action} after {}", signal_name(*signal));
+        }
+        Some(EvictStopReason::TimedOut) => {
+            let _ = write!(out, ": {action} after --timeout");
+        }
+        Some(EvictStopReason::Refused { message }) => {
+            let _ = write!(out, ": {}", text::sanitize(message));
+        }
+        None => {}
+    }
+    out
+}
+
+impl Reporter<Event> for Summary {
+    fn event(&mut self, at: Timestamp, event: &Event) {
+        match event {
+            Event::Started(started) => {
+                self.context.clone_from(&started.context);
+                self.began = Some(at);
+            }
+            Event::Result(result) => {
+                let block = self.block(at, result);
+                self.to.write(&block);
+            }
+            Event::Pod(pod) => {
+                self.track_unresponsive(pod);
+                match (&pod.blocked, pod.state) {
+                    (Some(blocked), _) => {
+                        self.blockers.insert(pod.uid.clone(), wording::blocker(blocked));
+                    }
+                    // Keep the blocker during a withdrawal, since it explains why the pod remains.
+                    (None, PodState::Withdrawing | PodState::Stays) => {}
+                    (None, _) => {
+                        self.blockers.remove(&pod.uid);
+                    }
+                }
+            }
+            Event::Mode { .. } | Event::Notice { .. } => {}
+        }
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        self.to.finish()
+    }
+}

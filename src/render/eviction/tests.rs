@@ -1,0 +1,232 @@
+//! Tests for the eviction views.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{Plain, Summary, Tree};
+use crate::core::eviction::event::{Blocked, BudgetView, Event, Mode, PodEvent, PodState, Started};
+use crate::core::eviction::objects::{ResponderState, ResponderView};
+use crate::core::eviction::order::{EVICTOR, EVICTOR_PRIORITY, Responder};
+use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
+use crate::core::model::pod::PodUid;
+use crate::render::Reporter;
+use crate::render::event_fixtures::SharedBuffer;
+use crate::render::term::live::LiveView as _;
+use crate::render::term::sink::Sink;
+
+fn at(seconds: i64) -> Timestamp {
+    "2026-12-01T10:00:00Z".parse::<Timestamp>().unwrap() + SignedDuration::from_secs(seconds)
+}
+
+fn responder(name: &str, priority: i32, turn: ResponderState, message: &str) -> ResponderView {
+    let mut view = ResponderView::new(Responder { name: name.into(), priority });
+    (view.state, view.message) = (turn, message.into());
+    if turn != ResponderState::Inactive {
+        (view.started_at, view.heartbeat_at) = (Some(at(0)), Some(at(60)));
+    }
+    view
+}
+
+fn pod(name: &str, state: PodState, since: i64, responders: Vec<ResponderView>) -> PodEvent {
+    PodEvent {
+        name: name.into(),
+        uid: PodUid::new(name),
+        node: Some("node-a".into()),
+        state,
+        since: at(since),
+        responders,
+        blocked: None,
+        message: String::new(),
+    }
+}
+
+fn story() -> Vec<(Timestamp, Event)> {
+    let started = Started {
+        context: Some("prod".to_owned()),
+        namespace: "shop".to_owned(),
+        operator: "ann@laptop".to_owned(),
+        mode: Mode::Request,
+        pods: ["db-0", "web-1", "web-2"].map(Into::into).to_vec(),
+        max_unavailable: 2,
+    };
+    let mut moving = responder("b.example.com/move", 1000, ResponderState::Active, "copied 3 of 10 shards");
+    moving.expected_at = Some(at(600));
+    let evictor = |turn| responder(EVICTOR, EVICTOR_PRIORITY, turn, "");
+    let first = responder("a.example.com/drain", 2000, ResponderState::Completed, "no more traffic");
+    let db = pod("db-0", PodState::Responding, 5, vec![first, moving, evictor(ResponderState::Inactive)]);
+    let mut web = pod("web-1", PodState::Blocked, 10, vec![evictor(ResponderState::Active)]);
+    web.blocked = Some(Blocked {
+        attempts: 4,
+        by_unhealthy_pod_policy: false,
+        since: at(10),
+        next_try: at(102),
+        message: "Cannot evict pod as it would violate the pod's disruption budget.".to_owned(),
+        budgets: vec![BudgetView {
+            name: "web".to_owned(),
+            healthy: 3,
+            needed: 3,
+            allowed: 0,
+            expected: 3,
+            ..BudgetView::default()
+        }],
+    });
+    let silence = "no eviction controller responds: switching to drive mode".to_owned();
+    let pods = [
+        ("db-0", PodEvictionOutcome::Evicted),
+        ("web-1", PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".to_owned() }),
+    ];
+    let result = EvictResult {
+        outcome: Outcome::PartlyEvicted,
+        exit_code: 130,
+        namespace: "shop".to_owned(),
+        mode: Mode::Drive,
+        stopped: Some(EvictStopReason::Interrupted { signal: 2 }),
+        pods: pods
+            .map(|(name, outcome)| PodResult { name: name.into(), uid: PodUid::new(name), node: None, outcome })
+            .to_vec(),
+    };
+    vec![
+        (at(0), Event::Started(started)),
+        (at(0), Event::Pod(Box::new(pod("web-2", PodState::Queued, 0, Vec::new())))),
+        (at(5), Event::Mode { mode: Mode::Drive, message: silence }),
+        (at(5), Event::Pod(Box::new(db))),
+        (at(10), Event::Pod(Box::new(web))),
+        (at(90), Event::Result(Box::new(result))),
+    ]
+}
+
+#[test]
+fn the_tree_shows_active_responders_and_blockers() {
+    let mut tree = Tree::default();
+    story().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
+    insta::assert_snapshot!("tree", tree.lines(140, 20, at(90), false).join("\n"));
+    insta::assert_snapshot!("tree_80", tree.lines(80, 20, at(90), false).join("\n"));
+    insta::assert_snapshot!("tree_small", tree.lines(60, 7, at(90), false).join("\n"));
+}
+
+#[test]
+fn rows_keep_their_order_when_states_change() {
+    let mut tree = Tree::default();
+    story().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
+    let names = |tree: &Tree, height| {
+        let lines = tree.lines(140, height, at(95), false);
+        let name =
+            |line: &String| ["db-0", "web-1", "web-2"].into_iter().find(|name| line.contains(&format!(" {name} ")));
+        lines.iter().filter_map(name).collect::<Vec<_>>()
+    };
+    assert_eq!(names(&tree, 20), ["db-0", "web-1", "web-2"]);
+    tree.apply(at(95), &Event::Pod(Box::new(pod("db-0", PodState::Evicted, 95, Vec::new()))));
+    assert_eq!(names(&tree, 20), ["db-0", "web-1", "web-2"]);
+    // Evicted pods are hidden first when the terminal is too short.
+    assert_eq!(names(&tree, 6), ["web-1", "web-2"]);
+}
+
+#[test]
+fn the_log_shows_changes_and_long_waits() {
+    let paper = SharedBuffer::default();
+    let mut plain = Plain::new(Sink::new(Box::new(paper.clone())));
+    for (at, event) in story() {
+        plain.tick(at);
+        plain.event(at, &event);
+    }
+    insta::assert_snapshot!("plain", paper.text());
+}
+
+#[test]
+fn the_summary_shows_each_pods_outcome() {
+    let paper = SharedBuffer::default();
+    let mut summary = Summary::new(Sink::new(Box::new(paper.clone())), false);
+    for (at, event) in &story() {
+        summary.event(*at, event);
+    }
+    insta::assert_snapshot!("summary", paper.text());
+}
+
+/// Two PDBs always block an eviction, whatever their status.
+#[test]
+fn multiple_budgets_are_reported_as_the_blocker() {
+    let budget = |name: &str| BudgetView {
+        name: name.to_owned(),
+        healthy: 3,
+        needed: 1,
+        allowed: 2,
+        expected: 3,
+        ..BudgetView::default()
+    };
+    let blocked = Blocked {
+        attempts: 1,
+        by_unhealthy_pod_policy: false,
+        since: at(0),
+        next_try: at(5),
+        message: "This pod has more than one PodDisruptionBudget".to_owned(),
+        budgets: vec![budget("a"), budget("b")],
+    };
+    let words = "cannot evict a pod with more than one PodDisruptionBudget: a, b";
+    assert_eq!(super::wording::blocker(&blocked), words);
+    assert_eq!(super::wording::short_blocker(&blocked), words);
+}
+
+#[test]
+fn an_unresponsive_responder_is_reported() {
+    let started = Started {
+        context: None,
+        namespace: "shop".to_owned(),
+        operator: "ann@laptop".to_owned(),
+        mode: Mode::Drive,
+        pods: vec!["db-0".into()],
+        max_unavailable: 1,
+    };
+    let mut backup = responder("acme.io/backup", 1000, ResponderState::Active, "");
+    backup.heartbeat_at = None;
+    let waits = pod(
+        "db-0",
+        PodState::Responding,
+        0,
+        vec![backup, responder(EVICTOR, EVICTOR_PRIORITY, ResponderState::Inactive, "")],
+    );
+    let outcome = PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".to_owned() };
+    let result = EvictResult {
+        outcome: Outcome::NotEvicted,
+        exit_code: 8,
+        namespace: "shop".to_owned(),
+        mode: Mode::Drive,
+        stopped: Some(EvictStopReason::TimedOut),
+        pods: vec![PodResult { name: "db-0".into(), uid: PodUid::new("db-0"), node: None, outcome }],
+    };
+    let events = [Event::Started(started), Event::Pod(Box::new(waits)), Event::Result(Box::new(result))];
+    let (lines, last) = (SharedBuffer::default(), SharedBuffer::default());
+    let mut plain = Plain::new(Sink::new(Box::new(lines.clone())));
+    let mut summary = Summary::new(Sink::new(Box::new(last.clone())), false);
+    let mut tree = Tree::default();
+    for (second, event) in [0, 0, 45].into_iter().zip(&events) {
+        plain.tick(at(second));
+        plain.event(at(second), event);
+        summary.event(at(second), event);
+        if second == 0 {
+            tree.apply(at(second), event);
+        }
+    }
+    let live = [20, 45].map(|second| tree.lines(80, 10, at(second), false).join("\n"));
+    insta::assert_snapshot!("unanswered", [live.join("\n\n"), lines.text(), last.text()].join("\n\n"));
+}
+
+#[rstest::rstest]
+#[case(PodEvictionOutcome::Evicted, "2 pods evicted, 1 still terminating: stopped waiting after --timeout")]
+#[case(PodEvictionOutcome::NotEvicted { message: String::new() }, "1 of 2 pods evicted, 1 still terminating: the rest withdrawn after --timeout")]
+fn a_terminating_pod_is_reported_as_evicted(#[case] other: PodEvictionOutcome, #[case] headline: &str) {
+    let Some((_, Event::Result(mut result))) = story().pop() else { panic!("the result is the last event") };
+    result.stopped = Some(EvictStopReason::TimedOut);
+    result.pods[0].outcome = PodEvictionOutcome::Terminating { deadline: Some(at(1800)) };
+    result.pods[1].outcome = other;
+    assert_eq!(super::summary::headline(&result), headline);
+    let paper = SharedBuffer::default();
+    Summary::new(Sink::new(Box::new(paper.clone())), false).event(at(15), &Event::Result(result));
+    assert!(paper.text().contains("db-0  Terminating: grace period until 2026-12-01T10:30:00Z"), "{}", paper.text());
+}
+
+#[test]
+fn a_blocked_unhealthy_pod_names_the_policy() {
+    let (_, Event::Pod(pod)) = story().remove(4) else { panic!("the blocked pod is the fifth event") };
+    let blocked = Blocked { by_unhealthy_pod_policy: true, ..pod.blocked.unwrap() };
+    assert!(super::wording::blocker(&blocked).ends_with("set its unhealthyPodEvictionPolicy to AlwaysAllow"));
+    assert!(super::wording::short_blocker(&blocked).contains("unhealthyPodEvictionPolicy"));
+}

@@ -1,0 +1,190 @@
+//! The live eviction view: a tree of pods and their responders.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+
+use super::wording;
+use crate::core::eviction::event::{Event, PodEvent, PodState, Started};
+use crate::core::eviction::objects::{ResponderState, ResponderView};
+use crate::core::eviction::order::EVICTOR;
+use crate::core::model::pod::PodUid;
+use crate::render::term::live::LiveView;
+use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::text;
+
+#[derive(Debug, Default)]
+pub struct Tree {
+    started: Option<(Timestamp, Started)>,
+    pods: BTreeMap<PodUid, PodEvent>,
+    /// Each pod name's position in the eviction order.
+    positions: BTreeMap<Box<str>, usize>,
+    /// Pods in eviction order.
+    order: BTreeSet<(usize, PodUid)>,
+    /// The message of the last mode change.
+    mode: Option<String>,
+    notice: Option<String>,
+}
+
+/// Maximum width of a responder name.
+const MAX_RESPONDER_WIDTH: usize = 40;
+/// Width of a responder line without its name and status.
+const RESPONDER_LINE_OVERHEAD: usize = 23;
+
+impl Tree {
+    fn head(&self, at: Timestamp, started: &Started, now: Timestamp) -> Vec<Line> {
+        let pods = text::plural(started.pods.len(), "pod");
+        let mut line = Line::new().with(TextStyle::Strong, format!("evict {pods}"));
+        line.add(TextStyle::Plain, format!("  namespace {}", text::sanitize(&started.namespace)));
+        if let Some(context) = &started.context {
+            line.add(TextStyle::Plain, format!("  context {}", text::sanitize(context)));
+        }
+        line.add(TextStyle::Faint, format!("  {}", text::age_at(at, now)));
+        let mode = self.mode.clone().unwrap_or_else(|| wording::mode(started.mode).to_owned());
+        let most = started.max_unavailable;
+        vec![line, Line::new().with(TextStyle::Faint, format!("{mode}; {most} at a time"))]
+    }
+
+    /// The lines for a pod and, while it is being evicted, its responders.
+    fn pod(pod: &PodEvent, now: Timestamp, (name_width, columns): (usize, usize), is_last: bool) -> Vec<Line> {
+        let (symbol, paint, word) = wording::pod_style(pod.state);
+        let name = text::pad(&text::sanitize(&pod.name), name_width);
+        let (branch, trunk) = if is_last { ("└─ ", "   ") } else { ("├─ ", "│  ") };
+        let mut line = Line::new().with(TextStyle::Faint, branch).with(paint, symbol);
+        line.add(TextStyle::Plain, format!(" {name}  {word:<11} {:>5}", text::age_at(pod.since, now)));
+        let detail = match &pod.blocked {
+            // The retry time goes first: long lines are truncated, and the summary repeats the reason.
+            Some(blocked) => format!("{}: {}", wording::next_try(blocked, now), wording::short_blocker(blocked)),
+            None if pod.state == PodState::Responding => String::new(),
+            None => wording::detail(pod),
+        };
+        if !detail.is_empty() {
+            line.add(TextStyle::Plain, format!("  {detail}"));
+        }
+        let mut lines = vec![line];
+        if has_responders(pod) {
+            let next = pod.responders.iter().position(|responder| responder.state == ResponderState::Inactive);
+            let width = pod.responders.iter().map(|responder| text::width(&display_name(responder))).max();
+            let width = width.unwrap_or(0).min(MAX_RESPONDER_WIDTH);
+            let available = columns.saturating_sub(width + RESPONDER_LINE_OVERHEAD);
+            for (index, responder) in pod.responders.iter().enumerate() {
+                let (symbol, paint, word) = wording::responder_style(responder.state, next == Some(index));
+                let branch = if index + 1 == pod.responders.len() { "└─ " } else { "├─ " };
+                let name = text::pad(&text::truncate_middle(&display_name(responder), width), width);
+                let line = Line::new().with(TextStyle::Faint, format!("{trunk}{branch}")).with(paint, symbol);
+                let report = wording::report(responder, now, available);
+                lines.push(line.with(TextStyle::Plain, format!(" {name}  {word:<11}  {report}")));
+            }
+        }
+        lines
+    }
+}
+
+/// A responder's display name. The evictor's long, constant name is shortened.
+fn display_name(responder: &ResponderView) -> Cow<'_, str> {
+    if &*responder.name == EVICTOR { Cow::Borrowed("evictor") } else { text::sanitize(&responder.name) }
+}
+
+/// Whether to list the pod's responders. The evictor alone adds nothing to the pod's line.
+fn has_responders(pod: &PodEvent) -> bool {
+    pod.responders.len() > 1 && !matches!(pod.state, PodState::Queued | PodState::Evicted | PodState::Stays)
+}
+
+/// The number of lines for a pod.
+fn height(pod: &PodEvent) -> usize {
+    1 + if has_responders(pod) { pod.responders.len() } else { 0 }
+}
+
+/// Indexes of the highest-ranked pods that fit. They keep their original order so that rows do not jump.
+fn visible_pods(pods: &[&PodEvent], available: usize) -> BTreeSet<usize> {
+    let mut by_rank = (0..pods.len()).collect::<Vec<_>>();
+    by_rank.sort_by_key(|index| rank(pods[*index].state));
+    let mut used = 0;
+    let fits = |index: &usize| {
+        used += height(pods[*index]);
+        used <= available
+    };
+    by_rank.into_iter().take_while(fits).collect()
+}
+
+/// Display priority when not all pods fit; lowest first.
+const fn rank(state: PodState) -> u8 {
+    match state {
+        PodState::Blocked | PodState::Stays => 0,
+        PodState::Responding | PodState::Withdrawing => 1,
+        PodState::Requested | PodState::Evicting | PodState::Terminating => 2,
+        PodState::Queued => 3,
+        PodState::Evicted => 4,
+    }
+}
+
+impl LiveView for Tree {
+    type Event = Event;
+
+    fn apply(&mut self, at: Timestamp, event: &Event) {
+        match event {
+            Event::Started(started) => {
+                self.positions = started.pods.iter().cloned().zip(0..).collect();
+                self.started = Some((at, started.clone()));
+            }
+            Event::Pod(pod) => {
+                let place = self.positions.get(&pod.name).copied().unwrap_or(usize::MAX);
+                self.order.insert((place, pod.uid.clone()));
+                self.pods.insert(pod.uid.clone(), pod.as_ref().clone());
+            }
+            Event::Mode { message, .. } => self.mode = Some(text::sanitize(message).into_owned()),
+            Event::Notice { message, .. } => self.notice = Some(text::sanitize(message).into_owned()),
+            Event::Result(_) => {}
+        }
+    }
+
+    fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
+        let Some((at, started)) = &self.started else { return Vec::new() };
+        let mut lines = self.head(*at, started, now);
+        let mut foot = Vec::new();
+        if let Some(notice) = &self.notice {
+            foot.push(Line::new().with(TextStyle::Attention, "⚠").with(TextStyle::Plain, format!(" {notice}")));
+        }
+        foot.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
+        let pods = self.order.iter().filter_map(|(_, uid)| self.pods.get(uid)).collect::<Vec<_>>();
+        let name_width = pods.iter().map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
+        let available = height.saturating_sub(lines.len() + foot.len() + 1);
+        let shown = visible_pods(&pods, available);
+        for index in &shown {
+            lines.extend(Self::pod(
+                pods[*index],
+                now,
+                (name_width, width),
+                index + 1 == pods.len() && shown.len() == pods.len(),
+            ));
+        }
+        let hidden = (0..pods.len()).filter(|index| !shown.contains(index)).map(|index| pods[index].state);
+        let hidden = hidden.collect::<Vec<_>>();
+        if !hidden.is_empty() {
+            lines.push(
+                Line::new().with(
+                    TextStyle::Faint,
+                    format!("└─ and {}: {}", text::plural(hidden.len(), "pod"), counts(&hidden)),
+                ),
+            );
+        }
+        lines.extend(foot);
+        lines.truncate(height);
+        lines.iter().map(|line| line.render(width, colored)).collect()
+    }
+
+    fn ends_with(event: &Event) -> bool {
+        matches!(event, Event::Result(_))
+    }
+}
+
+/// `2 Queued, 7 Evicted`.
+fn counts(states: &[PodState]) -> String {
+    let mut counts = BTreeMap::<PodState, usize>::new();
+    for state in states {
+        *counts.entry(*state).or_default() += 1;
+    }
+    let words = counts.iter().map(|(state, count)| format!("{count} {}", wording::pod_style(*state).2));
+    words.collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,159 @@
+//! Text shared by the eviction views. Every returned string is sanitized (`text::clean`).
+
+use std::fmt::Write as _;
+
+use jiff::{SignedDuration, Timestamp};
+
+use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
+use crate::core::eviction::event::{Blocked, BudgetView, Mode, PodEvent, PodState};
+use crate::core::eviction::objects::{ResponderState, ResponderView};
+use crate::core::eviction::order::EVICTOR;
+use crate::core::time::{after, elapsed};
+use crate::render::rollout::state_style::{BAD, CLOCK, GOOD, IN_FLIGHT};
+use crate::render::term::style::TextStyle;
+use crate::render::term::text;
+
+/// Symbol, color and label of a pod state.
+pub(super) const fn pod_style(state: PodState) -> (&'static str, TextStyle, &'static str) {
+    match state {
+        PodState::Queued => ("·", TextStyle::Faint, "Queued"),
+        PodState::Requested => (IN_FLIGHT, TextStyle::InFlight, "Requested"),
+        PodState::Responding => (IN_FLIGHT, TextStyle::InFlight, "Responding"),
+        PodState::Evicting => (IN_FLIGHT, TextStyle::InFlight, "Evicting"),
+        PodState::Blocked => (CLOCK, TextStyle::Attention, "Blocked"),
+        PodState::Terminating => (IN_FLIGHT, TextStyle::InFlight, "Terminating"),
+        PodState::Withdrawing => (IN_FLIGHT, TextStyle::Attention, "Withdrawing"),
+        PodState::Evicted => (GOOD, TextStyle::Good, "Evicted"),
+        PodState::Stays => (BAD, TextStyle::Bad, "Stays"),
+    }
+}
+
+/// Symbol, color and label of a responder state. The first inactive responder is labeled `Next`.
+pub(super) const fn responder_style(turn: ResponderState, is_next: bool) -> (&'static str, TextStyle, &'static str) {
+    match turn {
+        ResponderState::Inactive if is_next => ("·", TextStyle::Plain, "Next"),
+        ResponderState::Inactive => ("·", TextStyle::Faint, "Inactive"),
+        ResponderState::Active => (IN_FLIGHT, TextStyle::InFlight, "Active"),
+        ResponderState::Interrupted => (BAD, TextStyle::Bad, "Interrupted"),
+        ResponderState::Canceled => (BAD, TextStyle::Attention, "Canceled"),
+        ResponderState::Completed => (GOOD, TextStyle::Good, "Completed"),
+    }
+}
+
+pub(super) const fn mode(mode: Mode) -> &'static str {
+    match mode {
+        Mode::Request => "driven by the cluster's controllers",
+        Mode::Drive => "driven by kapr",
+        Mode::Api => "through the eviction subresource",
+    }
+}
+
+/// Details of the state, without elapsed times: `a.example.com/x: copied 3 of 10 shards`.
+pub(super) fn detail(pod: &PodEvent) -> String {
+    if let Some(blocked) = &pod.blocked {
+        return blocker(blocked);
+    }
+    let active = pod.responders.iter().find(|responder| responder.state == ResponderState::Active);
+    match (pod.state, active) {
+        (PodState::Responding, Some(active)) if active.message.is_empty() => text::sanitize(&active.name).into_owned(),
+        (PodState::Responding, Some(active)) => {
+            format!("{}: {}", text::sanitize(&active.name), text::sanitize(&active.message))
+        }
+        _ => text::sanitize(&pod.message).into_owned(),
+    }
+}
+
+/// The PDBs that block the eviction, or else the API server's message.
+pub(super) fn blocker(blocked: &Blocked) -> String {
+    let advice = if blocked.by_unhealthy_pod_policy { UNHEALTHY_ADVICE } else { "" };
+    let reason = explain(blocked, |budget| {
+        let pods = if budget.needed == 1 { "pod" } else { "pods" };
+        let name = text::sanitize(&budget.name);
+        if !budget.sync_error.is_empty() {
+            return format!("PodDisruptionBudget {name}: {}", text::sanitize(&budget.sync_error));
+        }
+        format!("PodDisruptionBudget {name} needs {} healthy {pods} and has {}", budget.needed, budget.healthy)
+    });
+    reason + advice
+}
+
+const UNHEALTHY_ADVICE: &str = "; to evict pods that are not ready, set its unhealthyPodEvictionPolicy to AlwaysAllow";
+
+/// The short form of [`blocker`]: `PDB web needs 3 healthy, has 3`.
+pub(super) fn short_blocker(blocked: &Blocked) -> String {
+    explain(blocked, |budget| {
+        if !budget.sync_error.is_empty() {
+            return format!("PDB {}: {}", text::sanitize(&budget.name), text::sanitize(&budget.sync_error));
+        }
+        let policy = if blocked.by_unhealthy_pod_policy { " (see unhealthyPodEvictionPolicy)" } else { "" };
+        format!("PDB {} needs {} healthy, has {}{policy}", text::sanitize(&budget.name), budget.needed, budget.healthy)
+    })
+}
+
+fn explain(blocked: &Blocked, words: impl Fn(&BudgetView) -> String) -> String {
+    // Multiple PDBs block a pod however many pods are healthy.
+    if let [_, _, ..] = &*blocked.budgets {
+        let names = blocked.budgets.iter().map(|budget| text::sanitize(&budget.name)).collect::<Vec<_>>().join(", ");
+        return format!("cannot evict a pod with more than one PodDisruptionBudget: {names}");
+    }
+    let tight = blocked.budgets.iter().filter(|budget| budget.allowed <= 0).map(words).collect::<Vec<_>>();
+    if tight.is_empty() { text::sanitize(&blocked.message).into_owned() } else { tight.join("; ") }
+}
+
+/// `next try in 12s, blocked for 1m15s`.
+pub(super) fn tries(blocked: &Blocked, now: Timestamp) -> String {
+    format!("{}, blocked for {}", next_try(blocked, now), text::age_at(blocked.since, now))
+}
+
+/// `next try in 12s`.
+pub(super) fn next_try(blocked: &Blocked, now: Timestamp) -> String {
+    match elapsed(now, blocked.next_try).as_secs() {
+        0 => "next try now".to_owned(),
+        seconds => {
+            let wait = SignedDuration::from_secs(i64::try_from(seconds).unwrap_or(0));
+            format!("next try in {}", text::age(wait))
+        }
+    }
+}
+
+/// A running responder sends a heartbeat at once. After this long without one, it is probably not running.
+const UNRESPONSIVE_AFTER: SignedDuration = SignedDuration::from_secs(30);
+
+/// The active responder's name and start time, if it has never reported.
+pub(super) fn unresponsive_responder(pod: &PodEvent) -> Option<(&str, Timestamp)> {
+    let active = pod.responders.iter().find(|responder| responder.state == ResponderState::Active)?;
+    unresponsive_since(active).map(|since| (&*active.name, since))
+}
+
+/// The start time of a responder that has never reported. The evictor is excluded because users cannot run it.
+fn unresponsive_since(active: &ResponderView) -> Option<Timestamp> {
+    let is_silent = active.heartbeat_at.is_none() && active.message.is_empty() && &*active.name != EVICTOR;
+    active.started_at.filter(|_| is_silent && active.state == ResponderState::Active)
+}
+
+/// A responder's message, expected completion and last heartbeat. The heartbeat is dropped if it exceeds `max_width`
+/// columns.
+pub(super) fn report(responder: &ResponderView, now: Timestamp, max_width: usize) -> String {
+    let mut progress = text::sanitize(&responder.message).into_owned();
+    if responder.state != ResponderState::Active {
+        return progress;
+    }
+    if let Some(end) = responder.expected_at.filter(|end| *end > now) {
+        let gap = if progress.is_empty() { "" } else { ", " };
+        let _ = write!(progress, "{gap}done in {}", text::age(end.duration_since(now)));
+    }
+    let Some(last) = responder.last_heartbeat() else { return progress };
+    let sign = match unresponsive_since(responder).map(|since| now.duration_since(since)) {
+        Some(silence) if silence >= UNRESPONSIVE_AFTER => {
+            progress = format!("no response for {}", text::age(silence));
+            format!("times out in {}", text::age(after(last, HEARTBEAT_DEADLINE).duration_since(now)))
+        }
+        Some(_) => format!("started {} ago", text::age_at(last, now)),
+        None => format!("heartbeat {} ago", text::age_at(last, now)),
+    };
+    if progress.is_empty() {
+        return sign;
+    }
+    let both = format!("{progress}, {sign}");
+    if text::width(&both) <= max_width { both } else { progress }
+}

@@ -1,0 +1,174 @@
+//! Output of `persist status`: the detail page, the policy table and JSON.
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::rollout::wording;
+use super::term::page::Page;
+use super::term::table::{Column, Table, TruncateAt};
+use super::term::text;
+use crate::core::journal::{Record, Stage, Validated};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::persist::{InstalledPolicy, PolicyRole, PolicyType, TemplateResources};
+use crate::core::status::outcome_name;
+
+/// An installed policy and its role.
+pub struct PolicyWithRole {
+    pub installed: InstalledPolicy,
+    pub role: PolicyRole,
+}
+
+impl PolicyWithRole {
+    /// The policies of one workload.
+    pub fn explain(installed: Vec<InstalledPolicy>, template: Option<&TemplateResources>) -> Vec<Self> {
+        let roles = PolicyRole::of_all(&installed, template);
+        installed.into_iter().zip(roles).map(|(installed, role)| Self { installed, role }).collect()
+    }
+}
+
+/// The persistence status of one workload.
+pub struct PersistView<'a> {
+    pub workload: &'a WorkloadRef,
+    pub record: &'a Record,
+    pub template: &'a TemplateResources,
+    pub policies: Vec<PolicyWithRole>,
+    /// Why the policies could not be read.
+    pub read_error: Option<String>,
+    /// The revision that a dry-run update wrote into the template; `None` if there was none or the dry run failed.
+    pub pending_revision: Option<String>,
+    pub now: Timestamp,
+}
+
+/// The detail page, wrapped to `columns`.
+pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
+    let mut page = Page::new(columns);
+    page.field("namespace", &text::sanitize(&view.workload.namespace));
+    page.field("workload", &text::sanitize(&view.workload.to_string()));
+    page.field("state", &state(view));
+    if let Some(Validated { started, .. }) = view.record.validated() {
+        let has = if view.template.has(&started.target) { "has" } else { "does not have" };
+        page.field("template", &format!("{has} {}", wording::values(&started.target)));
+    }
+    if let Some(next) = &view.pending_revision {
+        page.field("proof", &format!("a dry-run update wrote revision {} into the template", text::sanitize(next)));
+    }
+    for PolicyWithRole { installed, role } in &view.policies {
+        let age = installed.created_at.map_or_else(String::new, |at| format!(", {} ago", text::age_at(at, view.now)));
+        let (name, by) = (text::sanitize(&installed.name), text::sanitize(&installed.by));
+        let (what, revision) = (form(installed.form), text::sanitize(&installed.revision));
+        page.gap();
+        page.field("policy", &format!("{name} ({what}), revision {revision}, by {by}{age}"));
+        page.field("", role.description());
+    }
+    if let Some(reason) = &view.read_error {
+        page.field("policies", &format!("unknown: {}", text::sanitize(reason)));
+    } else if view.policies.is_empty() {
+        page.field("policies", "none");
+    }
+    page.gap();
+    let workload = text::sanitize(&format!("{} -n {}", view.workload, view.workload.namespace)).into_owned();
+    if !view.policies.is_empty() {
+        page.field("next", &format!("kubectl kapr persist clear {workload}"));
+    }
+    page.into_text()
+}
+
+fn state(view: &PersistView<'_>) -> String {
+    if let Some(known) = &view.record.compacted.persistence {
+        let (revision, run) = (&known.revision, known.run);
+        if let Some(at) = known.persisted {
+            let age = text::age_at(at, view.now);
+            return format!("Persisted: revision {revision} of run {run}, seen {age} ago");
+        }
+        let age = text::age_at(known.since, view.now);
+        return format!("ValidatedAwaitingPersistence for {age}: revision {revision} of run {run}");
+    }
+    match view.record.run.as_ref().map(|run| &run.stage) {
+        Some(Stage::Ended { outcome, .. }) => outcome_name(outcome).to_owned(),
+        _ => "nothing was persisted".to_owned(),
+    }
+}
+
+const fn form(form: PolicyType) -> &'static str {
+    match form {
+        PolicyType::Template => "template",
+        PolicyType::Pods => "pods",
+        PolicyType::Warning => "warning",
+    }
+}
+
+const COLUMNS: &[Column] = &[
+    Column::new("NAMESPACE"),
+    Column::new("WORKLOAD"),
+    Column::new("FOR"),
+    Column::new("REVISION"),
+    Column::new("ROLE"),
+    Column::new("INERT"),
+    Column::new("BY"),
+    Column::new("AGE"),
+    Column::wide("NAME"),
+    Column::wide("EXPLANATION"),
+];
+
+/// A row for each policy.
+pub fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timestamp) -> String {
+    let mut table = Table::new(COLUMNS, wide);
+    for PolicyWithRole { installed, role } in policies {
+        table.row([
+            installed.workload.namespace.clone(),
+            installed.workload.to_string(),
+            form(installed.form).to_owned(),
+            installed.revision.clone(),
+            role.name().to_owned(),
+            if role.is_inert() { "yes" } else { "no" }.to_owned(),
+            installed.by.clone(),
+            installed.created_at.map_or_else(|| "-".to_owned(), |at| text::age_at(at, now)),
+            installed.name.clone(),
+            role.description().to_owned(),
+        ]);
+    }
+    table.fit(if wide { usize::MAX } else { columns }, &[(6, TruncateAt::End), (1, TruncateAt::Middle)]);
+    table.to_string()
+}
+
+pub fn list_json(policies: &[PolicyWithRole]) -> Value {
+    json!({"kind": "PersistList", "items": policies.iter().map(policy_json).collect::<Vec<_>>()})
+}
+
+fn policy_json(policy: &PolicyWithRole) -> Value {
+    let PolicyWithRole { installed, role } = policy;
+    json!({
+        "name": installed.name,
+        "kind": installed.form.kind(),
+        "for": form(installed.form),
+        "workload": installed.workload,
+        "uid": installed.uid,
+        "revision": installed.revision,
+        "by": installed.by,
+        "createdAt": installed.created_at,
+        "bound": installed.bound,
+        "role": role.name(),
+        "inert": role.is_inert(),
+        "explanation": role.description(),
+    })
+}
+
+pub fn json(view: &PersistView<'_>) -> Value {
+    let target = view.record.validated().map(|run| &run.started.target);
+    let has = |target: &ContainerResources| view.template.has(target);
+    json!({
+        "kind": "Persist",
+        "workload": view.workload,
+        "state": view.record.compacted.persistence.as_ref().map(|known| {
+            if known.is_pending() { "ValidatedAwaitingPersistence" } else { "Persisted" }
+        }),
+        "persistence": view.record.compacted.persistence,
+        "target": target,
+        "templateHasValues": target.map(has),
+        "templateRevision": view.template.revision,
+        "nextChangeBrings": view.pending_revision,
+        "policies": view.policies.iter().map(policy_json).collect::<Vec<_>>(),
+        "policiesUnknown": view.read_error,
+    })
+}

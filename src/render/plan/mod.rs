@@ -1,0 +1,434 @@
+//! The plan as a table and as JSON.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use serde_json::{Value, json};
+
+use super::format::document::Document;
+use super::term::page::Page;
+use super::term::table::{Column, Table, TruncateAt};
+use super::term::text;
+use super::usage;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::persist::owner;
+use crate::core::preflight::capacity::Shortage;
+use crate::core::preflight::plan::{BeforeAfter, Plan, PodPlan};
+use crate::core::preflight::runtime;
+use crate::core::preflight::{PreflightReport, RunSpec};
+use crate::core::startup::preflight::description;
+
+pub struct PlanView<'a> {
+    pub context: Option<&'a str>,
+    pub decided: &'a RunSpec,
+    pub facts: &'a PreflightReport,
+}
+
+/// The maximum rows without `-o wide`.
+pub const MAX_ROWS: usize = 40;
+/// Pods named in a message.
+const NAMED: usize = 3;
+
+const COLUMNS: &[Column] = &[
+    Column::new("NAME"),
+    Column::wide("NODE"),
+    Column::new("STEP"),
+    Column::new("VERDICT"),
+    Column::new("CHANGE"),
+    Column::wide("RESTARTS"),
+    Column::new("NOTE"),
+];
+const NAME: usize = 0;
+const CHANGE: usize = 4;
+const NOTE: usize = 6;
+
+/// The plan as text, wrapped to `columns`.
+pub fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
+    let mut page = Page::new(if wide { usize::MAX } else { columns });
+    head(view, &mut page);
+    usage::show(&view.facts.usage_history, wide, &mut page);
+    page.gap();
+    let (shown, left_out) = rows(&view.facts.plan, wide);
+    let mut table = Table::new(COLUMNS, wide);
+    let too_large = view.facts.too_large();
+    for (at, pod) in &shown {
+        let verdict = if too_large.contains(at) { "too large" } else { verdict(pod) };
+        table.row(row(view, pod, verdict, wide));
+    }
+    table.fit(page.columns(), &[(CHANGE, TruncateAt::End), (NOTE, TruncateAt::End), (NAME, TruncateAt::Middle)]);
+    if view.facts.plan.pods.is_empty() {
+        page.line("the workload has no pods");
+    } else if !table.is_empty() {
+        page.table(&table);
+    }
+    if left_out > 0 {
+        page.line(&format!("{} {left_out} more: -o wide shows all", text::ELLIPSIS));
+    }
+    page.gap();
+    notes(view, &mut page);
+    workload_notes(view, &mut page);
+    page.gap();
+    page.line(&counts(view, too_large.len()));
+    page.into_text()
+}
+
+fn head(view: &PlanView<'_>, page: &mut Page) {
+    if let Some(context) = view.context {
+        page.field("context", &text::sanitize(context));
+    }
+    page.field("namespace", &text::sanitize(&view.facts.workload.reference.namespace));
+    page.field("workload", &text::sanitize(&view.facts.workload.reference.to_string()));
+    page.field("revision", view.decided.revision().short());
+    page.fields("change", &changes(view.decided.recommendation.containers(), &view.facts.plan));
+    let steps = view.facts.plan.steps.iter().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
+    page.field("steps", &steps.collect::<Vec<_>>().join(", "));
+    if let Some(mode) = view.decided.policy.verify_startup {
+        page.field("startup", description(mode));
+    }
+    let least = view.facts.plan.min_duration(&view.decided.policy);
+    if view.facts.plan.to_change() > 0 && !least.is_zero() {
+        page.field("time", &format!("at least {}", humantime::format_duration(least)));
+    }
+    for doubt in view.decided.policy.steps.warnings(view.facts.plan.eligible().count()) {
+        page.field("note", &doubt);
+    }
+    let revision = view.decided.revision();
+    if let Some(denial) = view.facts.record.denial(&revision) {
+        let workload = &view.facts.workload.reference;
+        let namespace = &workload.namespace;
+        let way_out = if denial.cause.is_static_policy() {
+            "such pods cannot be resized in place: put the values into the template".to_owned()
+        } else {
+            format!("a rollout is refused until: kubectl kapr allow {workload} {revision} -n {namespace}")
+        };
+        let message = format!("run {} by {} failed: {}; {way_out}", denial.run, denial.by, denial.cause);
+        page.field("denied", &text::sanitize(&message));
+    }
+}
+
+/// One line per container, such as `app: requests.cpu 20m → 25m`. All distinct old values are listed.
+pub fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
+    let line = |(name, wanted): (&String, &crate::core::model::resources::Resources)| {
+        let values = wanted.present().map(|(key, value)| {
+            let before = before(plan, name, key);
+            let shown = key.display(value);
+            if before.iter().all(|old| *old == Some(value)) {
+                return format!("{key} {shown}");
+            }
+            let before = before.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
+            format!("{key} {} → {shown}", before.collect::<Vec<_>>().join(" or "))
+        });
+        format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
+    };
+    target.iter().map(line).chain(pod_level_changes(plan)).collect()
+}
+
+/// The distinct changes of pod-level resources.
+fn pod_level_changes(plan: &Plan) -> BTreeSet<String> {
+    let changing =
+        plan.eligible().filter(|(_, eligible)| !eligible.at_target).filter_map(|(pod, _)| pod.pod_level.as_deref());
+    let line = |own: &BeforeAfter| {
+        let values = own.after.present().map(|(key, value)| match own.before.get(key) {
+            Some(old) if old != value => {
+                let (old, new) = key.display_pair(old, value);
+                format!("{key} {old} → {new}")
+            }
+            _ => format!("{key} {}", key.display(value)),
+        });
+        format!("pod-level: {}", values.collect::<Vec<_>>().join(", "))
+    };
+    changing.map(line).collect()
+}
+
+/// The current values of the pods that change, or of all pods if none changes.
+fn before(plan: &Plan, container: &str, key: ResourceKey) -> BTreeSet<Option<u64>> {
+    let of = |pod: &PodPlan| Some(pod.before.get(container)?.get(key));
+    let change = plan.eligible().filter(|(_, eligible)| !eligible.at_target).filter_map(|(pod, _)| of(pod));
+    let change = change.collect::<BTreeSet<_>>();
+    if change.is_empty() { plan.pods.iter().filter_map(of).collect() } else { change }
+}
+
+/// The rows to show and the number omitted. In a large workload, ineligible pods only appear in the notes.
+fn rows(plan: &Plan, wide: bool) -> (Vec<(usize, &PodPlan)>, usize) {
+    let all = plan.pods.iter().enumerate();
+    if wide || plan.pods.len() <= MAX_ROWS {
+        return (all.collect(), 0);
+    }
+    let eligible = plan.eligible().count();
+    (all.take(eligible.min(MAX_ROWS)).collect(), eligible.saturating_sub(MAX_ROWS))
+}
+
+fn row(view: &PlanView<'_>, pod: &PodPlan, verdict: &str, wide: bool) -> [String; 7] {
+    let share = pod.step.and_then(|step| view.facts.plan.steps.get(step)).map(|step| step.share.to_string());
+    let (change, restarts) = match &pod.eligibility {
+        Ok(eligible) => (change(pod, &eligible.changes), eligible.restarts.join(",")),
+        Err(_) => (String::new(), String::new()),
+    };
+    let node = pod.node.as_deref().unwrap_or_default().to_owned();
+    let dash = |cell: String| if cell.is_empty() { "-".to_owned() } else { cell };
+    let (share, remark) = (share.unwrap_or_default(), note(pod, wide));
+    [pod.name.to_string(), node, dash(share), verdict.into(), dash(change), dash(restarts), dash(remark)]
+}
+
+const fn verdict(pod: &PodPlan) -> &'static str {
+    match &pod.eligibility {
+        Ok(eligible) if eligible.is_pending => "waits",
+        Ok(eligible) if eligible.at_target => "at target",
+        Ok(_) if pod.step.is_none() => "no step",
+        Ok(_) => "resize",
+        Err(_) => "refused",
+    }
+}
+
+/// `requests.cpu 20m→25m`; the container is named where there are several.
+fn change(pod: &PodPlan, changes: &ContainerResources) -> String {
+    let one = |(name, block): (&String, &crate::core::model::resources::Resources)| {
+        let before = pod.before.get(name).copied().unwrap_or_default();
+        let values = block.present().map(|(key, value)| {
+            let (old, new) = match before.get(key) {
+                Some(old) => key.display_pair(old, value),
+                None => ("none".to_owned(), key.display(value)),
+            };
+            format!("{key} {old}→{new}")
+        });
+        let values = values.collect::<Vec<_>>().join(", ");
+        if pod.before.len() > 1 { format!("{name}: {values}") } else { values }
+    };
+    changes.iter().map(one).collect::<Vec<_>>().join("; ")
+}
+
+/// The codes of the pod's notes, or their full messages with `-o wide`.
+fn note(pod: &PodPlan, wide: bool) -> String {
+    if wide {
+        let all = pod_notes(pod).into_iter().filter(|(kind, _)| *kind != NoteKind::Restarts);
+        return all.map(|(_, message)| message).collect::<Vec<_>>().join("; ");
+    }
+    let mut codes = pod_notes(pod).into_iter().map(|(kind, _)| kind.code()).collect::<Vec<_>>();
+    codes.dedup();
+    codes.join(",")
+}
+
+/// The category of a note.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum NoteKind {
+    Refused(&'static str),
+    OneWay,
+    Restarts,
+    Concern(&'static str),
+}
+
+impl NoteKind {
+    const fn code(self) -> &'static str {
+        match self {
+            Self::Refused(code) | Self::Concern(code) => code,
+            Self::OneWay => "one-way",
+            Self::Restarts => "restart",
+        }
+    }
+
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Refused(_) => "refused",
+            Self::OneWay => "one way",
+            Self::Restarts => "restarts",
+            Self::Concern(_) => "note",
+        }
+    }
+}
+
+fn pod_notes(pod: &PodPlan) -> Vec<(NoteKind, String)> {
+    let mut out = Vec::new();
+    match &pod.eligibility {
+        Err(refusal) => out.push((NoteKind::Refused(refusal.code()), refusal.to_string())),
+        Ok(eligible) => {
+            out.extend(
+                pod.one_way
+                    .iter()
+                    .map(|one_way| (NoteKind::OneWay, format!("{one_way}; `rollout` requires --allow-one-way"))),
+            );
+            out.extend(eligible.restart_warning().map(|message| (NoteKind::Restarts, message)));
+            out.extend(eligible.warnings.iter().map(|c| (NoteKind::Concern(c.code()), c.to_string())));
+        }
+    }
+    out
+}
+
+/// Each distinct note with its pods, then the dry run's results and capacity warnings.
+fn notes(view: &PlanView<'_>, page: &mut Page) {
+    let mut groups = BTreeMap::<(NoteKind, String), Vec<&str>>::new();
+    for pod in &view.facts.plan.pods {
+        for (kind, message) in pod_notes(pod) {
+            groups.entry((kind, message)).or_default().push(&pod.name);
+        }
+    }
+    let mut last = "";
+    for ((kind, message), pods) in &groups {
+        let label = if kind.label() == last { "" } else { kind.label() };
+        last = kind.label();
+        let message = text::sanitize(message);
+        let line = match kind {
+            NoteKind::Refused(code) => format!("{} ({code}): {message}", named(pods, view.facts.plan.pods.len())),
+            NoteKind::OneWay | NoteKind::Restarts | NoteKind::Concern(_) => {
+                format!("{}: {message}", named(pods, view.facts.plan.pods.len()))
+            }
+        };
+        page.field(label, &line);
+    }
+    for (at, (asked, refusal)) in view.facts.dry_run_rejections().enumerate() {
+        let label = if at == 0 { "server" } else { "" };
+        let others = asked.pods.len().saturating_sub(1);
+        let alike = if others > 0 { format!(" (and {others} like it)") } else { String::new() };
+        page.field(
+            label,
+            &format!("pod {}{alike}: {}", text::sanitize(&asked.pod), text::sanitize(&refusal.to_string())),
+        );
+    }
+    if let Some(message) = view.facts.too_large_warning(view.decided) {
+        page.field("too large", &text::sanitize(&message));
+    }
+    for (at, shortage) in view.facts.shortages().iter().enumerate() {
+        let label = if at == 0 { "too full" } else { "" };
+        page.field(label, &format!("{}: the rest would be Deferred", text::sanitize(&shortage.to_string())));
+    }
+}
+
+/// Workload-level errors and warnings.
+fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
+    let safety = view.facts.safety.errors(&view.facts.record, view.decided);
+    let neighbours = view.facts.conflict_errors(view.decided).into_iter().chain(safety);
+    for (at, error) in neighbours.chain(view.facts.capacity_errors(view.decided)).enumerate() {
+        page.field(if at == 0 { "blocked" } else { "" }, &text::sanitize(&error.to_string()));
+    }
+    for (at, note) in view.facts.notes(view.decided).iter().enumerate() {
+        page.field(if at == 0 { "note" } else { "" }, &text::sanitize(note));
+    }
+    if let Some(message) = view.facts.rollback_warning() {
+        page.field("rollback", &text::sanitize(&message));
+    }
+}
+
+/// `all 11 pods`, or `2 pods, web-1 and …`.
+fn named(pods: &[&str], all: usize) -> String {
+    if pods.len() == all && all > 1 {
+        return format!("all {all} pods");
+    }
+    format!("{}, {}", text::plural(pods.len(), "pod"), text::list(pods.iter().copied(), NAMED))
+}
+
+fn counts(view: &PlanView<'_>, too_large: usize) -> String {
+    let plan = &view.facts.plan;
+    let (eligible, refused) = (plan.eligible().count(), plan.ineligible().count());
+    let (change, beyond) = (plan.to_change(), plan.unselected());
+    let waiting = plan.waiting();
+    let mut warnings = Vec::new();
+    if too_large > 0 {
+        warnings.push(format!("{too_large} too large for the node"));
+    }
+    // Pods that are too large for their node are also counted in its shortage.
+    let deferred = view.facts.shortages().iter().map(Shortage::deferred).sum::<usize>().saturating_sub(too_large);
+    if deferred > 0 {
+        warnings.push(format!("{deferred} without node capacity"));
+    }
+    let warnings = if warnings.is_empty() { String::new() } else { format!(" ({})", warnings.join(", ")) };
+    let at_target = eligible - change - beyond - waiting;
+    let mut line = format!("{change} to change{warnings}, {at_target} at target, {refused} refused");
+    if waiting > 0 {
+        let _ = write!(line, ", {waiting} with a pending resize");
+    }
+    if beyond > 0 {
+        let _ = write!(line, ", {beyond} in no step");
+    }
+    let by_server = view.facts.dry_run_rejections().map(|(asked, _)| asked.pods.len()).sum::<usize>();
+    if by_server > 0 {
+        let _ = write!(line, "; the API server would refuse {by_server} of those to change");
+    } else if !view.facts.errors(view.decided).is_empty() {
+        line.push_str("; a rollout of this is refused");
+    }
+    line
+}
+
+/// The complete plan, without grouping or truncation.
+pub fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
+    let plan = &view.facts.plan;
+    let eligible = plan.eligible().count();
+    let refused = view.facts.dry_run_rejections().map(|(asked, refusal)| {
+        json!({"pod": asked.pod, "pods": asked.pods.len(), "code": refusal.code(), "message": refusal.to_string()})
+    });
+    let revision = view.decided.revision();
+    let fields = json!({
+        "kind": "Plan",
+        "context": view.context,
+        "workload": view.facts.workload.reference,
+        "revision": revision,
+        "target": view.decided.recommendation.containers(),
+        "policy": view.facts.policy(view.decided).for_record(),
+        "steps": plan.steps.iter().map(|s| json!({"share": s.share, "pods": s.pods})).collect::<Vec<_>>(),
+        "oneWay": plan.one_way().into_iter().map(|o| with_message(json!(o), o)).collect::<Vec<_>>(),
+        "denied": view.facts.record.denial(&revision),
+        "serverRefused": refused.collect::<Vec<_>>(),
+        "tooLarge": view.facts.too_large_warning(view.decided).into_iter().collect::<Vec<_>>(),
+        "tooFull": view.facts.shortages().iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "objections": view.facts.errors(view.decided).into_iter().map(|one| one.to_string()).collect::<Vec<_>>(),
+        "notes": view.facts.notes(view.decided),
+        "history": view.facts.usage_history,
+        "owner": owner::operator_owner(&view.facts.workload),
+        "runtimes": view.facts.runtimes.iter().map(runtime_json).collect::<Vec<_>>(),
+        "wayBack": view.facts.rollback_warning(),
+        "counts": {
+            "pods": plan.pods.len(),
+            "eligible": eligible,
+            "toChange": plan.to_change(),
+            "atTarget": eligible - plan.to_change() - plan.unselected() - plan.waiting(),
+            "waiting": plan.waiting(),
+            "inNoStep": plan.unselected(),
+            "refused": plan.pods.len() - eligible,
+        },
+    });
+    Document::with_pods(fields, &plan.pods, pod_json)
+}
+
+fn pod_json(pod: &PodPlan) -> Value {
+    let mut out = json!({
+        "name": pod.name,
+        "uid": pod.uid,
+        "node": pod.node,
+        "step": pod.step,
+        "before": pod.before,
+        "oneWay": pod.one_way.iter().map(|o| with_message(json!(o), o)).collect::<Vec<_>>(),
+    });
+    if let Some(own) = &pod.pod_level {
+        out["podResources"] = json!(own);
+    }
+    match &pod.eligibility {
+        Ok(eligible) => {
+            out["verdict"] = match (eligible.at_target, eligible.is_pending) {
+                (_, true) => "waits",
+                (true, false) => "atTarget",
+                (false, false) => "resize",
+            }
+            .into();
+            out["changes"] = json!(eligible.changes);
+            out["restarts"] = json!(eligible.restarts);
+            out["concerns"] = eligible.warnings.iter().map(|c| with_message(json!(c), c)).collect();
+        }
+        Err(refusal) => {
+            out["verdict"] = "refused".into();
+            out["refusal"] = with_message(json!(refusal), refusal);
+        }
+    }
+    out
+}
+
+fn runtime_json(found: &runtime::HeapCheck) -> Value {
+    let mut value = json!(found);
+    value["verdict"] = json!(found.verdict());
+    value
+}
+
+fn with_message(mut value: Value, message: &impl std::fmt::Display) -> Value {
+    value["message"] = message.to_string().into();
+    value
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,70 @@
+//! Plans at 11 and 500 pods.
+
+use rstest::rstest;
+
+use super::*;
+use crate::core::model::pod::PodPhase;
+use crate::core::model::resources::ResourceKey;
+use crate::core::preflight::DryRunResult;
+use crate::core::rollout::types::observation::ResizePatchResult;
+use crate::core::testing;
+use crate::render::record_fixtures;
+
+fn view(
+    count: usize,
+    target: &[(&str, &str)],
+    refused: &[DryRunResult],
+    show: impl Fn(&PlanView<'_>) -> String,
+) -> String {
+    let mut pods = record_fixtures::pods(count);
+    pods[1].phase = PodPhase::Pending;
+    pods[2].ready_since = None;
+    record_fixtures::bring_to_target(&mut pods[3], target);
+    pods[4].containers.get_mut("app").unwrap().restarts_on.cpu = true;
+    let mut workload = record_fixtures::workload();
+    workload.conflicting_controllers = vec![testing::hpa_on("payments", &[ResourceKey::RequestsCpu])];
+    let spec = testing::run_spec(&workload.reference, &record_fixtures::containers(target));
+    let mut facts = testing::preflight_report(workload, &pods, &spec);
+    let message = "node didn't have enough allocatable resources: cpu, requested: 25, allocatable: 20".to_owned();
+    let pods = facts.plan.shapes().swap_remove(0).pods;
+    let pod = facts.plan.pods[pods[0]].name.clone();
+    facts.dry_runs = vec![DryRunResult { pod, pods, response: ResizePatchResult::NodeCapacity { message } }];
+    facts.dry_runs.extend(refused.iter().cloned());
+    show(&PlanView { context: Some("kind-shop"), decided: &spec, facts: &facts })
+}
+
+const ADDS: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m,limits.memory=128Mi")];
+
+#[rstest]
+#[case("one_11x80", 11, record_fixtures::ONE, 80)]
+#[case("one_500x80", 500, record_fixtures::ONE, 80)]
+#[case("adds_11x80", 11, ADDS, 80)]
+#[case("adds_11x140", 11, ADDS, 140)]
+fn tables(#[case] name: &str, #[case] pods: usize, #[case] target: &[(&str, &str)], #[case] columns: usize) {
+    let text = view(pods, target, &[], |view| table(view, false, columns));
+    record_fixtures::assert_fits(&text, columns);
+    insta::assert_snapshot!(format!("plan_{name}"), text);
+}
+
+#[test]
+fn wide_has_every_pod_and_its_sentences() {
+    let text = view(500, record_fixtures::ONE, &[], |view| table(view, true, 80));
+    assert_eq!(text.lines().filter(|line| line.starts_with("payments-")).count(), 500);
+    assert!(text.contains("HorizontalPodAutoscaler \"payments\" targets 80% of requests.cpu"), "{text}");
+}
+
+#[test]
+fn server_rejections_are_shown_and_sanitized() {
+    let response = ResizePatchResult::NamespaceLimit { message: "\x1b[2Jexceeded quota".into() };
+    let refused = DryRunResult { pod: "payments-0".into(), pods: (0..9).collect(), response };
+    let text = view(11, record_fixtures::ONE, std::slice::from_ref(&refused), |view| table(view, false, usize::MAX));
+    assert!(text.contains("server     pod payments-0 (and 8 like it): a ResourceQuota forbids it: \\x1b[2J"), "{text}");
+    assert!(text.ends_with("8 to change (8 too large for the node), 1 at target, 2 refused; the API server would refuse 9 of those to change\n"));
+    let json = view(11, record_fixtures::ONE, &[refused], |view| json(view).to_compact_json());
+    let json: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(json["serverRefused"][0]["code"], "resource-quota");
+    assert_eq!(json["counts"]["toChange"], 8);
+    let verdicts = json["pods"].as_array().unwrap().iter().filter(|pod| pod["verdict"] == "refused");
+    let codes = verdicts.map(|pod| pod["refusal"]["code"].as_str().unwrap().to_owned()).collect::<BTreeSet<_>>();
+    assert_eq!(codes, BTreeSet::from(["not-ready".to_owned(), "not-running".to_owned()]));
+}

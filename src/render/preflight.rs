@@ -1,0 +1,306 @@
+//! The messages and hints of preflight errors.
+
+use std::fmt;
+
+use crate::core::evidence::recheck;
+use crate::core::journal::Denial;
+use crate::core::model::resources::{ResourceKey, set_flags};
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::preflight::argo;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::ineligible::IneligibleReason;
+use crate::core::preflight::runtime;
+use crate::core::preflight::{MissingPermissions, PermissionPurpose};
+use crate::core::startup::preflight::TrialBlocker;
+use crate::core::status::command;
+
+/// The maximum number of reasons or Services in one error.
+const MAX_LISTED: usize = 5;
+
+impl fmt::Display for PreflightError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&message(self))
+    }
+}
+
+fn message(error: &PreflightError) -> String {
+    use PreflightError as E;
+    match error {
+        E::NamespaceNotFound(name) => format!("there is no namespace {name}"),
+        E::WorkloadNotFound(WorkloadRef { kind, namespace, name }) => {
+            format!("{} {name:?} not found in namespace {namespace:?}", kind.singular())
+        }
+        E::MissingPermissions(missing) => missing_permissions(missing),
+        E::ResizeForbidden(message) | E::AnalysisUnusable(message) | E::Message(message) => message.clone(),
+        E::Denied { workload, revision, denial } => {
+            let (run, by, at) = (denial.run, &denial.by, denial.at.strftime("%Y-%m-%d %H:%M:%SZ"));
+            format!("revision {revision} is denied on {workload}: run {run} by {by} failed at {at}: {}", denial.cause)
+        }
+        E::NoEligiblePods { workload, reasons } => no_eligible_pods(workload, reasons),
+        E::Irreversible(change) => change.to_string(),
+        E::DryRunRejected { pod, reason, .. } => format!("pod {pod}: {reason}"),
+        E::QuotaExceeded { workload, shortage } => format!("{workload}: {shortage}"),
+        E::WouldPreempt { workload, victims } => victims.message(workload).unwrap_or_default(),
+        E::RestartBlocked { pod, reason } => format!("pod {pod} would restart, and {reason}"),
+        E::HeapExceedsLimit { workload, runtime } => heap_exceeds_limit(workload, runtime),
+        E::HistoryRisk { workload, container, finding, .. } => format!("{workload}, container {container}: {finding}"),
+        E::PrometheusNotConfigured { needed_by, .. } => {
+            format!("{needed_by} requires Prometheus, but none is configured")
+        }
+        E::EvictsDaemonSetPod(workload) => {
+            format!("an evicted pod of {workload} would be recreated on the same node, which still lacks capacity")
+        }
+        E::EvictsJobPod(workload) => format!("an evicted pod counts as failed for {workload}, and its work restarts"),
+        E::TemplateLacksValues(workload) => format!(
+            "the template of {workload} does not have the new values: an evicted pod would be recreated without them"
+        ),
+        E::TemplateNotRolledOut(workload) => {
+            format!("{workload} {}: an evicted pod would be recreated from an older template", held_back(workload).0)
+        }
+        E::PersistUnsupported { version, .. } => {
+            format!("the API server is {version}: --persist needs Kubernetes 1.36 or newer")
+        }
+        E::NotPersistable { workload, reason } => format!("{workload} cannot be persisted: {reason}"),
+        E::NewPodsRejected { workload, message } => {
+            format!("{workload} cannot be persisted: new pods would be rejected: {message}")
+        }
+        E::LastStepIncomplete { selected, eligible } => {
+            format!("--persist=adopt requires all pods, but the last step selects {selected} of {eligible}")
+        }
+        E::UnhealthyPods { workload, pods, .. } => {
+            format!("{workload}: {}", recheck::describe(pods).unwrap_or_default())
+        }
+        E::TrialPodUnsafe { workload, reason } => reason.message(workload),
+        E::StartupCheckNotRecorded { workload, run } => {
+            format!("run {run} of {workload} was started without --verify-startup, and keeps its settings when resumed")
+        }
+        E::ReplaceRequiresAdopt => REPLACE_REQUIRES_ADOPT.to_owned(),
+        E::ReplaceBlocked { workload, budget } => format!(
+            "--verify-startup=replace evicts a pod of {workload}, but PodDisruptionBudget {budget} allows no disruption"
+        ),
+        E::NotAdoptable(inner) | E::WithHint(inner, _) => message(inner),
+    }
+}
+
+const REPLACE_REQUIRES_ADOPT: &str =
+    "--verify-startup=replace requires --persist=adopt: the replacement pod is created from the template";
+const OMIT_EVICT: &str = "omit --on-infeasible=evict and --on-deferred=evict";
+const OMIT_HISTORY: &str = "omit --require-history (requireHistory in a file)";
+const OMIT_PERSIST: &str = "omit --persist to validate the values without persisting them";
+const OMIT_ADOPT: &str = "omit --persist=adopt to validate the values without persisting them";
+const USE_REPLACE: &str =
+    "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
+
+/// The next steps.
+pub fn hints(error: &PreflightError) -> Vec<String> {
+    use PreflightError as E;
+    let one = |hint: &str| vec![hint.to_owned()];
+    match error {
+        E::NamespaceNotFound(_) => one("name another one with -n; kubectl get namespaces lists them"),
+        E::WorkloadNotFound(workload) => {
+            vec![format!("kubectl get {}s -n {}", workload.kind.singular(), workload.namespace)]
+        }
+        E::MissingPermissions(missing) => permission_hints(missing),
+        E::ResizeForbidden(_) => one("`kubectl kapr check` lists the missing permissions"),
+        E::Denied { workload, revision, denial } => denial_hints(workload, revision, denial),
+        E::NoEligiblePods { reasons, .. } if reasons.len() > 1 => reasons.iter().take(MAX_LISTED).map(reason).collect(),
+        E::Irreversible(_) => one("a rollback could not restore the pods; pass --allow-one-way to continue"),
+        E::DryRunRejected { workload, target, .. } => {
+            vec![format!(
+                "nothing was changed; for the result of every pod: {}{}",
+                command("plan", workload),
+                set_flags(target)
+            )]
+        }
+        E::QuotaExceeded { .. } => one("lower the values, select fewer pods with --steps, or raise the quota"),
+        E::WouldPreempt { .. } => one("lower the request, free capacity on the node, or pass --allow-preemption"),
+        E::HeapExceedsLimit { runtime, .. } => heap_hint(runtime).into_iter().collect(),
+        E::HistoryRisk { exceeds_memory_limit: true, .. } => {
+            vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary")]
+        }
+        E::HistoryRisk { .. } => vec![format!("{OMIT_HISTORY} to test the values on a canary")],
+        E::PrometheusNotConfigured { candidates, .. } => prometheus_hints(candidates.as_deref()),
+        E::AnalysisUnusable(_) => one("nothing was changed"),
+        E::EvictsDaemonSetPod(_) | E::EvictsJobPod(_) => one(OMIT_EVICT),
+        E::TemplateLacksValues(_) => vec![format!("put the values into the template first, or {OMIT_EVICT}")],
+        E::TemplateNotRolledOut(workload) => vec![held_back(workload).1],
+        E::PersistUnsupported { workload, .. } => {
+            vec![OMIT_PERSIST.to_owned(), format!("then put them into your manifest: {}", command("export", workload))]
+        }
+        E::NewPodsRejected { .. } => one("without --persist only the running pods get the values"),
+        E::NotAdoptable(inner) => [one(OMIT_ADOPT), hints(inner)].concat(),
+        E::LastStepIncomplete { .. } => one("end --steps with 100%"),
+        E::UnhealthyPods { workload, can_roll_back, .. } => unhealthy_hints(workload, *can_roll_back),
+        E::TrialPodUnsafe {
+            reason: TrialBlocker::InjectedContainer(_) | TrialBlocker::Job | TrialBlocker::ReplicaSet,
+            ..
+        } => one("omit --verify-startup"),
+        E::TrialPodUnsafe { .. } => one(USE_REPLACE),
+        E::StartupCheckNotRecorded { workload, .. } => {
+            vec![format!("end it with `{}`, then run this command again", command("rollback", workload))]
+        }
+        E::ReplaceRequiresAdopt => {
+            one("add --persist=adopt, or run `kubectl kapr adopt --verify-startup=replace` after the rollout")
+        }
+        E::ReplaceBlocked { workload, budget } => {
+            vec![format!("scale up or relax the budget: kubectl get pdb {budget} -n {}", workload.namespace)]
+        }
+        E::WithHint(inner, hint) => [hints(inner), one(hint)].concat(),
+        E::NoEligiblePods { .. } | E::RestartBlocked { .. } | E::NotPersistable { .. } | E::Message(_) => Vec::new(),
+    }
+}
+
+/// A manifest to print verbatim after the hints.
+pub fn manifest(error: &PreflightError) -> Option<String> {
+    if let PreflightError::MissingPermissions(missing) = error { Some(missing.rbac_manifest.clone()) } else { None }
+}
+
+fn missing_permissions(missing: &MissingPermissions) -> String {
+    let (names, namespace) = (missing.permissions.join(", "), &missing.namespace);
+    match &missing.needed_for {
+        PermissionPurpose::Run => format!("you may not {names} in namespace {namespace:?}"),
+        PermissionPurpose::Adopt => {
+            format!("changing the pod template requires missing permissions in namespace {namespace:?}: {names}")
+        }
+        PermissionPurpose::Budgets { pod, message } => {
+            format!("pod {pod} would restart, and its PodDisruptionBudgets cannot be read: {message}")
+        }
+        PermissionPurpose::Persist { mode, .. } => {
+            format!("--persist={} requires missing permissions: {names}", mode.name())
+        }
+    }
+}
+
+fn permission_hints(missing: &MissingPermissions) -> Vec<String> {
+    let PermissionPurpose::Persist { workload, .. } = &missing.needed_for else {
+        return vec!["an administrator can grant it with:".to_owned()];
+    };
+    let policy = command("persist policy", workload);
+    vec![
+        format!("validate without --persist; then `{policy}` prints the YAML that an administrator can apply"),
+        "or an administrator can grant the permissions with:".to_owned(),
+    ]
+}
+
+fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) -> Vec<String> {
+    let history = format!("{} --run {}", command("history", workload), denial.run);
+    if denial.cause.is_static_policy() {
+        // Retrying cannot help: only new pods can get the values.
+        let advice = "such pods cannot be resized in place: put the values into the template, which replaces them";
+        return vec![
+            history,
+            advice.to_owned(),
+            format!("{}{}", command("export", workload), set_flags(&denial.target)),
+        ];
+    }
+    vec![history, format!("to try it again: kubectl kapr allow {workload} {revision} -n {}", workload.namespace)]
+}
+
+fn no_eligible_pods(workload: &WorkloadRef, reasons: &[(Box<str>, usize, IneligibleReason)]) -> String {
+    let summary = match reasons.iter().map(|(_, pods, _)| pods).sum::<usize>() {
+        0 => format!("{workload} has no pods: nothing to validate the recommendation on"),
+        1 => format!("the one pod of {workload} is not eligible"),
+        count => format!("none of the {count} pods of {workload} is eligible"),
+    };
+    // A single reason goes into the message, because some outputs omit hints.
+    if let [only] = reasons { format!("{summary}: {}", reason(only)) } else { summary }
+}
+
+fn reason((pod, pods, reason): &(Box<str>, usize, IneligibleReason)) -> String {
+    if *pods == 1 { format!("pod {pod} {reason}") } else { format!("pod {pod} (and {} like it) {reason}", pods - 1) }
+}
+
+fn heap_exceeds_limit(workload: &WorkloadRef, runtime: &runtime::HeapCheck) -> String {
+    let (limit, size) =
+        ResourceKey::LimitsMemory.display_pair(runtime.after, runtime.heap.max.bytes().unwrap_or_default());
+    let (container, heap, setting) = (&runtime.container, runtime.heap(), runtime.setting());
+    format!(
+        "{workload}: container {container} would have limits.memory {limit}, but {heap} may grow to {size} ({setting})"
+    )
+}
+
+fn heap_hint(runtime: &runtime::HeapCheck) -> Option<String> {
+    let limit = runtime::format_safe_limit(runtime.heap.max.bytes()?);
+    Some(format!("set the limit to {limit} or more, or lower the runtime's setting first, which needs a restart"))
+}
+
+fn prometheus_hints(candidates: Option<&[(&str, String)]>) -> Vec<String> {
+    let flags = "pass --prometheus-url URL or --prometheus-service NAMESPACE/NAME:PORT";
+    let suggest = |(evidence, service): &(&str, String)| format!("found by {evidence}: --prometheus-service {service}");
+    match candidates {
+        None => vec![format!("{flags}; Services could not be listed to suggest one")],
+        Some([]) => vec![format!("{flags}; no Prometheus Service was found")],
+        Some(found) => std::iter::once(flags.to_owned()).chain(found.iter().take(MAX_LISTED).map(suggest)).collect(),
+    }
+}
+
+/// Why the workload does not roll out its template, and the command that helps.
+fn held_back(workload: &WorkloadRef) -> (&'static str, String) {
+    let namespace = &workload.namespace;
+    match workload.kind {
+        WorkloadKind::StatefulSet => {
+            let patch = r#"{"spec":{"updateStrategy":{"rollingUpdate":{"partition":0}}}}"#;
+            let hint = format!("to give all pods the template: kubectl patch {workload} -n {namespace} -p '{patch}'");
+            ("has a rolling update partition", hint)
+        }
+        WorkloadKind::Rollout => ("is paused, or in the middle of an update", argo::get_rollout_command(workload)),
+        WorkloadKind::Deployment | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
+            ("is paused", format!("kubectl rollout resume {workload} -n {namespace}"))
+        }
+    }
+}
+
+fn unhealthy_hints(workload: &WorkloadRef, can_roll_back: bool) -> Vec<String> {
+    let undo = if can_roll_back {
+        format!("to restore the old values: {}", command("rollback", workload))
+    } else {
+        format!("roll out higher values; the earlier ones are in: {}", command("history", workload))
+    };
+    vec![undo, "if the values are not the cause, pass --allow-unhealthy".to_owned()]
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::rollout::types::cause::Cause;
+    use crate::core::testing::{containers, run_started, workload};
+
+    /// Only new pods get exclusive CPUs, so retrying cannot help there.
+    #[rstest]
+    #[case::node_too_small("Node didn't have enough capacity: cpu", "to try it again: kubectl kapr allow")]
+    #[case::static_cpu_manager(
+        "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"",
+        "kubectl kapr export deployment/api -n shop --set app=requests.cpu=40m"
+    )]
+    fn a_denial_suggests_the_next_step(#[case] message: &str, #[case] expected: &str) {
+        let cause = Cause::Infeasible { pod: "web-0".into(), message: message.into() };
+        let target = containers(&[("app", "requests.cpu=40m")]);
+        let denial = Box::new(Denial { run: 1, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target });
+        let hints = hints(&PreflightError::Denied {
+            workload: workload("").reference,
+            revision: run_started().revision,
+            denial,
+        });
+        assert!(hints.last().unwrap().starts_with(expected), "{hints:?}");
+    }
+
+    #[rstest]
+    #[case(TrialBlocker::StatefulSet, true)]
+    #[case(TrialBlocker::DaemonSet, true)]
+    #[case(TrialBlocker::Job, false)]
+    #[case(TrialBlocker::ReplicaSet, false)]
+    fn replace_mode_is_suggested_where_it_works(#[case] reason: TrialBlocker, #[case] suggests: bool) {
+        let error = PreflightError::TrialPodUnsafe { workload: workload("").reference, reason };
+        assert_eq!(hints(&error)[0].contains("=replace"), suggests);
+    }
+
+    #[test]
+    fn a_wrapped_error_keeps_its_message_and_the_order_of_hints() {
+        let error = PreflightError::NotAdoptable(Box::new(PreflightError::new("message").hint("first").hint("second")));
+        assert_eq!(error.to_string(), "message");
+        assert_eq!(hints(&error), [OMIT_ADOPT, "first", "second"]);
+    }
+}

@@ -1,0 +1,221 @@
+//! Realistic workloads, pods and records for testing the plan, status and history views.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::event_fixtures::EventScript;
+use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod};
+use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
+use crate::core::model::policy::Policy;
+use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::status::{LeaseHolder, Status, status};
+use crate::core::testing;
+use crate::core::time::after;
+
+pub const DEFERRED_MESSAGE: &str = "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
+
+/// Targets that change one value or two.
+pub const ONE: &[(&str, &str)] = &[("app", "requests.cpu=25m")];
+pub const TWO: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.memory=128Mi")];
+
+pub fn at(seconds: u64) -> Timestamp {
+    after("2026-03-01T10:00:00Z".parse().unwrap(), Duration::from_secs(seconds))
+}
+
+pub fn reference() -> WorkloadRef {
+    WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "payments".into() }
+}
+
+pub fn workload() -> WorkloadView {
+    WorkloadView {
+        reference: reference(),
+        uid: "w".into(),
+        terminating: false,
+        replicas: 11,
+        template: testing::containers(&[("app", "requests.cpu=20m,requests.memory=64Mi,limits.memory=64Mi")]),
+        pod_level: Resources::default(),
+        template_hash: Some("abc".into()),
+        pod_owners: BTreeSet::from(["rs-uid".to_owned()]),
+        selector: String::new(),
+        revision_annotation: None,
+        pod_labels: BTreeMap::new(),
+        conflicting_controllers: Vec::new(),
+        related: Vec::new(),
+        stale_hash: None,
+        is_paused: false,
+        managed_by: None,
+    }
+}
+
+/// Pods with the template's values, named as a ReplicaSet names them.
+pub fn pods(count: usize) -> Vec<PodView> {
+    let one = |n: usize| {
+        let mut pod = testing::pod(&[("app", "requests.cpu=20m,requests.memory=64Mi,limits.memory=64Mi")]);
+        (pod.name, pod.uid) = (EventScript::name(n), PodUid::new(&format!("uid-{n:04}")));
+        pod.node = Some(format!("worker-{}", n % 7).into());
+        pod.created_at = Some(at(0));
+        pod
+    };
+    (0..count).map(one).collect()
+}
+
+/// Sets the target in the pod's spec and status.
+pub fn bring_to_target(pod: &mut PodView, target: &[(&str, &str)]) {
+    for (name, block) in testing::containers(target) {
+        let container = pod.containers.get_mut(name.as_str()).unwrap();
+        container.desired = container.desired.overlaid(&block);
+        container.actual = Some(container.desired);
+        container.allocated = Some(container.desired.requests);
+    }
+}
+
+pub fn revision(digit: char) -> Revision {
+    Revision::try_from(format!("{digit}f9a2c01de").chars().cycle().take(64).collect::<String>()).unwrap()
+}
+
+/// Builds a record on a simulated clock.
+pub struct RecordBuilder {
+    pub record: Record,
+    pub now: u64,
+    /// Everything that was written.
+    pub written: Vec<Append>,
+}
+
+impl RecordBuilder {
+    pub fn new() -> Self {
+        Self { record: Record::replay(CompactedHistory::default(), []).unwrap(), now: 0, written: Vec::new() }
+    }
+
+    pub fn write(&mut self, entries: Vec<Entry>) {
+        self.write_as("ana@laptop", entries);
+    }
+
+    pub fn write_as(&mut self, by: &str, entries: Vec<Entry>) {
+        let append = Append { schema: SCHEMA, at: at(self.now), by: by.into(), entries };
+        self.written.push(append.clone());
+        self.record = std::mem::take(&mut self.record).append(append).unwrap();
+    }
+
+    pub fn advance(&mut self, seconds: u64) {
+        self.now += seconds;
+    }
+
+    pub fn start(&mut self, digit: char, target: &[(&str, &str)], eligible: usize, reason: Option<&str>) {
+        self.write(vec![Entry::RunStarted(Box::new(RunStarted {
+            run: self.record.next_run_number(),
+            revision: revision(digit),
+            workload_uid: "w".into(),
+            target: testing::containers(target),
+            policy: Policy::default(),
+            eligible,
+            reason: reason.map(str::to_owned),
+            origin: "payments.yaml".into(),
+            supersedes: None,
+            metrics: None,
+            history: Vec::new(),
+            has_pod_level_resources: false,
+            version: "0.1.0".into(),
+        }))]);
+    }
+
+    pub fn select(&mut self, step: usize, pods: &[PodView]) {
+        let names = self.record.run.as_ref().unwrap().started.target.clone();
+        let baselines = vec![pods[0].desired_of(names.keys())];
+        let taken = pods.iter().map(|pod| SelectedPod {
+            uid: pod.uid.clone(),
+            name: pod.name.clone(),
+            baseline: 0,
+            restarts: BTreeMap::new(),
+        });
+        let pods = taken.collect::<Vec<_>>();
+        self.write(vec![Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }]);
+    }
+
+    /// A successful step.
+    pub fn step(&mut self, step: usize, pods: &[PodView], at_target: usize) {
+        self.select(step, pods);
+        self.advance(12);
+        self.write(vec![Entry::AtTarget { step, pods: at_target, generations: Generations::default() }]);
+        self.advance(60);
+        self.write(vec![Entry::Passed { step }]);
+    }
+
+    pub fn end(&mut self, ending: RunOutcome, not_restored: &[&str]) {
+        let not_restored = not_restored.iter().map(|name| (*name).into()).collect();
+        self.write(vec![Entry::Ended { ending, not_restored, preempted: Vec::new() }]);
+    }
+}
+
+/// A failed run, followed by a run whose second step waits for a Deferred pod.
+pub fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder, Vec<PodView>) {
+    let (mut builder, mut pods) = (RecordBuilder::new(), pods(count));
+    failed(&mut builder, &pods[..2]);
+    builder.advance(600);
+    let (first, second) = (count.div_ceil(10), count.div_ceil(4));
+    builder.start('3', target, count, Some("the nightly numbers"));
+    builder.step(0, &pods[..first], first);
+    builder.advance(1);
+    builder.select(1, &pods[first..second]);
+    for pod in &mut pods[..second] {
+        bring_to_target(pod, target);
+    }
+    let last = &mut pods[second - 1];
+    last.containers.get_mut("app").unwrap().actual = Some(testing::block("requests.cpu=20m,limits.memory=64Mi"));
+    last.resize_pending = Some(ResizeCondition {
+        reason: "Deferred".into(),
+        message: DEFERRED_MESSAGE.into(),
+        observed_generation: Some(1),
+        since: Some(at(builder.now + 2)),
+    });
+    builder.advance(95);
+    (builder, pods)
+}
+
+/// A run that failed, with its denial.
+pub fn failed(builder: &mut RecordBuilder, pods: &[PodView]) {
+    builder.start('b', TWO, 11, None);
+    builder.select(0, pods);
+    builder.advance(3);
+    let cause = Cause::Infeasible {
+        pod: pods[0].name.clone(),
+        message: "Node didn't have enough capacity: cpu, requested: 200000, capacity: 2000".into(),
+    };
+    builder.write(vec![Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
+    builder.advance(4);
+    let denied = Entry::Denied { revision: revision('b'), cause: cause.clone() };
+    builder.write(vec![
+        denied,
+        Entry::Ended { ending: RunOutcome::RolledBack { cause }, not_restored: Vec::new(), preempted: Vec::new() },
+    ]);
+}
+
+pub fn held() -> LeaseHolder {
+    let identity = "ana@laptop:4711:0123".to_owned();
+    LeaseHolder::Held { identity, since: Some(at(600)), renewed: None, expired_age: None }
+}
+
+pub fn build_status(record: Record, pods: Vec<PodView>, operator: LeaseHolder, now: Timestamp) -> Status {
+    let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
+    let workload = ObservedWorkload::Present(Box::new(workload()));
+    let observation = Observation::new(now, &pods, &workload);
+    status(reference(), record.into(), operator, 37, &observation, &BTreeMap::new())
+}
+
+/// Builds `ContainerResources`.
+pub fn containers(list: &[(&str, &str)]) -> ContainerResources {
+    testing::containers(list)
+}
+
+/// Asserts that every line fits the terminal.
+pub fn assert_fits(text: &str, columns: usize) {
+    for line in text.lines() {
+        assert!(super::term::text::width(line) <= columns, "{} columns: {line}", super::term::text::width(line));
+    }
+}

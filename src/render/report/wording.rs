@@ -1,0 +1,329 @@
+//! Report text shared by HTML and Markdown. Text from the cluster passes through `quote`, which sanitizes it for the
+//! format.
+
+use jiff::Timestamp;
+
+use super::figures::{self, setting};
+use crate::core::model::resources::ContainerResources;
+use crate::core::report::{
+    NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
+    RunReport, TargetValue, UnknownEffect,
+};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::render::term::text::{self, plural};
+
+/// A sentence and its optional command.
+pub type Advice = (String, Option<String>);
+
+/// Builds report text with a format-specific sanitizer.
+#[derive(Clone, Copy)]
+pub struct ReportWording {
+    pub quote: fn(&str) -> String,
+}
+
+/// `2026-03-01 10:00 UTC`.
+pub fn minute(at: Timestamp) -> String {
+    at.strftime("%Y-%m-%d %H:%M UTC").to_string()
+}
+
+/// The symbol and label for a run's state.
+pub const fn status_badge(standing: ReportStatus) -> (&'static str, &'static str) {
+    match standing {
+        ReportStatus::Done => ("✔", "Done"),
+        ReportStatus::RolledBack => ("↩", "Rolled back"),
+        ReportStatus::RollbackIncomplete => ("✖", "Needs attention"),
+        ReportStatus::Stopped => ("‖", "Stopped"),
+        ReportStatus::InProgress => ("…", "In progress"),
+        ReportStatus::Aborted => ("■", "Aborted"),
+        ReportStatus::Superseded => ("→", "Superseded"),
+    }
+}
+
+/// `2 cores of CPU instead of 6.4 cores, and …`; `None` if the requests are unchanged.
+fn requests_text(change: &RequestsChange) -> Option<String> {
+    let parts = [figures::Figure::cpu(change), figures::Figure::memory(change)]
+        .into_iter()
+        .filter(figures::Figure::is_changed)
+        .map(|figure| format!("{} of {} instead of {}", figure.after, what(figure.name), figure.before))
+        .collect::<Vec<_>>();
+    (!parts.is_empty()).then(|| parts.join(", and "))
+}
+
+fn what(name: &str) -> &str {
+    if name == "CPU" { "CPU" } else { "memory" }
+}
+
+impl ReportWording {
+    fn name(self, account: &RunReport) -> String {
+        (self.quote)(&account.workload.name)
+    }
+
+    /// A run's outcome in one or two sentences, without kapr-specific terms.
+    pub fn outcome(self, account: &RunReport) -> String {
+        let (name, run) = (self.name(account), &account.chapter.summary);
+        let steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
+        let held = |change: &RequestsChange| match requests_text(change) {
+            Some(asks) => format!("When it ended, the {} of {name} requested {asks}.", plural(change.pods, "pod")),
+            None => format!(
+                "When it ended, the {} of {name} had new limits; their requests were unchanged.",
+                plural(change.pods, "pod")
+            ),
+        };
+        match (account.status, &account.effect) {
+            (ReportStatus::Done, RunEffect::Changed(change)) => {
+                let tried = if steps > 1 {
+                    format!("The change was tried on a few of them first, in {steps} steps, and every step passed.")
+                } else {
+                    "The change was checked on the running pods, and passed.".to_owned()
+                };
+                format!("{} {tried}", held(change))
+            }
+            (ReportStatus::Done, _) => format!("The new values of {name} passed every step."),
+            (ReportStatus::RolledBack, _) if matches!(account.chapter.cause(), Some(Cause::Requested { .. })) => {
+                let proven = if account.chapter.was_validated() { "had passed every step, and " } else { "" };
+                format!("The change of {name} {proven}was rolled back on request. {BACK}")
+            }
+            (ReportStatus::RolledBack, _) => format!("The change of {name} did not pass and was rolled back. {BACK}"),
+            (ReportStatus::RollbackIncomplete, _) => format!(
+                "The change of {name} failed, and {} could not be restored: check {}.",
+                plural(run.not_restored.len(), "pod"),
+                self.name_list(run.not_restored.iter().map(AsRef::as_ref))
+            ),
+            (ReportStatus::Aborted, RunEffect::Changed(change)) => format!(
+                "The change of {name} was aborted. {} Pods that it had not reached are unchanged.",
+                held(change)
+            ),
+            (ReportStatus::Aborted, _) => format!("The change of {name} was aborted."),
+            (ReportStatus::Superseded, _) => match &run.outcome {
+                RunOutcome::Superseded { by_run } => {
+                    format!("Run {by_run} took over before this change of {name} was finished.")
+                }
+                _ => format!("A later run took over before this change of {name} was finished."),
+            },
+            (ReportStatus::InProgress, _) => format!("The change of {name} is in progress: {}.", progress(account)),
+            (ReportStatus::Stopped, _) => {
+                format!(
+                    "The change of {name} stopped before finishing and needs to be resumed or rolled back: {}.",
+                    progress(account)
+                )
+            }
+        }
+    }
+
+    /// The recorded cause of the rollback.
+    pub fn cause(self, account: &RunReport) -> Option<String> {
+        account.chapter.cause().map(|cause| (self.quote)(&cause.to_string()))
+    }
+
+    pub fn title(self, report: &Report) -> String {
+        match (&report.scope, &report.runs[..]) {
+            (ReportScope::Workload, [one]) => {
+                format!("{} in {}", self.name(one), (self.quote)(&one.workload.namespace))
+            }
+            (ReportScope::Workload, _) => "Workload".to_owned(),
+            (ReportScope::Namespace(namespace), _) => format!("Workloads in {}", (self.quote)(namespace)),
+            (ReportScope::AllNamespaces, _) => "Workloads in all namespaces".to_owned(),
+        }
+    }
+
+    /// The summary of the whole report.
+    pub fn summary(self, report: &Report) -> String {
+        if let (ReportScope::Workload, [one]) = (&report.scope, &report.runs[..]) {
+            return self.outcome(one);
+        }
+        let totals = report.totals();
+        let all = report.runs.len() + report.unread.len();
+        let mut out = format!("{} of {} new values.", totals.changed, has(all));
+        if let Some(asks) = requests_text(&totals.change) {
+            out = format!("{out} After the change, their {} requested {asks}.", plural(totals.change.pods, "pod"));
+        }
+        let count = |standing, one: &str, many: &str| match report.count(standing) {
+            0 => None,
+            1 => Some(format!("1 {one}")),
+            n => Some(format!("{n} {many}")),
+        };
+        let others = [
+            count(ReportStatus::RollbackIncomplete, "needs attention", "need attention"),
+            count(ReportStatus::Stopped, "is stopped", "are stopped"),
+            count(ReportStatus::InProgress, "is in progress", "are in progress"),
+            count(ReportStatus::RolledBack, "was rolled back", "were rolled back"),
+            (!report.unread.is_empty()).then(|| format!("{} could not be read", report.unread.len())),
+        ];
+        let others = others.into_iter().flatten().collect::<Vec<_>>();
+        if others.is_empty() { out } else { format!("{out} {}.", sentence(&others)) }
+    }
+
+    pub fn gap(self, gap: &ObservationGap, account: &RunReport) -> String {
+        let seen = |evaluator: &str| {
+            figures::evaluator_description(evaluator)
+                .map_or_else(|| (self.quote)(evaluator), |(name, _)| name.to_owned())
+        };
+        match gap {
+            ObservationGap::NothingMeasured => {
+                "No metrics, such as CPU throttling, were analyzed. Pods were checked for readiness and restarts."
+                    .to_owned()
+            }
+            ObservationGap::StepsNotMeasured(steps) => {
+                format!("{} passed without a measurement.", plural(*steps, "step"))
+            }
+            ObservationGap::Inconclusive { evaluator, count, of } => {
+                format!(
+                    "{}: {count} of {} gave no result, which never counts as a pass.",
+                    seen(evaluator),
+                    plural(*of, "measurement")
+                )
+            }
+            ObservationGap::NoControl { evaluator, count, of } => format!(
+                "{}: in {count} of {} there were no unchanged pods left to compare with.",
+                seen(evaluator),
+                plural(*of, "measurement")
+            ),
+            ObservationGap::Excluded(pods) => {
+                format!("{} left out: {}.", was(pods.len()), self.name_list(pods.iter().map(AsRef::as_ref)))
+            }
+            ObservationGap::WithoutValues { pods, of } => {
+                format!("{pods} of the {} now running do not have the new values.", plural(*of, "pod"))
+            }
+            ObservationGap::PodsNotRead(why) => {
+                format!("The current pod state could not be read: {}", (self.quote)(why))
+            }
+            ObservationGap::PodsNotRecorded => {
+                "Per-pod details are recorded only for the last run; this run has only pod counts.".to_owned()
+            }
+            ObservationGap::WorkloadGone => {
+                "The workload has since been deleted. This report is based on its record.".to_owned()
+            }
+            ObservationGap::AfterTheEnd => match account.chapter.ended {
+                Some(ended) => format!("Nothing was measured after the run ended ({}).", minute(ended)),
+                None => "The run has not finished.".to_owned(),
+            },
+        }
+    }
+
+    /// Whether new pods get the values, and the command that persists them.
+    pub fn lasting(self, lasting: &NewPodValues) -> Option<Advice> {
+        match lasting {
+            NewPodValues::NotApplicable => None,
+            NewPodValues::NotKnown => Some(("It is unknown whether new pods get these values.".to_owned(), None)),
+            NewPodValues::InTemplate => {
+                Some(("New pods also get these values: the template has them.".to_owned(), None))
+            }
+            NewPodValues::WithNextDeploy => Some((
+                "The next deploy writes these values into the template. Until then, new pods may get the old ones."
+                    .to_owned(),
+                None,
+            )),
+            NewPodValues::OnThesePodsOnly { template_values, keep } => {
+                let old =
+                    if template_values.is_empty() { "old values".to_owned() } else { self.values(template_values) };
+                Some((
+                    format!(
+                        "Only the running pods have these values. New pods, such as those of the next deploy, get {old}. To keep the new values:"
+                    ),
+                    Some(plain(keep)),
+                ))
+            }
+        }
+    }
+
+    /// `CPU request 250m, memory limit 192Mi`, with the container where there are several.
+    fn values(self, values: &ContainerResources) -> String {
+        let one = |(name, block): (&String, &crate::core::model::resources::Resources)| {
+            let container = if values.len() > 1 { format!("{}: ", (self.quote)(name)) } else { String::new() };
+            let block = block.present().map(|(key, value)| format!("{} {}", setting(key), key.display(value)));
+            format!("{container}{}", block.collect::<Vec<_>>().join(", "))
+        };
+        values.iter().map(one).collect::<Vec<_>>().join("; ")
+    }
+
+    /// The first few names, and a count of the rest.
+    fn name_list<'a>(self, names: impl ExactSizeIterator<Item = &'a str>) -> String {
+        let all = names.len();
+        let named = names.take(MAX_PODS).map(self.quote).collect::<Vec<_>>().join(", ");
+        if all > MAX_PODS { format!("{named} and {} more", all - MAX_PODS) } else { named }
+    }
+}
+
+/// Why a workload is excluded from the totals.
+pub fn reason(why: UnknownEffect) -> String {
+    match why {
+        UnknownEffect::Unfinished => "not finished".to_owned(),
+        UnknownEffect::Superseded { by_run } => format!("run {by_run} took over"),
+        UnknownEffect::NotRestored { pods } => format!("{} could not be restored", plural(pods, "pod")),
+        UnknownEffect::AbortedInFlight => "aborted while pods were being resized".to_owned(),
+        UnknownEffect::MixedBaselines { at_target, touched } => {
+            format!("{at_target} of {touched} pods got the values, and their previous values differed")
+        }
+    }
+}
+
+pub fn undo(undo: &RollbackOption) -> Advice {
+    match undo {
+        RollbackOption::Command(command) => {
+            ("To restore every pod's values from before this run:".to_owned(), Some(plain(command)))
+        }
+        RollbackOption::Nothing => ("There is nothing to undo: the old values are back.".to_owned(), None),
+        RollbackOption::LaterRun(later) => (format!("Only the last run can be undone, which is run {later}."), None),
+        RollbackOption::InTemplate => {
+            ("The template has the values now. To undo them, deploy a manifest with the old ones.".to_owned(), None)
+        }
+        RollbackOption::WorkloadGone => ("The workload no longer exists.".to_owned(), None),
+    }
+}
+
+/// The note on the prices used.
+pub fn prices_note(prices: &Prices) -> String {
+    let one = |price: Option<_>, what| price.map(|price| format!("{price} {} for {what}", prices.currency));
+    let both = [one(prices.cpu, "a core"), one(prices.memory, "a GiB of memory")];
+    let both = both.into_iter().flatten().collect::<Vec<_>>().join(" and ");
+    format!(
+        "Costs use the given monthly prices: {both}. Savings are realized once the freed capacity is released or reused."
+    )
+}
+
+/// The sentence for a complete rollback.
+const BACK: &str = "Every resized pod has its old values again.";
+
+/// Maximum pods listed in a sentence.
+const MAX_PODS: usize = 5;
+
+/// The previous value: `250m`, or each distinct value with its pod count.
+pub fn before(wanted: &TargetValue) -> String {
+    let show = |value: Option<u64>| value.map_or_else(|| "none".to_owned(), |value| wanted.key.display(value));
+    match &wanted.before[..] {
+        [] => "no pod was resized".to_owned(),
+        [(value, _)] => show(*value),
+        several => {
+            let one = |(value, pods): &(Option<u64>, usize)| format!("{} ({})", show(*value), plural(*pods, "pod"));
+            several.iter().map(one).collect::<Vec<_>>().join(", ")
+        }
+    }
+}
+
+fn progress(account: &RunReport) -> String {
+    let run = &account.chapter.summary;
+    let passed = run.steps.iter().filter(|step| step.passed.is_some()).count();
+    format!("{passed} of {} passed", plural(run.started.policy.steps.shares().len(), "step"))
+}
+
+fn has(all: usize) -> String {
+    if all == 1 { "1 workload has".to_owned() } else { format!("{all} workloads have") }
+}
+
+fn was(pods: usize) -> String {
+    if pods == 1 { "1 pod was".to_owned() } else { format!("{pods} pods were") }
+}
+
+/// `A, b and c`.
+fn sentence(parts: &[String]) -> String {
+    match parts {
+        [all @ .., last] if !all.is_empty() => format!("{} and {last}", all.join(", ")),
+        _ => parts.concat(),
+    }
+}
+
+/// Strips terminal control characters. The template does the HTML escaping.
+pub fn plain(text: &str) -> String {
+    text::sanitize(text).into_owned()
+}

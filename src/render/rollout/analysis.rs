@@ -1,0 +1,72 @@
+//! The analysis in the live view: a line per evaluator, and each pod's value in its row.
+
+use super::state_style;
+use super::view_model::RunViewModel;
+use crate::core::analysis::compare::Fails;
+use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
+use crate::core::analysis::verdict::Verdict;
+use crate::render::analysis::measurement;
+use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::text;
+
+impl RunViewModel {
+    pub(crate) fn start_analysis(&mut self, evaluators: &[String]) {
+        self.analysis = evaluators.iter().map(|name| (text::sanitize(name).into_owned(), None)).collect();
+        for row in &mut self.rows {
+            row.measured.clear();
+        }
+    }
+
+    pub(crate) fn apply_measurement(&mut self, measurement: &Measurement) {
+        let name = text::sanitize(&measurement.evaluator).into_owned();
+        for pod in &measurement.pods {
+            let Some(row) = self.by_name.get(&pod.sample.name).and_then(|index| self.rows.get_mut(*index)) else {
+                continue;
+            };
+            let line = pod.cutoff.map_or(String::new(), |line| format!(" (cutoff {line:.2})"));
+            let sign = if pod.fails == Fails::Yes { format!("{} ", state_style::BAD) } else { String::new() };
+            row.measured = format!("{sign}{name} {}{line}", text::sanitize(&pod.sample.state.to_string()));
+        }
+        let measurement = Box::new(measurement.clone());
+        match self.analysis.iter_mut().find(|(known, _)| *known == name) {
+            Some((_, last)) => *last = Some(measurement),
+            None => self.analysis.push((name, Some(measurement))),
+        }
+    }
+
+    /// One line per evaluator from the start, so that the layout does not shift when results arrive.
+    pub(crate) fn analysis_lines(&self) -> Vec<Line> {
+        let wide = self.analysis.iter().map(|(name, _)| text::width(name)).max().unwrap_or(0);
+        self.analysis
+            .iter()
+            .map(|(name, last)| {
+                let name = text::pad(name, wide);
+                let Some(last) = last else {
+                    return Line::new()
+                        .with(TextStyle::Faint, format!("{} {name}  not measured yet", state_style::CLOCK));
+                };
+                let (symbol, paint) = sign(last);
+                let why = measurement::why(last).map_or(String::new(), |why| format!(": {why}"));
+                let values = match last.outcome {
+                    MeasurementOutcome::Judged(_) => format!("  {}", measurement::values(last)),
+                    MeasurementOutcome::Error { .. } => String::new(),
+                };
+                Line::new()
+                    .with(paint, symbol)
+                    .with(TextStyle::Plain, format!(" {name}  "))
+                    .with(paint, measurement::verdict(last))
+                    .with(TextStyle::Plain, format!("{why}{values}"))
+            })
+            .collect()
+    }
+}
+
+const fn sign(measurement: &Measurement) -> (&'static str, TextStyle) {
+    match &measurement.outcome {
+        MeasurementOutcome::Judged(Verdict::Pass | Verdict::Skipped) => (state_style::GOOD, TextStyle::Good),
+        MeasurementOutcome::Judged(Verdict::Fail) => (state_style::BAD, TextStyle::Bad),
+        MeasurementOutcome::Judged(Verdict::Inconclusive { .. }) | MeasurementOutcome::Error { .. } => {
+            (state_style::WARNING, TextStyle::Attention)
+        }
+    }
+}

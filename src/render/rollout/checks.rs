@@ -1,0 +1,45 @@
+//! The list of checks and its caveats, worded once for every output.
+
+use std::collections::BTreeMap;
+
+use super::wording;
+use crate::core::evidence::{CheckResult, Checks};
+use crate::core::fleet::FleetMember;
+use crate::core::rollout::types::outcome::RunResult;
+use crate::core::startup::preflight::NOT_TESTED;
+use crate::render::term::text;
+
+/// `readiness: passed`, one line per check.
+pub fn lines(checks: Checks) -> [String; 4] {
+    let Checks { resize_applied, readiness, metrics, startup } = checks;
+    [("resize applied", resize_applied), ("readiness", readiness), ("metrics", metrics), ("startup", startup)].map(
+        |(name, result)| match result {
+            CheckResult::Passed => format!("{name}: passed"),
+            CheckResult::Failed => format!("{name}: failed"),
+            CheckResult::NotChecked => format!("{name}: not checked"),
+        },
+    )
+}
+
+/// What the user still has to do about startup.
+pub fn startup_warning(result: &RunResult) -> Option<String> {
+    if result.revert_manifest_to.is_empty() {
+        return result.startup_untested.then(|| NOT_TESTED.to_owned());
+    }
+    let old = wording::values(&result.revert_manifest_to);
+    Some(format!("the template still has the new values, so new pods may not start; revert the manifest to {old}"))
+}
+
+/// Each startup warning of a fleet once, with the workloads that it applies to.
+pub fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<String> {
+    let mut groups = BTreeMap::<&str, Vec<&str>>::new();
+    for member in members {
+        if let Some(warning) = &member.startup_warning {
+            groups.entry(warning).or_default().push(&member.workload.name);
+        }
+    }
+    groups
+        .into_iter()
+        .map(|(warning, names)| format!("Warning: {}: {warning}.", text::list(names.into_iter(), 3)))
+        .collect()
+}

@@ -1,0 +1,432 @@
+//! The layout of the live view, which never wraps or exceeds the terminal height.
+//!
+//! The order is fixed: progress, header, steps, pod tree, current wait, notices, Ctrl-C hint. Columns never shrink and
+//! rows keep their order, so that pods are easy to track.
+
+use std::fmt::Write as _;
+
+use jiff::Timestamp;
+
+use super::state_style::{self, DisplayPriority, STATE_ORDER, StateCounts, StateStyle};
+use super::view_model::{Row, RunHeader, RunViewModel, StepPhase, StepRow};
+use super::wording;
+use crate::core::rollout::types::event::Level;
+use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::text;
+
+/// The level of detail. It depends only on the height, so sections do not flicker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum DetailLevel {
+    Full,
+    /// No blank lines, one line of changes.
+    Compact,
+    /// Steps, pods and the wait only.
+    Tiny,
+}
+
+impl DetailLevel {
+    fn of(height: usize) -> Self {
+        match height {
+            0..=11 => Self::Tiny,
+            12..=19 => Self::Compact,
+            _ => Self::Full,
+        }
+    }
+}
+
+/// Columns of the table of pods.
+#[derive(Clone, Copy, Debug)]
+struct Columns {
+    name: usize,
+    /// `None` if it would leave no space for the message.
+    node: Option<usize>,
+}
+
+/// `├─ ✔ `.
+const TREE: usize = 5;
+/// `7h59m`.
+const AGE: usize = 5;
+/// The minimum useful message width.
+const MIN_MESSAGE_WIDTH: usize = 12;
+const MAX_NODE_WIDTH: usize = 30;
+/// From this width, the wait message gets one line instead of two.
+const WIDE: usize = 120;
+
+impl RunViewModel {
+    /// At most `height` lines of at most `width` columns, as they are at `now`.
+    pub fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
+        let detail = DetailLevel::of(height);
+        let Some(head) = &self.header else {
+            let lines = self.lines_before(width, detail, now);
+            return lines.iter().take(height).map(|line| line.render(width, colored)).collect();
+        };
+        let mut lines = vec![self.progress_line(now)];
+        lines.extend(head_lines(head, detail, now));
+        if detail != DetailLevel::Tiny {
+            lines.push(self.step_bar(width));
+        }
+        lines.extend(self.rollback_lines(width, detail));
+        if detail != DetailLevel::Tiny {
+            lines.extend(self.analysis_lines());
+        }
+        let foot = self.foot_lines(width, detail, now);
+        let left = height.saturating_sub(lines.len() + foot.len());
+        lines.extend(self.tree(width, left, detail, now));
+        lines.extend(foot);
+        lines.truncate(height);
+        lines.iter().map(|line| line.render(width, colored)).collect()
+    }
+
+    /// The lines before the run starts: the wait for the lease and any notices.
+    fn lines_before(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
+        let countdown = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now));
+        let mut lines = countdown.map_or_else(Vec::new, |words| {
+            wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &words, width, 2)
+        });
+        lines.extend(self.notice_lines(width, detail));
+        if !lines.is_empty() && detail != DetailLevel::Tiny {
+            lines.push(Line::new().with(TextStyle::Faint, "Ctrl-C stops waiting; no pod was changed"));
+        }
+        lines
+    }
+
+    /// `✔ 10% 2/2 · ◌ 25% 1/3 · 50% · 100%`. Finished steps are elided to keep the current one visible.
+    fn step_bar(&self, width: usize) -> Line {
+        let steps = self.steps.iter().map(|row| self.bar_step(row)).collect::<Vec<_>>();
+        let now = self.current_step().map_or(0, |(step, _)| step);
+        let separator = " · ";
+        let wide = |steps: &[Line]| steps.iter().map(|step| step.width() + text::width(separator)).sum::<usize>();
+        let mut first = 0;
+        while first < now && wide(&steps[first..]) + 4 > width {
+            first += 1;
+        }
+        let mut line = Line::new();
+        if first > 0 {
+            line.add(TextStyle::Faint, format!("{}{separator}", text::ELLIPSIS));
+        }
+        for (i, step) in steps.into_iter().skip(first).enumerate() {
+            line.add(TextStyle::Faint, if i == 0 { "" } else { separator });
+            line.append(step);
+        }
+        line
+    }
+
+    fn bar_step(&self, row: &StepRow) -> Line {
+        let (symbol, paint) = match row.phase {
+            StepPhase::NotStarted => return Line::new().with(TextStyle::Faint, row.share.to_string()),
+            StepPhase::InProgress => (state_style::IN_FLIGHT, TextStyle::InFlight),
+            StepPhase::AtTarget => (state_style::CLOCK, TextStyle::Attention),
+            StepPhase::Passed => (state_style::GOOD, TextStyle::Good),
+            StepPhase::Failed => (state_style::BAD, TextStyle::Bad),
+        };
+        let count = row.wanted.map_or(String::new(), |wanted| format!(" {}/{wanted}", self.done_now(row)));
+        Line::new().with(paint, symbol).with(TextStyle::Strong, format!(" {}", row.share)).with(TextStyle::Plain, count)
+    }
+
+    fn rollback_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
+        let Some(undo) = &self.rollback else {
+            return Vec::new();
+        };
+        let words = format!("rolling back {}: {}", text::plural(undo.pods, "pod"), undo.cause);
+        wrap_with_symbol(
+            state_style::BAD,
+            TextStyle::Bad,
+            &words,
+            width,
+            if detail == DetailLevel::Full { 2 } else { 1 },
+        )
+    }
+
+    /// The pods that fit, and a summary line for the rest.
+    fn tree(&self, width: usize, most: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
+        let columns = self.columns(width);
+        let mut lines = Vec::new();
+        if detail != DetailLevel::Tiny && most > 2 {
+            lines.push(column_heads(columns));
+        }
+        let most = most - lines.len();
+        // The summary line covers hidden pods and pods that have not started.
+        let rest_line = self.rows.len() > most || self.not_started > 0;
+        let (shown, rest) = self.shown_rows(most.saturating_sub(usize::from(rest_line)));
+        let last = shown.len().saturating_sub(1);
+        for (i, row) in shown.into_iter().enumerate() {
+            let branch = if i == last && !rest_line { "└─ " } else { "├─ " };
+            lines.push(pod_line(row, branch, columns, now));
+        }
+        if rest_line && most > 0 {
+            lines.push(Line::new().with(TextStyle::Faint, "└─ ").with(TextStyle::Plain, self.hidden_summary(rest)));
+        }
+        lines
+    }
+
+    /// `… 37 more ok, 450 not started`.
+    fn hidden_summary(&self, rest: StateCounts) -> String {
+        let class = |state| StateStyle::of(state, false).class;
+        let (ok, all) = STATE_ORDER.into_iter().fold((0, 0), |(ok, all), state| {
+            let count = rest.get(state);
+            (if class(state) == DisplayPriority::Ok { ok + count } else { ok }, all + count)
+        });
+        let mut parts = Vec::new();
+        if all > 0 && ok == all {
+            parts.push(format!("{} {all} more ok", text::ELLIPSIS));
+        } else if all > 0 {
+            parts.push(format!("{} {all} more: {}", text::ELLIPSIS, rest.summary_for(self.rollback.is_some())));
+        }
+        match self.not_started {
+            0 => {}
+            count => parts.push(format!("{count} not started")),
+        }
+        parts.join(", ")
+    }
+
+    fn columns(&self, width: usize) -> Columns {
+        let name = self.name_width.max(4).min(width * 2 / 5);
+        let node = self.node_width.clamp(4, MAX_NODE_WIDTH);
+        let fixed = TREE + name + 2 + state_style::STATE_LABEL_WIDTH + 2 + AGE + 2 + MIN_MESSAGE_WIDTH;
+        Columns { name, node: (self.node_width > 0 && fixed + node + 2 <= width).then_some(node) }
+    }
+
+    fn notice_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
+        let mut lines = Vec::new();
+        let notices = match detail {
+            DetailLevel::Full => 3,
+            DetailLevel::Compact | DetailLevel::Tiny => 1,
+        };
+        // The newest notice gets several lines if there is space.
+        let most = if detail == DetailLevel::Full { 3 } else { 1 };
+        let shown = self.notices.iter().skip(self.notices.len().saturating_sub(notices)).collect::<Vec<_>>();
+        for (at, notice) in shown.iter().enumerate() {
+            let (symbol, paint) = match notice.level {
+                Level::Info => ("·", TextStyle::Faint),
+                Level::Warning => (state_style::WARNING, TextStyle::Attention),
+            };
+            let times = if notice.times > 1 { format!(" ({} times)", notice.times) } else { String::new() };
+            lines.extend(wrap_with_symbol(
+                symbol,
+                paint,
+                &format!("{}{times}", notice.message),
+                width,
+                if at + 1 == shown.len() { most } else { 1 },
+            ));
+        }
+        lines
+    }
+
+    fn foot_lines(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
+        let mut lines = Vec::new();
+        if detail == DetailLevel::Full {
+            lines.push(Line::new());
+        }
+        let most = if detail == DetailLevel::Full && width < WIDE { 2 } else { 1 };
+        let first = lines.len();
+        if let Some(countdown) = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now)) {
+            lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &countdown, width, most));
+        } else if let Some(waiting) = &self.waiting {
+            let words = format!("waiting {} {}", text::age_at(waiting.since, now), wording::waiting_for(waiting));
+            lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &words, width, most));
+            // Show the end condition once the wait is running late.
+            if wording::is_late(waiting, now) {
+                // The time comes first, so that it is never truncated.
+                let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!("{left}, "));
+                lines.push(Line::new().with(TextStyle::Plain, format!("  {left}{}", wording::waiting_until(waiting))));
+            }
+        } else {
+            lines
+                .push(Line::new().with(TextStyle::InFlight, state_style::IN_FLIGHT).with(TextStyle::Plain, " working"));
+        }
+        // Use the same height for every wait, so that the lines below do not move.
+        lines.resize(first + most + 1, Line::new());
+        lines.extend(self.notice_lines(width, detail));
+        if detail != DetailLevel::Tiny {
+            let hint = if self.watching {
+                "Ctrl-C stops watching; the run continues"
+            } else {
+                "Ctrl-C stops safely; the run can be resumed"
+            };
+            lines.push(Line::new().with(TextStyle::Faint, hint));
+        }
+        lines
+    }
+}
+
+fn head_lines(head: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
+    let mut what = Line::new().with(TextStyle::Strong, head.workload.clone());
+    what.add(TextStyle::Faint, "  namespace ");
+    what.add(TextStyle::Plain, head.namespace.clone());
+    if let Some(context) = &head.context {
+        what.add(TextStyle::Faint, "  context ");
+        what.add(TextStyle::Plain, context.clone());
+    }
+    if detail == DetailLevel::Tiny {
+        return vec![what];
+    }
+    let mut run = format!("{}, {}, by {}", head.run, text::age_at(head.at, now), head.operator);
+    if head.resumed {
+        run.push_str(", resumed");
+    }
+    if let Some(before) = head.supersedes {
+        let _ = write!(run, ", supersedes run {before}");
+    }
+    let mut lines = vec![what, Line::new().with(TextStyle::Plain, run)];
+    let most = if detail == DetailLevel::Full { 3 } else { 1 };
+    let whole = if head.changes.len() > most { most - 1 } else { most };
+    lines.extend(head.changes.iter().take(whole).map(|change| Line::new().with(TextStyle::Plain, change.clone())));
+    if head.changes.len() > whole {
+        let more = text::plural(head.changes.len() - whole, "more container");
+        lines.push(Line::new().with(TextStyle::Faint, format!("{} {more}", text::ELLIPSIS)));
+    }
+    if detail == DetailLevel::Full {
+        lines.push(Line::new());
+    }
+    lines
+}
+
+fn column_heads(columns: Columns) -> Line {
+    let mut heads = format!("{:TREE$}{:2$}  ", "", "POD", columns.name);
+    if let Some(node) = columns.node {
+        let _ = write!(heads, "{:node$}  ", "NODE");
+    }
+    let _ = write!(heads, "{:1$}  {2:AGE$}  MESSAGE", "STATE", state_style::STATE_LABEL_WIDTH, "SINCE");
+    Line::new().with(TextStyle::Faint, heads)
+}
+
+fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -> Line {
+    let style = StateStyle::of(row.state, row.restoring);
+    let body = match style.class {
+        DisplayPriority::Failing => TextStyle::Bad,
+        DisplayPriority::Queued | DisplayPriority::Gone => TextStyle::Faint,
+        DisplayPriority::Waiting | DisplayPriority::InFlight | DisplayPriority::Excluded | DisplayPriority::Ok => {
+            TextStyle::Plain
+        }
+    };
+    let mut line =
+        Line::new().with(TextStyle::Faint, branch).with(style.paint, style.symbol).with(TextStyle::Plain, " ");
+    line.add(TextStyle::Plain, text::pad(&text::truncate_middle(&row.name, columns.name), columns.name + 2));
+    if let Some(node) = columns.node {
+        line.add(TextStyle::Faint, text::pad(&text::truncate_middle(&row.node, node), node + 2));
+    }
+    line.add(body, text::pad(style.label, state_style::STATE_LABEL_WIDTH + 2));
+    line.add(TextStyle::Faint, text::pad(&text::age_at(row.since, now), AGE + 2));
+    line.add(TextStyle::Plain, if row.message.is_empty() { row.measured.clone() } else { row.message.clone() });
+    line
+}
+
+/// A symbol and a message, wrapped and truncated to at most `most` lines.
+fn wrap_with_symbol(symbol: &'static str, paint: TextStyle, words: &str, width: usize, most: usize) -> Vec<Line> {
+    let wrapped = text::wrap(words, width.saturating_sub(2), most).into_iter();
+    let lines = wrapped.enumerate().map(|(i, words)| {
+        let (symbol, paint) = if i == 0 { (symbol, paint) } else { (" ", TextStyle::Plain) };
+        Line::new().with(paint, symbol).with(TextStyle::Plain, format!(" {words}"))
+    });
+    lines.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::SignedDuration;
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::rollout::types::event::{Event, ResumedStep};
+    use crate::render::event_fixtures::{self, EventScript};
+
+    /// The view model `seconds` after the start, and that time.
+    fn at(script: &EventScript, seconds: i64) -> (RunViewModel, Timestamp) {
+        let now = script.events[0].0 + SignedDuration::from_secs(seconds);
+        let mut view = RunViewModel::default();
+        for (at, event) in script.events.iter().filter(|(at, _)| *at <= now) {
+            view.apply(*at, event);
+        }
+        (view, now)
+    }
+
+    #[rstest]
+    #[case("healthy", &event_fixtures::healthy(), 0, 80, 24)]
+    #[case("healthy", &event_fixtures::healthy(), 1, 80, 24)]
+    #[case("healthy", &event_fixtures::healthy(), 40, 80, 24)]
+    #[case("healthy", &event_fixtures::healthy(), 80, 140, 40)]
+    #[case("healthy", &event_fixtures::healthy(), 220, 80, 24)]
+    #[case("healthy", &event_fixtures::healthy(), 220, 140, 40)]
+    #[case("deferred", &event_fixtures::deferred(), 100, 80, 24)]
+    #[case("deferred", &event_fixtures::deferred(), 100, 140, 40)]
+    #[case("deferred", &event_fixtures::deferred(), 100, 60, 15)]
+    #[case("deferred", &event_fixtures::deferred(), 100, 40, 8)]
+    #[case("rolled_back", &event_fixtures::rolled_back(), 146, 80, 24)]
+    #[case("rolled_back", &event_fixtures::rolled_back(), 146, 140, 40)]
+    #[case("many", &event_fixtures::many(500), 90, 80, 24)]
+    #[case("many", &event_fixtures::many(500), 90, 140, 40)]
+    #[case("many", &event_fixtures::many(10_000), 300, 80, 24)]
+    fn looks(
+        #[case] name: &str,
+        #[case] script: &EventScript,
+        #[case] seconds: i64,
+        #[case] width: usize,
+        #[case] height: usize,
+    ) {
+        let (view, now) = at(script, seconds);
+        // Like the live view, leave one column and one row free.
+        let lines = view.lines(width - 1, height - 1, now, false).join("\n");
+        insta::assert_snapshot!(format!("scene_{name}_{seconds}s_{width}x{height}"), lines);
+    }
+
+    #[test]
+    fn always_within_the_terminal() {
+        for script in [
+            event_fixtures::healthy(),
+            event_fixtures::deferred(),
+            event_fixtures::rolled_back(),
+            event_fixtures::many(500),
+        ] {
+            for seconds in [0, 1, 12, 80, 145, 200] {
+                let (view, now) = at(&script, seconds);
+                for (width, height) in [(1, 1), (7, 3), (20, 5), (40, 12), (79, 23), (79, 6), (200, 60)] {
+                    let lines = view.lines(width, height, now, false);
+                    assert!(lines.len() <= height, "{} lines in {width}x{height}", lines.len());
+                    for line in &lines {
+                        assert!(text::width(line) <= width, "{line:?} in {width}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_resumed_run_shows_its_earlier_steps() {
+        let mut script = EventScript::begin(5, "10%,25%,50%,100%");
+        let Event::Started(started) = &mut script.events[0].1 else { panic!("a story begins with its run") };
+        started.resumed_steps = vec![ResumedStep { pods: 1, passed: true }, ResumedStep { pods: 2, passed: false }];
+        let (view, now) = at(&script, 0);
+        let lines = view.lines(79, 23, now, false).join("\n");
+        assert!(lines.contains("✔ 10% 1/1 · ◷ 25% 2/2 · 50% · 100%"), "{lines}");
+        assert!(lines.contains("3 not started"), "{lines}");
+    }
+
+    #[test]
+    fn a_finished_pod_moves_no_other_row() {
+        let mut script = EventScript::begin(500, "100%");
+        for pod in script.step(0).take(32) {
+            script.pod(pod, crate::core::rollout::types::event::PodState::Pending, "");
+        }
+        let before = at(&script, 0).0;
+        script.pod(3, crate::core::rollout::types::event::PodState::Ready, "");
+        script.pod(32, crate::core::rollout::types::event::PodState::Pending, "");
+        let (after, now) = at(&script, 0);
+        let lines = |view: &RunViewModel| view.lines(79, 23, now, false);
+        let names = |pod: usize| EventScript::name(pod).to_string();
+        let (before, after) = (lines(&before), lines(&after));
+        let changed = before.iter().zip(&after).filter(|(b, a)| b != a).collect::<Vec<_>>();
+        let tree = changed.iter().filter(|(b, _)| b.contains("payments-7d")).collect::<Vec<_>>();
+        assert_eq!(tree.len(), 1, "{changed:?}");
+        assert!(tree[0].0.contains(&names(3)) && tree[0].1.contains(&names(32)), "{changed:?}");
+    }
+
+    #[test]
+    fn only_standard_foreground_colors_are_used() {
+        let (view, now) = at(&event_fixtures::rolled_back(), 146);
+        let text = view.lines(139, 39, now, true).join("\n");
+        let codes = text.split("\x1b[").skip(1).map(|rest| rest.split('m').next().unwrap());
+        for code in codes {
+            assert!(matches!(code, "0" | "1" | "2" | "31" | "32" | "33" | "36"), "{code}");
+        }
+    }
+}

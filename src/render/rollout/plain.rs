@@ -1,0 +1,266 @@
+//! The plain reporter, for logs: one line per change with a time, a keyword and a message. No color or cursor control.
+//!
+//! Pods with the same change within a second share a line, waits shorter than a second are omitted, and a status line
+//! is printed every 30 seconds.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::view_model::RunViewModel;
+use super::wording;
+use crate::core::model::steps::Share;
+use crate::core::rollout::types::event::{Event, Level, PodEvent, PodState, Started};
+use crate::core::rollout::types::outcome::RunResult;
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::render::Reporter;
+use crate::render::analysis::measurement;
+use crate::render::term::sink::Sink;
+use crate::render::term::text;
+
+pub struct Plain {
+    to: Sink,
+    view: RunViewModel,
+    /// The latest state of the pods that changed since the last pod line.
+    batch: BTreeMap<Box<str>, PodEvent>,
+    /// When the oldest of those changes arrived.
+    batch_since: Option<Timestamp>,
+    /// The kind of the last reported wait, while it lasts.
+    reported_wait: Option<std::mem::Discriminant<WaitReason>>,
+    last_heartbeat: Option<Timestamp>,
+    /// The steps, and how many pods were eligible when the run began.
+    steps: Option<(Vec<Share>, usize)>,
+}
+
+/// The batching interval, and the minimum duration of a reported wait.
+const BATCH_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
+const HEARTBEAT: SignedDuration = SignedDuration::from_secs(30);
+/// Maximum pod names per line.
+const MAX_NAMES: usize = 5;
+
+impl Plain {
+    pub fn new(to: Sink) -> Self {
+        Self {
+            to,
+            view: RunViewModel::default(),
+            batch: BTreeMap::new(),
+            batch_since: None,
+            reported_wait: None,
+            last_heartbeat: None,
+            steps: None,
+        }
+    }
+
+    /// `message` must be sanitized.
+    fn line(&mut self, at: Timestamp, word: &str, message: &str) {
+        let line = text::log_line(at, word, message);
+        self.to.write(&line);
+    }
+
+    fn started(&mut self, at: Timestamp, started: &Started) {
+        self.steps = Some((started.steps.clone(), started.eligible));
+        let context = started.context.as_deref().map_or(String::new(), |context| format!(", context {context}"));
+        let mut message = format!(
+            "{} in namespace {}{context}: {} by {}, {}, steps {}",
+            started.workload,
+            started.workload.namespace,
+            wording::run_and_revision(started),
+            started.operator,
+            text::plural(started.eligible, "eligible pod"),
+            started.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+        );
+        if started.resumed && !started.is_rollback {
+            message.push_str("; resumed");
+        }
+        if let Some(run) = started.supersedes {
+            let _ = write!(message, "; supersedes run {run}");
+        }
+        self.line(at, "run", &text::sanitize(&message));
+        for change in wording::changes_of(started, "->") {
+            self.line(at, "change", &change);
+        }
+        for refusal in wording::ineligible_lines(&started.ineligible) {
+            self.line(at, "warning", &refusal);
+        }
+    }
+
+    fn batch_pod(&mut self, at: Timestamp, pod: &PodEvent) {
+        // The step line already lists selected pods.
+        if pod.state == PodState::Chosen {
+            return;
+        }
+        self.batch_since.get_or_insert(at);
+        // Only the pod's last state within the interval is reported.
+        self.batch.insert(pod.name.clone(), pod.clone());
+    }
+
+    fn write_batch(&mut self, at: Timestamp) {
+        self.batch_since = None;
+        let batch = std::mem::take(&mut self.batch);
+        let mut groups: BTreeMap<_, Vec<&PodEvent>> = BTreeMap::new();
+        for pod in batch.values() {
+            groups.entry((pod.state, pod.restoring, pod.message.as_str())).or_default().push(pod);
+        }
+        for ((state, restoring, message), pods) in groups {
+            let what = wording::state_and_message(state, restoring, message);
+            let who = match pods.as_slice() {
+                [PodEvent { name, node: Some(node), .. }] => {
+                    format!("{} on {}", text::sanitize(name), text::sanitize(node))
+                }
+                [PodEvent { name, node: None, .. }] => text::sanitize(name).into_owned(),
+                pods => {
+                    let names = text::list(pods.iter().map(|pod| &*pod.name), MAX_NAMES);
+                    format!("{} ({names})", text::plural(pods.len(), "pod"))
+                }
+            };
+            self.line(at, "pod", &format!("{who}: {what}"));
+        }
+    }
+
+    /// Flushes a batch that is a second old, and reports a wait that has lasted a second.
+    fn flush_due(&mut self, now: Timestamp) {
+        if self.batch_since.is_some_and(|since| now.duration_since(since) >= BATCH_INTERVAL) {
+            self.write_batch(now);
+        }
+        let untold = self.view.waiting.as_ref().filter(|waiting| {
+            self.reported_wait != Some(std::mem::discriminant(&waiting.reason))
+                && now.duration_since(waiting.since) >= BATCH_INTERVAL
+        });
+        if let Some(waiting) = untold {
+            self.reported_wait = Some(std::mem::discriminant(&waiting.reason));
+            let message = wait_sentence(waiting, now);
+            self.write_batch(now);
+            self.line(now, "wait", &message);
+        }
+    }
+
+    fn heartbeat(&mut self, now: Timestamp) {
+        let last = *self.last_heartbeat.get_or_insert(now);
+        if now.duration_since(last) < HEARTBEAT || self.view.result.is_some() {
+            return;
+        }
+        self.last_heartbeat = Some(now);
+        self.write_batch(now);
+        let mut message = self.view.current_step().map_or(String::new(), |(step, row)| {
+            let of = row.wanted.map_or(String::new(), |wanted| format!(", {} of {wanted}", self.view.done_now(row)));
+            format!("step {}/{} ({}{of}): ", step + 1, self.view.steps.len(), row.share)
+        });
+        message.push_str(&self.view.counts());
+        if let Some(waiting) = &self.view.waiting {
+            let waits = if wording::countdown(waiting, now).is_some() { "" } else { "waiting " };
+            let separator = if message.is_empty() { "" } else { "; " };
+            let _ = write!(message, "{separator}{waits}{}", wait_sentence(waiting, now));
+        }
+        // There may be nothing to report before the run starts.
+        if message.is_empty() {
+            return;
+        }
+        self.line(now, "status", &message);
+    }
+
+    fn write_event(&mut self, at: Timestamp, event: &Event) {
+        let steps = self.view.steps.len();
+        match event {
+            Event::Started(started) => self.started(at, started),
+            Event::StepStarted { step, share, wanted, eligible, pods } => {
+                let new = match pods.len() {
+                    0 => "no new pod".to_owned(),
+                    _ => format!("new: {}", text::list(pods.iter().map(|name| &**name), MAX_NAMES)),
+                };
+                let sentence = format!("{}/{steps} ({share}): {wanted} of {eligible} pods; {new}", step + 1);
+                self.line(at, "step", &sentence);
+            }
+            Event::StepAtTarget { step, pods } => {
+                let pods = text::plural(*pods, "pod");
+                self.line(at, "step", &format!("{}/{steps}: {pods} at target and ready", step + 1));
+            }
+            Event::AnalysisStarted { step, evaluators } => {
+                let list = text::sanitize(&evaluators.join(", ")).into_owned();
+                self.line(at, "analysis", &format!("step {}/{steps}: {list}, once the pods have settled", step + 1));
+            }
+            Event::Measured { measurement, .. } => {
+                for sentence in measurement::log_lines(measurement) {
+                    self.line(at, "look", &sentence);
+                }
+            }
+            Event::StepPassed { step, share, pods } => {
+                let pods = text::plural(*pods, "pod");
+                self.line(at, "step", &format!("{}/{steps} ({share}) passed with {pods}", step + 1));
+            }
+            Event::RollbackStarted { cause, pods } => {
+                let cause = cause.to_string();
+                let sentence =
+                    format!("{} back to the old values: {}", text::plural(*pods, "pod"), text::sanitize(&cause));
+                self.line(at, "rollback", &sentence);
+            }
+            Event::Notice { level, message } => {
+                let word = match level {
+                    Level::Info => "info",
+                    Level::Warning => "warning",
+                };
+                self.line(at, word, &text::sanitize(message));
+            }
+            Event::Result(result) => self.result(at, result),
+            Event::Pod(_) | Event::Waiting { .. } => {}
+        }
+    }
+
+    fn result(&mut self, at: Timestamp, result: &RunResult) {
+        let (_, _, mut words) = wording::outcome(result);
+        if let Some((steps, eligible)) = &self.steps {
+            words.push_str(&wording::beyond_steps(result, steps, *eligible));
+        }
+        // The rollback line already has the cause.
+        let cause = wording::cause(result).filter(|_| self.view.rollback.is_none());
+        let cause = cause.map_or(String::new(), |cause| format!("; {cause}"));
+        self.line(at, "result", &format!("exit code {}: {words}{cause}", result.exit_code));
+    }
+}
+
+/// `12s for 1 pod …, until … (4m59s left)`.
+fn wait_sentence(waiting: &WaitingOn, now: Timestamp) -> String {
+    if let Some(countdown) = wording::countdown(waiting, now) {
+        return countdown;
+    }
+    let (since, reason) = (text::age_at(waiting.since, now), wording::waiting_for(waiting));
+    let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!(" ({left})"));
+    format!("{since} {reason}, {}{left}", wording::waiting_until(waiting))
+}
+
+impl Reporter for Plain {
+    fn event(&mut self, at: Timestamp, event: &Event) {
+        self.flush_due(at);
+        self.heartbeat(at);
+        match event {
+            Event::Pod(pod) => self.batch_pod(at, pod),
+            Event::Waiting { on } => {
+                let kind = on.as_ref().map(|on| std::mem::discriminant(&on.reason));
+                if self.reported_wait != kind {
+                    self.reported_wait = None;
+                }
+            }
+            Event::Started(_)
+            | Event::StepStarted { .. }
+            | Event::StepAtTarget { .. }
+            | Event::AnalysisStarted { .. }
+            | Event::Measured { .. }
+            | Event::StepPassed { .. }
+            | Event::RollbackStarted { .. }
+            | Event::Notice { .. }
+            | Event::Result(_) => self.write_batch(at),
+        }
+        self.view.apply(at, event);
+        self.write_event(at, event);
+    }
+
+    fn tick(&mut self, now: Timestamp) {
+        self.flush_due(now);
+        self.heartbeat(now);
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        self.to.finish()
+    }
+}

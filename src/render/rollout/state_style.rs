@@ -1,0 +1,153 @@
+//! The display style of each pod state: symbol, label and priority.
+
+use crate::core::rollout::types::event::PodState;
+use crate::render::term::style::TextStyle;
+
+/// The display priority when not every pod fits, highest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum DisplayPriority {
+    Failing,
+    /// Blocked by something outside the run's control.
+    Waiting,
+    InFlight,
+    /// No longer tracked, although not at target.
+    Excluded,
+    /// Selected and not patched yet.
+    Queued,
+    Ok,
+    Gone,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StateStyle {
+    pub symbol: &'static str,
+    pub paint: TextStyle,
+    /// One word, at most `STATE_LABEL_WIDTH` columns.
+    pub label: &'static str,
+    pub class: DisplayPriority,
+}
+
+/// The width of the longest state label.
+pub const STATE_LABEL_WIDTH: usize = 11;
+
+pub const GOOD: &str = "✔";
+pub const BAD: &str = "✖";
+pub const IN_FLIGHT: &str = "◌";
+pub const CLOCK: &str = "◷";
+pub const WARNING: &str = "⚠";
+const DOT: &str = "·";
+
+impl StateStyle {
+    /// `restoring` is set while the pod is being rolled back.
+    pub fn of(state: PodState, restoring: bool) -> Self {
+        let look = |symbol, paint, label, class| Self { symbol, paint, label, class };
+        match state {
+            PodState::Chosen | PodState::Pending | PodState::InProgress | PodState::Applied if restoring => {
+                look(IN_FLIGHT, TextStyle::Attention, "Restoring", DisplayPriority::InFlight)
+            }
+            PodState::Chosen => look(DOT, TextStyle::Faint, "Chosen", DisplayPriority::Queued),
+            PodState::Pending => look(IN_FLIGHT, TextStyle::InFlight, "Pending", DisplayPriority::InFlight),
+            PodState::InProgress => look(IN_FLIGHT, TextStyle::InFlight, "InProgress", DisplayPriority::InFlight),
+            PodState::Applied => look(IN_FLIGHT, TextStyle::Good, "Applied", DisplayPriority::InFlight),
+            PodState::Deferred => look(CLOCK, TextStyle::Attention, "Deferred", DisplayPriority::Waiting),
+            PodState::Infeasible => look(BAD, TextStyle::Bad, "Infeasible", DisplayPriority::Failing),
+            PodState::Failed => look(BAD, TextStyle::Bad, "Failed", DisplayPriority::Failing),
+            PodState::Diverged => look(BAD, TextStyle::Bad, "Diverged", DisplayPriority::Failing),
+            PodState::Unhealthy => look(BAD, TextStyle::Bad, "Unhealthy", DisplayPriority::Failing),
+            PodState::NotRestored => look(BAD, TextStyle::Bad, "NotRestored", DisplayPriority::Failing),
+            PodState::Foreign => look(WARNING, TextStyle::Attention, "Foreign", DisplayPriority::Excluded),
+            PodState::Skipped => look(WARNING, TextStyle::Attention, "Skipped", DisplayPriority::Excluded),
+            PodState::Ready => look(GOOD, TextStyle::Good, "Ready", DisplayPriority::Ok),
+            PodState::Restored => look(GOOD, TextStyle::Good, "Restored", DisplayPriority::Ok),
+            PodState::Gone => look(DOT, TextStyle::Faint, "Gone", DisplayPriority::Gone),
+        }
+    }
+}
+
+/// The order in which state counts are listed.
+pub const STATE_ORDER: [PodState; 15] = [
+    PodState::Ready,
+    PodState::Restored,
+    PodState::Applied,
+    PodState::InProgress,
+    PodState::Pending,
+    PodState::Chosen,
+    PodState::Deferred,
+    PodState::Infeasible,
+    PodState::Failed,
+    PodState::Diverged,
+    PodState::Unhealthy,
+    PodState::NotRestored,
+    PodState::Skipped,
+    PodState::Foreign,
+    PodState::Gone,
+];
+
+/// Pod counts by state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct StateCounts([usize; STATE_ORDER.len()]);
+
+impl StateCounts {
+    pub fn add(&mut self, state: PodState) {
+        self.0[state as usize] += 1;
+    }
+
+    pub fn remove(&mut self, state: PodState) {
+        self.0[state as usize] -= 1;
+    }
+
+    pub fn get(&self, state: PodState) -> usize {
+        self.0[state as usize]
+    }
+
+    /// `2 Ready, 1 InProgress`. Zero counts are omitted.
+    pub fn summary(&self) -> String {
+        self.summary_for(false)
+    }
+
+    /// The same, merging the states that share a label during a rollback.
+    pub fn summary_for(&self, restoring: bool) -> String {
+        let mut parts = Vec::<(usize, &str)>::new();
+        for state in STATE_ORDER.into_iter().filter(|state| self.get(*state) > 0) {
+            let word = StateStyle::of(state, restoring).label;
+            match parts.iter_mut().find(|(_, known)| *known == word) {
+                Some((count, _)) => *count += self.get(state),
+                None => parts.push((self.get(state), word)),
+            }
+        }
+        parts.into_iter().map(|(count, word)| format!("{count} {word}")).collect::<Vec<_>>().join(", ")
+    }
+}
+
+impl FromIterator<PodState> for StateCounts {
+    fn from_iter<I: IntoIterator<Item = PodState>>(states: I) -> Self {
+        let mut out = Self::default();
+        states.into_iter().for_each(|state| out.add(state));
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::render::term::text;
+
+    #[test]
+    fn every_state_is_counted_once_and_its_label_fits() {
+        let tally = STATE_ORDER.into_iter().collect::<StateCounts>();
+        for state in STATE_ORDER {
+            assert_eq!(tally.get(state), 1, "{state:?}");
+            for restoring in [false, true] {
+                let look = StateStyle::of(state, restoring);
+                assert!(text::width(look.label) <= STATE_LABEL_WIDTH, "{}", look.label);
+                assert_eq!(text::width(look.symbol), 1, "{}", look.symbol);
+            }
+        }
+    }
+
+    #[test]
+    fn counts_in_words() {
+        let tally = [PodState::Deferred, PodState::Ready, PodState::Ready].into_iter().collect::<StateCounts>();
+        assert_eq!(tally.summary(), "2 Ready, 1 Deferred");
+    }
+}

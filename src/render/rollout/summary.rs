@@ -1,0 +1,196 @@
+//! The final summary of a run: context, namespace, workload, run, pod counts, outcome and next commands.
+//!
+//! It is the result, so it goes to stdout. It is self-contained, because the progress output may have scrolled away.
+
+use std::fmt::Write as _;
+use std::io;
+
+use jiff::Timestamp;
+
+use super::state_style::{DisplayPriority, StateCounts, StateStyle};
+use super::{change, checks, wording};
+use crate::core::model::resources::restrict_to_keys;
+use crate::core::model::steps::Share;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::event::{Event, PodState, Started};
+use crate::core::rollout::types::outcome::{Conclusion, PodResult, RunResult, StopReason};
+use crate::render::Reporter;
+use crate::render::term::sink::Sink;
+use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::text;
+
+/// A reporter that prints only on the result event.
+pub struct Summary {
+    to: Sink,
+    colored: bool,
+    began: Option<RunStartInfo>,
+}
+
+/// Data from the start event that the result lacks.
+struct RunStartInfo {
+    at: Timestamp,
+    context: Option<String>,
+    operator: String,
+    steps: Vec<Share>,
+    eligible: usize,
+}
+
+/// Maximum pods listed when some have problems. The rest are counted.
+const MAX_PROBLEM_PODS: usize = 20;
+/// Maximum pods listed otherwise.
+const MAX_HEALTHY_PODS: usize = 12;
+/// The width of the label column.
+const LABEL: usize = 16;
+
+impl Summary {
+    pub fn new(to: Sink, colored: bool) -> Self {
+        Self { to, colored, began: None }
+    }
+
+    fn block(&self, at: Timestamp, result: &RunResult) -> String {
+        let mut lines = vec![self.outcome_line(result)];
+        let more = wording::cause(result).into_iter().chain(denied(result)).chain(new_pods(result));
+        let more = more.chain(checks::startup_warning(result).map(|warning| format!("Warning: {warning}.")));
+        lines.extend(more.map(|message| Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message)));
+        lines.push(Line::new());
+        if !matches!(result.conclusion, Conclusion::Stopped(StopReason::LostLease { .. })) {
+            lines.push(field("pods", pods(result)));
+        }
+        lines.extend(pod_lines(result));
+        lines.extend(
+            ["checks", "", "", ""].into_iter().zip(checks::lines(result.checks)).map(|(name, line)| field(name, line)),
+        );
+        lines.extend(preempted_line(result).map(|words| field("preempted", words)));
+        let context = self.began.as_ref().and_then(|began| began.context.as_deref());
+        let context = context.map_or(String::new(), |context| format!(", context {context}"));
+        let place = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
+        lines.push(field("workload", text::sanitize(&place).into_owned()));
+        lines.push(field("run", self.run(at, result)));
+        lines.extend(
+            result
+                .next
+                .iter()
+                .map(|command| field(wording::command_label(command), text::sanitize(command).into_owned())),
+        );
+        lines.iter().fold(String::new(), |mut out, line| {
+            let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
+            out
+        })
+    }
+
+    fn outcome_line(&self, result: &RunResult) -> Line {
+        let (symbol, paint, mut words) = wording::outcome(result);
+        if let Some(began) = &self.began {
+            words.push_str(&wording::beyond_steps(result, &began.steps, began.eligible));
+        }
+        Line::new().with(paint, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, words)
+    }
+
+    fn run(&self, at: Timestamp, result: &RunResult) -> String {
+        let mut out = format!("{}, revision {}", result.run, result.revision);
+        if let Some(began) = &self.began {
+            let _ = write!(out, ", by {}, {}", text::sanitize(&began.operator), text::age_at(began.at, at));
+        }
+        out
+    }
+}
+
+fn field(name: &'static str, value: String) -> Line {
+    Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}"), LABEL)).with(TextStyle::Plain, value)
+}
+
+/// The notice that the revision was denied.
+fn denied(result: &RunResult) -> Option<String> {
+    let is_denied = result.conclusion.cause().is_some_and(Cause::denies_revision);
+    is_denied.then(|| "These values are denied for this workload until you allow them.".to_owned())
+}
+
+/// The values that new pods will get.
+fn new_pods(result: &RunResult) -> Option<String> {
+    if !result.restored_persistence.is_empty() {
+        let again = wording::values_in_prose(&result.restored_persistence);
+        return Some(format!("The next template change applies {again}, as before this run."));
+    }
+    let still =
+        if matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated()) { " still" } else { "" };
+    (!result.new_pod_values.is_empty())
+        .then(|| format!("New pods{still} get {}.", wording::values_in_prose(&result.new_pod_values)))
+}
+
+/// The preempted pods, unless the cause already lists them.
+fn preempted_line(result: &RunResult) -> Option<String> {
+    let is_cause = matches!(result.conclusion.cause(), Some(Cause::Preempted { .. }));
+    let pods = Some(&result.preempted).filter(|pods| !pods.is_empty() && !is_cause)?;
+    Some(wording::preempted_summary(pods))
+}
+
+fn pods(result: &RunResult) -> String {
+    let tally = result.pods.iter().map(|pod| pod.state).collect::<StateCounts>();
+    match result.pods.len() {
+        0 => "none was changed".to_owned(),
+        count => format!("{count}: {}", tally.summary()),
+    }
+}
+
+/// The pods with their old and new values. Pods with problems come first, with their full message.
+fn pod_lines(result: &RunResult) -> Vec<Line> {
+    let class = |pod: &PodResult| StateStyle::of(pod.state, false).class;
+    let mut pods = result.pods.iter().filter(|pod| class(pod) != DisplayPriority::Gone).collect::<Vec<_>>();
+    pods.sort_by_key(|pod| class(pod));
+    let problems = pods.iter().filter(|pod| class(pod) != DisplayPriority::Ok).count();
+    let shown = problems.clamp(MAX_HEALTHY_PODS, MAX_PROBLEM_PODS).min(pods.len());
+    let wide = pods.iter().take(shown).map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
+    let row = |pod: &&PodResult| {
+        let style = StateStyle::of(pod.state, false);
+        let words = match pod.state {
+            PodState::Ready if !pod.baseline.is_empty() => wording::brief_change(&pod.baseline, &result.target),
+            // The API server may have rejected the patch, so the pod may never have changed.
+            PodState::Restored if !pod.baseline.is_empty() => {
+                match &*change::cell(&restrict_to_keys(&pod.baseline, &result.target), &[]) {
+                    "" => wording::state_and_message(pod.state, false, &pod.message),
+                    values => format!("{values}, as before"),
+                }
+            }
+            state => wording::state_and_message(state, false, &pod.message),
+        };
+        Line::new()
+            .with(TextStyle::Plain, "    ")
+            .with(style.paint, style.symbol)
+            .with(TextStyle::Plain, format!(" {}  {words}", text::pad(&text::sanitize(&pod.name), wide)))
+    };
+    let mut lines = pods.iter().take(shown).map(row).collect::<Vec<_>>();
+    if pods.len() > shown {
+        let more = format!("    {} {} more: -o json lists all", text::ELLIPSIS, pods.len() - shown);
+        lines.push(Line::new().with(TextStyle::Plain, more));
+    }
+    lines
+}
+
+impl Reporter for Summary {
+    fn event(&mut self, at: Timestamp, event: &Event) {
+        match event {
+            Event::Started(started) => {
+                let Started { context, operator, steps, eligible, .. } = started.as_ref();
+                let (context, operator, steps) = (context.clone(), operator.clone(), steps.clone());
+                self.began = Some(RunStartInfo { at, context, operator, steps, eligible: *eligible });
+            }
+            Event::Result(result) => {
+                let block = self.block(at, result);
+                self.to.write(&block);
+            }
+            Event::StepStarted { .. }
+            | Event::Pod(_)
+            | Event::StepAtTarget { .. }
+            | Event::AnalysisStarted { .. }
+            | Event::Measured { .. }
+            | Event::StepPassed { .. }
+            | Event::RollbackStarted { .. }
+            | Event::Waiting { .. }
+            | Event::Notice { .. } => {}
+        }
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        self.to.finish()
+    }
+}

@@ -1,0 +1,345 @@
+//! The view model of a run, folded from its events. `scene_lines.rs` has the layout.
+//!
+//! Built for 10,000 pods: an event costs O(log n), and a draw touches only the visible rows.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::state_style::{DisplayPriority, StateCounts, StateStyle};
+use super::wording;
+use crate::core::analysis::measurement::Measurement as AnalysisLook;
+use crate::core::model::steps::Share;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::event::{Event, Level, PodEvent, PodState, ResumedStep, Started};
+use crate::core::rollout::types::outcome::RunResult;
+use crate::core::rollout::types::wait_reason::WaitingOn;
+use crate::render::term::text;
+
+/// The displayed state of a run.
+#[derive(Debug, Default)]
+pub struct RunViewModel {
+    /// Another process drives the run.
+    pub watching: bool,
+    pub(crate) header: Option<RunHeader>,
+    pub(crate) steps: Vec<StepRow>,
+    /// The minimum duration of a step.
+    pub(crate) min_step_duration: SignedDuration,
+    /// Eligible pods that no step has selected yet.
+    pub(crate) not_started: usize,
+    /// In selection order. Row indexes are stable.
+    pub(crate) rows: Vec<Row>,
+    pub(crate) by_name: HashMap<Box<str>, usize>,
+    /// Rows in display priority: class, slot, row index.
+    ranked: BTreeSet<(DisplayPriority, usize, usize)>,
+    /// Slots that in-flight pods can reuse, so that other rows do not move.
+    free_slots: BTreeSet<usize>,
+    next_slot: usize,
+    pub(crate) tally: StateCounts,
+    pub(crate) waiting: Option<WaitingOn>,
+    pub(crate) notices: VecDeque<Notice>,
+    /// Each evaluator with its last measurement, in policy order.
+    pub(crate) analysis: Vec<(String, Option<Box<AnalysisLook>>)>,
+    pub(crate) rollback: Option<RollbackBanner>,
+    pub(crate) result: Option<Box<RunResult>>,
+    /// The widest name and node so far. Columns never shrink.
+    pub(crate) name_width: usize,
+    pub(crate) node_width: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct RunHeader {
+    pub at: Timestamp,
+    pub context: Option<String>,
+    pub namespace: String,
+    pub workload: String,
+    /// `run 3, revision 3f9a2c01de`.
+    pub run: String,
+    pub operator: String,
+    pub resumed: bool,
+    pub supersedes: Option<u32>,
+    /// A line for each container.
+    pub changes: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum StepPhase {
+    NotStarted,
+    InProgress,
+    /// Every pod is at target and ready; the step is pausing.
+    AtTarget,
+    Passed,
+    Failed,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StepRow {
+    pub share: Share,
+    pub phase: StepPhase,
+    /// Pods that must be at target at its end, once known.
+    pub wanted: Option<usize>,
+    /// Pods that were at target at its end.
+    pub done: usize,
+    pub began: Option<Timestamp>,
+    /// How long it took, once it has passed.
+    pub took: Option<SignedDuration>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Row {
+    pub name: String,
+    pub node: String,
+    pub state: PodState,
+    pub restoring: bool,
+    pub message: String,
+    /// Its last measurement.
+    pub measured: String,
+    /// When the state began.
+    pub since: Timestamp,
+    slot: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Notice {
+    pub level: Level,
+    pub message: String,
+    pub times: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct RollbackBanner {
+    pub cause: String,
+    pub pods: usize,
+}
+
+/// Maximum notices retained. Plain and JSON output have all of them.
+const MAX_NOTICES: usize = 10;
+
+impl RunViewModel {
+    pub fn apply(&mut self, at: Timestamp, event: &Event) {
+        match event {
+            Event::Started(started) => self.start(at, started),
+            Event::StepStarted { step, wanted, eligible, pods, .. } => {
+                self.not_started = eligible.saturating_sub(*wanted);
+                self.start_step(*step, *wanted, at);
+                for name in pods {
+                    self.expect_pod(at, name);
+                }
+            }
+            Event::Pod(pod) => self.pod(at, pod),
+            Event::StepAtTarget { step, pods } => self.end_step(*step, StepPhase::AtTarget, *pods),
+            Event::AnalysisStarted { evaluators, .. } => self.start_analysis(evaluators),
+            Event::Measured { measurement, .. } => self.apply_measurement(measurement),
+            Event::StepPassed { step, pods, .. } => {
+                self.end_step(*step, StepPhase::Passed, *pods);
+                if let Some(row) = self.steps.get_mut(*step) {
+                    row.took = row.began.map(|began| at.duration_since(began));
+                }
+            }
+            Event::RollbackStarted { cause, pods } => self.roll_back(cause, *pods),
+            Event::Waiting { on } => self.waiting.clone_from(on),
+            Event::Notice { level, message } => self.notice(*level, text::sanitize(message).into_owned()),
+            Event::Result(result) => {
+                self.waiting = None;
+                self.result = Some(result.clone());
+            }
+        }
+    }
+
+    fn start(&mut self, at: Timestamp, started: &Started) {
+        *self = Self { watching: self.watching, ..Self::default() };
+        self.not_started = started.eligible;
+        self.min_step_duration = SignedDuration::try_from(started.min_step_duration).unwrap_or(SignedDuration::MAX);
+        let ahead = |share: &Share| StepRow {
+            share: *share,
+            phase: StepPhase::NotStarted,
+            wanted: None,
+            done: 0,
+            began: None,
+            took: None,
+        };
+        self.steps = started.steps.iter().map(ahead).collect();
+        for (row, begun) in self.steps.iter_mut().zip(&started.resumed_steps) {
+            row.phase = match begun {
+                ResumedStep { passed: true, .. } => StepPhase::Passed,
+                ResumedStep { pods: 0, .. } => StepPhase::InProgress,
+                ResumedStep { .. } => StepPhase::AtTarget,
+            };
+            let wanted = if begun.pods > 0 { begun.pods } else { row.share.of(started.eligible) };
+            (row.wanted, row.done) = (Some(wanted), begun.pods);
+            self.not_started = started.eligible.saturating_sub(wanted);
+        }
+        self.header = Some(RunHeader {
+            at,
+            context: started.context.as_deref().map(|context| text::sanitize(context).into_owned()),
+            namespace: text::sanitize(&started.workload.namespace).into_owned(),
+            workload: text::sanitize(&started.workload.to_string()).into_owned(),
+            run: wording::run_and_revision(started),
+            operator: text::sanitize(&started.operator).into_owned(),
+            resumed: started.resumed && !started.is_rollback,
+            supersedes: started.supersedes,
+            changes: wording::changes_of(started, "→"),
+        });
+        for message in wording::ineligible_lines(&started.ineligible) {
+            self.notice(Level::Warning, message);
+        }
+    }
+
+    fn start_step(&mut self, step: usize, wanted: usize, at: Timestamp) {
+        for (i, row) in self.steps.iter_mut().enumerate().take(step + 1) {
+            if i == step {
+                (row.phase, row.wanted) = (StepPhase::InProgress, Some(wanted));
+                row.began.get_or_insert(at);
+            } else if row.phase != StepPhase::Passed {
+                // A resumed run emits no events for the steps that passed earlier.
+                (row.phase, row.wanted) = (StepPhase::Passed, None);
+            }
+        }
+    }
+
+    fn end_step(&mut self, step: usize, phase: StepPhase, pods: usize) {
+        if let Some(row) = self.steps.get_mut(step) {
+            (row.phase, row.done) = (phase, pods);
+            row.wanted = row.wanted.or(Some(pods));
+        }
+    }
+
+    fn roll_back(&mut self, cause: &Cause, pods: usize) {
+        if let Some(row) = self.steps.iter_mut().find(|row| row.phase == StepPhase::InProgress) {
+            (row.phase, row.done) = (StepPhase::Failed, self.tally.get(PodState::Ready));
+        } else if let Some(row) = self.steps.iter_mut().find(|row| row.phase == StepPhase::AtTarget) {
+            row.phase = StepPhase::Failed;
+        }
+        self.rollback = Some(RollbackBanner { cause: text::sanitize(&cause.to_string()).into_owned(), pods });
+    }
+
+    /// Adds a row for a selected pod before its first event.
+    fn expect_pod(&mut self, at: Timestamp, name: &str) {
+        if !self.by_name.contains_key(name) {
+            let (name, message) = (name.into(), String::new());
+            self.pod(at, &PodEvent { name, node: None, step: 0, state: PodState::Chosen, message, restoring: false });
+        }
+    }
+
+    fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
+        let class = StateStyle::of(pod.state, pod.restoring).class;
+        let Some(&index) = self.by_name.get(&pod.name) else {
+            let index = self.rows.len();
+            let name = text::sanitize(&pod.name).into_owned();
+            self.name_width = self.name_width.max(text::width(&name));
+            self.by_name.insert(pod.name.clone(), index);
+            let row = Row {
+                name,
+                node: String::new(),
+                state: pod.state,
+                restoring: pod.restoring,
+                message: String::new(),
+                measured: String::new(),
+                since: at,
+                slot: index,
+            };
+            self.rows.push(row);
+            self.tally.add(pod.state);
+            self.assign_slot(index, class);
+            self.update_row(index, pod);
+            return;
+        };
+        let row = &mut self.rows[index];
+        let before = StateStyle::of(row.state, row.restoring).class;
+        if (row.state, row.restoring) != (pod.state, pod.restoring) {
+            row.since = at;
+        }
+        self.tally.remove(row.state);
+        self.tally.add(pod.state);
+        (row.state, row.restoring) = (pod.state, pod.restoring);
+        if pod.restoring {
+            row.measured.clear();
+        }
+        if before != class {
+            self.ranked.remove(&(before, row.slot, index));
+            if before == DisplayPriority::InFlight {
+                self.free_slots.insert(row.slot);
+            }
+            self.assign_slot(index, class);
+        }
+        self.update_row(index, pod);
+    }
+
+    /// Assigns a row its slot within its class. In-flight pods reuse the slots of finished ones, so that other rows do
+    /// not move. All other classes are in selection order.
+    fn assign_slot(&mut self, index: usize, class: DisplayPriority) {
+        let place = if class == DisplayPriority::InFlight {
+            self.free_slots.pop_first().unwrap_or_else(|| {
+                self.next_slot += 1;
+                self.next_slot - 1
+            })
+        } else {
+            index
+        };
+        self.rows[index].slot = place;
+        self.ranked.insert((class, place, index));
+    }
+
+    fn update_row(&mut self, index: usize, pod: &PodEvent) {
+        let row = &mut self.rows[index];
+        row.message = wording::pod_message(&pod.message);
+        if let Some(node) = &pod.node {
+            row.node = text::sanitize(node).into_owned();
+            self.node_width = self.node_width.max(text::width(&row.node));
+        }
+    }
+
+    fn notice(&mut self, level: Level, message: String) {
+        if let Some(same) = self.notices.iter_mut().find(|notice| notice.message == message) {
+            same.times += 1;
+            return;
+        }
+        if self.notices.len() == MAX_NOTICES {
+            let least = self.notices.iter().position(|notice| notice.level == Level::Info);
+            self.notices.remove(least.unwrap_or(0));
+        }
+        self.notices.push_back(Notice { level, message, times: 1 });
+    }
+
+    /// The warnings, which still apply after the run ends.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
+        self.notices.iter().filter(|notice| notice.level == Level::Warning).map(|notice| &*notice.message)
+    }
+
+    /// The current or last started step.
+    pub(crate) fn current_step(&self) -> Option<(usize, &StepRow)> {
+        self.steps.iter().enumerate().rev().find(|(_, row)| row.phase != StepPhase::NotStarted)
+    }
+
+    /// The number of pods of a step that are currently done.
+    pub(crate) fn done_now(&self, row: &StepRow) -> usize {
+        match row.phase {
+            StepPhase::InProgress => self.tally.get(PodState::Ready),
+            StepPhase::NotStarted | StepPhase::AtTarget | StepPhase::Passed | StepPhase::Failed => row.done,
+        }
+    }
+
+    /// The pod counts by state, as text.
+    pub(crate) fn counts(&self) -> String {
+        let mut parts = vec![self.tally.summary_for(self.rollback.is_some())];
+        if self.not_started > 0 {
+            parts.push(format!("{} not started", self.not_started));
+        }
+        parts.retain(|part| !part.is_empty());
+        parts.join(", ")
+    }
+
+    /// At most `most` rows, and the counts of the hidden ones. If all fit, they are in selection order; otherwise
+    /// failing, waiting and in-flight pods come first.
+    pub(crate) fn shown_rows(&self, most: usize) -> (Vec<&Row>, StateCounts) {
+        if self.rows.len() <= most {
+            return (self.rows.iter().collect(), StateCounts::default());
+        }
+        let shown = self.ranked.iter().take(most).map(|(_, _, index)| &self.rows[*index]).collect::<Vec<_>>();
+        let mut rest = self.tally;
+        for row in &shown {
+            rest.remove(row.state);
+        }
+        (shown, rest)
+    }
+}

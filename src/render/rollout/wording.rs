@@ -1,0 +1,400 @@
+//! Messages shared by the reporters: changes, waits and outcomes.
+//!
+//! Every returned string is sanitized (`text::clean`).
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::change;
+use super::state_style::{self, StateStyle};
+use crate::core::model::resize_errors::shorten_capacity_error;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values};
+use crate::core::model::steps::{Share, describe_uncovered};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::event::{IneligiblePod, PodState, Started};
+use crate::core::rollout::types::outcome::{Conclusion, OldValues, RunOutcome, RunResult, StopReason};
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::status::history::HistoryEntry;
+use crate::render::term::style::TextStyle;
+use crate::render::term::text;
+
+/// One line per container, such as `app: requests.cpu 100m → 250m, limits.memory 256Mi`. An unchanged value has no
+/// arrow. `before` has the distinct baselines.
+pub fn changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
+    format_changes(target, before, |old, new| format!("{old} {arrow} {new}"))
+}
+
+/// The same in reverse, for a rollback.
+pub fn rollback_changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
+    format_changes(target, before, |old, new| format!("{new} {arrow} {old}"))
+}
+
+/// The change that this process makes: forward, or in reverse for a rollback.
+pub fn changes_of(started: &Started, arrow: &str) -> Vec<String> {
+    let words = if started.is_rollback { rollback_changes } else { changes };
+    words(&started.target, &started.baselines, arrow)
+}
+
+fn format_changes(
+    target: &ContainerResources,
+    before: &[ContainerResources],
+    words: impl Fn(&str, &str) -> String,
+) -> Vec<String> {
+    let line = |(name, wanted): (&String, &Resources)| {
+        let had = before.iter().filter_map(|block| block.get(name)).collect::<Vec<_>>();
+        let values = wanted.present().map(|(key, value)| change(key, value, &had, &words)).collect::<Vec<_>>();
+        format!("{}: {}", text::sanitize(name), values.join(", "))
+    };
+    target.iter().map(line).collect()
+}
+
+/// Maximum distinct old values listed.
+const MAX_OLD_VALUES: usize = 3;
+
+fn change(key: ResourceKey, value: u64, had: &[&Resources], words: impl Fn(&str, &str) -> String) -> String {
+    let mut old = Vec::new();
+    for before in had.iter().map(|block| block.get(key)) {
+        if !old.contains(&before) {
+            old.push(before);
+        }
+    }
+    let shown = key.display(value);
+    if old.iter().all(|before| *before == Some(value)) {
+        return format!("{key} {shown}");
+    }
+    let named =
+        old.iter().take(MAX_OLD_VALUES).map(|before| before.map_or("none".to_owned(), |before| key.display(before)));
+    let more = if old.len() > MAX_OLD_VALUES { " or others" } else { "" };
+    let old = format!("{}{more}", named.collect::<Vec<_>>().join(" or "));
+    format!("{key} {}", words(&old, &shown))
+}
+
+/// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
+pub fn values(resources: &ContainerResources) -> String {
+    text::sanitize(&format_values(resources)).into_owned()
+}
+
+/// One line per ineligibility code: `2 pods are not eligible (qos-class): web-1, web-2: …`.
+pub fn ineligible_lines(refused: &[IneligiblePod]) -> Vec<String> {
+    let mut codes = refused.iter().map(|pod| pod.code).collect::<Vec<_>>();
+    codes.sort_unstable();
+    codes.dedup();
+    let line = |code: &str| {
+        let same = refused.iter().filter(|pod| pod.code == code).collect::<Vec<_>>();
+        let verb = if same.len() == 1 { "is" } else { "are" };
+        let names = text::list(same.iter().map(|pod| &*pod.name), 3);
+        let message = same.first().map_or(String::new(), |pod| text::sanitize(&pod.message).into_owned());
+        format!("{} {verb} not eligible ({code}): {names}: {message}", text::plural(same.len(), "pod"))
+    };
+    codes.into_iter().map(line).collect()
+}
+
+/// `for …`, without the duration.
+pub fn waiting_for(waiting: &WaitingOn) -> String {
+    format!("for {}", text::sanitize(&waiting.reason.to_string()))
+}
+
+/// `until …`.
+pub fn waiting_until(waiting: &WaitingOn) -> String {
+    format!("until {}", waiting.reason.ends_when())
+}
+
+/// The message of a wait that is a plain countdown: `1 pod must stay ready for 10s (3s left)`.
+pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
+    let what = match &waiting.reason {
+        WaitReason::StayingReady { pods, min_ready } => {
+            let whole = humantime::format_duration(*min_ready);
+            format!("{} must stay ready for {whole}", text::plural(*pods, "pod"))
+        }
+        WaitReason::Pause => "the pause after the step".to_owned(),
+        WaitReason::Lease { workload, holder } => {
+            format!(
+                "{} is held by {}; waiting for its lease to expire",
+                text::sanitize(workload),
+                text::sanitize(holder)
+            )
+        }
+        _ => return None,
+    };
+    let left = time_left(waiting, now).map_or(String::new(), |left| format!(" ({left})"));
+    Some(format!("{what}{left}"))
+}
+
+/// `3s left` for a known end, or `at most 4m59s more` for a timeout. Rounded up, so that it and the age add up to the
+/// total.
+pub fn time_left(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
+    let left = waiting.until?.duration_since(now) + SignedDuration::from_millis(999);
+    let left = text::age(left);
+    Some(if waiting.reason.has_timeout() { format!("at most {left} more") } else { format!("{left} left") })
+}
+
+/// Whether half of the timeout has elapsed.
+pub fn is_late(waiting: &WaitingOn, now: Timestamp) -> bool {
+    waiting.until.is_none_or(|until| now.duration_since(waiting.since) * 2 >= until.duration_since(waiting.since))
+}
+
+/// `run 3, revision 3f9a2c01de`.
+pub fn run_and_revision(started: &Started) -> String {
+    format!("run {}, revision {}", started.run, started.revision)
+}
+
+/// Describes only what the rollback was observed to restore.
+fn restored_summary(result: &RunResult) -> String {
+    let restored = result.pods.iter().any(|pod| !matches!(pod.state, PodState::Gone | PodState::Foreign));
+    match (result.pods.is_empty(), restored) {
+        (true, _) => "no pod had been touched".to_owned(),
+        (false, false) => format!("no pod was left to restore{}", except(result, EXCLUDED)),
+        (false, true) => {
+            let old = old_values(result);
+            let back = if result.template_restored {
+                "every pod and the template are back at their old values"
+            } else {
+                "every pod is back at its old values"
+            };
+            format!("{back}{old}{}", except(result, &[EXCLUDED, GONE].concat()))
+        }
+    }
+}
+
+/// The restored values that differ from the template.
+fn old_values(result: &RunResult) -> String {
+    let all = result.pods.iter().filter(|pod| pod.counts_as_restored()).count();
+    let one = |old: &OldValues| {
+        let from = old.left_by.map_or("not those of the template".to_owned(), |run| format!("as run {run} left it"));
+        let on = if old.pods == all { String::new() } else { format!(" on {}", text::plural(old.pods, "pod")) };
+        format!("{}{on}, {from}", values(&old.values))
+    };
+    let parts_text = result.old_values.iter().map(one).collect::<Vec<_>>();
+    if parts_text.is_empty() { String::new() } else { format!(" ({})", parts_text.join("; ")) }
+}
+
+/// The states that "every pod" excludes, with their labels.
+const EXCLUDED: &[(PodState, &str)] =
+    &[(PodState::Foreign, "changed by another client"), (PodState::Skipped, "skipped")];
+
+/// A deleted pod was not observed as restored. A validated run ignores it, because it was substituted.
+const GONE: &[(PodState, &str)] = &[(PodState::Gone, "gone")];
+
+fn except(result: &RunResult, named: &[(PodState, &str)]) -> String {
+    let count = |state: PodState| result.pods.iter().filter(|pod| pod.state == state).count();
+    let parts = named
+        .iter()
+        .filter(|(state, _)| count(*state) > 0)
+        .map(|(state, words)| format!("{} {words}", text::plural(count(*state), "pod")))
+        .collect::<Vec<_>>();
+    if parts.is_empty() { String::new() } else { format!(", except {}", parts.join(", ")) }
+}
+
+/// `11 pods now have 250m CPU`.
+fn validated_summary(result: &RunResult, more: &str) -> String {
+    // Adopting the pods' existing values touches no pod.
+    if result.pods.is_empty() {
+        return format!("the pods have {}{more}", values_in_prose(&result.target));
+    }
+    let pods = result.pods.iter().filter(|pod| pod.state == PodState::Ready).count();
+    if pods == 0 {
+        return "every step passed, but none of those pods exists any more".to_owned();
+    }
+    let verb = if pods == 1 { "has" } else { "have" };
+    let except = except(result, EXCLUDED);
+    format!("{} now {verb} {}{more}{except}", text::plural(pods, "pod"), values_in_prose(&result.target))
+}
+
+/// One pod's change: `cpu 100m → 250m, memory limit 128Mi → 256Mi`.
+pub fn brief_change(had: &ContainerResources, has: &ContainerResources) -> String {
+    let value = |block: Option<&Resources>, key: ResourceKey| {
+        block.and_then(|block| block.get(key)).map_or_else(|| "none".to_owned(), |value| key.display(value))
+    };
+    let container = |(name, block): (&String, &Resources)| {
+        let values = block.present().map(|(key, _)| {
+            let (from, to) = (value(had.get(name), key), value(Some(block), key));
+            let word = change::name(key);
+            if from == to { format!("{word} {to}") } else { format!("{word} {from} → {to}") }
+        });
+        let values = values.collect::<Vec<_>>().join(", ");
+        if has.len() == 1 { values } else { format!("{}: {values}", text::sanitize(name)) }
+    };
+    has.iter().map(container).collect::<Vec<_>>().join("; ")
+}
+
+/// `250m CPU and a memory limit of 256Mi`. With several containers, values are listed by key instead.
+pub fn values_in_prose(resources: &ContainerResources) -> String {
+    let mut blocks = resources.values();
+    let (Some(block), None) = (blocks.next(), blocks.next()) else { return values(resources) };
+    let words = block.present().map(|(key, value)| {
+        let value = key.display(value);
+        match key {
+            ResourceKey::RequestsCpu => format!("{value} CPU"),
+            ResourceKey::RequestsMemory => format!("{value} memory"),
+            ResourceKey::LimitsCpu => format!("a CPU limit of {value}"),
+            ResourceKey::LimitsMemory => format!("a memory limit of {value}"),
+        }
+    });
+    let words = words.collect::<Vec<_>>();
+    match &words[..] {
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => words.concat(),
+    }
+}
+
+/// The symbol, style and message for a run's conclusion.
+pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
+    let bad = |words: String| (state_style::BAD, TextStyle::Bad, words);
+    let warned = |words: String| (state_style::WARNING, TextStyle::Attention, words);
+    match &result.conclusion {
+        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
+            (state_style::GOOD, TextStyle::Good, validated_summary(result, ""))
+        }
+        Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
+            let more = "; new pods get the same after the next template change";
+            (state_style::GOOD, TextStyle::Good, validated_summary(result, more))
+        }
+        Conclusion::Ended(RunOutcome::Persisted) => {
+            (state_style::GOOD, TextStyle::Good, validated_summary(result, ", and so has the template"))
+        }
+        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) => {
+            (state_style::GOOD, TextStyle::Good, format!("rolled back: {}", restored_summary(result)))
+        }
+        Conclusion::Ended(RunOutcome::RolledBack { cause }) if !cause.denies_revision() => {
+            warned(format!("rolled back: {}", restored_summary(result)))
+        }
+        Conclusion::Ended(RunOutcome::RolledBack { .. }) => {
+            bad(format!("failed and rolled back: {}", restored_summary(result)))
+        }
+        Conclusion::Ended(RunOutcome::RollbackIncomplete { cause }) => {
+            let stuck = result.pods.iter().filter(|pod| pod.state == PodState::NotRestored).count();
+            let failed = if matches!(cause, Cause::Requested { .. }) { "" } else { "failed, and " };
+            bad(format!(
+                "{failed}the rollback is incomplete: {} not back at the old values",
+                text::plural(stuck, "pod")
+            ))
+        }
+        Conclusion::Ended(RunOutcome::Aborted { by }) => {
+            warned(format!("aborted by {}: the pods stay as they are", text::sanitize(by)))
+        }
+        Conclusion::Ended(RunOutcome::Superseded { by_run }) => warned(format!("superseded by run {by_run}")),
+        Conclusion::Stopped(stop) => warned(stopped(stop)),
+    }
+}
+
+/// Maximum preempted pods listed. The rest are counted.
+const MAX_PREEMPTED_NAMES: usize = 10;
+
+/// `2 pods preempted by the scheduler: pay/low-0, pay/low-1`.
+pub fn preempted_summary(pods: &[String]) -> String {
+    let names = text::list(pods.iter().map(String::as_str), MAX_PREEMPTED_NAMES);
+    format!("{} preempted by the scheduler: {names}", text::plural(pods.len(), "pod"))
+}
+
+/// The suffix for a validated run whose last step did not cover every pod: ` (1 of 4 pods; …)`.
+pub fn beyond_steps(result: &RunResult, steps: &[Share], eligible: usize) -> String {
+    let is_validated = matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated());
+    let left_out = describe_uncovered(steps, eligible).filter(|_| is_validated);
+    left_out.map_or(String::new(), |left_out| format!(" ({left_out})"))
+}
+
+fn stopped(stop: &StopReason) -> String {
+    let stays = "the run is not finished, the pods stay as they are";
+    match stop {
+        StopReason::Interrupted { signal } => format!("interrupted by {}: {stays}", signal_name(*signal)),
+        StopReason::TimedOut => format!("stopped by --timeout: {stays}"),
+        StopReason::Inconclusive { evaluator, message } => {
+            format!("stopped: {} was inconclusive: {}; {stays}", text::sanitize(evaluator), text::sanitize(message))
+        }
+        StopReason::SupersedeRequested { by } => format!("stopped: {} is taking over", text::sanitize(by)),
+        StopReason::LostLease { takeover: Some(became), .. } => format!("stopped: {}", text::sanitize(became)),
+        StopReason::LostLease { holder, takeover: None } => {
+            format!("stopped: {} holds the workload now", text::sanitize(holder))
+        }
+        StopReason::Refused { message } => format!("stopped: {}; {stays}", text::sanitize(message)),
+    }
+}
+
+pub fn signal_name(signal: i32) -> String {
+    match signal {
+        1 => "SIGHUP".to_owned(),
+        2 => "SIGINT".to_owned(),
+        15 => "SIGTERM".to_owned(),
+        other => format!("signal {other}"),
+    }
+}
+
+/// The short label of a state. JSON and `-o wide` use the full one.
+pub fn short_state(state: &'static str) -> &'static str {
+    match state {
+        "ValidatedWithoutPersistence" | "ValidatedAwaitingPersistence" => "Validated",
+        "RollbackIncomplete" => "Incomplete",
+        word => word,
+    }
+}
+
+/// The short label of a run in the history, distinguishing a failure from a requested rollback.
+pub fn outcome_label(entry: &HistoryEntry) -> &'static str {
+    match &entry.summary.outcome {
+        _ if entry.ended.is_none() => short_state(entry.state),
+        RunOutcome::RolledBack { cause: Cause::Requested { .. } } => "Undone",
+        RunOutcome::RolledBack { cause } if cause.denies_revision() => "Failed",
+        _ => short_state(entry.state),
+    }
+}
+
+/// The label for a suggested `kubectl kapr` command.
+pub fn command_label(command: &str) -> &'static str {
+    match command.split_whitespace().nth(2).unwrap_or_default() {
+        "adopt" | "export" => "to keep it",
+        "commit" => "to commit it",
+        "status" => "to inspect",
+        "rollback" => "to undo it",
+        "history" | "denied" => "to see why",
+        "resume" => "to resume",
+        "abort" => "to abort",
+        "allow" => "to allow it",
+        "plan" => "to try again",
+        "persist" => "to check it",
+        "rollout" => "to change it",
+        _ => "next",
+    }
+}
+
+/// The cause of a rollback, if the run ended with one.
+pub fn cause(result: &RunResult) -> Option<String> {
+    result.conclusion.cause().map(|cause| text::sanitize(&cause.to_string()).into_owned())
+}
+
+/// A kubelet or API server message, shortened and sanitized.
+pub fn pod_message(message: &str) -> String {
+    text::sanitize(&shorten_capacity_error(message)).into_owned()
+}
+
+/// `Infeasible: message`, or only the state.
+pub fn state_and_message(state: PodState, restoring: bool, message: &str) -> String {
+    let word = StateStyle::of(state, restoring).label;
+    if message.is_empty() { word.to_owned() } else { format!("{word}: {}", pod_message(message)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::containers;
+
+    #[rstest]
+    #[case(&[], "app: requests.cpu 250m, limits.memory 256Mi")]
+    #[case(&["requests.cpu=100m,limits.memory=256Mi"], "app: requests.cpu 100m → 250m, limits.memory 256Mi")]
+    #[case(&["requests.cpu=250m", "limits.memory=256Mi"], "app: requests.cpu 250m or none → 250m, limits.memory none or 256Mi → 256Mi")]
+    #[case(&["requests.cpu=1", "requests.cpu=2", "requests.cpu=3", "requests.cpu=4"],
+        "app: requests.cpu 1 or 2 or 3 or others → 250m, limits.memory none → 256Mi")]
+    fn a_change_begins_with_what_the_pods_have(#[case] before: &[&str], #[case] want: &str) {
+        let before = before.iter().map(|block| containers(&[("app", block)])).collect::<Vec<_>>();
+        let target = containers(&[("app", "requests.cpu=250m,limits.memory=256Mi")]);
+        assert_eq!(changes(&target, &before, "→"), [want]);
+    }
+
+    #[test]
+    fn a_rollback_is_shown_in_reverse() {
+        let before = ["requests.cpu=100m", "requests.cpu=150m"].map(|block| containers(&[("app", block)]));
+        let target = containers(&[("app", "requests.cpu=250m")]);
+        assert_eq!(rollback_changes(&target, &before, "→"), ["app: requests.cpu 250m → 100m or 150m"]);
+        assert_eq!(rollback_changes(&target, std::slice::from_ref(&target), "→"), ["app: requests.cpu 250m"]);
+    }
+}

@@ -1,0 +1,279 @@
+//! The runs of a workload and its deny-list, as tables and as JSON.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::core::journal::{Denial, Record, RunSummary, StepRecord};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::SHORT;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::status::history::HistoryEntry;
+use crate::render::analysis::samples;
+use crate::render::rollout::{change, wording};
+use crate::render::term::page::Page;
+use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::text;
+
+const COLUMNS: &[Column] = &history_columns(Column::non_empty("WORKLOAD"), Column::new("REASON"));
+
+/// With a WORKLOAD column, REASON fits only in `-o wide`.
+const ALL_COLUMNS: &[Column] = &history_columns(Column::new("WORKLOAD"), Column::wide("REASON"));
+
+const fn history_columns(workload: Column, reason: Column) -> [Column; 12] {
+    [
+        workload,
+        Column::new("RUN"),
+        Column::wide("REVISION"),
+        Column::new("OUTCOME"),
+        Column::new("CHANGE"),
+        Column::new("PODS"),
+        Column::new("STARTED"),
+        Column::wide("DURATION"),
+        Column::new("BY"),
+        reason,
+        Column::wide("ORIGIN"),
+        Column::wide("CAUSE"),
+    ]
+}
+
+/// A row for each run, newest last.
+pub fn table(chapters: &[HistoryEntry], wide: bool, columns: usize, now: Timestamp) -> String {
+    let table = Table::new(COLUMNS, wide);
+    render_rows(table, chapters.iter().map(|entry| ("-".to_owned(), entry)), wide, columns, now)
+}
+
+/// The runs of several workloads, in the given order.
+pub fn table_of_all(all: &[(WorkloadRef, HistoryEntry)], wide: bool, columns: usize, now: Timestamp) -> String {
+    let table = Table::new(ALL_COLUMNS, wide);
+    render_rows(table, all.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, columns, now)
+}
+
+fn render_rows<'a>(
+    mut table: Table,
+    all: impl Iterator<Item = (String, &'a HistoryEntry)>,
+    wide: bool,
+    columns: usize,
+    now: Timestamp,
+) -> String {
+    for (workload, entry) in all {
+        let RunSummary { started, at, by, baselines, .. } = &entry.summary;
+        table.row([
+            workload,
+            started.run.to_string(),
+            started.revision.to_string(),
+            if wide { entry.state } else { wording::outcome_label(entry) }.to_owned(),
+            change::cell(&started.target, baselines),
+            entry.pods().to_string(),
+            if wide { text::time(*at) } else { format!("{} ago", text::age_at(*at, now)) },
+            text::age(entry.duration(now)),
+            by.clone(),
+            started.reason.clone().unwrap_or_default(),
+            started.origin.clone(),
+            entry.cause().map(ToString::to_string).unwrap_or_default(),
+        ]);
+    }
+    table.fit(
+        if wide { usize::MAX } else { columns },
+        &[(9, TruncateAt::End), (8, TruncateAt::End), (4, TruncateAt::End), (0, TruncateAt::Middle)],
+    );
+    table.to_string()
+}
+
+/// The details of one run.
+pub fn detail(workload: &WorkloadRef, entry: &HistoryEntry, record: &Record, columns: usize, now: Timestamp) -> String {
+    let RunSummary { started, at, by, takeovers, not_restored, steps, baselines, .. } = &entry.summary;
+    let mut page = Page::new(columns);
+    page.field("namespace", &text::sanitize(&workload.namespace));
+    page.field("workload", &text::sanitize(&workload.to_string()));
+    page.field("run", &started.run.to_string());
+    page.field("revision", started.revision.full());
+    let validated = if entry.was_validated() { ", after every step had passed" } else { "" };
+    page.field("outcome", &format!("{}{validated}", wording::outcome_label(entry)));
+    if let Some(cause) = entry.cause() {
+        page.field("cause", &text::sanitize(&cause.to_string()));
+    }
+    if !not_restored.is_empty() {
+        page.field("stuck", &format!("not restored: {}", text::list(not_restored.iter().map(AsRef::as_ref), 20)));
+    }
+    let denial = record.denial(&started.revision);
+    page.field("denied", denied_label(denial, started.run).as_str());
+    page.gap();
+    page.field("by", &text::sanitize(by));
+    let takeovers = takeovers.iter().map(|next| format!("{}, {}", text::sanitize(&next.by), text::time(next.at)));
+    page.fields("taken over", &takeovers.collect::<Vec<_>>());
+    page.field("reason", &started.reason.as_deref().map_or("none given".into(), text::sanitize));
+    page.field("origin", &text::sanitize(&started.origin));
+    page.field("started", &text::time(*at));
+    let duration = text::age(entry.duration(now));
+    page.field(
+        "ended",
+        &entry.ended.map_or("not yet".to_owned(), |at| format!("{}, after {duration}", text::time(at))),
+    );
+    page.fields("supersedes", &started.supersedes.map(|run| format!("run {run}")).into_iter().collect::<Vec<_>>());
+    page.field("program", &text::sanitize(&started.version));
+    page.field("steps", &started.policy.steps.to_string());
+    page.gap();
+    for (i, (block, pods)) in baselines.iter().enumerate() {
+        for (j, change) in changes(&started.target, block).iter().enumerate() {
+            let label = if i + j == 0 { "change" } else { "" };
+            page.field(label, &format!("{change} ({})", text::plural(*pods, "pod")));
+        }
+    }
+    if baselines.is_empty() {
+        page.field("change", &format!("no pod was selected; target {}", wording::values(&started.target)));
+    }
+    page.gap();
+    for (i, step) in steps.iter().enumerate() {
+        page.field(if i == 0 { "took" } else { "" }, &step_summary(entry, step));
+    }
+    let samples = samples::lines(started, steps);
+    if !samples.is_empty() {
+        page.gap();
+        page.fields("analysis", &samples);
+    }
+    page.into_text()
+}
+
+fn changes(target: &ContainerResources, before: &ContainerResources) -> Vec<String> {
+    wording::changes(target, std::slice::from_ref(before), "→")
+}
+
+fn denied_label(denial: Option<&Denial>, run: u32) -> String {
+    match denial {
+        None => "no".to_owned(),
+        Some(denial) if denial.run == run => "yes, by this run".to_owned(),
+        Some(denial) => format!("yes, by run {}", denial.run),
+    }
+}
+
+/// `10%: 2 pods at 10:00:00Z, at target after 12s, passed after 72s`.
+fn step_summary(entry: &HistoryEntry, step: &StepRecord) -> String {
+    let shares = entry.summary.started.policy.steps.shares();
+    let share = shares.get(step.step).map_or_else(|| step.step.to_string(), ToString::to_string);
+    let mut out = format!("{share}: {} at {}", text::plural(step.pods, "pod"), step.started.strftime("%H:%M:%SZ"));
+    for (word, at) in [("at target", step.at_target), ("passed", step.passed)] {
+        let Some(at) = at else {
+            let _ = write!(out, ", not {word}");
+            break;
+        };
+        let _ = write!(out, ", {word} after {}", text::age_at(step.started, at));
+    }
+    out
+}
+
+/// The full history of the given runs.
+pub fn json(context: Option<&str>, workload: &WorkloadRef, chapters: &[HistoryEntry], record: &Record) -> Value {
+    json!({
+        "kind": "History",
+        "context": context,
+        "workload": workload,
+        "runs": chapters.iter().map(|entry| run_json(entry, record)).collect::<Vec<_>>(),
+        "denied": record.compacted.denied.keys().collect::<Vec<_>>(),
+    })
+}
+
+/// The runs of several workloads, in the given order.
+pub fn json_of_all(
+    context: Option<&str>,
+    all: &[(WorkloadRef, HistoryEntry)],
+    records: &BTreeMap<WorkloadRef, Record>,
+) -> Value {
+    let items = all.iter().filter_map(|(workload, entry)| {
+        let mut item = run_json(entry, records.get(workload)?);
+        item["workload"] = json!(workload);
+        Some(item)
+    });
+    json!({"kind": "HistoryList", "context": context, "items": items.collect::<Vec<_>>()})
+}
+
+fn run_json(entry: &HistoryEntry, record: &Record) -> Value {
+    let RunSummary { started, at, by, takeovers, not_restored, steps, baselines, outcome, .. } = &entry.summary;
+    let baselines = baselines.iter().map(|(values, pods)| json!({"values": values, "pods": pods}));
+    json!({
+        "run": started.run,
+        "revision": started.revision,
+        "state": entry.state,
+        "ending": entry.ended.map(|_| outcome),
+        "startedAt": at,
+        "endedAt": entry.ended,
+        "by": by,
+        "takeovers": takeovers,
+        "reason": started.reason,
+        "origin": started.origin,
+        "supersedes": started.supersedes,
+        "program": started.version,
+        "policy": started.policy,
+        "eligible": started.eligible,
+        "pods": entry.pods(),
+        "before": baselines.collect::<Vec<_>>(),
+        "target": started.target,
+        "steps": steps,
+        "notRestored": not_restored,
+        "denied": record.denial(&started.revision).is_some(),
+    })
+}
+
+/// The width of CHANGE. CAUSE needs the space more, since the revision identifies the change.
+const DENIED_CHANGE: usize = 20;
+
+const DENIED_COLUMNS: &[Column] = &[
+    Column::new("REVISION"),
+    Column::new("CHANGE"),
+    Column::new("DENIED"),
+    Column::new("BY"),
+    Column::new("RUN"),
+    Column::new("CAUSE"),
+];
+
+/// The deny-list, oldest first.
+pub fn denied_table(record: &Record, wide: bool, columns: usize, now: Timestamp) -> String {
+    let mut table = Table::new(DENIED_COLUMNS, wide);
+    let most = if wide || columns == usize::MAX { usize::MAX } else { DENIED_CHANGE };
+    let last = record.run.as_ref().map(|run| run.summary(record.next_run_number(), now));
+    for (revision, denial) in denials(record) {
+        // The baselines are known only while the run is retained.
+        let run = record.compacted.runs.iter().chain(&last).find(|run| run.started.run == denial.run);
+        let before = run.map(|run| run.baselines.as_slice()).unwrap_or_default();
+        table.row([
+            if wide { revision.to_owned() } else { revision[..SHORT.min(revision.len())].to_owned() },
+            text::truncate(&change::cell(&denial.target, before), most).into_owned(),
+            format!("{} ago", text::age_at(denial.at, now)),
+            denial.by.clone(),
+            denial.run.to_string(),
+            denial.cause.to_string(),
+        ]);
+    }
+    table.fit(
+        if wide { usize::MAX } else { columns },
+        &[(5, TruncateAt::End), (3, TruncateAt::End), (1, TruncateAt::End)],
+    );
+    table.to_string()
+}
+
+fn denials(record: &Record) -> Vec<(&str, &Denial)> {
+    let mut all =
+        record.compacted.denied.iter().map(|(revision, denial)| (revision.as_str(), denial)).collect::<Vec<_>>();
+    all.sort_by_key(|(_, denial)| denial.at);
+    all
+}
+
+pub fn denied_json(workload: &WorkloadRef, record: &Record) -> Value {
+    let items = denials(record).into_iter().map(|(revision, denial)| {
+        json!({
+            "revision": revision,
+            "deniedAt": denial.at,
+            "by": denial.by,
+            "run": denial.run,
+            "cause": denial.cause,
+            "message": denial.cause.to_string(),
+            "values": denial.target,
+        })
+    });
+    json!({"kind": "DeniedList", "workload": workload, "items": items.collect::<Vec<_>>()})
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,124 @@
+//! Tests of a history with every kind of outcome.
+
+use rstest::rstest;
+
+use super::*;
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::status::history::history_entries;
+use crate::render::record_fixtures::{self, RecordBuilder};
+
+fn story() -> RecordBuilder {
+    let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
+    record_fixtures::failed(&mut builder, &pods[..2]);
+    builder.advance(7200);
+    builder.start(
+        '3',
+        record_fixtures::TWO,
+        11,
+        Some("the nightly numbers, as agreed with the shop team in the meeting"),
+    );
+    for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
+        builder.step(step, &pods[from..to], to);
+    }
+    builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    builder.advance(86_400);
+    builder.start('7', record_fixtures::ONE, 11, None);
+    builder.select(0, &pods[..2]);
+    let cause = Cause::NotReady { pod: pods[0].name.clone(), waited: std::time::Duration::from_mins(5) };
+    builder.advance(400);
+    builder.write(vec![crate::core::journal::Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
+    builder.end(RunOutcome::RollbackIncomplete { cause }, &["payments-7d4b9c6f5-zbqdb"]);
+    builder.advance(100);
+    builder.start('9', record_fixtures::ONE, 11, None);
+    builder.step(0, &pods[..2], 2);
+    builder
+}
+
+#[rstest]
+#[case("80", false, 80)]
+#[case("140", false, 140)]
+#[case("wide", true, 80)]
+fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
+    let builder = story();
+    let now = record_fixtures::at(builder.now);
+    let text = table(&history_entries(&builder.record, &record_fixtures::held(), now), wide, columns, now);
+    if !wide {
+        record_fixtures::assert_fits(&text, columns);
+    }
+    insta::assert_snapshot!(format!("history_{name}"), text);
+}
+
+#[test]
+fn the_runs_of_a_namespace_name_their_workload() {
+    let builder = story();
+    let now = record_fixtures::at(builder.now);
+    let chapters = history_entries(&builder.record, &record_fixtures::held(), now);
+    let all = chapters.into_iter().rev().map(|chapter| (record_fixtures::reference(), chapter)).collect::<Vec<_>>();
+    let text = table_of_all(&all, false, 80, now);
+    record_fixtures::assert_fits(&text, 80);
+    insta::assert_snapshot!("history_all_80", text);
+}
+
+#[rstest]
+#[case("failed", 0)]
+#[case("validated", 1)]
+#[case("incomplete", 2)]
+#[case("going_on", 3)]
+fn details(#[case] name: &str, #[case] at: usize) {
+    let builder = story();
+    let now = record_fixtures::at(builder.now);
+    let chapters = history_entries(&builder.record, &record_fixtures::held(), now);
+    let text = detail(&record_fixtures::reference(), &chapters[at], &builder.record, 80, now);
+    record_fixtures::assert_fits(&text, 80);
+    insta::assert_snapshot!(format!("history_run_{name}"), text);
+}
+
+#[test]
+fn every_takeover_is_listed() {
+    let mut builder = story();
+    for by in ["ana@laptop", "bob@desk", "bob@desk", "ana@laptop"] {
+        builder.advance(60);
+        builder.write_as(by, vec![crate::core::journal::Entry::Resumed]);
+    }
+    builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    builder.advance(60);
+    let cause = Cause::Requested { by: "root@vm".into() };
+    builder.write_as("root@vm", vec![crate::core::journal::Entry::RollbackStarted { cause, is_abort: false }]);
+    let now = record_fixtures::at(builder.now);
+    let chapters = history_entries(&builder.record, &record_fixtures::held(), now);
+    let text = detail(&record_fixtures::reference(), &chapters[3], &builder.record, 80, now);
+    let at = |back: u64| text::time(record_fixtures::at(builder.now - back));
+    let names = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)].map(|(by, back)| format!("{by}, {}", at(back)));
+    let lines = text.lines().skip_while(|line| !line.starts_with("taken over")).take(4).collect::<Vec<_>>();
+    for (line, name) in lines.iter().zip(&names) {
+        assert!(line.ends_with(name), "{line:?} should name {name:?}\n{text}");
+    }
+    assert!(lines[3].starts_with("reason"), "{text}");
+}
+
+#[test]
+fn the_deny_list() {
+    let builder = story();
+    let text = denied_table(&builder.record, false, 80, record_fixtures::at(builder.now));
+    record_fixtures::assert_fits(&text, 80);
+    insta::assert_snapshot!("denied_80", text);
+    let json = denied_json(&record_fixtures::reference(), &builder.record);
+    assert_eq!(json["items"][0]["cause"]["reason"], "Infeasible");
+}
+
+#[test]
+fn an_active_run_has_no_ending_in_json() {
+    let builder = story();
+    let now = record_fixtures::at(builder.now);
+    let json = json(
+        None,
+        &record_fixtures::reference(),
+        &history_entries(&builder.record, &record_fixtures::held(), now),
+        &builder.record,
+    );
+    let runs = json["runs"].as_array().unwrap();
+    assert_eq!(runs.len(), 4);
+    assert_eq!(runs[0]["denied"], true);
+    assert_eq!((&runs[3]["ending"], &runs[3]["state"]), (&Value::Null, &"Stepping".into()));
+}

@@ -1,0 +1,124 @@
+//! The status of one workload as JSON.
+
+use serde_json::{Value, json};
+
+use super::workload::{StatusView, is_paused_for_adoption, last_finished, verbs};
+use crate::core::journal::{Run, Stage};
+use crate::core::lease::format_holder;
+use crate::core::status::{LeaseHolder, PodStatus, Status, command, outcome_name, state_name, state_since, step_of};
+use crate::render::format::document::Document;
+
+/// The full status, including every pod.
+pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
+    let status = view.status;
+    let mut fields = json!({
+        "kind": "Status",
+        "context": view.context,
+        "workload": status.workload,
+        "gone": status.gone,
+        "foreignRecord": status.foreign_record,
+        "holder": holder_json(&status.holder),
+        "run": status.record.run.as_ref().map(|run| run_json(status, run)),
+        "persistence": persistence_json(status),
+        "unhealthy": status.unhealthy,
+        "lastFinished": last_finished(status).map(|run| json!({
+            "run": run.started.run,
+            "revision": run.started.revision,
+            "outcome": outcome_name(&run.outcome),
+            "endedAt": run.ended,
+        })),
+        "denied": status.record.compacted.denied.keys().collect::<Vec<_>>(),
+    });
+    if let Some(count) = status.stale_hash {
+        fields["staleHash"] = json!({"repair": crate::core::preflight::argo::repair_command(&status.workload, count)});
+    }
+    Document::with_pods(fields, &status.pods, |pod| pod_json(status, pod))
+}
+
+fn persistence_json(status: &Status) -> Value {
+    let known = status.record.compacted.persistence.as_ref();
+    let mut out = json!(known);
+    if !out.is_object() {
+        out = json!({"mode": "none"});
+    }
+    out["bornWith"] = json!(status.new_pod_values);
+    out
+}
+
+fn holder_json(operator: &LeaseHolder) -> Value {
+    match operator {
+        LeaseHolder::Vacant => Value::Null,
+        LeaseHolder::Unknown(reason) => json!({"unknown": reason}),
+        LeaseHolder::Held { identity, since, renewed, expired_age } => json!({
+            "name": format_holder(identity),
+            "identity": identity,
+            "since": since,
+            "renewedAt": renewed,
+            "atWork": expired_age.is_none(),
+        }),
+    }
+}
+
+fn run_json(status: &Status, run: &Run) -> Value {
+    let seen = status.inspection.as_ref();
+    let mut out = json!({
+        "run": run.started.run,
+        "revision": run.started.revision,
+        "by": run.by,
+        "startedAt": run.at,
+        "reason": run.started.reason,
+        "origin": run.started.origin,
+        "supersedes": run.started.supersedes,
+        "target": run.started.target,
+        "eligible": run.started.eligible,
+        "shares": run.started.policy.steps,
+        "state": state_name(run, &status.holder),
+        "since": state_since(run, &status.holder),
+        "step": step_of(run),
+        "steps": run.steps,
+        "checks": status.checks(run),
+        "waiting": seen.and_then(|seen| seen.waiting.as_ref()),
+        "stopped": run.stopped,
+        "ended": run.is_ended(),
+        "result": seen.and_then(|seen| seen.result.as_ref()).map(|result| &result.conclusion),
+        "next": verbs(status, run).iter().map(|verb| command(verb, &status.workload)).collect::<Vec<_>>(),
+    });
+    if is_paused_for_adoption(status, run) {
+        out["holdsWorkload"] = json!(true);
+    }
+    if let Stage::RollingBack { cause, .. } = &run.stage {
+        out["cause"] = json!(cause);
+    }
+    out
+}
+
+fn pod_json(status: &Status, pod: &PodStatus) -> Value {
+    let values = status.values.iter().zip(&pod.drift).map(|((container, key), drift)| {
+        let shown = |value: Option<u64>| value.map(|value| key.exact(value));
+        json!({
+            "container": container,
+            "value": key,
+            "template": shown(drift.template),
+            "policy": shown(drift.policy),
+            "spec": shown(drift.spec),
+            "allocated": shown(drift.allocated),
+            "actual": shown(drift.actual),
+        })
+    });
+    let mut out = json!({
+        "name": pod.name,
+        "uid": pod.uid,
+        "node": pod.node,
+        "createdAt": pod.created_at,
+        "step": pod.in_run.as_ref().map(|event| event.step),
+        "state": pod.in_run.as_ref().map(|event| event.state),
+        "restoring": pod.in_run.as_ref().is_some_and(|event| event.restoring),
+        "message": pod.in_run.as_ref().map(|event| &event.message),
+        "values": values.collect::<Vec<_>>(),
+        "lostWhenReplaced": pod.is_lost_when_replaced(),
+    });
+    if !pod.pod_level.is_empty() {
+        out["podResources"] = json!(pod.pod_level);
+    }
+    out
+}

@@ -1,0 +1,184 @@
+//! The records of a namespace or of the cluster: a row for each workload.
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::core::journal::{PodDisposition, Record, Run, Stage};
+use crate::core::lease::format_holder;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::status::{LeaseHolder, next_verbs, outcome_name, state_name, state_since, step_of};
+use crate::render::rollout::wording;
+use crate::render::term::page::Page;
+use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::text;
+
+/// A record, or why it cannot be read.
+pub struct StatusRow {
+    /// Set when several contexts are listed.
+    pub context: Option<String>,
+    pub workload: WorkloadRef,
+    pub record: Result<Record, String>,
+    pub holder: LeaseHolder,
+}
+
+/// NAMESPACE and STEP are shown where a row has one.
+const COLUMNS: &[Column] = &[
+    Column::non_empty("CONTEXT"),
+    Column::non_empty("NAMESPACE"),
+    Column::new("WORKLOAD"),
+    Column::new("RUN"),
+    Column::wide("REVISION"),
+    Column::new("STATE"),
+    Column::non_empty("STEP"),
+    Column::new("PODS"),
+    Column::new("HOLDER"),
+    Column::new("AGE"),
+    Column::new("NEXT"),
+];
+
+/// The columns to truncate on a narrow terminal, in order.
+const CUTS: [(usize, TruncateAt); 5] = [
+    (8, TruncateAt::End),
+    (2, TruncateAt::Middle),
+    (1, TruncateAt::Middle),
+    (0, TruncateAt::Middle),
+    (5, TruncateAt::End),
+];
+
+/// Renders the table. `all` adds the namespace, like kubectl's `-A`.
+pub fn table(listed: &[StatusRow], all: bool, wide: bool, columns: usize, now: Timestamp) -> String {
+    let columns = if wide { usize::MAX } else { columns };
+    let mut page = Page::new(columns);
+    // An error does not fit in a column, so it goes below the table when the width is limited.
+    let below = columns != usize::MAX;
+    let mut table = Table::new(COLUMNS, wide);
+    for one in listed {
+        let [workload, run, revision, state, step, pods, holder, age, next] = row(one, wide, below, now);
+        let dash = || "-".to_owned();
+        let context = one.context.clone().unwrap_or_else(dash);
+        let namespace = if all { one.workload.namespace.clone() } else { dash() };
+        // STEP gives up its space to NAMESPACE.
+        let step = if all && !wide { dash() } else { step };
+        table.row([context, namespace, workload, run, revision, state, step, pods, holder, age, next]);
+    }
+    table.fit(columns, &CUTS);
+    page.table(&table);
+    for one in listed.iter().filter(|_| below) {
+        if let Err(reason) = &one.record {
+            let (namespace, workload) = (&one.workload.namespace, one.workload.to_string());
+            page.line(&text::sanitize(&format!("{namespace}/{workload}: {}", unreadable(reason))));
+        }
+    }
+    page.into_text()
+}
+
+fn unreadable(reason: &str) -> String {
+    format!("<unreadable: {reason}>")
+}
+
+fn row(listed: &StatusRow, wide: bool, below: bool, now: Timestamp) -> [String; 9] {
+    let dash = || "-".to_owned();
+    let workload = listed.workload.to_string();
+    let holder = match &listed.holder {
+        LeaseHolder::Vacant => dash(),
+        LeaseHolder::Held { identity, expired_age: None, .. } => holder_name(identity),
+        LeaseHolder::Held { identity, expired_age: Some(_), .. } => format!("{}?", holder_name(identity)),
+        LeaseHolder::Unknown(_) => "<unknown>".to_owned(),
+    };
+    let record = match &listed.record {
+        Ok(record) => record,
+        Err(reason) => {
+            let state = if below { "<unreadable>".to_owned() } else { unreadable(reason) };
+            return [workload, dash(), dash(), state, dash(), dash(), holder, dash(), dash()];
+        }
+    };
+    let Some(run) = &record.run else {
+        return [workload, dash(), dash(), "None".to_owned(), dash(), dash(), holder, dash(), dash()];
+    };
+    let state = state_name(run, &listed.holder);
+    let step = step_of(run).and_then(|step| run.started.policy.steps.shares().get(step));
+    [
+        workload,
+        run.started.run.to_string(),
+        run.started.revision.to_string(),
+        if wide { state } else { wording::short_state(state) }.to_owned(),
+        step.map_or_else(dash, ToString::to_string),
+        format!("{}/{}", changed(run), run.started.eligible),
+        holder,
+        text::age_at(state_since(run, &listed.holder), now),
+        next_verbs(&listed.workload, None, run, &listed.holder).first().copied().unwrap_or("-").to_owned(),
+    ]
+}
+
+/// `user@host` alone.
+fn holder_name(identity: &str) -> String {
+    let readable = format_holder(identity);
+    readable.split(" (pid").next().unwrap_or_default().to_owned()
+}
+
+/// Pods that have the new values or are being resized.
+fn changed(run: &Run) -> usize {
+    match &run.stage {
+        Stage::Ended {
+            outcome: RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. },
+            not_restored,
+            ..
+        } => not_restored.len(),
+        Stage::Ended { .. }
+        | Stage::Stepping { .. }
+        | Stage::Pausing { .. }
+        | Stage::Analyzing { .. }
+        | Stage::Persisting { .. }
+        | Stage::RollingBack { .. } => selected_count(run),
+    }
+}
+
+fn selected_count(run: &Run) -> usize {
+    run.pods.values().filter(|intent| matches!(intent.disposition, PodDisposition::Selected { .. })).count()
+}
+
+pub fn json(listed: &[StatusRow]) -> Value {
+    json!({"kind": "StatusList", "items": listed.iter().map(item).collect::<Vec<_>>()})
+}
+
+/// One record as JSON; also what `-w -o json` prints for each change.
+pub fn item(listed: &StatusRow) -> Value {
+    let mut out = json!({"workload": listed.workload});
+    if let Some(context) = &listed.context {
+        out["context"] = context.as_str().into();
+    }
+    match &listed.holder {
+        LeaseHolder::Vacant => out["holder"] = Value::Null,
+        LeaseHolder::Unknown(reason) => out["holder"] = json!({"unknown": reason}),
+        LeaseHolder::Held { identity, since, expired_age, .. } => {
+            out["holder"] = json!({"name": format_holder(identity), "since": since, "atWork": expired_age.is_none()});
+        }
+    }
+    match &listed.record {
+        Err(reason) => out["unreadable"] = reason.as_str().into(),
+        Ok(record) => {
+            out["run"] = record.run.as_ref().map_or(Value::Null, |run| {
+                json!({
+                    "run": run.started.run,
+                    "revision": run.started.revision,
+                    "state": state_name(run, &listed.holder),
+                    "since": state_since(run, &listed.holder),
+                    "step": step_of(run),
+                    "taken": selected_count(run),
+                    "eligible": run.started.eligible,
+                    "next": next_verbs(&listed.workload, None, run, &listed.holder),
+                })
+            });
+            out["lastFinished"] = record.compacted.runs.last().map_or(
+                Value::Null,
+                |run| json!({"run": run.started.run, "outcome": outcome_name(&run.outcome), "endedAt": run.ended}),
+            );
+            out["denied"] = record.compacted.denied.keys().cloned().collect();
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests;

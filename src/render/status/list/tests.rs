@@ -1,0 +1,36 @@
+//! Tests of the record list.
+
+use super::*;
+use crate::render::record_fixtures::{self, RecordBuilder};
+
+fn listed(name: &str, record: Result<Record, String>, holder: LeaseHolder) -> StatusRow {
+    StatusRow {
+        context: None,
+        workload: WorkloadRef { name: name.into(), ..record_fixtures::reference() },
+        record,
+        holder,
+    }
+}
+
+#[test]
+fn every_record_has_a_row() {
+    let (working, _) = record_fixtures::deferred(500, record_fixtures::ONE);
+    let mut failed = RecordBuilder::new();
+    record_fixtures::failed(&mut failed, &record_fixtures::pods(2));
+    let now = record_fixtures::at(working.now);
+    let all = [
+        listed("payments", Ok(working.record), record_fixtures::held()),
+        listed("front", Ok(failed.record), LeaseHolder::Vacant),
+        listed("cart", Err("invalid gzip header\x1b[2J".into()), LeaseHolder::Vacant),
+        listed("fresh", Ok(Record::default()), LeaseHolder::Vacant),
+    ];
+    let (narrow, broad) = (table(&all, false, false, 80, now), table(&all, true, false, 80, now));
+    record_fixtures::assert_fits(&narrow, 80);
+    record_fixtures::assert_fits(&broad, 80);
+    insta::assert_snapshot!("status_list_80", narrow);
+    insta::assert_snapshot!("status_list_all_80", broad);
+    insta::assert_snapshot!("status_list_wide", table(&all, true, true, 80, now));
+    let json = json(&all);
+    assert_eq!(json["items"][0]["run"]["state"], "Stepping");
+    assert_eq!(json["items"][2]["unreadable"], "invalid gzip header\u{1b}[2J");
+}

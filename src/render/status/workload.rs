@@ -1,0 +1,456 @@
+//! The status of one workload as a table.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use jiff::Timestamp;
+
+use crate::core::adopt::AdoptionState;
+use crate::core::evidence::recheck;
+use crate::core::journal::{Persistence, Run, RunSummary, Stage};
+use crate::core::lease::format_holder;
+use crate::core::model::resize_errors::shorten_capacity_error;
+use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::rollout::types::event::PodState;
+use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
+use crate::core::status::{
+    Drift, LeaseHolder, PodStatus, Status, command, next_verbs, outcome_name, persist_verb, state_name, state_since,
+    step_of,
+};
+use crate::render::rollout::state_style::{DisplayPriority, StateCounts, StateStyle};
+use crate::render::rollout::{checks, wording};
+use crate::render::term::page::Page;
+use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::text;
+
+/// The inputs for rendering a workload's status.
+pub struct StatusView<'a> {
+    pub context: Option<&'a str>,
+    pub status: &'a Status,
+    pub now: Timestamp,
+}
+
+/// Maximum pod rows without `-o wide`.
+const MAX_ROWS: usize = 40;
+/// Maximum pod names in a message.
+const MAX_NAMES: usize = 3;
+
+const COLUMNS: &[Column] = &[
+    Column::new("NAME"),
+    Column::wide("NODE"),
+    Column::new("STEP"),
+    Column::new("STATE"),
+    Column::new("TEMPLATE"),
+    Column::non_empty("POLICY"),
+    Column::new("SPEC"),
+    Column::new("ALLOCATED"),
+    Column::new("ACTUAL"),
+    Column::new("AGE"),
+    Column::wide("MESSAGE"),
+];
+
+/// The pod columns when several values are shown in a separate table.
+const SHORT_COLUMNS: &[Column] =
+    &[Column::new("NAME"), Column::new("STEP"), Column::new("STATE"), Column::new("AGE"), Column::new("MESSAGE")];
+
+const VALUE_COLUMNS: &[Column] = &[
+    Column::new("CONTAINER"),
+    Column::new("VALUE"),
+    Column::new("TEMPLATE"),
+    Column::non_empty("POLICY"),
+    Column::new("SPEC"),
+    Column::new("ALLOCATED"),
+    Column::new("ACTUAL"),
+    Column::new("PODS"),
+];
+
+/// Marks a value that a replacement pod would not have.
+const LOST_MARKER: char = '*';
+
+/// The human-readable status, at most `columns` wide.
+pub fn table(view: &StatusView<'_>, wide: bool, columns: usize) -> String {
+    let mut page = Page::new(if wide { usize::MAX } else { columns });
+    head(view, &mut page);
+    match &view.status.record.run {
+        Some(run) => run_fields(view, run, &mut page),
+        None => page.field("run", "none is recorded"),
+    }
+    page.gap();
+    pods(view, wide, &mut page);
+    page.gap();
+    foot(view, &mut page);
+    page.into_text()
+}
+
+fn head(view: &StatusView<'_>, page: &mut Page) {
+    let status = view.status;
+    if let Some(context) = view.context {
+        page.field("context", &text::sanitize(context));
+    }
+    page.field("namespace", &text::sanitize(&status.workload.namespace));
+    page.field("workload", &text::sanitize(&status.workload.to_string()));
+    if let Some(gone) = &status.gone {
+        page.field("gone", &text::sanitize(gone));
+    }
+    if let Some(parent) = &status.parent {
+        let command = command("status", parent);
+        page.field(
+            "note",
+            &format!("it belongs to {}: {}", text::sanitize(&parent.to_string()), text::sanitize(&command)),
+        );
+    }
+    if status.foreign_record {
+        page.field("note", "ignoring the record of a deleted workload with the same name");
+    }
+    if let Some(count) = status.stale_hash {
+        page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
+        page.field("repair", &text::sanitize(&crate::core::preflight::argo::repair_command(&status.workload, count)));
+    }
+    page.field("held by", &holder(&status.holder, view.now));
+}
+
+/// The lease holder, how long it has held the lease, and whether the lease has expired.
+pub fn holder(operator: &LeaseHolder, now: Timestamp) -> String {
+    match operator {
+        LeaseHolder::Vacant => "none".to_owned(),
+        LeaseHolder::Unknown(reason) => format!("unknown: {}", text::sanitize(reason)),
+        LeaseHolder::Held { identity, since, expired_age, .. } => {
+            let mut line = text::sanitize(&format_holder(identity)).into_owned();
+            if let Some(since) = since {
+                let _ = write!(line, " for {}", text::age_at(*since, now));
+            }
+            if let Some(expired_age) = expired_age {
+                let expired_age = text::age(jiff::SignedDuration::try_from(*expired_age).unwrap_or_default());
+                let _ = write!(
+                    line,
+                    ", not renewed for {expired_age}: its process may have died, so the lease can be taken over"
+                );
+            }
+            line
+        }
+    }
+}
+
+fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
+    let status = view.status;
+    let started = &run.started;
+    let (by, age) = (text::sanitize(&run.by), text::age_at(run.at, view.now));
+    page.field("run", &format!("{}, revision {}, by {by}, started {age} ago", started.run, started.revision));
+    if let Some(reason) = &started.reason {
+        page.field("reason", &text::sanitize(reason));
+    }
+    let label = match &run.stage {
+        Stage::RollingBack { is_abort: false, .. } => "undoing",
+        Stage::Ended { outcome: RunOutcome::RolledBack { .. }, .. } => "undone",
+        _ => "values",
+    };
+    page.fields(label, &wording::changes(&started.target, &run.distinct_baselines(), "→"));
+    page.field("state", &state(view, run));
+    page.fields("checks", &checks::lines(status.checks(run)));
+    if let Some(waiting) = status.inspection.as_ref().and_then(|seen| seen.waiting.as_ref()) {
+        if let (true, Some(countdown)) = (status.holder.may_be_alive(), wording::countdown(waiting, view.now)) {
+            page.field("waiting", &countdown);
+        } else if status.holder.may_be_alive() {
+            let age = text::age_at(waiting.since, view.now);
+            let left = wording::time_left(waiting, view.now).map_or(String::new(), |left| format!(", {left}"));
+            let (what, until) = (wording::waiting_for(waiting), wording::waiting_until(waiting));
+            page.field("waiting", &format!("{age} {what}, {until}{left}"));
+        } else if !run.is_ended() {
+            page.field("pending", &wording::waiting_for(waiting).replacen("for ", "", 1));
+        }
+    }
+    if is_paused_for_adoption(status, run) {
+        page.field("held", "pod replacement is paused until this run ends");
+    }
+    if let Stage::RollingBack { cause, .. } = &run.stage {
+        page.field("cause", &text::sanitize(&cause.to_string()));
+    }
+    if let Some(result) = status.inspection.as_ref().and_then(|seen| seen.result.as_ref()) {
+        page.fields("cause", &wording::cause(result).into_iter().collect::<Vec<_>>());
+    }
+    let next = verbs(status, run).into_iter().map(|verb| command(verb, &status.workload));
+    let next = next.map(|command| format!("{}: {}", wording::command_label(&command), text::sanitize(&command)));
+    page.fields("next", &next.collect::<Vec<_>>());
+}
+
+/// Whether the workload is still paused for an adoption.
+pub(crate) fn is_paused_for_adoption(status: &Status, run: &Run) -> bool {
+    !status.is_unpaused && !run.is_ended() && matches!(run.adoption, Some(AdoptionState::InProgress(_)))
+}
+
+/// The suggested next verbs. A deleted workload has only its history.
+pub(crate) fn verbs(status: &Status, run: &Run) -> Vec<&'static str> {
+    match (&status.gone, status.is_overwritten()) {
+        (Some(_), _) => vec!["history"],
+        (None, _) if run.is_ended() && !status.unhealthy.is_empty() => {
+            can_roll_back(run).then_some("rollback").into_iter().chain(["history"]).collect()
+        }
+        (None, true) => vec!["export", "history"],
+        (None, false) if status.has_earlier_values() => {
+            vec![persist_verb(&status.workload, status.managed_by), "history"]
+        }
+        (None, false) if status.is_delivered() => vec!["history", "rollback"],
+        (None, false) => next_verbs(&status.workload, status.managed_by, run, &status.holder),
+    }
+}
+
+/// The state line: the step and its pods, its age, and the reason if no process is running.
+fn state(view: &StatusView<'_>, run: &Run) -> String {
+    let since = text::age_at(state_since(run, &view.status.holder), view.now);
+    let word = wording::short_state(state_name(run, &view.status.holder));
+    let result = view.status.inspection.as_ref().and_then(|seen| seen.result.as_ref());
+    if let Some(crashes) = recheck::describe(&view.status.unhealthy).filter(|_| run.is_ended()) {
+        return format!(
+            "{word}, {since} ago: {} {}",
+            crate::render::rollout::state_style::BAD,
+            text::sanitize(&crashes)
+        );
+    }
+    if view.status.is_overwritten() {
+        return format!(
+            "{word} once: {} the template has since been changed to other values",
+            crate::render::rollout::state_style::WARNING
+        );
+    }
+    if let Some(result) = result {
+        let (symbol, _, words) = wording::outcome(result);
+        return format!("{word}, {since} ago: {symbol} {words}");
+    }
+    let mut line = format!("{word} for {since}");
+    if let Some(step) = step_of(run) {
+        let shares = run.started.policy.steps.shares();
+        let share = shares.get(step).map_or_else(String::new, |share| format!("{share} "));
+        let _ =
+            write!(line, ": step {share}({} of {}), {}", (step + 1).min(shares.len()), shares.len(), progress(view));
+    }
+    if !view.status.holder.may_be_alive() {
+        let why = run.stopped.as_ref().map_or("its process exited unexpectedly".to_owned(), stopped);
+        let _ = write!(line, "; no process is running it: {why}");
+    }
+    line
+}
+
+fn progress(view: &StatusView<'_>) -> String {
+    let tally = view.status.pods.iter().filter_map(PodStatus::state).collect::<StateCounts>();
+    let words = tally.summary();
+    if words.is_empty() { "no pod selected yet".to_owned() } else { words }
+}
+
+fn stopped(stop: &StopReason) -> String {
+    match stop {
+        StopReason::Interrupted { signal } => format!("it was interrupted by {}", wording::signal_name(*signal)),
+        StopReason::TimedOut => "--timeout expired".to_owned(),
+        StopReason::Inconclusive { evaluator, message } => {
+            format!("{} was inconclusive: {}", text::sanitize(evaluator), text::sanitize(message))
+        }
+        StopReason::SupersedeRequested { by } => format!("{} requested a takeover", text::sanitize(by)),
+        StopReason::LostLease { holder, .. } => format!("{} took over", text::sanitize(holder)),
+        StopReason::Refused { message } => format!("it was refused: {}", text::sanitize(message)),
+    }
+}
+
+fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
+    let status = view.status;
+    if status.pods.is_empty() {
+        page.line("the workload has no pods");
+        return;
+    }
+    let (shown, rest) = rows(&status.pods, wide);
+    let inline = wide || status.values.len() == 1;
+    if inline {
+        page.line(&match status.values.as_slice() {
+            [] => "every pod has the values of the template".to_owned(),
+            values => format!("values: {}", values.iter().map(value_name).collect::<Vec<_>>().join(", ")),
+        });
+        let mut table = Table::new(COLUMNS, wide);
+        for pod in &shown {
+            table.row(row(view, pod));
+        }
+        table.fit(page.columns(), &[(0, TruncateAt::Middle)]);
+        page.table(&table);
+    } else {
+        let mut table = Table::new(SHORT_COLUMNS, wide);
+        for pod in &shown {
+            let [name, _, step, state, _, _, _, _, _, age, message] = row(view, pod);
+            table.row([name, step, state, age, message]);
+        }
+        table.fit(page.columns(), &[(4, TruncateAt::End), (0, TruncateAt::Middle)]);
+        page.table(&table);
+    }
+    if !rest.is_empty() {
+        page.line(&format!("{} {} more: {}; -o wide shows all", text::ELLIPSIS, rest.len(), hidden_summary(&rest)));
+    }
+    if !inline {
+        page.gap();
+        values_table(status, page);
+    }
+    page.gap();
+    page.fields("pod-level", &pod_level_lines(status));
+    if !wide {
+        messages(status, page);
+    }
+}
+
+fn format_pod_level(own: &Resources) -> String {
+    own.present().map(|(key, value)| format!("{key} {}", key.display(value))).collect::<Vec<_>>().join(", ")
+}
+
+/// The distinct pod-level resources, with their pod counts.
+fn pod_level_lines(status: &Status) -> Vec<String> {
+    let mut counts = BTreeMap::<Resources, usize>::new();
+    for pod in status.pods.iter().filter(|pod| !pod.pod_level.is_empty()) {
+        *counts.entry(pod.pod_level).or_default() += 1;
+    }
+    counts.iter().map(|(own, pods)| format!("{}: {}", text::plural(*pods, "pod"), format_pod_level(own))).collect()
+}
+
+fn value_name((container, key): &(String, ResourceKey)) -> String {
+    format!("{} {key}", text::sanitize(container))
+}
+
+/// Splits the pods into shown and hidden. If not all fit, failing, waiting and in-flight pods come first.
+fn rows(pods: &[PodStatus], wide: bool) -> (Vec<&PodStatus>, Vec<&PodStatus>) {
+    if wide || pods.len() <= MAX_ROWS {
+        return (pods.iter().collect(), Vec::new());
+    }
+    let class = |pod: &&PodStatus| {
+        pod.in_run.as_ref().map_or(DisplayPriority::Queued, |p| StateStyle::of(p.state, p.restoring).class)
+    };
+    let mut all = pods.iter().collect::<Vec<_>>();
+    all.sort_by_key(class);
+    let rest = all.split_off(MAX_ROWS);
+    (all, rest)
+}
+
+fn hidden_summary(pods: &[&PodStatus]) -> String {
+    let tally = pods.iter().filter_map(|pod| pod.state()).collect::<StateCounts>();
+    let outside = pods.iter().filter(|pod| pod.in_run.is_none()).count();
+    let mut parts = vec![tally.summary()];
+    if outside > 0 {
+        parts.push(format!("{outside} not in the run"));
+    }
+    parts.retain(|part| !part.is_empty());
+    parts.join(", ")
+}
+
+fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
+    let run = view.status.record.run.as_ref();
+    let shares = run.map(|run| run.started.policy.steps.shares()).unwrap_or_default();
+    let step = pod.in_run.as_ref().and_then(|event| shares.get(event.step)).map(ToString::to_string);
+    let state_label = pod.in_run.as_ref().map(|event| StateStyle::of(event.state, event.restoring).label.to_owned());
+    let state_label = view.status.crash_reason(pod).map(str::to_owned).or(state_label);
+    let message = pod.in_run.as_ref().map(|event| event.message.clone());
+    let cell = |of: fn(&Drift) -> Option<u64>, mark: bool| {
+        let keys = view.status.values.iter().map(|(_, key)| *key);
+        let one = |(key, drift): (ResourceKey, &Drift)| {
+            let lost = if mark && drift.is_lost_when_replaced() { LOST_MARKER.to_string() } else { String::new() };
+            format!("{}{lost}", shown(key, of(drift)))
+        };
+        keys.zip(&pod.drift).map(one).collect::<Vec<_>>().join(",")
+    };
+    [
+        pod.name.to_string(),
+        pod.node.as_deref().unwrap_or_default().to_owned(),
+        step.unwrap_or_else(|| "-".to_owned()),
+        state_label.unwrap_or_else(|| "-".to_owned()),
+        cell(|drift| drift.template, false),
+        cell(|drift| drift.policy, false),
+        cell(|drift| drift.spec, true),
+        cell(|drift| drift.allocated, false),
+        cell(|drift| drift.actual, false),
+        pod.created_at.map_or_else(|| "-".to_owned(), |at| text::age_at(at, view.now)),
+        message
+            .filter(|message| !message.is_empty())
+            .map_or_else(|| "-".to_owned(), |message| shorten_capacity_error(&message)),
+    ]
+}
+
+fn shown(key: ResourceKey, value: Option<u64>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| key.display(value))
+}
+
+/// One row per value and distinct combination, with its pod count.
+fn values_table(status: &Status, page: &mut Page) {
+    let mut table = Table::new(VALUE_COLUMNS, false);
+    for (at, (container, key)) in status.values.iter().enumerate() {
+        let mut counts = BTreeMap::<Drift, usize>::new();
+        for pod in status.pods.iter().filter(|pod| pod.state() != Some(PodState::Gone)) {
+            *counts.entry(pod.drift[at]).or_default() += 1;
+        }
+        for (drift, pods) in counts {
+            let lost = if drift.is_lost_when_replaced() { LOST_MARKER.to_string() } else { String::new() };
+            table.row([
+                container.clone(),
+                key.to_string(),
+                shown(*key, drift.template),
+                shown(*key, drift.policy),
+                format!("{}{lost}", shown(*key, drift.spec)),
+                shown(*key, drift.allocated),
+                shown(*key, drift.actual),
+                pods.to_string(),
+            ]);
+        }
+    }
+    table.fit(page.columns(), &[(0, TruncateAt::End)]);
+    if table.is_empty() {
+        page.line("every pod has the values of the template");
+    } else {
+        page.table(&table);
+    }
+}
+
+/// Each distinct kubelet or API server message, with its pods.
+fn messages(status: &Status, page: &mut Page) {
+    let mut groups = BTreeMap::<(&'static str, &str), Vec<&str>>::new();
+    for pod in &status.pods {
+        if let Some(event) = pod.in_run.as_ref().filter(|event| !event.message.is_empty()) {
+            let word = StateStyle::of(event.state, event.restoring).label;
+            groups.entry((word, &event.message)).or_default().push(&pod.name);
+        }
+    }
+    for ((word, message), pods) in groups {
+        let names = text::list(pods.iter().copied(), MAX_NAMES);
+        page.field(word, &format!("{names}: {}", wording::pod_message(message)));
+    }
+}
+
+fn foot(view: &StatusView<'_>, page: &mut Page) {
+    let status = view.status;
+    let lost = status.pods.iter().filter(|pod| pod.is_lost_when_replaced()).count();
+    if lost > 0 {
+        page.line(&format!(
+            "{LOST_MARKER} lost when the pod is replaced: {} differ{} from the template",
+            text::plural(lost, "pod"),
+            if lost == 1 { "s" } else { "" }
+        ));
+    }
+    if !status.new_pod_values.is_empty() {
+        let new_pod_values = wording::values(&status.new_pod_values);
+        let waiting = status.record.compacted.persistence.as_ref().is_some_and(Persistence::is_pending);
+        let words = match (waiting, status.is_overwritten()) {
+            (true, _) => "until the next change of the template, new pods",
+            (false, true) => "no longer persisted: new pods",
+            (false, false) => "not persisted: new pods",
+        };
+        page.line(&format!("{words} get {new_pod_values}"));
+    }
+    if let Some(last) = last_finished(status) {
+        let (word, run) = (wording::short_state(outcome_name(&last.outcome)), last.started.run);
+        let age = text::age_at(last.ended, view.now);
+        page.line(&format!("previous run: {run}, revision {}, {word} {age} ago", last.started.revision));
+    }
+    let denied = &status.record.compacted.denied;
+    if !denied.is_empty() {
+        let short = denied.keys().map(|revision| &revision[..crate::core::model::revision::SHORT.min(revision.len())]);
+        page.line(&format!("denied here: {}", text::list(short, 5)));
+    }
+}
+
+/// The finished run before the one that is shown.
+pub(crate) fn last_finished(status: &Status) -> Option<&RunSummary> {
+    status.record.compacted.runs.last()
+}
+
+#[cfg(test)]
+mod tests;

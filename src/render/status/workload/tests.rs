@@ -1,0 +1,130 @@
+//! Tests of the status view with 11 and 500 pods.
+
+use rstest::rstest;
+
+use serde_json::json;
+
+use super::*;
+use crate::core::journal::{Entry, Record};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::outcome::RunOutcome;
+use crate::render::record_fixtures::{self, RecordBuilder};
+use crate::render::status::json as status_json;
+
+fn show(status: &Status, now: Timestamp, wide: bool, columns: usize) -> String {
+    table(&StatusView { context: Some("kind-shop"), status, now }, wide, columns)
+}
+
+#[rstest]
+#[case("one_11x80", 11, record_fixtures::ONE, false, 80)]
+#[case("one_500x80", 500, record_fixtures::ONE, false, 80)]
+#[case("two_11x80", 11, record_fixtures::TWO, false, 80)]
+#[case("two_11x140", 11, record_fixtures::TWO, false, 140)]
+#[case("two_11_wide", 11, record_fixtures::TWO, true, 80)]
+fn an_active_run(
+    #[case] name: &str,
+    #[case] pods: usize,
+    #[case] target: &[(&str, &str)],
+    #[case] wide: bool,
+    #[case] columns: usize,
+) {
+    let (builder, pods) = record_fixtures::deferred(pods, target);
+    let now = record_fixtures::at(builder.now);
+    let status = record_fixtures::build_status(builder.record, pods, record_fixtures::held(), now);
+    let text = show(&status, now, wide, columns);
+    if !wide {
+        record_fixtures::assert_fits(&text, columns);
+    }
+    insta::assert_snapshot!(format!("status_{name}"), text);
+}
+
+#[test]
+fn an_interrupted_run_suggests_next_commands() {
+    let (mut builder, pods) = record_fixtures::deferred(11, record_fixtures::ONE);
+    builder.write(vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
+    let now = record_fixtures::at(builder.now + 300);
+    let status = record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, now);
+    insta::assert_snapshot!("status_interrupted", show(&status, now, false, 80));
+}
+
+#[test]
+fn a_validated_run_is_shown_as_not_persisted() {
+    let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(3));
+    builder.start('3', record_fixtures::TWO, 3, None);
+    builder.step(0, &pods, 3);
+    builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    for pod in &mut pods[..2] {
+        record_fixtures::bring_to_target(pod, record_fixtures::TWO);
+    }
+    // One pod has since been replaced from the template.
+    pods[2].uid = crate::core::model::pod::PodUid::new("another");
+    let now = record_fixtures::at(builder.now + 3600);
+    let status = record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, now);
+    insta::assert_snapshot!("status_validated", show(&status, now, false, 80));
+}
+
+/// An earlier run's values can be persisted only once the last run is fully rolled back.
+#[test]
+fn a_rollback_that_is_incomplete_is_finished_first() {
+    let cause = || Cause::Requested { by: "ana@laptop".into() };
+    let next = |ending: RunOutcome| {
+        let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(3));
+        builder.start('3', record_fixtures::TWO, 3, None);
+        builder.step(0, &pods, 3);
+        builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+        for pod in &mut pods {
+            record_fixtures::bring_to_target(pod, record_fixtures::TWO);
+        }
+        builder.start('4', record_fixtures::ONE, 3, None);
+        builder.select(0, &pods);
+        builder.write(vec![Entry::RollbackStarted { cause: cause(), is_abort: false }]);
+        builder.end(ending, &[]);
+        let status =
+            record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, record_fixtures::at(builder.now));
+        verbs(&status, status.record.run.as_ref().unwrap())
+    };
+    assert_eq!(next(RunOutcome::RolledBack { cause: cause() }), ["adopt", "history"]);
+    assert_eq!(next(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback"]);
+}
+
+#[test]
+fn drift_is_shown_without_a_record() {
+    let mut pods = record_fixtures::pods(3);
+    record_fixtures::bring_to_target(&mut pods[1], record_fixtures::ONE);
+    let now = record_fixtures::at(100);
+    let status = record_fixtures::build_status(Record::default(), pods, LeaseHolder::Vacant, now);
+    insta::assert_snapshot!("status_no_record", show(&status, now, false, 80));
+}
+
+#[test]
+fn json_names_every_pod_with_its_values() {
+    let (builder, pods) = record_fixtures::deferred(500, record_fixtures::ONE);
+    let now = record_fixtures::at(builder.now);
+    let status = record_fixtures::build_status(builder.record, pods, record_fixtures::held(), now);
+    let json = status_json::json(&StatusView { context: None, status: &status, now }).to_value();
+    assert_eq!(json["pods"].as_array().unwrap().len(), 500);
+    assert_eq!(json["run"]["waiting"]["reason"], "Deferred");
+    assert_eq!(json["holder"]["atWork"], true);
+    let first = &json["pods"][0];
+    assert_eq!((&first["state"], &first["lostWhenReplaced"]), (&"Ready".into(), &true.into()));
+    let want = json!({
+        "container": "app", "value": "requests.cpu", "template": "20m", "policy": null, "spec": "25m",
+        "allocated": "25m", "actual": "25m",
+    });
+    assert_eq!(first["values"][0], want);
+}
+
+#[test]
+fn an_overwritten_template_is_reported() {
+    let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(3));
+    record_fixtures::failed(&mut builder, &pods[..1]);
+    builder.start('3', record_fixtures::ONE, 3, None);
+    builder.step(0, &pods, 3);
+    builder.end(RunOutcome::Persisted, &[]);
+    for pod in &mut pods {
+        record_fixtures::bring_to_target(pod, record_fixtures::ONE);
+    }
+    let now = record_fixtures::at(builder.now + 3600);
+    let status = record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, now);
+    insta::assert_snapshot!("status_overwritten", show(&status, now, false, 80));
+}

@@ -1,0 +1,234 @@
+//! Admission plugins: `LimitRange`, `ResourceQuota`, priority and node capacity, with the real plugins' 403 messages.
+
+pub mod policies;
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::apiserver::error::StatusError;
+use super::apiserver::registry::{LIMIT_RANGES, NODES, PODS, PRIORITY_CLASSES, QUOTAS};
+use super::quantity;
+use super::resources;
+use super::state::SandboxState;
+use super::validation::pod_resources;
+
+/// Mutating admission for a new pod: `LimitRange` defaults, canonical quantities, priority, then policies.
+pub(super) fn mutate_pod(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
+    let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
+    for range in items(state, LIMIT_RANGES.id, &namespace) {
+        for limit in range["spec"]["limits"].as_array().into_iter().flatten().filter(|l| l["type"] == "Container") {
+            for field in ["containers", "initContainers"] {
+                for container in pod["spec"][field].as_array_mut().into_iter().flatten() {
+                    fill(container, "limits", &limit["default"]);
+                    fill(container, "requests", &limit["defaultRequest"]);
+                }
+            }
+        }
+    }
+    resources::normalise(&mut pod["spec"])
+        .map_err(|text| StatusError::bad_request(format!("{text:?} is not a quantity")))?;
+    prioritise(state, pod)?;
+    self::policies::on_new_pod(&state.policies, &PODS, pod);
+    Ok(())
+}
+
+/// The built-in priority classes.
+const SYSTEM: [(&str, i64); 2] = [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
+
+/// Sets a new pod's priority from its class.
+fn prioritise(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
+    let Some(name) = pod["spec"]["priorityClassName"].as_str().filter(|name| !name.is_empty()) else { return Ok(()) };
+    let class = state.get(&PRIORITY_CLASSES, &(String::new(), name.to_owned()));
+    let system = SYSTEM.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
+    let Some(value) = class.as_ref().and_then(|class| class["value"].as_i64()).or(system) else {
+        let why = format!("no PriorityClass with name {name} was found");
+        return Err(StatusError::forbidden(&PODS, name_of(pod), &why));
+    };
+    let preempts = class.map_or(Value::Null, |class| class["preemptionPolicy"].clone());
+    pod["spec"]["priority"] = value.into();
+    pod["spec"]["preemptionPolicy"] = if preempts.is_null() { "PreemptLowerPriority".into() } else { preempts };
+    Ok(())
+}
+
+fn fill(container: &mut Value, section: &str, defaults: &Value) {
+    for (key, value) in defaults.as_object().into_iter().flatten() {
+        if container["resources"][section].get(key).is_none() {
+            container["resources"][section][key] = value.clone();
+        }
+    }
+}
+
+fn items<'a>(state: &'a SandboxState, id: &str, namespace: &'a str) -> impl Iterator<Item = &'a Arc<Value>> {
+    state.store.list(id, Some(namespace)).map(|(_, object)| object)
+}
+
+/// Simulates a mutating webhook that raises a resize's CPU requests to `floor`.
+pub(super) fn raise_cpu(pod: &mut Value, floor: i64) {
+    for container in pod["spec"]["containers"].as_array_mut().into_iter().flatten() {
+        if resources::amount(&container["resources"], "requests", "cpu").is_some_and(|cpu| cpu < floor) {
+            container["resources"]["requests"]["cpu"] = format!("{floor}m").into();
+        }
+    }
+}
+
+/// Validates a new pod's pod-level resources, `LimitRange`s and quotas.
+pub(super) fn check_new_pod(state: &SandboxState, pod: &Value) -> Result<(), StatusError> {
+    let causes = pod_resources::check(&pod["spec"]);
+    if !causes.is_empty() {
+        return Err(StatusError::invalid("", "Pod", name_of(pod), &causes));
+    }
+    limit_ranges(state, None, pod)?;
+    quotas(state, None, pod)
+}
+
+/// Validates a resize against `LimitRange`s, quotas and, since 1.36, the node's allocatable resources.
+pub(super) fn check_resize(state: &SandboxState, old: &Value, new: &Value) -> Result<(), StatusError> {
+    // Since 1.38, only changed values are checked against a LimitRange.
+    limit_ranges(state, Some(old).filter(|_| state.minor() >= 38), new)?;
+    if state.minor() >= 36 {
+        check_node_capacity(state, new)?;
+    }
+    quotas(state, Some(old), new)
+}
+
+fn name_of(pod: &Value) -> &str {
+    pod["metadata"]["name"].as_str().unwrap_or_default()
+}
+
+fn check_node_capacity(state: &SandboxState, pod: &Value) -> Result<(), StatusError> {
+    let Some(name) = pod["spec"]["nodeName"].as_str() else { return Ok(()) };
+    let key = (String::new(), name.to_owned());
+    let refuse = |why: &str| StatusError::forbidden(&PODS, name_of(pod), why);
+    let Some(node) = state.get(&NODES, &key) else {
+        return Err(refuse(&format!("node {name:?} not found")));
+    };
+    let system = node["metadata"]["labels"]["kubernetes.io/os"].as_str().unwrap_or("linux");
+    if system != "linux" {
+        let why = format!("pod resize is only supported on linux nodes, node {name:?} is {system:?}");
+        return Err(refuse(&why).with_cause("UnsupportedPlatform", None));
+    }
+    let allocatable = state.kubelets.nodes.get(name).map(|n| n.allocatable).unwrap_or_default();
+    let want = resources::pod_requests(&pod["spec"]);
+    let mut short = Vec::new();
+    for (what, asked, has) in [("cpu", want.cpu, allocatable.cpu), ("memory", want.memory, allocatable.memory)] {
+        if asked > has {
+            short.push(format!("{what}, requested: {asked}, allocatable: {has}"));
+        }
+    }
+    if short.is_empty() {
+        return Ok(());
+    }
+    let why = format!("node didn't have enough allocatable resources: {}", short.join("; "));
+    Err(refuse(&why).with_cause("NodeCapacity", None))
+}
+
+/// Values unchanged from `old` are not checked.
+fn limit_ranges(state: &SandboxState, old: Option<&Value>, pod: &Value) -> Result<(), StatusError> {
+    let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
+    let mut faults = Vec::new();
+    for range in items(state, LIMIT_RANGES.id, namespace) {
+        for limit in range["spec"]["limits"].as_array().into_iter().flatten().filter(|l| l["type"] == "Container") {
+            for (container, _) in resources::long_running(&pod["spec"]) {
+                let before = old.and_then(|old| {
+                    resources::long_running(&old["spec"]).map(|(c, _)| c).find(|c| c["name"] == container["name"])
+                });
+                container_limits(before.map(|c| &c["resources"]), &container["resources"], limit, &mut faults);
+            }
+        }
+    }
+    match faults.as_slice() {
+        [] => Ok(()),
+        [one] => Err(StatusError::forbidden(&PODS, name_of(pod), one)),
+        many => Err(StatusError::forbidden(&PODS, name_of(pod), &format!("[{}]", many.join(", ")))),
+    }
+}
+
+fn container_limits(before: Option<&Value>, resources: &Value, rule: &Value, faults: &mut Vec<String>) {
+    let text = |section: &str, key: &str| resources[section].get(key).and_then(quantity::text_of);
+    let changes = |section: &str, key: &str| {
+        before.is_none_or(|old| resources::amount(old, section, key) != resources::amount(resources, section, key))
+    };
+    for (key, min) in rule["min"].as_object().into_iter().flatten().filter(|(key, _)| changes("requests", key)) {
+        let Some(min) = quantity::text_of(min) else { continue };
+        match text("requests", key) {
+            None => faults.push(format!("minimum {key} usage per Container is {min}.  No request is specified")),
+            Some(asked) if quantity::nanos(&asked) < quantity::nanos(&min) => {
+                faults.push(format!("minimum {key} usage per Container is {min}, but request is {asked}"));
+            }
+            Some(_) => {}
+        }
+    }
+    for (key, max) in rule["max"].as_object().into_iter().flatten().filter(|(key, _)| changes("limits", key)) {
+        let Some(max) = quantity::text_of(max) else { continue };
+        match text("limits", key) {
+            None => faults.push(format!("maximum {key} usage per Container is {max}.  No limit is specified")),
+            Some(asked) if quantity::nanos(&asked) > quantity::nanos(&max) => {
+                faults.push(format!("maximum {key} usage per Container is {max}, but limit is {asked}"));
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// A pod's usage of one quota resource.
+fn quota_usage(name: &str, pod: &Value) -> Option<i64> {
+    if name == "pods" || name == "count/pods" {
+        return Some(1);
+    }
+    let (section, resource) = match name.split_once('.') {
+        Some((section @ ("requests" | "limits"), resource)) => (section, resource),
+        None => ("requests", name),
+        Some(_) => return None,
+    };
+    if !matches!(resource, "cpu" | "memory") {
+        return None;
+    }
+    let containers = resources::long_running(&pod["spec"]);
+    Some(containers.filter_map(|(c, _)| resources::amount(&c["resources"], section, resource)).sum())
+}
+
+fn show(name: &str, amount: i64) -> String {
+    let text = if name.ends_with("cpu") {
+        format!("{amount}m")
+    } else if amount != 0 && amount % 1024 == 0 {
+        format!("{}Ki", amount / 1024)
+    } else {
+        amount.to_string()
+    };
+    quantity::canonical(&text).unwrap_or(text)
+}
+
+fn quotas(state: &SandboxState, old: Option<&Value>, new: &Value) -> Result<(), StatusError> {
+    let namespace = new["metadata"]["namespace"].as_str().unwrap_or_default();
+    for quota in items(state, QUOTAS.id, namespace) {
+        let (mut asked, mut used, mut limited) = (Vec::new(), Vec::new(), Vec::new());
+        for (name, hard) in quota["spec"]["hard"].as_object().into_iter().flatten() {
+            let Some(want) = quota_usage(name, new) else { continue };
+            let delta = want - old.and_then(|pod| quota_usage(name, pod)).unwrap_or(0);
+            let resource = if name.ends_with("cpu") { "cpu" } else { "memory" };
+            let text = quantity::text_of(hard).unwrap_or_default();
+            let Some(hard) = quantity::amount(resource, &text) else { continue };
+            let now: i64 = items(state, PODS.id, namespace)
+                .filter(|p| !matches!(p["status"]["phase"].as_str(), Some("Failed" | "Succeeded")))
+                .filter_map(|p| quota_usage(name, p))
+                .sum();
+            if delta > 0 && now + delta > hard {
+                asked.push(format!("{name}={}", show(name, delta)));
+                used.push(format!("{name}={}", show(name, now)));
+                limited.push(format!("{name}={}", quantity::canonical(&text).unwrap_or(text)));
+            }
+        }
+        if !asked.is_empty() {
+            let why = format!(
+                "exceeded quota: {}, requested: {}, used: {}, limited: {}",
+                name_of(quota),
+                asked.join(","),
+                used.join(","),
+                limited.join(",")
+            );
+            return Err(StatusError::forbidden(&PODS, name_of(new), &why));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,329 @@
+//! Emulation of the mutating admission policies that kapr installs; all other policies are ignored.
+//!
+//! CEL is not evaluated. A policy is recognized by its variables (`want`, `from`, `kept`, `revision`) and condition
+//! names, and its logic is reimplemented in Rust. The contract suite compares the results with real API servers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Map, Value, json};
+use tokio::time::Instant;
+
+use crate::sandbox::apiserver::registry::Kind;
+use crate::sandbox::clock::Clock;
+
+/// Delay until a policy or binding change takes effect: the median on a real server.
+const DELAY: Duration = Duration::from_millis(700);
+
+const POLICY: &str = "MutatingAdmissionPolicy";
+const REVISION: &str = "kapr.dev/revision";
+const PERSISTED: &str = "kapr.dev/persisted-revision";
+const LISTS: [&str; 2] = ["containers", "initContainers"];
+
+/// The admission plugin's view of policies and bindings.
+#[derive(Debug, Default)]
+pub(crate) struct Policies {
+    changes: Vec<PolicyChange>,
+}
+
+#[derive(Debug)]
+struct PolicyChange {
+    at: Instant,
+    kind: &'static str,
+    name: String,
+    object: Option<Arc<Value>>,
+}
+
+impl Policies {
+    /// Records a write or deletion of a policy or binding.
+    pub(crate) fn record_change(&mut self, kind: &'static Kind, name: &str, object: Option<&Value>) {
+        let object = object.cloned().map(Arc::new);
+        self.changes.push(PolicyChange { at: Clock::instant(), kind: kind.kind, name: name.to_owned(), object });
+    }
+
+    /// The policies in effect for this request.
+    fn in_effect(&self, request: &Request<'_>) -> Vec<Arc<Value>> {
+        let known = |kind: &str, name: &str| {
+            let heard = self.changes.iter().rev().filter(|news| news.at + DELAY <= Clock::instant());
+            heard.clone().find(|news| news.kind == kind && news.name == name)?.object.clone()
+        };
+        let mut bindings =
+            self.changes.iter().filter(|news| news.kind != POLICY).map(|news| &news.name).collect::<Vec<_>>();
+        bindings.sort();
+        bindings.dedup();
+        let bindings = bindings.into_iter().filter_map(|name| known("MutatingAdmissionPolicyBinding", name));
+        let bound = bindings.filter(|binding| {
+            let labels = &binding["spec"]["matchResources"]["namespaceSelector"]["matchLabels"];
+            labels["kubernetes.io/metadata.name"].as_str().is_none_or(|name| name == request.namespace)
+        });
+        let policies = bound.filter_map(|binding| known(POLICY, binding["spec"]["policyName"].as_str()?));
+        policies.filter(|policy| request.matches(policy)).collect()
+    }
+}
+
+/// The request attributes that `resourceRules` match.
+struct Request<'a> {
+    operation: &'static str,
+    kind: &'static Kind,
+    namespace: &'a str,
+    name: &'a str,
+}
+
+impl Request<'_> {
+    fn matches(&self, policy: &Value) -> bool {
+        let has = |list: &Value, word: &str| list.as_array().is_some_and(|list| list.iter().any(|one| one == word));
+        let rules = policy["spec"]["matchConstraints"]["resourceRules"].as_array();
+        rules.into_iter().flatten().any(|rule| {
+            let named = rule["resourceNames"].is_null() || has(&rule["resourceNames"], self.name);
+            has(&rule["apiGroups"], self.kind.group)
+                && has(&rule["operations"], self.operation)
+                && has(&rule["resources"], self.kind.plural)
+                && named
+        })
+    }
+}
+
+/// A policy's variables.
+struct Rule {
+    want: Map<String, Value>,
+    from: Map<String, Value>,
+    kept: Map<String, Value>,
+    revision: String,
+}
+
+impl Rule {
+    fn of(policy: &Value) -> Option<Self> {
+        let variables = policy["spec"]["variables"].as_array()?;
+        let variable = |name: &str| {
+            let found = variables.iter().find(|variable| variable["name"] == name)?;
+            literal(found["expression"].as_str()?)
+        };
+        let map = |name: &str| variable(name)?.as_object().cloned();
+        let revision = variable("revision")?.as_str()?.to_owned();
+        Some(Self { want: map("want")?, from: map("from")?, kept: map("kept").unwrap_or_default(), revision })
+    }
+
+    /// Indexes of the containers whose `resources` the policy may replace.
+    fn replaceable(&self, containers: &[Value]) -> Vec<usize> {
+        let hit = |one: &Value| {
+            let name = name(one);
+            self.want.contains_key(name) && holds(&self.from[name], &block(one))
+        };
+        containers.iter().enumerate().filter(|(_, one)| hit(one)).map(|(at, _)| at).collect()
+    }
+}
+
+fn holds(list: &Value, block: &Value) -> bool {
+    list.as_array().is_some_and(|list| list.contains(block))
+}
+
+fn name(container: &Value) -> &str {
+    container["name"].as_str().unwrap_or_default()
+}
+
+/// A container's `resources`, or an empty object.
+fn block(container: &Value) -> Value {
+    container.get("resources").filter(|block| !block.is_null()).cloned().unwrap_or_else(|| json!({}))
+}
+
+/// Mutates a workload update before validation.
+pub(crate) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, new: &mut Value) {
+    let (namespace, name) = (text(&old["metadata"]["namespace"]), text(&old["metadata"]["name"]));
+    let request = Request { operation: "UPDATE", kind, namespace, name };
+    for policy in policies.in_effect(&request) {
+        let conditions = policy["spec"]["matchConditions"].as_array().into_iter().flatten();
+        let mut conditions = conditions.map(|one| (text(&one["name"]), text(&one["expression"])));
+        let meant = conditions.all(|(name, expression)| match name {
+            "same-object" => quoted_strings(expression).next() == old["metadata"]["uid"].as_str(),
+            "template-changing" => new["spec"]["template"] != old["spec"]["template"],
+            "not-opted-out" => [&*new, old].into_iter().all(|object| !opted_out(object)),
+            _ => false,
+        });
+        if let Some(rule) = Rule::of(&policy).filter(|_| meant) {
+            change_template(&rule, old, new);
+        }
+    }
+}
+
+/// Mutates a new pod after defaulting.
+pub(crate) fn on_new_pod(policies: &Policies, kind: &'static Kind, pod: &mut Value) {
+    let namespace = text(&pod["metadata"]["namespace"]).to_owned();
+    let request = Request { operation: "CREATE", kind, namespace: &namespace, name: "" };
+    for policy in policies.in_effect(&request) {
+        let conditions = policy["spec"]["matchConditions"].as_array().into_iter().flatten();
+        let mut conditions = conditions.map(|one| (text(&one["name"]), text(&one["expression"])));
+        let owner = crate::sandbox::state::controller(pod).and_then(|owner| owner["uid"].as_str());
+        let meant = conditions.all(|(name, expression)| match name {
+            "owned-by" => owner.is_some_and(|owner| quoted_strings(expression).any(|uid| uid == owner)),
+            "not-opted-out" => !opted_out(pod),
+            _ => false,
+        });
+        let Some(rule) = Rule::of(&policy).filter(|_| meant) else { continue };
+        let mut changed = false;
+        for list in LISTS {
+            let containers = pod["spec"][list].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default();
+            for at in rule.replaceable(containers) {
+                containers[at]["resources"] = rule.want[name(&containers[at])].clone();
+                changed = true;
+            }
+        }
+        if changed {
+            pod["metadata"]["annotations"][REVISION] = rule.revision.clone().into();
+        }
+    }
+}
+
+fn opted_out(object: &Value) -> bool {
+    object["metadata"]["annotations"]["kapr.dev/persist"] == "off"
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// The single-quoted strings in an expression.
+fn quoted_strings(expression: &str) -> impl Iterator<Item = &str> {
+    expression.split('\'').skip(1).step_by(2)
+}
+
+fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
+    let template = |object: &Value| object["spec"]["template"].clone();
+    let (before, mut after) = (template(old), template(new));
+    let lists = LISTS.map(|list| (list, after["spec"][list].as_array().cloned().unwrap_or_default()));
+    let stale = lists.iter().all(|(list, containers)| {
+        let live = before["spec"][*list].as_array().map(Vec::as_slice).unwrap_or_default();
+        is_stale(rule, live, containers)
+    });
+    let resync = stale && bare(&before) == bare(&after);
+    let has = |wanted: &str| {
+        lists.iter().any(|(_, containers)| {
+            let hits = rule.replaceable(containers);
+            let found = |(at, one): (usize, &Value)| {
+                name(one) == wanted && (hits.contains(&at) || block(one) == rule.want[wanted])
+            };
+            containers.iter().enumerate().any(found)
+        })
+    };
+    let mark = if resync {
+        before["metadata"]["annotations"][REVISION].as_str().map(str::to_owned)
+    } else {
+        rule.want.keys().all(|name| has(name)).then(|| rule.revision.clone())
+    };
+    for (list, containers) in &lists {
+        for at in rule.replaceable(containers) {
+            let live = || block(&before["spec"][*list][at]);
+            let put = if resync { live() } else { rule.want[name(&containers[at])].clone() };
+            after["spec"][*list][at]["resources"] = put;
+        }
+    }
+    annotate(&mut after["metadata"], REVISION, mark.as_deref());
+    new["spec"]["template"] = after;
+    annotate(&mut new["metadata"], PERSISTED, mark.as_deref());
+}
+
+/// Whether the only differences are stale `resources` that would overwrite persisted ones.
+fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
+    let hits = rule.replaceable(containers);
+    let without = |one: &Value| {
+        let mut one = one.clone();
+        one.as_object_mut().map(|one| one.remove("resources"));
+        one
+    };
+    live.len() == containers.len()
+        && containers.iter().zip(live).enumerate().all(|(at, (one, live))| {
+            let persisted = || hits.contains(&at) && holds(&rule.kept[name(one)], &block(live));
+            without(one) == without(live) && (block(one) == block(live) || persisted())
+        })
+}
+
+/// A template without its containers and kapr's annotation.
+fn bare(template: &Value) -> Value {
+    let mut template = template.clone();
+    for list in LISTS {
+        template["spec"].as_object_mut().map(|spec| spec.remove(list));
+    }
+    annotate(&mut template["metadata"], REVISION, None);
+    template
+}
+
+/// Sets or removes an annotation. An empty annotation map is removed.
+fn annotate(metadata: &mut Value, name: &str, value: Option<&str>) {
+    if let Some(value) = value {
+        metadata["annotations"][name] = value.into();
+        return;
+    }
+    let left = metadata["annotations"].as_object_mut().map(|all| {
+        all.remove(name);
+        all.len()
+    });
+    if left.is_none_or(|left| left == 0) {
+        metadata.as_object_mut().map(|metadata| metadata.remove("annotations"));
+    }
+}
+
+/// Parses a CEL literal: single-quoted strings, lists, maps and `dyn(…)`.
+fn literal(text: &str) -> Option<Value> {
+    let mut rest = text.trim();
+    let value = read(&mut rest)?;
+    rest.trim().is_empty().then_some(value)
+}
+
+fn read(rest: &mut &str) -> Option<Value> {
+    *rest = rest.trim_start();
+    if take(rest, "dyn(") {
+        let value = read(rest)?;
+        return take(rest, ")").then_some(value);
+    }
+    if take(rest, "'") {
+        let (text, after) = rest.split_once('\'')?;
+        *rest = after;
+        return Some(text.into());
+    }
+    if take(rest, "[") {
+        let mut list = Vec::new();
+        while !take(rest, "]") {
+            list.push(read(rest)?);
+            take(rest, ",");
+        }
+        return Some(list.into());
+    }
+    let mut map = Map::new();
+    if !take(rest, "{") {
+        return None;
+    }
+    while !take(rest, "}") {
+        let key = read(rest)?;
+        if !take(rest, ":") {
+            return None;
+        }
+        map.insert(key.as_str()?.to_owned(), read(rest)?);
+        take(rest, ",");
+    }
+    Some(map.into())
+}
+
+fn take(rest: &mut &str, word: &str) -> bool {
+    let found = rest.trim_start().strip_prefix(word);
+    if let Some(after) = found {
+        *rest = after;
+    }
+    found.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn literals() {
+        let read = |text| literal(text).map(|value| value.to_string());
+        assert_eq!(
+            read("{'app': [dyn({'requests': {'cpu': '50m'}}), dyn({})], 'b': []}").unwrap(),
+            r#"{"app":[{"requests":{"cpu":"50m"}},{}],"b":[]}"#
+        );
+        assert_eq!(read("'7'").unwrap(), "\"7\"");
+        for bad in ["", "{'a' 1}", "{'a': 'b'", "dyn('a'", "'a' 'b'", "x"] {
+            assert_eq!(read(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Authorization: every request is allowed unless a deny rule matches.
+
+use serde_json::{Value, json};
+
+use super::error::StatusError;
+use super::request::ApiRequest;
+
+/// A denied permission. `*` matches any value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DenyRule {
+    /// Verb, such as `patch`.
+    pub verb: String,
+    /// API group; empty for the core group.
+    pub group: String,
+    /// Plural of the resource.
+    pub resource: String,
+    /// Subresource; empty for the resource itself.
+    pub subresource: String,
+}
+
+impl DenyRule {
+    pub fn new(verb: &str, group: &str, resource: &str, subresource: &str) -> Self {
+        let [verb, group, resource, subresource] = [verb, group, resource, subresource].map(str::to_owned);
+        Self { verb, group, resource, subresource }
+    }
+
+    fn covers(&self, asked: [&str; 4]) -> bool {
+        let mine = [&self.verb, &self.group, &self.resource, &self.subresource];
+        mine.into_iter().zip(asked).all(|(rule, asked)| rule == "*" || rule == asked)
+    }
+}
+
+/// The user of every request.
+const USER: &str = "sandbox";
+
+/// Rejects a denied request with the RBAC authorizer's message.
+pub(crate) fn check(denied: &[DenyRule], req: &ApiRequest) -> Result<(), StatusError> {
+    let (target, verb) = (&req.target, req.verb());
+    let (kind, sub) = (target.kind, target.sub.as_deref().unwrap_or(""));
+    if !denied.iter().any(|d| d.covers([verb, kind.group, kind.plural, sub])) {
+        return Ok(());
+    }
+    let resource = if sub.is_empty() { kind.plural.to_owned() } else { format!("{}/{sub}", kind.plural) };
+    let place = match &target.namespace {
+        Some(ns) => format!("in the namespace {ns:?}"),
+        None => "at the cluster scope".to_owned(),
+    };
+    let group = kind.group;
+    let why = format!("User {USER:?} cannot {verb} resource {resource:?} in API group {group:?} {place}");
+    Err(StatusError::forbidden(kind, target.name(), &why))
+}
+
+/// Evaluates a `SelfSubjectAccessReview`.
+pub(crate) fn review(denied: &[DenyRule], mut review: Value) -> Value {
+    let attributes = &review["spec"]["resourceAttributes"];
+    let text = |field: &str| attributes[field].as_str().unwrap_or_default().to_owned();
+    let asked = [text("verb"), text("group"), text("resource"), text("subresource")];
+    let refused = denied.iter().any(|d| d.covers([&asked[0], &asked[1], &asked[2], &asked[3]]));
+    review["status"] = json!({"allowed": !refused});
+    review["kind"] = "SelfSubjectAccessReview".into();
+    review["apiVersion"] = "authorization.k8s.io/v1".into();
+    review
+}

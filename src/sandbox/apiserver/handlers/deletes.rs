@@ -1,0 +1,167 @@
+//! DELETE handlers: preconditions, grace periods, finalizers and propagation. The garbage collector deletes dependents.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::reads::{self, Reply};
+use crate::sandbox::apiserver::error::StatusError;
+use crate::sandbox::apiserver::registry::{Kind, PODS};
+use crate::sandbox::apiserver::request::ApiRequest;
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::state::{SandboxState, is_deleting};
+
+/// `DeleteOptions`. As on a real server, query parameters such as `dryRun` are ignored if the request has a body.
+pub(crate) struct Options {
+    pub grace: Option<u64>,
+    pub uid: Option<String>,
+    pub version: Option<String>,
+    pub dry_run: bool,
+    pub propagation: Option<String>,
+}
+
+impl Options {
+    pub(crate) fn of(req: &ApiRequest) -> Result<Self, StatusError> {
+        if req.body.is_empty() {
+            return Ok(Self {
+                grace: req.param("gracePeriodSeconds").and_then(|g| g.parse().ok()),
+                uid: None,
+                version: None,
+                dry_run: req.dry_run("DeleteOptions")?,
+                propagation: req.param("propagationPolicy").map(str::to_owned),
+            });
+        }
+        Ok(Self::of_object(&req.object()?))
+    }
+
+    pub(crate) fn of_object(options: &Value) -> Self {
+        let text = |value: &Value| value.as_str().map(str::to_owned);
+        Self {
+            grace: options["gracePeriodSeconds"].as_u64(),
+            uid: text(&options["preconditions"]["uid"]),
+            version: text(&options["preconditions"]["resourceVersion"]),
+            dry_run: options["dryRun"].as_array().is_some_and(|d| d.iter().any(|v| v == "All")),
+            propagation: text(&options["propagationPolicy"]),
+        }
+    }
+
+    /// Checks the UID and resourceVersion preconditions.
+    pub(crate) fn check(&self, kind: &Kind, object: &Value) -> Result<(), StatusError> {
+        let meta = &object["metadata"];
+        let (name, text) = (meta["name"].as_str().unwrap_or_default(), |v: &Value| v.as_str().unwrap_or("").to_owned());
+        let refuse = |why: String| {
+            let mut failure = StatusError::conflict(kind, name, &why);
+            failure.message = format!("Operation cannot be fulfilled on {} {name:?}: {why}", kind.kind);
+            failure.details = json!({"name": name, "kind": kind.kind});
+            Err(failure)
+        };
+        if let Some(uid) = self.uid.as_ref().filter(|uid| meta["uid"] != ***uid) {
+            return refuse(format!(
+                "the UID in the precondition ({uid}) does not match the UID in record ({}). The object might have \
+                 been deleted and then recreated",
+                text(&meta["uid"])
+            ));
+        }
+        if let Some(version) = self.version.as_ref().filter(|v| meta["resourceVersion"] != ***v) {
+            return refuse(format!(
+                "the ResourceVersion in the precondition ({version}) does not match the ResourceVersion in record \
+                 ({}). The object might have been modified",
+                text(&meta["resourceVersion"])
+            ));
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn delete(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let options = Options::of(req)?;
+    let kind = req.target.kind;
+    let key = (req.target.namespace_key().to_owned(), req.target.name().to_owned());
+    let object = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.1))?;
+    options.check(kind, &object)?;
+    if !options.dry_run {
+        if options.propagation.as_deref() == Some("Orphan") {
+            orphan(state, &object);
+        }
+        start(state, kind, &key, options.grace);
+    }
+    let left = state.get(kind, &key);
+    let object = match (left, kind.plural) {
+        (Some(left), _) => left,
+        (None, "pods") => object,
+        (None, _) => Arc::new(json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success",
+            "details": {"name": key.1, "kind": kind.plural, "uid": object["metadata"]["uid"]}})),
+    };
+    Ok(Reply::Object { code: 200, object })
+}
+
+pub(crate) fn delete_collection(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let options = Options::of(req)?;
+    let Reply::List { items, metadata } = reads::list(state, req)? else { return Err(StatusError::no_such_resource()) };
+    if !options.dry_run {
+        for item in &items {
+            start(state, req.target.kind, &crate::sandbox::state::key_of(item), options.grace);
+        }
+    }
+    Ok(Reply::List { items, metadata })
+}
+
+fn orphan(state: &mut SandboxState, owner: &Value) {
+    let uid = owner["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
+    for place in state.all_dependents(&uid) {
+        let Some(kind) = crate::sandbox::state::kind_of(place.id) else { continue };
+        state.update(kind, &place.key, |object| {
+            if let Some(list) = object["metadata"]["ownerReferences"].as_array_mut() {
+                list.retain(|r| r["uid"] != uid.as_str());
+            }
+        });
+    }
+}
+
+/// Deletes an object immediately, or marks it for deletion if it has a grace period or finalizers.
+pub(crate) fn start(state: &mut SandboxState, kind: &'static Kind, key: &Key, grace: Option<u64>) {
+    if kind.id == PODS.id {
+        pod_gracefully(state, key, grace);
+        return;
+    }
+    let Some(object) = state.get(kind, key) else { return };
+    let finalizers = object["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
+    if !finalizers && kind.plural != "namespaces" {
+        state.remove(kind, key);
+        return;
+    }
+    let stamp = state.clock.stamp();
+    state.update(kind, key, |object| {
+        if !is_deleting(object) {
+            object["metadata"]["deletionTimestamp"] = stamp.into();
+            if kind.plural == "namespaces" {
+                object["status"]["phase"] = "Terminating".into();
+            }
+        }
+    });
+}
+
+/// Starts a pod's graceful deletion. An unscheduled or terminated pod has no grace period.
+pub(crate) fn pod_gracefully(state: &mut SandboxState, key: &Key, grace: Option<u64>) {
+    let Some(pod) = state.get(&PODS, key) else { return };
+    let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
+    let default_grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
+    let unscheduled = pod["spec"]["nodeName"].is_null();
+    let grace = if ended || unscheduled { 0 } else { grace.unwrap_or(default_grace) };
+    let finalizers = pod["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
+    if grace == 0 && !finalizers {
+        state.remove(&PODS, key);
+        return;
+    }
+    let until = state.clock.stamp_in(Duration::from_secs(grace));
+    state.update(&PODS, key, |pod| {
+        let metadata = &mut pod["metadata"];
+        if metadata.get("deletionTimestamp").is_none() {
+            let generation = metadata["generation"].as_i64().unwrap_or(0) + 1;
+            metadata["deletionTimestamp"] = until.into();
+            metadata["deletionGracePeriodSeconds"] = grace.into();
+            metadata["generation"] = generation.into();
+        }
+    });
+}

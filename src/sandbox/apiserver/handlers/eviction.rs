@@ -1,0 +1,75 @@
+//! The `pods/NAME/eviction` subresource: deletes a pod if its PDB allows it.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::deletes::{self, Options};
+use super::reads::Reply;
+use crate::sandbox::apiserver::error::StatusError;
+use crate::sandbox::apiserver::registry::{BUDGETS, PODS};
+use crate::sandbox::apiserver::request::ApiRequest;
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::controllers::disruption;
+use crate::sandbox::state::{SandboxState, health, is_deleting};
+
+pub(crate) fn evict(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let body = req.object()?;
+    let mut options = Options::of_object(&body["deleteOptions"]);
+    options.dry_run |= req.dry_run("CreateOptions")?;
+    let key = (req.target.namespace_key().to_owned(), req.target.name().to_owned());
+    let pod = state.get(&PODS, &key).ok_or_else(|| StatusError::not_found(&PODS, &key.1))?;
+    options.check(&PODS, &pod)?;
+    let counts = health(&pod).alive && pod["status"]["phase"] == "Running" && !is_deleting(&pod);
+    if counts {
+        consume_disruption(state, &key, &pod, options.dry_run)?;
+    }
+    if !options.dry_run {
+        deletes::start(state, &PODS, &key, options.grace);
+    }
+    let done = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
+    Ok(Reply::Object { code: 201, object: Arc::new(done) })
+}
+
+/// Consumes one disruption from the pod's PDB, or returns the rejection.
+fn consume_disruption(state: &mut SandboxState, key: &Key, pod: &Value, dry_run: bool) -> Result<(), StatusError> {
+    let budgets: Vec<Key> = state
+        .store
+        .list(BUDGETS.id, Some(&key.0))
+        .filter(|(_, b)| disruption::selects(b, pod))
+        .map(|(key, _)| key.clone())
+        .collect();
+    if budgets.len() > 1 {
+        let message =
+            "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
+        return Err(StatusError::new(500, "InternalError", message));
+    }
+    let Some(name) = budgets.first() else { return Ok(()) };
+    // The PDB's status may be stale.
+    disruption::sync(state, name);
+    let Some(stored) = state.get(&BUDGETS, name) else { return Ok(()) };
+    let status = &stored["status"];
+    let number = |field: &str| status[field].as_i64().unwrap_or(0);
+    let ready = health(pod).ready;
+    let policy = stored["spec"]["unhealthyPodEvictionPolicy"].as_str();
+    let unhealthy_may_go = policy == Some("AlwaysAllow") || number("currentHealthy") >= number("desiredHealthy");
+    if !ready && unhealthy_may_go {
+        return Ok(());
+    }
+    if number("disruptionsAllowed") > 0 {
+        if !dry_run {
+            let left = number("disruptionsAllowed") - 1;
+            state.update(&BUDGETS, name, |b| b["status"]["disruptionsAllowed"] = left.into());
+        }
+        return Ok(());
+    }
+    let why = format!(
+        "The disruption budget {} needs {} healthy pods and has {} currently",
+        name.1,
+        number("desiredHealthy"),
+        number("currentHealthy")
+    );
+    let message = "Cannot evict pod as it would violate the pod's disruption budget.";
+    let failure = StatusError { details: json!({}), ..StatusError::new(429, "TooManyRequests", message) };
+    Err(failure.with_cause("DisruptionBudget", Some(&why)))
+}

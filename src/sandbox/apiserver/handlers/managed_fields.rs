@@ -1,0 +1,422 @@
+//! Server-side apply for the lifecycle API: field ownership, conflicts and removal of omitted fields.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+
+use crate::sandbox::apiserver::error::{Cause, StatusError};
+
+/// A field path in `fieldsV1` syntax: `f:NAME`, `k:{"KEY":"VALUE"}`, and `.` for a list item itself.
+type Path = Vec<String>;
+type Fields = BTreeSet<Path>;
+
+/// The field manager of a write.
+pub(crate) struct FieldManagerWrite {
+    pub manager: String,
+    /// `Apply` or `Update`.
+    pub operation: &'static str,
+    pub subresource: Option<String>,
+    pub api_version: String,
+    /// The current time in whole seconds.
+    pub time: String,
+}
+
+impl FieldManagerWrite {
+    /// Its `managedFields` entry, without the fields.
+    pub(crate) fn entry(&self) -> Value {
+        let mut entry = json!({"manager": self.manager, "operation": self.operation, "apiVersion": self.api_version,
+            "time": self.time, "fieldsType": "FieldsV1"});
+        if let Some(sub) = &self.subresource {
+            entry["subresource"] = sub.as_str().into();
+        }
+        entry
+    }
+}
+
+/// A list's merge key, and whether its items merge field by field. Lists without a key are atomic.
+fn list(field: &str) -> Option<(&'static str, bool)> {
+    Some(match field {
+        "ownerReferences" => ("uid", false),
+        "requesters" | "targetResponders" => ("name", false),
+        "responders" => ("name", true),
+        "conditions" => ("type", true),
+        _ => return None,
+    })
+}
+
+/// The fields that one manager owns.
+struct Entry {
+    /// The `managedFields` entry, without its fields.
+    head: Value,
+    fields: Fields,
+}
+
+impl Entry {
+    fn is_of(&self, writer: &FieldManagerWrite) -> bool {
+        self.head["manager"] == writer.manager.as_str()
+            && self.head["operation"] == writer.operation
+            && self.head["subresource"].as_str() == writer.subresource.as_deref()
+    }
+
+    /// The manager as a conflict message names it.
+    fn shown(&self) -> String {
+        let manager = &self.head["manager"];
+        let sub = self.head["subresource"].as_str().map_or(String::new(), |sub| format!(" with subresource {sub:?}"));
+        let version = self.head["apiVersion"].as_str().unwrap_or_default();
+        let using = if self.head["operation"] == "Update" { format!(" using {version}") } else { String::new() };
+        format!("{manager}{sub}{using}")
+    }
+}
+
+/// The object after an apply, with updated `managedFields`. Returns 409 if it changes another manager's field without
+/// `force`.
+pub(crate) fn apply(
+    live: &Value,
+    applied: &Value,
+    writer: &FieldManagerWrite,
+    force: bool,
+) -> Result<Value, StatusError> {
+    let applied = managed_part(applied, writer.subresource.as_deref());
+    let sent = fields_of(&applied);
+    let mut entries = read(live);
+    let differs = |path: &Path| at(live, path) != at(&applied, path);
+    let mut conflicts: Vec<(Path, String)> = Vec::new();
+    for entry in entries.iter_mut().filter(|e| !e.is_of(writer)) {
+        let lost: Fields = entry.fields.intersection(&sent).filter(|p| differs(p)).cloned().collect();
+        if !force {
+            conflicts.extend(lost.iter().map(|path| (path.clone(), entry.shown())));
+        }
+        entry.fields.retain(|path| !lost.contains(path));
+    }
+    if !conflicts.is_empty() {
+        return Err(conflict(conflicts));
+    }
+    let mut merged = live.clone();
+    merge(&mut merged, &applied, "");
+    let owned = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
+    let others: Fields = entries.iter().flat_map(|e| e.fields.iter().cloned()).collect();
+    let gone: Vec<&Path> = owned.iter().flatten().filter(|p| !sent.contains(*p) && !others.contains(*p)).collect();
+    // Remove whole items first: an item cannot be found once its key field is gone.
+    for path in gone.iter().filter(|p| is_item(p)).chain(gone.iter().filter(|p| !is_item(p))) {
+        remove(&mut merged, path);
+    }
+    if owned.as_ref() == Some(&sent) && without_fields(&merged) == without_fields(live) {
+        return Ok(live.clone());
+    }
+    entries.push(Entry { head: writer.entry(), fields: sent });
+    write(&mut merged, entries);
+    Ok(merged)
+}
+
+/// Records a create or update. Its manager becomes the sole owner of the changed fields.
+pub(crate) fn record_update(old: Option<&Value>, new: &mut Value, writer: &FieldManagerWrite) {
+    let sub = writer.subresource.as_deref();
+    let before = old.map_or(Value::Null, |old| managed_part(old, sub));
+    let after = managed_part(new, sub);
+    let there = fields_of(&after);
+    let changed: Fields = there.iter().filter(|path| at(&before, path) != at(&after, path)).cloned().collect();
+    let mut entries = old.map(read).unwrap_or_default();
+    for entry in &mut entries {
+        entry.fields.retain(|path| !changed.contains(path) && (at(&before, path).is_none() || there.contains(path)));
+    }
+    if !changed.is_empty() {
+        let mine = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
+        let fields = mine.into_iter().flatten().chain(changed).collect();
+        entries.push(Entry { head: writer.entry(), fields });
+    }
+    write(new, entries);
+}
+
+/// The part of an object that this endpoint accepts, without identifying metadata.
+fn managed_part(object: &Value, subresource: Option<&str>) -> Value {
+    let mut part = Map::new();
+    if subresource == Some("status") {
+        part.insert("status".to_owned(), object["status"].clone());
+        return Value::Object(part);
+    }
+    part.insert("spec".to_owned(), object["spec"].clone());
+    let mut metadata = Map::new();
+    for field in ["labels", "annotations", "ownerReferences", "finalizers"] {
+        if let Some(value) = object["metadata"].get(field) {
+            metadata.insert(field.to_owned(), value.clone());
+        }
+    }
+    part.insert("metadata".to_owned(), Value::Object(metadata));
+    Value::Object(part)
+}
+
+fn is_item(path: &Path) -> bool {
+    path.last().is_some_and(|step| step == "." || step.starts_with("k:"))
+}
+
+/// The paths of an object's leaf fields.
+fn fields_of(object: &Value) -> Fields {
+    let mut found = Fields::new();
+    leaves(object, "", &mut Vec::new(), &mut found);
+    // An empty or absent top-level section has no owner.
+    found.retain(|path| path.len() > 1);
+    found
+}
+
+fn leaves(value: &Value, field: &str, path: &mut Path, found: &mut Fields) {
+    match (value, list(field)) {
+        (Value::Null, _) => {}
+        (Value::Object(map), _) if !map.is_empty() => {
+            for (key, value) in map {
+                path.push(format!("f:{key}"));
+                leaves(value, key, path, found);
+                path.pop();
+            }
+        }
+        (Value::Array(items), Some((key, whole))) => {
+            for item in items {
+                path.push(format!("k:{}", json!({key: item[key]})));
+                if whole {
+                    path.push(".".to_owned());
+                    found.insert(path.clone());
+                    path.pop();
+                    leaves(item, "", path, found);
+                } else {
+                    found.insert(path.clone());
+                }
+                path.pop();
+            }
+        }
+        _ => {
+            found.insert(path.clone());
+        }
+    }
+}
+
+fn place(items: &[Value], step: &str) -> Option<usize> {
+    let key: Map<String, Value> = serde_json::from_str(step.strip_prefix("k:")?).ok()?;
+    items.iter().position(|item| key.iter().all(|(name, value)| item.get(name) == Some(value)))
+}
+
+/// The value at a path. For a `.` path, null means that the item exists.
+fn at<'a>(object: &'a Value, path: &[String]) -> Option<&'a Value> {
+    static THERE: Value = Value::Null;
+    path.iter().try_fold(object, |value, step| match step.strip_prefix("f:") {
+        Some(field) => value.get(field).filter(|v| !v.is_null()),
+        None if step == "." => Some(&THERE),
+        None => value.as_array().and_then(|items| items.get(place(items, step)?)),
+    })
+}
+
+/// Removes a field or item, and any parents left empty.
+fn remove(object: &mut Value, path: &[String]) {
+    let path = if path.last().is_some_and(|step| step == ".") { &path[..path.len() - 1] } else { path };
+    let Some((step, rest)) = path.split_first() else { return };
+    match object {
+        Value::Object(map) => {
+            let Some(field) = step.strip_prefix("f:") else { return };
+            let Some(value) = map.get_mut(field) else { return };
+            if !rest.is_empty() {
+                remove(value, rest);
+            }
+            let empty = value.as_object().is_some_and(Map::is_empty) || value.as_array().is_some_and(Vec::is_empty);
+            // Top-level sections are kept even if empty.
+            if rest.is_empty() || (empty && !matches!(field, "status" | "spec" | "metadata")) {
+                map.remove(field);
+            }
+        }
+        Value::Array(items) => {
+            let Some(at) = place(items, step) else { return };
+            let key: Map<String, Value> = serde_json::from_str(&step[2..]).unwrap_or_default();
+            if rest.is_empty() {
+                items.remove(at);
+            } else if !(rest.len() == 1 && key.keys().any(|k| rest[0] == format!("f:{k}"))) {
+                remove(&mut items[at], rest);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn merge(target: &mut Value, applied: &Value, field: &str) {
+    match (applied, list(field)) {
+        (Value::Null, _) => {}
+        (Value::Object(map), _) => {
+            if !target.is_object() {
+                *target = json!({});
+            }
+            for (key, value) in map.iter().filter(|(_, value)| !value.is_null()) {
+                merge(&mut target[key], value, key);
+            }
+        }
+        (Value::Array(items), Some((key, whole))) => {
+            if !target.is_array() {
+                *target = json!([]);
+            }
+            let Some(list) = target.as_array_mut() else { return };
+            for item in items {
+                match list.iter_mut().find(|old| old[key] == item[key]) {
+                    Some(old) if whole => merge(old, item, ""),
+                    Some(old) => *old = item.clone(),
+                    None => list.push(item.clone()),
+                }
+            }
+        }
+        _ => *target = applied.clone(),
+    }
+}
+
+fn conflict(mut conflicts: Vec<(Path, String)>) -> StatusError {
+    conflicts.sort();
+    let causes: Vec<Cause> = conflicts
+        .iter()
+        .map(|(path, who)| Cause {
+            reason: "FieldManagerConflict",
+            message: format!("conflict with {who}"),
+            field: shown(path),
+        })
+        .collect();
+    let message = if let [(path, who)] = conflicts.as_slice() {
+        format!("Apply failed with 1 conflict: conflict with {who}: {}", shown(path))
+    } else {
+        let managers: BTreeSet<&String> = conflicts.iter().map(|(_, who)| who).collect();
+        let mut lines = Vec::new();
+        for manager in managers {
+            lines.push(format!("conflicts with {manager}:"));
+            lines.extend(
+                conflicts.iter().filter(|(_, who)| who == manager).map(|(path, _)| format!("- {}", shown(path))),
+            );
+        }
+        format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
+    };
+    let causes: Vec<Value> =
+        causes.iter().map(|c| json!({"reason": c.reason, "message": c.message, "field": c.field})).collect();
+    StatusError { details: json!({"causes": causes}), ..StatusError::new(409, "Conflict", message) }
+}
+
+/// Formats a path: `.status.responders[name="a"].message`.
+fn shown(path: &Path) -> String {
+    let step = |step: &String| {
+        if let Some(field) = step.strip_prefix("f:") {
+            return format!(".{field}");
+        }
+        let key: Map<String, Value> =
+            step.strip_prefix("k:").and_then(|key| serde_json::from_str(key).ok()).unwrap_or_default();
+        let parts: Vec<String> = key.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        if parts.is_empty() { String::new() } else { format!("[{}]", parts.join(",")) }
+    };
+    path.iter().map(step).collect()
+}
+
+fn without_fields(object: &Value) -> Value {
+    let mut object = object.clone();
+    object["metadata"].as_object_mut().map(|m| m.remove("managedFields"));
+    object
+}
+
+fn read(object: &Value) -> Vec<Entry> {
+    let list = object["metadata"]["managedFields"].as_array();
+    let entry = |value: &Value| {
+        let mut head = value.clone();
+        let tree = head.as_object_mut().and_then(|h| h.remove("fieldsV1")).unwrap_or_default();
+        let mut fields = Fields::new();
+        flatten(&tree, &mut Vec::new(), &mut fields);
+        Entry { head, fields }
+    };
+    list.into_iter().flatten().map(entry).collect()
+}
+
+fn flatten(tree: &Value, path: &mut Path, fields: &mut Fields) {
+    let Some(map) = tree.as_object().filter(|map| !map.is_empty()) else {
+        if !path.is_empty() {
+            fields.insert(path.clone());
+        }
+        return;
+    };
+    for (step, below) in map {
+        path.push(step.clone());
+        flatten(below, path, fields);
+        path.pop();
+    }
+}
+
+/// Writes `managedFields` in the server's order.
+fn write(object: &mut Value, mut entries: Vec<Entry>) {
+    entries.retain(|entry| !entry.fields.is_empty());
+    let text = |entry: &Entry, field: &str| entry.head[field].as_str().unwrap_or_default().to_owned();
+    entries.sort_by_key(|e| ["operation", "time", "manager", "subresource"].map(|field| text(e, field)));
+    let list: Vec<Value> = entries
+        .into_iter()
+        .map(|Entry { mut head, fields }| {
+            let mut tree = json!({});
+            for path in fields {
+                let mut node = &mut tree;
+                for step in path {
+                    node = &mut node[step];
+                    if node.is_null() {
+                        *node = json!({});
+                    }
+                }
+            }
+            head["fieldsV1"] = tree;
+            head
+        })
+        .collect();
+    object["metadata"]["managedFields"] = list.into();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn writer(manager: &str) -> FieldManagerWrite {
+        let (subresource, api_version) = (Some("status".to_owned()), "lifecycle.k8s.io/v1alpha1".to_owned());
+        FieldManagerWrite {
+            manager: manager.to_owned(),
+            operation: "Apply",
+            subresource,
+            api_version,
+            time: "2026-01-01T00:00:00Z".to_owned(),
+        }
+    }
+
+    fn entry(fields: Value) -> Value {
+        let mut item = fields;
+        item["name"] = "a.io/x".into();
+        json!({"status": {"responders": [item]}})
+    }
+
+    #[test]
+    fn omitted_fields_are_removed_unless_another_manager_owns_them() {
+        let empty = json!({"metadata": {}, "status": {}});
+        let first =
+            apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("no other owner");
+        let both = apply(&first, &entry(json!({"message": "m", "heartbeatTime": "h"})), &writer("mine"), false);
+        let both = both.expect("no conflict");
+        assert_eq!(both["status"]["responders"][0]["startTime"], "s");
+        let less = apply(&both, &entry(json!({"heartbeatTime": "h"})), &writer("mine"), false).expect("no conflict");
+        assert_eq!(less["status"], json!({"responders": [{"name": "a.io/x", "startTime": "s", "heartbeatTime": "h"}]}));
+        let none = apply(&less, &json!({"status": {}}), &writer("control"), false).expect("no conflict");
+        assert_eq!(none["status"], json!({"responders": [{"name": "a.io/x", "heartbeatTime": "h"}]}));
+        let nobody = apply(&none, &json!({"status": {}}), &writer("mine"), false).expect("no conflict");
+        assert_eq!(nobody["status"], json!({}));
+    }
+
+    #[test]
+    fn changing_another_managers_field_conflicts_unless_forced() {
+        let empty = json!({"metadata": {}, "status": {}});
+        let first =
+            apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("no other owner");
+        apply(&first, &entry(json!({"startTime": "s"})), &writer("mine"), false).expect("the same value");
+        let refused = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), false)
+            .expect_err("another manager owns it");
+        let words = "Apply failed with 1 conflict: conflict with \"control\" with subresource \"status\": \
+            .status.responders[name=\"a.io/x\"].startTime";
+        assert_eq!((refused.code, refused.message.as_str()), (409, words));
+        let forced = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), true).expect("forced");
+        assert_eq!(forced["status"]["responders"][0]["startTime"], "t");
+    }
+
+    #[test]
+    fn an_apply_that_changes_nothing_writes_nothing() {
+        let empty = json!({"metadata": {}, "status": {}});
+        let first = apply(&empty, &entry(json!({"message": "m"})), &writer("mine"), false).expect("no other owner");
+        let later = FieldManagerWrite { time: "2026-01-02T00:00:00Z".to_owned(), ..writer("mine") };
+        assert_eq!(apply(&first, &entry(json!({"message": "m"})), &later, false), Ok(first));
+    }
+}

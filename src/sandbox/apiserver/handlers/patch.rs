@@ -1,0 +1,242 @@
+//! Patch formats: strategic merge patch, JSON merge patch and JSON patch.
+
+use serde_json::{Map, Value};
+
+use crate::sandbox::apiserver::error::StatusError;
+
+/// A list's strategic merge key; `None` if the list is replaced.
+fn merge_key(parent: &str, field: &str) -> Option<&'static str> {
+    Some(match (parent, field) {
+        (_, "containers" | "initContainers" | "ephemeralContainers" | "volumes" | "env" | "imagePullSecrets") => "name",
+        ("containers" | "initContainers", "ports") => "containerPort",
+        ("spec", "ports") => "port",
+        (_, "volumeMounts") => "mountPath",
+        (_, "volumeDevices") => "devicePath",
+        (_, "conditions" | "addresses") => "type",
+        (_, "ownerReferences") => "uid",
+        (_, "hostAliases") => "ip",
+        (_, "taints") => "key",
+        (_, "topologySpreadConstraints") => "topologyKey",
+        _ => return None,
+    })
+}
+
+fn merges_primitives(field: &str) -> bool {
+    field == "finalizers"
+}
+
+/// Applies a patch according to its content type.
+pub(crate) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<Value, StatusError> {
+    let parse = || -> Result<Value, StatusError> {
+        serde_json::from_slice(body).map_err(|_| StatusError::bad_request("invalid JSON patch"))
+    };
+    let mut result = object.clone();
+    match content_type {
+        "application/strategic-merge-patch+json" => strategic(&mut result, parse()?, ""),
+        "application/merge-patch+json" => json_patch::merge(&mut result, &parse()?),
+        "application/json-patch+json" => json_patch(&mut result, &parse()?)?,
+        _ => {
+            let refused = StatusError::new(415, "UnsupportedMediaType", "415: Unsupported Media Type");
+            return Err(StatusError { details: serde_json::json!({}), ..refused });
+        }
+    }
+    Ok(result)
+}
+
+fn as_map(value: &mut Value) -> &mut Map<String, Value> {
+    if !value.is_object() {
+        *value = Value::Object(Map::new());
+    }
+    value.as_object_mut().expect("made an object on the line above")
+}
+
+/// Strategic merge: like a JSON merge, but lists with a merge key are joined.
+pub(crate) fn strategic(target: &mut Value, patch: Value, parent: &str) {
+    let Value::Object(mut patch) = patch else {
+        *target = patch;
+        return;
+    };
+    if patch.remove("$patch").as_ref().and_then(Value::as_str) == Some("replace") {
+        *target = Value::Object(patch);
+        return;
+    }
+    if let Some(Value::Array(kept)) = patch.remove("$retainKeys") {
+        as_map(target).retain(|key, _| kept.iter().any(|k| k == key));
+    }
+    let map = as_map(target);
+    for (key, value) in patch {
+        if let Some(field) = key.strip_prefix("$deleteFromPrimitiveList/") {
+            delete_primitives(map.get_mut(field), &value);
+        } else if key.starts_with("$setElementOrder/") {
+            // Element order does not affect the sandbox.
+        } else if value.is_null() {
+            map.remove(&key);
+        } else if let Value::Array(items) = value {
+            let list = map.entry(key.clone()).or_insert_with(|| Value::Array(Vec::new()));
+            merge_list(list, items, parent, &key);
+        } else {
+            strategic(map.entry(key.clone()).or_insert(Value::Null), value, &key);
+        }
+    }
+}
+
+fn delete_primitives(list: Option<&mut Value>, gone: &Value) {
+    if let (Some(Value::Array(list)), Value::Array(gone)) = (list, gone) {
+        list.retain(|item| !gone.contains(item));
+    }
+}
+
+fn merge_list(list: &mut Value, items: Vec<Value>, parent: &str, field: &str) {
+    if merges_primitives(field) {
+        let Value::Array(old) = list else { return };
+        for item in items {
+            if !old.contains(&item) {
+                old.push(item);
+            }
+        }
+        return;
+    }
+    let key = merge_key(parent, field);
+    let (Some(key), Value::Array(old)) = (key, &mut *list) else {
+        *list = Value::Array(items);
+        return;
+    };
+    if items.iter().any(|i| i.get("$patch").and_then(Value::as_str) == Some("replace")) {
+        *old = items.into_iter().filter(|i| i.get("$patch").is_none()).collect();
+        return;
+    }
+    let named: Vec<Value> =
+        items.iter().filter(|i| i.get("$patch").is_none()).filter_map(|i| i.get(key).cloned()).collect();
+    let before: Vec<Value> = old.iter().filter_map(|o| o.get(key).cloned()).collect();
+    for item in items {
+        join(old, item, key, field);
+    }
+    reorder(old, key, &named, &before);
+}
+
+fn join(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
+    let at = list.iter().position(|o| o.get(key).is_some() && o.get(key) == item.get(key));
+    let deletes = item.get("$patch").and_then(Value::as_str) == Some("delete");
+    match (at, deletes) {
+        (Some(at), true) => {
+            list.remove(at);
+        }
+        (None, true) => {}
+        (Some(at), false) => strategic(&mut list[at], item, field),
+        (None, false) => {
+            let mut fresh = Value::Null;
+            strategic(&mut fresh, item, field);
+            list.push(fresh);
+        }
+    }
+}
+
+/// Orders a merged list as a real server does: patched items in patch order, the others in their own, interleaved by
+/// original position, with new items first. A patch that lists two containers in reverse therefore reorders them.
+fn reorder(list: &mut Vec<Value>, key: &str, named: &[Value], before: &[Value]) {
+    let place = |order: &[Value], item: &Value| order.iter().position(|k| Some(k) == item.get(key));
+    let (mut named_ones, others): (Vec<Value>, Vec<Value>) =
+        std::mem::take(list).into_iter().partition(|item| place(named, item).is_some());
+    named_ones.sort_by_key(|item| place(named, item));
+    let (mut first, mut rest) = (named_ones.into_iter().peekable(), others.into_iter().peekable());
+    while let Some(item) = first.peek() {
+        let comes_now = rest.peek().is_none_or(|other| match (place(before, item), place(before, other)) {
+            (Some(a), Some(b)) => a < b,
+            _ => true,
+        });
+        list.extend(if comes_now { first.next() } else { rest.next() });
+    }
+    list.extend(rest);
+}
+
+/// Applies an RFC 6902 patch atomically.
+fn json_patch(object: &mut Value, patch: &Value) -> Result<(), StatusError> {
+    let operations = patch.as_array().ok_or_else(|| StatusError::bad_request("invalid JSON patch"))?;
+    for operation in operations {
+        let done = match serde_json::from_value(operation.clone()) {
+            // Unlike the RFC, the API server lets a test for null pass on a missing path. Taking a free lease relies on that.
+            Ok(json_patch::PatchOperation::Test(test)) => {
+                (object.pointer(test.path.as_str()).unwrap_or(&Value::Null) == &test.value).then_some(())
+            }
+            Ok(operation) => json_patch::patch(object, &[operation]).ok(),
+            Err(_) => None,
+        };
+        done.ok_or_else(|| {
+            let message = "the server rejected our request due to an error in our request";
+            StatusError { details: serde_json::json!({}), ..StatusError::new(422, "Invalid", message) }
+        })?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn pod() -> Value {
+        json!({"spec": {"containers": [
+            {"name": "a", "resources": {"requests": {"cpu": "1", "memory": "1Gi"}}}, {"name": "b"}]}})
+    }
+
+    fn patched(content_type: &str, patch: &Value) -> Result<Value, StatusError> {
+        apply(&format!("application/{content_type}"), &pod(), patch.to_string().as_bytes())
+    }
+
+    #[test]
+    fn strategic_merge_joins_containers_by_name() {
+        let patch =
+            json!({"spec": {"containers": [{"name": "a", "resources": {"requests": {"cpu": "2", "memory": null}}}]}});
+        let result = patched("strategic-merge-patch+json", &patch).expect("a patch");
+        assert_eq!(
+            result["spec"]["containers"],
+            json!([{"name": "a", "resources": {"requests": {"cpu": "2"}}}, {"name": "b"}])
+        );
+    }
+
+    #[test]
+    fn strategic_merge_orders_as_the_patch_does() {
+        let names = |patch: Value| -> Vec<String> {
+            let result =
+                patched("strategic-merge-patch+json", &json!({"spec": {"containers": patch}})).expect("a patch");
+            let list = result["spec"]["containers"].as_array().cloned().unwrap_or_default();
+            list.iter().filter_map(|c| c["name"].as_str().map(str::to_owned)).collect()
+        };
+        assert_eq!(names(json!([{"name": "b", "x": 1}])), ["a", "b"]);
+        assert_eq!(names(json!([{"name": "b"}, {"name": "a"}])), ["b", "a"]);
+        assert_eq!(names(json!([{"name": "new"}])), ["new", "a", "b"]);
+    }
+
+    #[test]
+    fn strategic_merge_deletes_and_orders() {
+        let patch = json!({"spec": {"$setElementOrder/containers": [{"name": "b"}],
+            "containers": [{"name": "a", "$patch": "delete"}]}});
+        let result = patched("strategic-merge-patch+json", &patch).expect("a patch");
+        assert_eq!(result, json!({"spec": {"containers": [{"name": "b"}]}}));
+    }
+
+    #[test]
+    fn json_merge_replaces_lists() {
+        let result = patched("merge-patch+json", &json!({"spec": {"containers": []}, "x": 1})).expect("a patch");
+        assert_eq!(result, json!({"spec": {"containers": []}, "x": 1}));
+    }
+
+    #[test]
+    fn json_patch_is_all_or_nothing() {
+        let path = "/spec/containers/0/resources/requests/cpu";
+        let good = json!([{"op": "test", "path": path, "value": "1"}, {"op": "replace", "path": path, "value": "3"}]);
+        let result = patched("json-patch+json", &good).expect("a patch");
+        assert_eq!(result.pointer(path), Some(&json!("3")));
+        let bad = json!([{"op": "test", "path": path, "value": "9"}]);
+        assert_eq!(patched("json-patch+json", &bad).map_err(|f| f.code), Err(422));
+        assert_eq!(patched("json-patch+json", &json!({})).map_err(|f| f.code), Err(400));
+    }
+
+    #[test]
+    fn other_content_types_are_refused() {
+        assert_eq!(apply("text/plain", &pod(), b"{}").map_err(|f| f.code), Err(415));
+        let path = apply("application/strategic-merge-patch+json", &pod(), b"{bad").map_err(|f| f.message);
+        assert_eq!(path, Err("invalid JSON patch".to_owned()));
+    }
+}

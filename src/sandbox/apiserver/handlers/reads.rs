@@ -1,0 +1,153 @@
+//! GET handlers: get, paginated list and the start of a watch.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use serde_json::{Value, json};
+
+use crate::sandbox::apiserver::error::StatusError;
+use crate::sandbox::apiserver::request::ApiRequest;
+use crate::sandbox::apiserver::selectors::{FieldSelector, LabelSelector};
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::state::SandboxState;
+
+/// A handler's result, before encoding.
+pub(crate) enum Reply {
+    Object { code: u16, object: Arc<Value> },
+    List { items: Vec<Arc<Value>>, metadata: Value },
+    Watch(WatchStart),
+}
+
+/// The parameters of a watch.
+pub(crate) struct WatchStart {
+    pub version: u64,
+    /// Objects to send as initial `ADDED` events.
+    pub first: Vec<Arc<Value>>,
+    pub filter: Filter,
+    pub timeout: Option<u64>,
+    pub bookmarks: bool,
+    pub initial_end: bool,
+}
+
+/// The namespace and selectors of a list or watch.
+#[derive(Clone)]
+pub(crate) struct Filter {
+    pub namespace: Option<String>,
+    pub labels: LabelSelector,
+    pub fields: FieldSelector,
+}
+
+impl Filter {
+    fn of(req: &ApiRequest) -> Result<Self, StatusError> {
+        let mut fields = FieldSelector::parse(req.param("fieldSelector").unwrap_or(""), req.target.kind)?;
+        if let Some(name) = &req.target.name {
+            fields = FieldSelector::parse(&format!("metadata.name={name}"), req.target.kind)?;
+        }
+        Ok(Self {
+            namespace: req.target.namespace.clone(),
+            labels: LabelSelector::parse(req.param("labelSelector").unwrap_or(""))?,
+            fields,
+        })
+    }
+
+    pub(crate) fn passes(&self, namespace: &str, object: &Value) -> bool {
+        self.namespace.as_deref().is_none_or(|ns| ns == namespace)
+            && self.labels.matches(object)
+            && self.fields.matches(object)
+    }
+}
+
+pub(crate) fn get(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let target = &req.target;
+    let found = state.store.get(target.kind.id, target.namespace_key(), target.name()).cloned();
+    let object = found.ok_or_else(|| StatusError::not_found(target.kind, target.name()))?;
+    if target.sub.as_deref() == Some("scale") {
+        return Ok(Reply::Object { code: 200, object: Arc::new(super::scale::of(&object)) });
+    }
+    Ok(Reply::Object { code: 200, object })
+}
+
+pub(crate) fn list(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let filter = Filter::of(req)?;
+    let id = req.target.kind.id;
+    let limit = req.param("limit").and_then(|l| l.parse::<usize>().ok()).filter(|l| *l > 0);
+    let mut version = state.store.version();
+    let mut rest: Box<dyn Iterator<Item = (&Key, &Arc<Value>)>> = state.store.list(id, filter.namespace.as_deref());
+    if let Some(token) = req.param("continue") {
+        let (at, key) = read_token(token)?;
+        state.store.check_version(id, at).map_err(|_| token_expired())?;
+        version = at;
+        rest = state.store.after(id, &key);
+    }
+    let mut matching = rest.filter(|((ns, _), object)| filter.passes(ns, object));
+    let mut metadata = json!({});
+    let items: Vec<Arc<Value>> = match limit {
+        None => matching.map(|(_, object)| object.clone()).collect(),
+        Some(limit) => {
+            let page: Vec<(&Key, &Arc<Value>)> = matching.by_ref().take(limit).collect();
+            let more = matching.count();
+            if let Some((key, _)) = page.last().filter(|_| more > 0) {
+                metadata["continue"] = token(version, key).into();
+                if filter.labels.is_everything() && filter.fields.is_everything() {
+                    metadata["remainingItemCount"] = more.into();
+                }
+            }
+            page.into_iter().map(|(_, object)| object.clone()).collect()
+        }
+    };
+    metadata["resourceVersion"] = version.to_string().into();
+    Ok(Reply::List { items, metadata })
+}
+
+fn token(version: u64, key: &Key) -> String {
+    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json!([version, key.0, key.1]).to_string())
+}
+
+fn read_token(token: &str) -> Result<(u64, Key), StatusError> {
+    let read = || -> Option<(u64, Key)> {
+        let bytes = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(token).ok()?;
+        let (version, namespace, name) = serde_json::from_slice(&bytes).ok()?;
+        Some((version, (namespace, name)))
+    };
+    read().ok_or_else(|| {
+        StatusError::bad_request(
+            "invalid continue token: continue key is not valid: illegal base64 data at input byte 0",
+        )
+    })
+}
+
+fn token_expired() -> StatusError {
+    StatusError::new(
+        410,
+        "Expired",
+        "The provided continue parameter is too old to display a consistent list result. You must start a new list \
+         without the continue parameter.",
+    )
+}
+
+pub(crate) fn watch(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let filter = Filter::of(req)?;
+    let kind = req.target.kind;
+    let asked = req.param("resourceVersion").unwrap_or("");
+    let version: u64 = if asked.is_empty() {
+        0
+    } else {
+        asked.parse().map_err(|_| StatusError::bad_request(format!("Invalid value: {asked:?}: strconv.ParseUint")))?
+    };
+    let initial = req.flag("sendInitialEvents");
+    let (version, first) = if version == 0 || initial {
+        let all = state.store.list(kind.id, filter.namespace.as_deref());
+        let first = all.filter(|((ns, _), o)| filter.passes(ns, o)).map(|(_, o)| o.clone()).collect();
+        (state.store.version(), first)
+    } else {
+        (version, Vec::new())
+    };
+    Ok(Reply::Watch(WatchStart {
+        version,
+        first,
+        filter,
+        timeout: req.param("timeoutSeconds").and_then(|t| t.parse().ok()),
+        bookmarks: req.flag("allowWatchBookmarks"),
+        initial_end: initial,
+    }))
+}

@@ -1,0 +1,140 @@
+//! Watch streams as JSON lines, read in batches from the storage log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{self, Stream};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::reads::WatchStart;
+use crate::sandbox::apiserver::encode::ResponseFormat;
+use crate::sandbox::apiserver::error::StatusError;
+use crate::sandbox::apiserver::registry::Kind;
+use crate::sandbox::apiserver::service::Shared;
+use crate::sandbox::apiserver::storage::Change;
+
+/// A real server closes watches after 30 to 60 minutes.
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(45);
+/// A server sends bookmarks about once a minute.
+const BOOKMARK: Duration = Duration::from_mins(1);
+
+struct Watch {
+    shared: Arc<Shared>,
+    kind: &'static Kind,
+    form: ResponseFormat,
+    from: WatchStart,
+    versions: tokio::sync::watch::Receiver<u64>,
+    ends: Instant,
+    bookmark: Instant,
+    over: bool,
+}
+
+/// The events of a watch, until it times out or its resourceVersion expires.
+pub(crate) fn lines(
+    shared: Arc<Shared>,
+    kind: &'static Kind,
+    form: ResponseFormat,
+    from: WatchStart,
+) -> impl Stream<Item = Bytes> + Send {
+    let now = Instant::now();
+    let ends = now + from.timeout.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
+    let versions = shared.versions();
+    let watch = Watch { shared, kind, form, from, versions, ends, bookmark: now + BOOKMARK, over: false };
+    stream::unfold(watch, |mut watch| async move {
+        let chunk = watch.next().await?;
+        Some((chunk, watch))
+    })
+}
+
+impl Watch {
+    async fn next(&mut self) -> Option<Bytes> {
+        if self.over {
+            return None;
+        }
+        loop {
+            // Mark the version as seen before reading the log, so that no change is missed.
+            self.versions.borrow_and_update();
+            let chunk = self.read();
+            if !chunk.is_empty() {
+                return Some(Bytes::from(chunk));
+            }
+            let wake = self.ends.min(self.bookmark);
+            tokio::select! {
+                biased;
+                changed = self.versions.changed() => changed.ok()?,
+                () = tokio::time::sleep_until(wake) => {
+                    if Instant::now() >= self.ends {
+                        return None;
+                    }
+                    self.bookmark = Instant::now() + BOOKMARK;
+                    if self.from.bookmarks {
+                        return Some(Bytes::from(self.bookmark_line(false)));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Encodes all pending events.
+    fn read(&mut self) -> Vec<u8> {
+        let mut chunk = Vec::new();
+        for object in std::mem::take(&mut self.from.first) {
+            self.line(&mut chunk, "ADDED", &object);
+        }
+        if std::mem::take(&mut self.from.initial_end) {
+            chunk.extend(self.bookmark_line(true));
+        }
+        let changes = self.shared.world(|state| {
+            let changes = state.store.since(self.kind.id, self.from.version);
+            (changes, state.store.version())
+        });
+        match changes {
+            (Ok(changes), newest) => {
+                for change in &changes {
+                    self.change(&mut chunk, change);
+                }
+                self.from.version = newest;
+            }
+            (Err(failure), _) => {
+                self.over = true;
+                Self::error(&mut chunk, &failure);
+            }
+        }
+        chunk
+    }
+
+    fn change(&self, chunk: &mut Vec<u8>, change: &Change) {
+        let filter = &self.from.filter;
+        let now = !change.deleted && filter.passes(&change.namespace, &change.object);
+        let before = change.before.as_ref().is_some_and(|b| filter.passes(&change.namespace, b));
+        match (before, now) {
+            (false, true) => self.line(chunk, "ADDED", &change.object),
+            (true, true) => self.line(chunk, "MODIFIED", &change.object),
+            (true, false) => self.line(chunk, "DELETED", &change.object),
+            (false, false) => {}
+        }
+    }
+
+    fn line(&self, chunk: &mut Vec<u8>, kind: &str, object: &Value) {
+        chunk.extend_from_slice(format!("{{\"type\":\"{kind}\",\"object\":").as_bytes());
+        let now = self.shared.world(|state| state.clock.wall().as_second());
+        self.form.write_one(self.kind, object, now, chunk);
+        chunk.extend_from_slice(b"}\n");
+    }
+
+    fn error(chunk: &mut Vec<u8>, failure: &StatusError) {
+        let line = json!({"type": "ERROR", "object": failure.body()});
+        chunk.extend_from_slice(format!("{line}\n").as_bytes());
+    }
+
+    fn bookmark_line(&self, initial: bool) -> Vec<u8> {
+        let mut metadata = json!({"resourceVersion": self.from.version.to_string(), "creationTimestamp": null});
+        if initial {
+            metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
+        }
+        let object = json!({"kind": self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": metadata});
+        format!("{}\n", json!({"type": "BOOKMARK", "object": object})).into_bytes()
+    }
+}

@@ -1,0 +1,446 @@
+//! POST, PUT and PATCH handlers. Checks run in the real server's order: resourceVersion, update strategy, validation
+//! (422), then admission (403).
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::managed_fields::{self, FieldManagerWrite};
+use super::patch;
+use super::reads::Reply;
+use super::scale;
+use crate::sandbox::admission;
+use crate::sandbox::admission::policies;
+use crate::sandbox::apiserver::error::{Cause, StatusError};
+use crate::sandbox::apiserver::registry::{EVICTIONS, Kind, NAMESPACES, PODS, SERVICE_ACCOUNTS};
+use crate::sandbox::apiserver::request::ApiRequest;
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::state::{SandboxState, is_deleting};
+use crate::sandbox::validation::defaults;
+use crate::sandbox::validation::lifecycle;
+use crate::sandbox::validation::resize;
+
+pub(crate) fn create(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let dry_run = req.dry_run("CreateOptions")?;
+    let object = create_object(state, req, req.object()?, dry_run)?;
+    Ok(Reply::Object { code: 201, object })
+}
+
+fn create_object(
+    state: &mut SandboxState,
+    req: &ApiRequest,
+    mut object: Value,
+    dry_run: bool,
+) -> Result<Arc<Value>, StatusError> {
+    let (kind, target) = (req.target.kind, &req.target);
+    object["kind"] = kind.kind.into();
+    object["apiVersion"] = kind.api_version().into();
+    let name = new_name(state, kind, &mut object)?;
+    if kind.namespaced {
+        let space = target.namespace_key().to_owned();
+        if object["metadata"]["namespace"].as_str().is_some_and(|ns| ns != space) {
+            return Err(StatusError::bad_request(
+                "the namespace of the provided object does not match the namespace sent on the request",
+            ));
+        }
+        let Some(namespace) = state.get(&NAMESPACES, &(String::new(), space.clone())) else {
+            return Err(StatusError::not_found(&NAMESPACES, &space));
+        };
+        if is_deleting(&namespace) {
+            let why = format!("unable to create new content in namespace {space} because it is being terminated");
+            let message = format!("namespace {space} is being terminated");
+            return Err(StatusError::forbidden(kind, &name, &why).with_cause("NamespaceTerminating", Some(&message)));
+        }
+        object["metadata"]["namespace"] = space.into();
+    }
+    if kind.plural == "pods" {
+        admission::mutate_pod(state, &mut object)?;
+    }
+    if !state.config.serves(&EVICTIONS) {
+        lifecycle::drop_responders(kind, &mut object);
+    }
+    defaults::apply(kind, &mut object)?;
+    defaults::check(kind, &object)?;
+    lifecycle::check(kind, None, None, &object, state.clock.wall())?;
+    init_metadata(state, kind, &mut object);
+    if kind.plural == "pods" {
+        defaults::pod(&mut object);
+        admission::check_new_pod(state, &object)?;
+    }
+    update_managed_fields(state, req, None, &mut object);
+    if state.get(kind, &(target.namespace_key().to_owned(), name.clone())).is_some() {
+        return Err(StatusError::already_exists(kind, &name));
+    }
+    if dry_run {
+        return Ok(Arc::new(object));
+    }
+    let stored = state.put(kind, object);
+    if kind.id == NAMESPACES.id {
+        service_account(state, &name);
+    }
+    Ok(stored)
+}
+
+/// Creates a namespace and its default service account.
+pub(crate) fn create_namespace(state: &mut SandboxState, name: &str) {
+    let metadata = state.metadata("", name);
+    state.put(
+        &NAMESPACES,
+        json!({"kind": "Namespace", "apiVersion": "v1", "metadata": metadata, "spec": {"finalizers": ["kubernetes"]},
+            "status": {"phase": "Active"}}),
+    );
+    service_account(state, name);
+}
+
+fn service_account(state: &mut SandboxState, namespace: &str) {
+    let metadata = state.metadata(namespace, "default");
+    state.put(&SERVICE_ACCOUNTS, json!({"kind": "ServiceAccount", "apiVersion": "v1", "metadata": metadata}));
+}
+
+fn new_name(state: &mut SandboxState, kind: &Kind, object: &mut Value) -> Result<String, StatusError> {
+    if let Some(name) = object["metadata"]["name"].as_str().filter(|n| !n.is_empty()) {
+        return Ok(name.to_owned());
+    }
+    let Some(prefix) = object["metadata"]["generateName"].as_str().filter(|n| !n.is_empty()) else {
+        let cause = Cause::required("metadata.name", "name or generateName is required");
+        return Err(StatusError::invalid(kind.group, kind.kind, "", &[cause]));
+    };
+    let prefix = prefix.to_owned();
+    let space = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
+    let name = loop {
+        let name = format!("{prefix}{}", state.ids.suffix());
+        if state.store.get(kind.id, &space, &name).is_none() {
+            break name;
+        }
+    };
+    object["metadata"]["name"] = name.clone().into();
+    Ok(name)
+}
+
+fn init_metadata(state: &mut SandboxState, kind: &Kind, object: &mut Value) {
+    let metadata = &mut object["metadata"];
+    metadata["uid"] = state.ids.uid().into();
+    metadata["creationTimestamp"] = state.clock.stamp().into();
+    for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "resourceVersion", "managedFields"] {
+        metadata.as_object_mut().map(|m| m.remove(field));
+    }
+    if kind.has_generation {
+        metadata["generation"] = 1.into();
+    }
+    match kind.plural {
+        "nodes" => {}
+        "namespaces" => object["status"] = json!({"phase": "Active"}),
+        _ if kind.has_status() => object["status"] = json!({}),
+        _ => {}
+    }
+}
+
+pub(crate) fn update(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let dry_run = req.dry_run("UpdateOptions")?;
+    let written = req.object()?;
+    let kind = req.target.kind;
+    let key = key(req);
+    let old = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.1))?;
+    if written["metadata"]["name"].as_str().is_some_and(|n| n != key.1) {
+        let why = "the name of the object does not match the name on the URL";
+        return Err(StatusError::bad_request(format!("{why} ({})", key.1)));
+    }
+    let uid = written["metadata"]["uid"].as_str().filter(|u| !u.is_empty());
+    if let Some(uid) = uid.filter(|uid| old["metadata"]["uid"] != **uid) {
+        let why = format!(
+            "StorageError: invalid object, Code: 4, Key: /registry/{}/{}/{}, ResourceVersion: 0, AdditionalErrorMsg: \
+             Precondition failed: UID in precondition: {uid}, UID in object meta: {}",
+            kind.plural,
+            key.0,
+            key.1,
+            old["metadata"]["uid"].as_str().unwrap_or_default()
+        );
+        return Err(StatusError::conflict(kind, &key.1, &why));
+    }
+    finish(state, req, &old, written, dry_run)
+}
+
+pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let dry_run = req.dry_run("PatchOptions")?;
+    let kind = req.target.kind;
+    let key = key(req);
+    let applying = req.is_apply();
+    if applying && req.param("fieldManager").is_none() {
+        let cause = Cause::required("fieldManager", "is required for apply patch");
+        return Err(StatusError::invalid("meta.k8s.io", "PatchOptions", "", &[cause]));
+    }
+    let Some(old) = state.get(kind, &key) else {
+        if applying && req.target.sub.is_none() {
+            let written = crate::sandbox::apiserver::request::parse("yaml", &req.body)?;
+            if let Some(uid) = written["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty()) {
+                let why = "and no existing object was found";
+                let why = format!("uid mismatch: the provided object specified uid {uid}, {why}");
+                return Err(StatusError::conflict(kind, &key.1, &why));
+            }
+            let object = create_object(state, req, written, dry_run)?;
+            return Ok(Reply::Object { code: 201, object });
+        }
+        return Err(StatusError::not_found(kind, &key.1));
+    };
+    let scaling = req.target.sub.as_deref() == Some("scale");
+    let base = if scaling { scale::of(&old) } else { (*old).clone() };
+    let patched = if applying {
+        let mut merged = base;
+        let mut applied = crate::sandbox::apiserver::request::parse("yaml", &req.body)?;
+        applied["metadata"].as_object_mut().map(|m| m.remove("managedFields"));
+        if lifecycle::owns(kind) {
+            lifecycle::whole_seconds(&mut applied["status"]);
+            merged = managed_fields::apply(&merged, &applied, &writer(state, req), req.flag("force"))?;
+            applied = json!({"metadata": {"uid": applied["metadata"]["uid"],
+                "resourceVersion": applied["metadata"]["resourceVersion"]}});
+        }
+        patch::strategic(&mut merged, applied, "");
+        merged
+    } else {
+        patch::apply(req.media_type(), &base, &req.body)?
+    };
+    finish(state, req, &old, patched, dry_run)
+}
+
+fn key(req: &ApiRequest) -> Key {
+    (req.target.namespace_key().to_owned(), req.target.name().to_owned())
+}
+
+/// The update path shared by PUT and PATCH.
+fn finish(
+    state: &mut SandboxState,
+    req: &ApiRequest,
+    old: &Arc<Value>,
+    mut written: Value,
+    dry_run: bool,
+) -> Result<Reply, StatusError> {
+    let kind = req.target.kind;
+    let name = req.target.name();
+    let sub = req.target.sub.as_deref();
+    let version = written["metadata"]["resourceVersion"].as_str().unwrap_or_default();
+    if !version.is_empty() && old["metadata"]["resourceVersion"] != version {
+        return Err(StatusError::modified(kind, name));
+    }
+    let new_uid = written["metadata"]["uid"].as_str().filter(|u| !u.is_empty());
+    if let Some(uid) = new_uid.filter(|uid| old["metadata"]["uid"] != **uid) {
+        let mut cause = Cause::invalid("metadata.uid", uid, "field is immutable");
+        if state.minor() >= 38 {
+            "Invalid value: null: field is immutable".clone_into(&mut cause.message);
+        }
+        return Err(StatusError::invalid(kind.group, kind.kind, name, &[cause]));
+    }
+    let owners = written["metadata"]["managedFields"].clone();
+    if let Some(floor) = state.rules.of(old).cpu_floor.filter(|_| sub == Some("resize")) {
+        admission::raise_cpu(&mut written, floor);
+    }
+    let mut new = strategy(kind, sub, old, written, req, state.minor())?;
+    lifecycle::check(kind, sub, Some(old), &new, state.clock.wall())?;
+    if lifecycle::owns(kind) && req.is_apply() {
+        new["metadata"]["managedFields"] = owners;
+    }
+    if sub.is_none() && kind.group == "apps" {
+        policies::on_update(&state.policies, kind, old, &mut new);
+        defaults::check(kind, &new)?;
+    }
+    if sub == Some("resize") && resized(old, &new) {
+        admission::check_resize(state, old, &new)?;
+    }
+    if kind.has_generation && sub != Some("status") && new["spec"] != old["spec"] {
+        let generation = old["metadata"]["generation"].as_i64().unwrap_or(0) + 1;
+        new["metadata"]["generation"] = generation.into();
+    }
+    if new == **old {
+        return Ok(answer(sub, old.clone()));
+    }
+    update_managed_fields(state, req, Some(old), &mut new);
+    if dry_run {
+        return Ok(answer(sub, Arc::new(new)));
+    }
+    let finalizers = new["metadata"]["finalizers"].as_array().map_or(0, Vec::len);
+    let stored = state.put(kind, new);
+    if crate::sandbox::state::is_deleting(&stored)
+        && finalizers == 0
+        && kind.plural != "pods"
+        && kind.plural != "namespaces"
+    {
+        state.remove(kind, &key(req));
+    }
+    Ok(answer(sub, stored))
+}
+
+fn resized(old: &Value, new: &Value) -> bool {
+    old["spec"] != new["spec"]
+}
+
+fn answer(sub: Option<&str>, object: Arc<Value>) -> Reply {
+    let object = if sub == Some("scale") { Arc::new(scale::of(&object)) } else { object };
+    Reply::Object { code: 200, object }
+}
+
+/// The update strategy: which parts of a written object the resource or subresource accepts.
+fn strategy(
+    kind: &Kind,
+    sub: Option<&str>,
+    old: &Value,
+    mut written: Value,
+    req: &ApiRequest,
+    minor: u32,
+) -> Result<Value, StatusError> {
+    match sub {
+        Some("status") => {
+            let mut new = old.clone();
+            new["status"] = written["status"].take();
+            if lifecycle::owns(kind) {
+                lifecycle::whole_seconds(&mut new["status"]);
+            }
+            Ok(new)
+        }
+        Some("scale") => {
+            let new = scale::applied(old, &written);
+            if new["spec"]["replicas"].as_i64().is_none_or(|n| n < 0) {
+                let text = new["spec"]["replicas"].to_string();
+                let cause = Cause::invalid("spec.replicas", &text, "must be greater than or equal to 0");
+                return Err(StatusError::invalid("autoscaling", "Scale", req.target.name(), &[cause]));
+            }
+            Ok(restore(kind, old, new))
+        }
+        Some("resize") => {
+            decode(kind, &mut written, req)?;
+            let new = resize::prepare(old, &written);
+            resize::check(old, &new, minor)?;
+            Ok(new)
+        }
+        _ => {
+            decode(kind, &mut written, req)?;
+            if kind.has_status() && kind.plural != "nodes" {
+                match old.get("status") {
+                    Some(status) => written["status"] = status.clone(),
+                    None => {
+                        written.as_object_mut().map(|o| o.remove("status"));
+                    }
+                }
+            }
+            let new = restore(kind, old, written);
+            defaults::check(kind, &new)?;
+            immutable(kind, old, &new)?;
+            Ok(new)
+        }
+    }
+}
+
+/// Defaults and canonicalizes a written object. As on a real server, the error quotes the patch.
+fn decode(kind: &Kind, written: &mut Value, req: &ApiRequest) -> Result<(), StatusError> {
+    defaults::apply(kind, written).map_err(|mut failure| {
+        if req.method == http::Method::PATCH
+            && let Ok(patch) = serde_json::from_slice::<Value>(&req.body)
+        {
+            let shown = go_map(&patch);
+            let cause = failure.details["causes"][0]["message"].as_str().unwrap_or_default().to_owned();
+            let message = cause.split_once("\": ").map_or(cause.as_str(), |(_, s)| s).to_owned();
+            failure = StatusError::invalid("", "", "", &[Cause::invalid("patch", &shown, &message)]);
+            failure.details = json!({"causes": failure.details["causes"]});
+        }
+        failure
+    })
+}
+
+/// A value as Go prints a map.
+fn go_map(value: &Value) -> String {
+    match value {
+        Value::Object(map) => {
+            let parts: Vec<String> = map.iter().map(|(k, v)| format!("{k}:{}", go_map(v))).collect();
+            format!("map[{}]", parts.join(" "))
+        }
+        Value::Array(list) => format!("[{}]", list.iter().map(go_map).collect::<Vec<_>>().join(" ")),
+        Value::String(text) => text.clone(),
+        Value::Null => "<nil>".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+/// Restores server-owned metadata.
+fn restore(kind: &Kind, old: &Value, mut new: Value) -> Value {
+    new["kind"] = kind.kind.into();
+    new["apiVersion"] = kind.api_version().into();
+    for field in [
+        "name",
+        "namespace",
+        "uid",
+        "creationTimestamp",
+        "generation",
+        "deletionTimestamp",
+        "deletionGracePeriodSeconds",
+        "generateName",
+        "resourceVersion",
+        "managedFields",
+    ] {
+        match old["metadata"].get(field) {
+            Some(value) => new["metadata"][field] = value.clone(),
+            None => {
+                new["metadata"].as_object_mut().map(|m| m.remove(field));
+            }
+        }
+    }
+    new
+}
+
+const POD_UPDATE: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
+    `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
+    tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
+
+fn immutable(kind: &Kind, old: &Value, new: &Value) -> Result<(), StatusError> {
+    let name = old["metadata"]["name"].as_str().unwrap_or_default();
+    if kind.id == PODS.id {
+        let masked = |pod: &Value| {
+            let mut spec = pod["spec"].clone();
+            for field in ["containers", "initContainers"] {
+                for container in spec[field].as_array_mut().into_iter().flatten() {
+                    container.as_object_mut().map(|c| c.remove("image"));
+                }
+            }
+            for field in ["activeDeadlineSeconds", "tolerations", "terminationGracePeriodSeconds"] {
+                spec.as_object_mut().map(|s| s.remove(field));
+            }
+            spec
+        };
+        if masked(old) != masked(new) {
+            return Err(StatusError::invalid("", kind.kind, name, &[Cause::forbidden("spec", POD_UPDATE)]));
+        }
+    }
+    if kind.group == "apps" && old["spec"]["selector"] != new["spec"]["selector"] {
+        let cause = Cause::invalid("spec.selector", &new["spec"]["selector"].to_string(), "field is immutable");
+        return Err(StatusError::invalid(kind.group, kind.kind, name, &[cause]));
+    }
+    Ok(())
+}
+
+fn writer(state: &SandboxState, req: &ApiRequest) -> FieldManagerWrite {
+    let subresource = req.target.sub.clone().filter(|sub| sub != "scale");
+    let operation = if req.is_apply() { "Apply" } else { "Update" };
+    let api_version = req.target.kind.api_version();
+    FieldManagerWrite { manager: req.manager(), operation, subresource, api_version, time: state.clock.stamp() }
+}
+
+/// Updates `managedFields`. Field ownership is only tracked for the lifecycle API.
+fn update_managed_fields(state: &SandboxState, req: &ApiRequest, old: Option<&Value>, object: &mut Value) {
+    let writer = writer(state, req);
+    if lifecycle::owns(req.target.kind) {
+        // An apply to an existing object already recorded ownership during the merge.
+        if old.is_none() || !req.is_apply() {
+            managed_fields::record_update(old, object, &writer);
+        }
+        return;
+    }
+    let mut entry = writer.entry();
+    entry["fieldsV1"] = json!({});
+    if !object["metadata"]["managedFields"].is_array() {
+        object["metadata"]["managedFields"] = json!([]);
+    }
+    let Some(list) = object["metadata"]["managedFields"].as_array_mut() else { return };
+    list.retain(|e| {
+        e["manager"] != entry["manager"]
+            || e["operation"] != entry["operation"]
+            || e.get("subresource") != entry.get("subresource")
+    });
+    list.push(entry);
+}

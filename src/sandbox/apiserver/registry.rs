@@ -1,0 +1,101 @@
+//! The table of resources that the sandbox serves.
+
+/// One served resource.
+#[derive(Debug)]
+#[expect(clippy::struct_field_names, reason = "the field has the name that Kubernetes gives it")]
+pub struct Kind {
+    /// API group; empty for the core group.
+    pub group: &'static str,
+    /// API version within the group.
+    pub version: &'static str,
+    /// Plural name, as in the URL.
+    pub plural: &'static str,
+    /// `plural.group`, used in error messages and as the storage key.
+    pub id: &'static str,
+    /// Singular name.
+    pub singular: &'static str,
+    /// Kind, as in manifests.
+    pub kind: &'static str,
+    /// Whether objects live in namespaces.
+    pub namespaced: bool,
+    /// kubectl's short names.
+    pub short: &'static [&'static str],
+    /// Subresources.
+    pub sub: &'static [&'static str],
+    /// Whether spec changes increment `metadata.generation`.
+    pub has_generation: bool,
+}
+
+impl Kind {
+    /// `group/version`, or the version alone in the core group.
+    pub fn api_version(&self) -> String {
+        if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
+    }
+
+    /// Whether this minor version serves the resource.
+    pub fn is_served(&self, minor: u32) -> bool {
+        minor >= 36 || !self.plural.starts_with("mutatingadmissionpolic")
+    }
+
+    /// Whether it has a status subresource, so that ordinary writes ignore `status`.
+    pub fn has_status(&self) -> bool {
+        self.sub.contains(&"status")
+    }
+}
+
+macro_rules! kinds {
+    ($($name:ident = $group:literal / $version:literal $plural:literal $id:literal $singular:literal $kind:literal
+       $namespaced:literal $short:expr, $sub:expr, $has_generation:literal;)*) => {
+        $(pub(crate) static $name: Kind = Kind {
+            group: $group, version: $version, plural: $plural, id: $id, singular: $singular, kind: $kind,
+            namespaced: $namespaced, short: &$short, sub: &$sub, has_generation: $has_generation,
+        };)*
+        /// Every served resource, in the order of discovery.
+        pub(crate) static KINDS: &[&Kind] = &[$(&$name),*];
+    };
+}
+
+kinds! {
+    NAMESPACES = "" / "v1" "namespaces" "namespaces" "namespace" "Namespace" false ["ns"], ["status", "finalize"], false;
+    NODES = "" / "v1" "nodes" "nodes" "node" "Node" false ["no"], ["status"], false;
+    PODS = "" / "v1" "pods" "pods" "pod" "Pod" true ["po"], ["status", "resize", "eviction", "binding"], true;
+    CONFIG_MAPS = "" / "v1" "configmaps" "configmaps" "configmap" "ConfigMap" true ["cm"], [], false;
+    SECRETS = "" / "v1" "secrets" "secrets" "secret" "Secret" true [], [], false;
+    SERVICES = "" / "v1" "services" "services" "service" "Service" true ["svc"], ["status"], false;
+    SERVICE_ACCOUNTS = "" / "v1" "serviceaccounts" "serviceaccounts" "serviceaccount" "ServiceAccount" true ["sa"], [], false;
+    CLAIMS = "" / "v1" "persistentvolumeclaims" "persistentvolumeclaims" "persistentvolumeclaim" "PersistentVolumeClaim"
+        true ["pvc"], ["status"], false;
+    EVENTS = "" / "v1" "events" "events" "event" "Event" true ["ev"], [], false;
+    LIMIT_RANGES = "" / "v1" "limitranges" "limitranges" "limitrange" "LimitRange" true ["limits"], [], false;
+    QUOTAS = "" / "v1" "resourcequotas" "resourcequotas" "resourcequota" "ResourceQuota" true ["quota"], ["status"], false;
+    DEPLOYMENTS = "apps" / "v1" "deployments" "deployments.apps" "deployment" "Deployment" true ["deploy"], ["status", "scale"], true;
+    REPLICA_SETS = "apps" / "v1" "replicasets" "replicasets.apps" "replicaset" "ReplicaSet" true ["rs"], ["status", "scale"], true;
+    STATEFUL_SETS = "apps" / "v1" "statefulsets" "statefulsets.apps" "statefulset" "StatefulSet" true ["sts"], ["status", "scale"], true;
+    DAEMON_SETS = "apps" / "v1" "daemonsets" "daemonsets.apps" "daemonset" "DaemonSet" true ["ds"], ["status"], true;
+    REVISIONS = "apps" / "v1" "controllerrevisions" "controllerrevisions.apps" "controllerrevision" "ControllerRevision" true [], [], false;
+    JOBS = "batch" / "v1" "jobs" "jobs.batch" "job" "Job" true [], ["status"], true;
+    ROLLOUTS = "argoproj.io" / "v1alpha1" "rollouts" "rollouts.argoproj.io" "rollout" "Rollout" true ["ro"], ["status", "scale"], true;
+    BUDGETS = "policy" / "v1" "poddisruptionbudgets" "poddisruptionbudgets.policy" "poddisruptionbudget" "PodDisruptionBudget" true ["pdb"], ["status"], true;
+    LEASES = "coordination.k8s.io" / "v1" "leases" "leases.coordination.k8s.io" "lease" "Lease" true [], [], false;
+    AUTOSCALERS = "autoscaling" / "v2" "horizontalpodautoscalers" "horizontalpodautoscalers.autoscaling" "horizontalpodautoscaler" "HorizontalPodAutoscaler" true ["hpa"], ["status"], false;
+    PRIORITY_CLASSES = "scheduling.k8s.io" / "v1" "priorityclasses" "priorityclasses.scheduling.k8s.io" "priorityclass" "PriorityClass" false ["pc"], [], false;
+    EVICTION_REQUESTS = "lifecycle.k8s.io" / "v1alpha1" "evictionrequests" "evictionrequests.lifecycle.k8s.io" "evictionrequest" "EvictionRequest" true [], ["status"], true;
+    EVICTIONS = "lifecycle.k8s.io" / "v1alpha1" "evictions" "evictions.lifecycle.k8s.io" "eviction" "Eviction" true [], ["status"], true;
+    VERTICAL_AUTOSCALERS = "autoscaling.k8s.io" / "v1" "verticalpodautoscalers" "verticalpodautoscalers.autoscaling.k8s.io" "verticalpodautoscaler" "VerticalPodAutoscaler" true ["vpa"], ["status"], true;
+    MUTATING_POLICIES = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicies" "mutatingadmissionpolicies.admissionregistration.k8s.io" "mutatingadmissionpolicy" "MutatingAdmissionPolicy" false [], [], true;
+    MUTATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicybindings" "mutatingadmissionpolicybindings.admissionregistration.k8s.io" "mutatingadmissionpolicybinding" "MutatingAdmissionPolicyBinding" false [], [], true;
+    VALIDATING_POLICIES = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicies" "validatingadmissionpolicies.admissionregistration.k8s.io" "validatingadmissionpolicy" "ValidatingAdmissionPolicy" false [], ["status"], true;
+    VALIDATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicybindings" "validatingadmissionpolicybindings.admissionregistration.k8s.io" "validatingadmissionpolicybinding" "ValidatingAdmissionPolicyBinding" false [], [], true;
+    ACCESS_REVIEWS = "authorization.k8s.io" / "v1" "selfsubjectaccessreviews" "selfsubjectaccessreviews.authorization.k8s.io" "selfsubjectaccessreview" "SelfSubjectAccessReview" false [], [], false;
+}
+
+/// The resource of a URL.
+pub(crate) fn find(group: &str, version: &str, plural: &str) -> Option<&'static Kind> {
+    KINDS.iter().copied().find(|k| k.group == group && k.version == version && k.plural == plural)
+}
+
+/// The resource of a manifest.
+pub(crate) fn of_manifest(api_version: &str, kind: &str) -> Option<&'static Kind> {
+    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+    KINDS.iter().copied().find(|k| k.group == group && k.version == version && k.kind == kind)
+}

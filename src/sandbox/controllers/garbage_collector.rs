@@ -1,0 +1,43 @@
+//! The garbage collector and the namespace controller.
+
+use crate::sandbox::apiserver::registry::{KINDS, NAMESPACES};
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::state::{SandboxState, kind_of};
+
+/// Deletes the dependents of an owner that is gone.
+pub(super) fn collect(state: &mut SandboxState, owner: &str) {
+    for place in state.all_dependents(owner) {
+        let Some(kind) = kind_of(place.id) else { continue };
+        let Some(object) = state.get(kind, &place.key) else { continue };
+        let references = object["metadata"]["ownerReferences"].as_array();
+        let others = references.into_iter().flatten().any(|r| r["uid"] != owner);
+        if others {
+            state.update(kind, &place.key, |object| {
+                if let Some(list) = object["metadata"]["ownerReferences"].as_array_mut() {
+                    list.retain(|r| r["uid"] != owner);
+                }
+            });
+        } else {
+            crate::sandbox::apiserver::handlers::deletes::start(state, kind, &place.key, None);
+        }
+    }
+}
+
+/// Deletes everything in a namespace, then the namespace.
+pub(super) fn empty_namespace(state: &mut SandboxState, name: &str) {
+    let mut left = false;
+    for kind in KINDS.iter().filter(|k| k.namespaced) {
+        let keys: Vec<Key> = state.store.list(kind.id, Some(name)).map(|(key, _)| key.clone()).collect();
+        for key in keys {
+            crate::sandbox::apiserver::handlers::deletes::start(state, kind, &key, Some(0));
+            left |= state.get(kind, &key).is_some();
+        }
+    }
+    let key = (String::new(), name.to_owned());
+    if left {
+        let again = crate::sandbox::kubelet::Timer::Queue(crate::sandbox::state::Work::Namespace(name.to_owned()));
+        state.after(std::time::Duration::from_secs(1), again);
+    } else {
+        state.remove(&NAMESPACES, &key);
+    }
+}

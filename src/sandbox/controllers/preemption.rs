@@ -1,0 +1,136 @@
+//! Resize preemption. Since Kubernetes 1.38, the scheduler preempts lower-priority pods when a resize does not fit its
+//! node, even if that violates their PDBs.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::disruption;
+use crate::sandbox::apiserver::handlers::deletes;
+use crate::sandbox::apiserver::registry::{BUDGETS, NODES, PODS};
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::kubelet::{self, KubeletPod};
+use crate::sandbox::resources::{self, Amounts};
+use crate::sandbox::state::{SandboxState, is_deleting};
+
+/// The first minor version with resize preemption.
+const SINCE_MINOR: u32 = 38;
+
+/// Another pod on the node.
+struct PreemptionCandidate {
+    key: Key,
+    priority: i64,
+    started: String,
+    requests: Amounts,
+    is_terminating: bool,
+}
+
+/// Preempts pods so that a resize fits. Returns whether any were preempted.
+pub(crate) fn preempt_for_resize(state: &mut SandboxState, uid: &str) -> bool {
+    let Some(run) = state.kubelets.pods.get(uid).filter(|_| state.minor() >= SINCE_MINOR) else { return false };
+    let node = run.node.clone();
+    let (Some(pod), Some(object)) = (state.get(&PODS, &run.key), state.get(&NODES, &(String::new(), node.clone())))
+    else {
+        return false;
+    };
+    let is_off = !object["spec"]["podPreemptionPolicy"]["disableResizePreemption"].is_null();
+    if is_off || pod["spec"]["preemptionPolicy"] == "Never" {
+        return false;
+    }
+    let allocatable = state.kubelets.nodes.get(&node).map(|node| node.allocatable).unwrap_or_default();
+    let wants = run.used.max(resources::pod_requests(&pod["spec"]));
+    let victims = select_victims(state, wants, priority(&pod), allocatable, neighbours(state, run));
+    for victim in &victims {
+        preempt(state, victim, uid, &node);
+    }
+    !victims.is_empty()
+}
+
+fn priority(pod: &Value) -> i64 {
+    pod["spec"]["priority"].as_i64().unwrap_or(0)
+}
+
+/// The node's other non-terminated pods.
+fn neighbours(state: &SandboxState, of: &KubeletPod) -> Vec<PreemptionCandidate> {
+    let others = state.kubelets.pods.values().filter(|other| other.node == of.node && other.uid != of.uid);
+    let others = others.filter_map(|other| {
+        let pod = state.get(&PODS, &other.key)?;
+        let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
+        let waits = other.pending.is_some();
+        (!ended).then(|| PreemptionCandidate {
+            key: other.key.clone(),
+            priority: priority(&pod),
+            started: other.start_time.clone(),
+            // Another pod's pending resize is not counted.
+            requests: if waits { other.used } else { other.reserved },
+            is_terminating: is_deleting(&pod),
+        })
+    });
+    others.collect()
+}
+
+/// Selects victims as the scheduler does: removes all lower-priority pods, then reprieves as many as fit, starting with
+/// those whose PDB would be violated.
+fn select_victims(
+    state: &SandboxState,
+    wants: Amounts,
+    priority: i64,
+    allocatable: Amounts,
+    neighbours: Vec<PreemptionCandidate>,
+) -> Vec<Key> {
+    let sum = |pods: &[PreemptionCandidate]| pods.iter().map(|pod| pod.requests).fold(wants, Amounts::plus);
+    let fits_already = sum(&neighbours).fits(allocatable);
+    let (mut lower, others): (Vec<_>, Vec<_>) = neighbours.into_iter().partition(|pod| pod.priority < priority);
+    let mut taken = sum(&others);
+    // Preempt nothing while a lower-priority pod is terminating.
+    if fits_already || !taken.fits(allocatable) || lower.iter().any(|pod| pod.is_terminating) {
+        return Vec::new();
+    }
+    lower.sort_by_cached_key(|pod| (Reverse(pod.priority), pod.started.clone(), pod.key.clone()));
+    let mut left = BTreeMap::new();
+    let (protected, free): (Vec<_>, Vec<_>) =
+        lower.into_iter().partition(|pod| breaks_a_budget(state, &pod.key, &mut left));
+    let mut victims = Vec::new();
+    for pod in protected.into_iter().chain(free) {
+        if taken.plus(pod.requests).fits(allocatable) {
+            taken = taken.plus(pod.requests);
+        } else {
+            victims.push(pod.key);
+        }
+    }
+    victims
+}
+
+/// Whether preempting this pod violates a PDB. `left` tracks the remaining disruptions across calls.
+fn breaks_a_budget(state: &SandboxState, key: &Key, left: &mut BTreeMap<Key, i64>) -> bool {
+    let Some(pod) = state.get(&PODS, key) else { return false };
+    let mut breaks = false;
+    for (name, object) in state.store.list(BUDGETS.id, Some(&key.0)).filter(|(_, one)| disruption::selects(one, &pod)) {
+        let allowed = || object["status"]["disruptionsAllowed"].as_i64().unwrap_or(0);
+        let left = left.entry(name.clone()).or_insert_with(allowed);
+        *left -= 1;
+        breaks |= *left < 0;
+    }
+    breaks
+}
+
+fn preempt(state: &mut SandboxState, victim: &Key, by: &str, node: &str) {
+    let (now, minor) = (state.clock.stamp(), state.minor());
+    let pod = state.update(&PODS, victim, |pod| {
+        let mut condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
+            "message": "default-scheduler: preempting to accommodate a higher priority pod",
+            "lastProbeTime": null, "lastTransitionTime": now});
+        if minor >= 34 {
+            condition["observedGeneration"] = pod["metadata"]["generation"].clone();
+        }
+        if let Some(conditions) = pod["status"]["conditions"].as_array_mut() {
+            conditions.push(condition);
+        }
+    });
+    if let Some(pod) = pod {
+        let message = format!("Preempted by pod {by} on node {node}");
+        kubelet::event_by(state, "default-scheduler", &pod, "Normal", "Preempted", &message);
+    }
+    deletes::pod_gracefully(state, victim, None);
+}

@@ -1,0 +1,163 @@
+//! Container terminations: crashes and OOM kills after a resize, and regular stops. A pod recovers when it returns to
+//! its initial resources.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::startup;
+use super::status;
+use super::{ContainerState, KubeletPod, Timer};
+use crate::sandbox::apiserver::registry::PODS;
+use crate::sandbox::behavior::Behaviour;
+use crate::sandbox::resources;
+use crate::sandbox::state::SandboxState;
+
+/// The initial crash-loop backoff; doubles with each crash.
+const BACKOFF: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_mins(5);
+
+fn differs_from_initial(run: &KubeletPod) -> bool {
+    run.containers.iter().any(|c| !resources::same(&c.allocated, &c.initial))
+}
+
+/// Schedules the pod's configured faults after a resize, or lets it recover.
+pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behaviour: &Behaviour) {
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
+    let epoch = run.epoch;
+    let is_backing_off =
+        run.containers.iter().any(|c| matches!(c.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. }));
+    // A resize resets the crash-loop backoff. Startup requirements apply at the original values too.
+    if is_backing_off && (differs_from_initial(run) || behaviour.startup_memory.is_some()) {
+        run.crashes = 1;
+        state.after(behaviour.restart_delay, Timer::Recover(uid.to_owned(), epoch));
+        return;
+    }
+    if !differs_from_initial(run) {
+        heal(run, &now, behaviour);
+        return;
+    }
+    if behaviour.unready_after_resize {
+        for container in &mut run.containers {
+            container.ready = false;
+        }
+    }
+    let uid = uid.to_owned();
+    if let Some(wait) = behaviour.crash_after_resize {
+        state.after(wait, Timer::Crash { uid: uid.clone(), epoch, oom: false });
+    }
+    if let Some(wait) = behaviour.oom_after_resize {
+        state.after(wait, Timer::Crash { uid, epoch, oom: true });
+    }
+}
+
+fn heal(run: &mut KubeletPod, now: &str, behaviour: &Behaviour) {
+    run.crashes = 0;
+    for container in &mut run.containers {
+        if matches!(container.state, ContainerState::Waiting { .. }) {
+            container.state = ContainerState::Running { since: now.to_owned() };
+            container.restarts += 1;
+        }
+        let running = matches!(container.state, ContainerState::Running { .. });
+        container.ready = running && !behaviour.never_ready && (container.ready || behaviour.ready_delay.is_zero());
+    }
+}
+
+/// Crashes a container. The first restart is immediate; later ones back off.
+pub(crate) fn crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: bool) {
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
+    if run.epoch != epoch || run.stopping {
+        return;
+    }
+    run.crashes += 1;
+    let (crashes, key) = (run.crashes, run.key.clone());
+    let Some(index) = run.containers.iter().position(|c| !c.sidecar) else { return };
+    let (reason, code) = if oom { ("OOMKilled", 137) } else { ("Error", 1) };
+    let restarts = state.get(&PODS, &key).is_some_and(|pod| pod["spec"]["restartPolicy"] != "Never");
+    terminate(state, uid, index, reason, code);
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
+    if !restarts {
+        run.failed = Some("");
+        return status::write(state, uid);
+    }
+    let container = &mut run.containers[index];
+    if let ContainerState::Terminated(last) = &container.state {
+        container.last = Some(last.clone());
+    }
+    if crashes == 1 {
+        container.restarts += 1;
+        container.id = state.ids.container();
+        container.state = ContainerState::Running { since: now };
+        container.ready = true;
+        schedule_next_crash(state, uid, epoch, oom);
+    } else {
+        let wait = BACKOFF.saturating_mul(1 << (crashes - 2).min(5)).min(BACKOFF_MAX);
+        let message = format!(
+            "back-off {} restarting failed container={} pod={}_{}({uid})",
+            humantime::format_duration(wait),
+            container.name,
+            key.1,
+            key.0
+        );
+        container.state = ContainerState::Waiting { reason: "CrashLoopBackOff", message };
+        state.after(wait, Timer::Recover(uid.to_owned(), epoch));
+    }
+    status::write(state, uid);
+}
+
+fn schedule_next_crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: bool) {
+    startup::begin(state, uid);
+    let key = state.kubelets.pods.get(uid).map(|r| r.key.clone());
+    let Some(pod) = key.and_then(|k| state.get(&PODS, &k)) else { return };
+    let behaviour = state.rules.of(&pod);
+    let wait = if oom { behaviour.oom_after_resize } else { behaviour.crash_after_resize };
+    if let Some(wait) = wait {
+        state.after(wait, Timer::Crash { uid: uid.to_owned(), epoch, oom });
+    }
+}
+
+/// Restarts a container after its backoff and schedules the next crash.
+pub(crate) fn recover(state: &mut SandboxState, uid: &str, epoch: u64) {
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
+    if run.epoch != epoch || run.stopping {
+        return;
+    }
+    let mut oom = false;
+    for container in &mut run.containers {
+        if matches!(container.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. }) {
+            oom |= container.last.as_ref().is_some_and(|l| l["reason"] == "OOMKilled");
+            container.state = ContainerState::Running { since: now.clone() };
+            container.restarts += 1;
+            container.id = state.ids.container();
+            container.ready = true;
+        }
+    }
+    schedule_next_crash(state, uid, epoch, oom);
+    status::write(state, uid);
+}
+
+/// Terminates one container without writing the status.
+pub(crate) fn terminate(state: &mut SandboxState, uid: &str, index: usize, reason: &str, code: i32) {
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
+    let Some(container) = run.containers.get_mut(index) else { return };
+    let started = match &container.state {
+        ContainerState::Running { since } => Value::from(since.clone()),
+        ContainerState::Waiting { .. } | ContainerState::Terminated(_) => Value::from(now.clone()),
+    };
+    container.ready = false;
+    container.state = ContainerState::Terminated(json!({"exitCode": code, "reason": reason, "startedAt": started,
+        "finishedAt": now, "containerID": container.id}));
+}
+
+/// Terminates all containers of a pod whose object remains.
+pub(crate) fn terminate_all(state: &mut SandboxState, uid: &str) {
+    let count = state.kubelets.pods.get(uid).map_or(0, |r| r.containers.len());
+    for index in 0..count {
+        terminate(state, uid, index, "Completed", 0);
+    }
+    status::write(state, uid);
+}

@@ -1,0 +1,237 @@
+//! Simulated cAdvisor counters: CPU usage, CFS periods and memory. Each container's history is stored as intervals of
+//! constant load, from which any sample can be computed.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::sandbox::apiserver::registry::PODS;
+use crate::sandbox::behavior::Behaviour;
+use crate::sandbox::kubelet::ContainerState;
+use crate::sandbox::quantity;
+use crate::sandbox::state::SandboxState;
+
+/// CFS periods per second.
+const PERIODS: f64 = 10.0;
+
+/// Tolerance for floating-point error when rounding down.
+const ROUNDING: f64 = 1e-6;
+
+/// CPU demand, in millicores, below which a container starts almost no CFS periods.
+const IDLE: i64 = 5;
+
+/// An interval in which one container instance had constant load and limits.
+#[derive(Clone, Debug, PartialEq)]
+struct UsageInterval {
+    from: Timestamp,
+    /// `None` while the interval is open.
+    to: Option<Timestamp>,
+    /// The container ID, which changes on restart.
+    id: String,
+    pace: ContainerLoad,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct ContainerLoad {
+    /// Millicores. Without a limit there are no CFS counters.
+    limit: Option<i64>,
+    demand: i64,
+    granted: Option<i64>,
+    memory: i64,
+    unscraped: bool,
+    lag_ms: i64,
+}
+
+/// The usage history of one container.
+#[derive(Clone, Debug)]
+pub(crate) struct Meter {
+    pub namespace: String,
+    pub pod: String,
+    pub uid: String,
+    pub node: String,
+    pub container: String,
+    pub image: String,
+    intervals: Vec<UsageInterval>,
+}
+
+/// A cAdvisor sample of one container instance.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct CadvisorSample {
+    pub id: String,
+    pub usage_seconds: f64,
+    /// `(periods, throttled)`, where there is a limit.
+    pub periods: Option<(f64, f64)>,
+    /// Bytes.
+    pub memory: f64,
+    /// Total time throttled.
+    pub throttled_seconds: f64,
+}
+
+/// The meters of all containers, by pod UID and container name.
+#[derive(Debug, Default)]
+pub(crate) struct Meters(BTreeMap<(String, String), Meter>);
+
+impl Meters {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Meter> {
+        self.0.values()
+    }
+
+    /// Closes the meters of a deleted pod.
+    pub(crate) fn end(&mut self, uid: &str, now: Timestamp) {
+        let first = (uid.to_owned(), String::new());
+        for (_, meter) in self.0.range_mut(first..).take_while(|((of, _), _)| of == uid) {
+            meter.record(None, now);
+        }
+    }
+}
+
+/// Updates a pod's meters after a change.
+pub(crate) fn record_pod(state: &mut SandboxState, uid: &str) {
+    let now = state.clock.wall();
+    let Some(run) = state.kubelets.pods.get(uid) else { return };
+    let Some(pod) = state.get(&PODS, &run.key) else { return };
+    let behaviour = state.rules.of(&pod);
+    for container in &run.containers {
+        let running = matches!(container.state, ContainerState::Running { .. });
+        let pace = running.then(|| (container.id.clone(), ContainerLoad::of(&behaviour, &container.actual)));
+        let meter = state.meters.0.entry((uid.to_owned(), container.name.clone())).or_insert_with(|| Meter {
+            namespace: run.key.0.clone(),
+            pod: run.key.1.clone(),
+            uid: uid.to_owned(),
+            node: run.node.clone(),
+            container: container.name.clone(),
+            image: container.image.clone(),
+            intervals: Vec::new(),
+        });
+        meter.record(pace, now);
+    }
+}
+
+/// Updates all meters after a behavior change.
+pub(crate) fn record_all(state: &mut SandboxState) {
+    for uid in state.kubelets.pods.keys().cloned().collect::<Vec<_>>() {
+        record_pod(state, &uid);
+    }
+}
+
+impl ContainerLoad {
+    fn of(behaviour: &Behaviour, resources: &Value) -> Self {
+        let limit = quantity::text_of(&resources["limits"]["cpu"]).and_then(|text| quantity::millis(&text));
+        Self {
+            limit,
+            demand: behaviour.cpu_demand,
+            granted: behaviour.cpu_granted,
+            memory: behaviour.memory_usage,
+            unscraped: behaviour.unscraped,
+            lag_ms: i64::try_from(behaviour.metrics_lag.as_millis()).unwrap_or(0),
+        }
+    }
+
+    /// Millicores in use.
+    fn usage(&self) -> i64 {
+        [self.limit, self.granted].into_iter().flatten().fold(self.demand, i64::min)
+    }
+
+    /// The fraction of periods throttled: the share of demand above the limit. Zero if the node grants less than the
+    /// limit.
+    #[expect(clippy::cast_precision_loss, reason = "millicores have few digits")]
+    fn throttled(&self) -> f64 {
+        match self.limit {
+            Some(limit) if self.demand > limit && self.granted.is_none_or(|granted| granted >= limit) => {
+                1.0 - limit as f64 / self.demand as f64
+            }
+            Some(_) | None => 0.0,
+        }
+    }
+}
+
+impl Meter {
+    fn record(&mut self, running: Option<(String, ContainerLoad)>, now: Timestamp) {
+        if let Some(last) = self.intervals.last_mut().filter(|last| last.to.is_none()) {
+            if running.as_ref().is_some_and(|(id, pace)| *id == last.id && *pace == last.pace) {
+                return;
+            }
+            last.to = Some(now);
+        }
+        self.intervals.extend(running.map(|(id, pace)| UsageInterval { from: now, to: None, id, pace }));
+    }
+
+    /// The sample at `at` for the instance running then. Counters are delayed by the kubelet's lag.
+    #[expect(clippy::cast_precision_loss, reason = "milliseconds of a test have few digits")]
+    pub(crate) fn scrape(&self, at: Timestamp) -> Option<CadvisorSample> {
+        let now = self.intervals.iter().find(|s| s.from <= at && s.to.is_none_or(|to| to > at))?;
+        if now.pace.unscraped {
+            return None;
+        }
+        let read = at.as_millisecond() - now.pace.lag_ms;
+        let (mut usage_seconds, mut periods, mut throttled) = (0.0, 0.0, 0.0);
+        for stretch in self.intervals.iter().filter(|stretch| stretch.id == now.id) {
+            let end = stretch.to.map_or(read, |to| to.as_millisecond().min(read));
+            let seconds = (end - stretch.from.as_millisecond()).max(0) as f64 / 1e3;
+            let pace = &stretch.pace;
+            usage_seconds += seconds * pace.usage() as f64 / 1e3;
+            if pace.limit.is_some() && pace.demand >= IDLE {
+                periods += seconds * PERIODS;
+                throttled += seconds * PERIODS * pace.throttled();
+            }
+        }
+        let periods = now.pace.limit.map(|_| ((periods + ROUNDING).floor(), (throttled + ROUNDING).floor()));
+        let (memory, throttled_seconds) = (now.pace.memory as f64, throttled / PERIODS);
+        Some(CadvisorSample { id: now.id.clone(), usage_seconds, periods, memory, throttled_seconds })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).expect("a second")
+    }
+
+    fn pace(limit: Option<i64>, demand: i64) -> ContainerLoad {
+        ContainerLoad { limit, demand, granted: None, memory: 1, unscraped: false, lag_ms: 10_000 }
+    }
+
+    fn meter() -> Meter {
+        let text = String::new;
+        let (namespace, pod, uid, node) = (text(), text(), text(), text());
+        Meter { namespace, pod, uid, node, container: text(), image: text(), intervals: Vec::new() }
+    }
+
+    #[test]
+    fn counters_continue_across_a_resize_and_lag() {
+        let mut meter = meter();
+        meter.record(Some(("a".into(), pace(Some(60), 75))), at(0));
+        meter.record(Some(("a".into(), pace(Some(30), 75))), at(100));
+        let before = meter.scrape(at(100)).expect("it runs");
+        assert_eq!(before.periods, Some((900.0, 180.0)));
+        // Because of the lag, the counters do not reflect the new limit yet.
+        let after = meter.scrape(at(110)).expect("it runs");
+        assert_eq!(after.periods, Some((1000.0, 200.0)));
+        let later = meter.scrape(at(210)).expect("it runs");
+        assert_eq!(later.periods, Some((2000.0, 800.0)));
+        assert!((later.usage_seconds - 9.0).abs() < 1e-9, "{}", later.usage_seconds);
+    }
+
+    #[test]
+    fn a_restart_resets_the_counters() {
+        let mut meter = meter();
+        meter.record(Some(("a".into(), pace(Some(60), 30))), at(0));
+        meter.record(None, at(50));
+        assert_eq!(meter.scrape(at(55)), None);
+        meter.record(Some(("b".into(), pace(Some(60), 30))), at(60));
+        let second = meter.scrape(at(80)).expect("it runs");
+        assert_eq!((second.id.as_str(), second.periods), ("b", Some((100.0, 0.0))));
+    }
+
+    #[test]
+    fn without_a_limit_there_are_no_periods_and_a_starved_container_is_not_throttled() {
+        let mut meter = meter();
+        meter.record(Some(("a".into(), pace(None, 75))), at(0));
+        assert_eq!(meter.scrape(at(60)).expect("it runs").periods, None);
+        let starved = ContainerLoad { granted: Some(20), ..pace(Some(60), 75) };
+        assert_eq!((starved.usage(), starved.throttled()), (20, 0.0));
+    }
+}

@@ -1,0 +1,319 @@
+//! The sandbox's Prometheus: `/api/v1/query` over the container meters, with the responses and errors of Prometheus 3.
+//! Samples are computed on demand rather than stored.
+
+pub mod cadvisor;
+pub mod promql;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use self::cadvisor::{CadvisorSample, Meter};
+use self::promql::{Expression, Selector, parse};
+use super::apiserver::request;
+use super::clock::fnv;
+use super::state::SandboxState;
+
+/// The lookback delta of an instant selector.
+const LOOKBACK: Duration = Duration::from_mins(5);
+
+/// How the Prometheus endpoint responds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PrometheusMode {
+    #[default]
+    Normal,
+    /// The connection is refused or dropped.
+    Stopped,
+    /// A login page with 200.
+    LoginPage,
+    /// A redirect to a login page.
+    Redirect,
+    /// 503 `timeout`.
+    TimedOut,
+    /// A truncated response body.
+    Truncated,
+}
+
+/// How the sandbox's Prometheus behaves.
+#[derive(Clone, Debug)]
+pub struct PrometheusConfig {
+    /// Scrape interval.
+    pub interval: Duration,
+    pub mode: PrometheusMode,
+    /// Scraping stopped at this time.
+    pub scraped_until: Option<Timestamp>,
+    /// Metrics that ingestion drops.
+    pub dropped: Vec<String>,
+    /// Added to each response.
+    pub warnings: Vec<String>,
+    /// Extra labels on each series.
+    pub labels: BTreeMap<String, String>,
+}
+
+impl Default for PrometheusConfig {
+    fn default() -> Self {
+        Self {
+            interval: Duration::from_secs(15),
+            mode: PrometheusMode::Normal,
+            scraped_until: None,
+            dropped: Vec::new(),
+            warnings: Vec::new(),
+            labels: BTreeMap::new(),
+        }
+    }
+}
+
+/// An HTTP response.
+pub(super) struct PrometheusReply {
+    pub code: u16,
+    pub content_type: &'static str,
+    pub body: Bytes,
+}
+
+impl PrometheusReply {
+    fn json(code: u16, value: &Value) -> Self {
+        Self { code, content_type: "application/json", body: value.to_string().into() }
+    }
+
+    fn error(code: u16, kind: &str, message: &str) -> Self {
+        Self::json(code, &json!({"status": "error", "errorType": kind, "error": message}))
+    }
+
+    fn plain(code: u16, content_type: &'static str, text: &'static str) -> Self {
+        Self { code, content_type, body: Bytes::from_static(text.as_bytes()) }
+    }
+}
+
+/// How a request reached Prometheus, with the path relative to its root.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum PrometheusRoute<'a> {
+    Direct(&'a str),
+    /// Through the API server's service proxy, which returns 503 if the backend is down.
+    Proxied(&'a str),
+}
+
+impl PrometheusRoute<'_> {
+    fn refused(self) -> Option<PrometheusReply> {
+        match self {
+            Self::Direct(_) => None,
+            Self::Proxied(_) => {
+                let message = "error trying to reach service: dial tcp 192.0.2.2:9090: connect: connection refused";
+                Some(status(503, "ServiceUnavailable", message))
+            }
+        }
+    }
+}
+
+fn status(code: u16, reason: &str, message: &str) -> PrometheusReply {
+    let body = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": message,
+        "reason": reason, "code": code});
+    PrometheusReply::json(code, &body)
+}
+
+/// Routes a request for Prometheus: under `/prometheus`, or through the proxy of a Service with the Prometheus label.
+/// `None` for any other request.
+pub(super) fn route<'a>(state: &SandboxState, path: &'a str) -> Option<Result<PrometheusRoute<'a>, PrometheusReply>> {
+    if let Some(rest) = path.strip_prefix("/prometheus/") {
+        return Some(Ok(PrometheusRoute::Direct(rest)));
+    }
+    let rest = path.strip_prefix("/api/v1/namespaces/")?;
+    let (namespace, rest) = rest.split_once("/services/")?;
+    let (service, rest) = rest.split_once("/proxy/")?;
+    let service = service.strip_prefix("https:").unwrap_or(service);
+    let name = service.split(':').next().unwrap_or_default();
+    let key = (namespace.to_owned(), name.to_owned());
+    Some(match state.get(&super::apiserver::registry::SERVICES, &key) {
+        None => Err(status(404, "NotFound", &format!("services {name:?} not found"))),
+        Some(found) if found["metadata"]["labels"]["app.kubernetes.io/name"] != "prometheus" => {
+            Err(status(503, "ServiceUnavailable", &format!("no endpoints available for service {name:?}")))
+        }
+        Some(_) => Ok(PrometheusRoute::Proxied(rest)),
+    })
+}
+
+/// Handles a request. `None` drops the connection.
+pub(super) fn handle(
+    state: &SandboxState,
+    method: &str,
+    place: PrometheusRoute<'_>,
+    query: &str,
+    body: &[u8],
+) -> Option<PrometheusReply> {
+    let path = match place {
+        PrometheusRoute::Direct(path) | PrometheusRoute::Proxied(path) => path,
+    };
+    match state.prometheus.mode {
+        PrometheusMode::Stopped => return place.refused(),
+        PrometheusMode::LoginPage => {
+            return Some(PrometheusReply::plain(200, "text/html", "<!doctype html><title>Sign in</title>"));
+        }
+        PrometheusMode::Redirect => {
+            return Some(PrometheusReply::plain(302, "text/html", "<a href=\"/login\">Found</a>."));
+        }
+        PrometheusMode::TimedOut => {
+            return Some(PrometheusReply::error(503, "timeout", "query timed out in expression evaluation"));
+        }
+        PrometheusMode::Normal | PrometheusMode::Truncated => {}
+    }
+    if path != "api/v1/query" {
+        return Some(PrometheusReply::plain(404, "text/plain; charset=utf-8", "404 page not found\n"));
+    }
+    if !matches!(method, "GET" | "POST") {
+        return Some(PrometheusReply::plain(405, "text/plain; charset=utf-8", "Method Not Allowed\n"));
+    }
+    let mut params = request::query(query);
+    params.extend(request::query(&String::from_utf8_lossy(body)));
+    let mut reply = evaluate(state, &params);
+    if state.prometheus.mode == PrometheusMode::Truncated {
+        reply.body.truncate(reply.body.len() / 2);
+    }
+    Some(reply)
+}
+
+fn evaluate(state: &SandboxState, params: &BTreeMap<String, String>) -> PrometheusReply {
+    let now = state.clock.wall();
+    let bad =
+        |what: &str, why: &str| PrometheusReply::error(400, "bad_data", &format!("invalid parameter {what:?}: {why}"));
+    let at = match params.get("time").map(|text| time(text).ok_or(text)) {
+        None => now,
+        Some(Ok(at)) => at,
+        Some(Err(text)) => return bad("time", &format!("cannot parse {text:?} to a valid timestamp")),
+    };
+    let empty = String::new();
+    let expression = match parse(params.get("query").unwrap_or(&empty)) {
+        Ok(expression) => expression,
+        Err(why) => return bad("query", &why),
+    };
+    let (kind, result) = match expression {
+        Expression::Time => ("scalar", json!([seconds(at), seconds(at).to_string()])),
+        Expression::Number(number) => ("scalar", json!([seconds(at), number.to_string()])),
+        Expression::Select(selector) => {
+            let kind = if selector.range.is_some() { "matrix" } else { "vector" };
+            (kind, select(state, &selector, at, now))
+        }
+    };
+    let mut body = json!({"status": "success", "data": {"resultType": kind, "result": result}});
+    // The field is omitted when empty.
+    if !state.prometheus.warnings.is_empty() {
+        body["warnings"] = state.prometheus.warnings.clone().into();
+    }
+    PrometheusReply::json(200, &body)
+}
+
+fn time(text: &str) -> Option<Timestamp> {
+    let number = text.parse::<f64>().ok()?;
+    #[expect(clippy::cast_possible_truncation, reason = "`as` saturates, and jiff refuses what is out of range")]
+    let ms = (number * 1e3).trunc() as i64;
+    Timestamp::from_millisecond(ms).ok()
+}
+
+/// A JSON number: an integer, or up to three decimals.
+#[expect(clippy::cast_precision_loss, reason = "milliseconds since 1970 have few digits")]
+fn seconds(at: Timestamp) -> serde_json::Number {
+    let ms = at.as_millisecond();
+    if ms % 1000 == 0 {
+        return (ms / 1000).into();
+    }
+    serde_json::Number::from_f64(ms as f64 / 1e3).unwrap_or_else(|| (ms / 1000).into())
+}
+
+type Labels = BTreeMap<String, String>;
+
+fn select(state: &SandboxState, selector: &Selector, at: Timestamp, now: Timestamp) -> Value {
+    let window = selector.range.unwrap_or(LOOKBACK);
+    let mut found = BTreeMap::<Labels, Vec<(Timestamp, f64)>>::new();
+    for meter in state.meters.all().filter(|meter| may_match(selector, meter)) {
+        let mut instances = BTreeMap::<String, Vec<(Timestamp, CadvisorSample)>>::new();
+        for scraped in scrapes(state, meter, at, window, now) {
+            if let Some(gauge) = meter.scrape(scraped) {
+                instances.entry(gauge.id.clone()).or_default().push((scraped, gauge));
+            }
+        }
+        for (id, gauges) in instances {
+            for (metric, value) in METRICS {
+                let points = gauges.iter().filter_map(|(at, gauge)| Some((*at, value(gauge)?))).collect::<Vec<_>>();
+                let labels = labels(state, meter, &id, metric);
+                let label = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
+                let fits = selector.matchers.iter().all(|matcher| matcher.matches(label(&matcher.label)));
+                if fits && !points.is_empty() && !state.prometheus.dropped.iter().any(|dropped| dropped == metric) {
+                    found.insert(labels, points);
+                }
+            }
+        }
+    }
+    let point = |(at, value): &(Timestamp, f64)| json!([seconds(*at), value.to_string()]);
+    let series = found.into_iter().filter_map(|(labels, points)| {
+        Some(match selector.range {
+            Some(_) => json!({"metric": labels, "values": points.iter().map(point).collect::<Vec<_>>()}),
+            None => json!({"metric": labels, "value": json!([seconds(at), points.last()?.1.to_string()])}),
+        })
+    });
+    series.collect()
+}
+
+/// A cheap prefilter, since most containers in a large cluster do not match.
+fn may_match(selector: &Selector, meter: &Meter) -> bool {
+    let value = |label: &str| match label {
+        "namespace" => Some(meter.namespace.as_str()),
+        "pod" => Some(meter.pod.as_str()),
+        "container" => Some(meter.container.as_str()),
+        _ => None,
+    };
+    selector.matchers.iter().all(|matcher| value(&matcher.label).is_none_or(|value| matcher.matches(value)))
+}
+
+/// The scrape times of a container's node in `(at - window, at]`.
+fn scrapes(
+    state: &SandboxState,
+    meter: &Meter,
+    at: Timestamp,
+    window: Duration,
+    now: Timestamp,
+) -> impl Iterator<Item = Timestamp> + use<> {
+    let config = &state.prometheus;
+    let interval = i64::try_from(config.interval.as_millis()).unwrap_or(i64::MAX).max(1);
+    let offset = i64::try_from(fnv(&meter.node) % u64::try_from(interval).unwrap_or(1)).unwrap_or(0);
+    let end = [Some(at), Some(now), config.scraped_until].into_iter().flatten().min().unwrap_or(at).as_millisecond();
+    let start = at.as_millisecond() - i64::try_from(window.as_millis()).unwrap_or(0);
+    let first = (start - offset).div_euclid(interval) + 1;
+    (first..)
+        .map(move |k| k * interval + offset)
+        .take_while(move |ms| *ms <= end)
+        .filter_map(|ms| Timestamp::from_millisecond(ms).ok())
+}
+
+type Read = fn(&CadvisorSample) -> Option<f64>;
+
+/// The exported metrics and their accessors.
+const METRICS: [(&str, Read); 6] = [
+    ("container_cpu_cfs_periods_total", |gauge| gauge.periods.map(|(periods, _)| periods)),
+    ("container_cpu_cfs_throttled_periods_total", |gauge| gauge.periods.map(|(_, throttled)| throttled)),
+    ("container_cpu_usage_seconds_total", |gauge| Some(gauge.usage_seconds)),
+    ("container_memory_working_set_bytes", |gauge| Some(gauge.memory)),
+    ("container_oom_events_total", |_| Some(0.0)),
+    // Under cgroup v2, throttling counts as waiting for CPU.
+    ("container_pressure_cpu_waiting_seconds_total", |gauge| Some(gauge.throttled_seconds)),
+];
+
+fn labels(state: &SandboxState, meter: &Meter, id: &str, metric: &str) -> Labels {
+    let bare = id.rsplit('/').next().unwrap_or_default();
+    let mut labels = Labels::from(
+        [
+            ("__name__", metric),
+            ("container", &meter.container),
+            ("id", &format!("/kubepods/burstable/pod{}/{bare}", meter.uid)),
+            ("image", &meter.image),
+            ("instance", &meter.node),
+            ("job", "kubelet"),
+            ("name", bare),
+            ("namespace", &meter.namespace),
+            ("pod", &meter.pod),
+        ]
+        .map(|(name, value)| (name.to_owned(), value.to_owned())),
+    );
+    labels.extend(state.prometheus.labels.clone());
+    labels
+}

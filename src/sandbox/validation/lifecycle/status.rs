@@ -1,0 +1,345 @@
+//! Validation of Eviction status updates: responders become active in order, one at a time, and only the active one may
+//! report.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::{EVICTOR, RESERVED_PRIORITY, invalid, one_of, text};
+use crate::sandbox::apiserver::error::Cause;
+
+/// The heartbeat deadline.
+const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
+/// Allowed clock skew.
+const SKEW: Duration = Duration::from_secs(30);
+/// Upper bound of `expectedCompletionTime`, from now.
+const MAX_EXPECTED_DURATION: Duration = Duration::from_hours(24 * 365 * 10);
+const STATES: [&str; 5] = ["Active", "Canceled", "Completed", "Inactive", "Interrupted"];
+const FINAL_STATES: [&str; 3] = ["Canceled", "Completed", "Interrupted"];
+
+pub(super) fn of_request(old: &Value, new: &Value) -> Vec<Cause> {
+    let mut causes = generation(old, new);
+    causes.extend(conditions(new));
+    causes
+}
+
+pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let mut over = false;
+    for kind in ["Failed", "TargetEvicted"] {
+        let [before, after] = [old, new].map(|status| condition(status, kind));
+        let stands = before.is_some_and(|c| c["status"] == "True");
+        let kept = after.is_some_and(|a| a["status"] != "False" && before.is_some_and(|b| b["reason"] == a["reason"]));
+        if stands && !kept {
+            let detail = format!("{kind} condition status cannot be reverted");
+            causes.push(invalid("status.conditions", &shown_conditions(new), &detail));
+        }
+        over |= (stands && !kept) || after.is_some_and(|c| c["status"] == "True");
+    }
+    causes.extend(targets(old, new, over, now));
+    causes.extend(reports(old, new, now));
+    causes.extend(generation(old, new));
+    causes.extend(conditions(new));
+    for (index, requester) in items(new, "requesters").iter().enumerate() {
+        let field = format!("status.requesters[{index}].intent");
+        causes.extend(one_of(&field, &requester["intent"], &["Eviction", "Withdrawn"]));
+    }
+    causes.extend(fixed_fields(old, new));
+    causes
+}
+
+fn items<'a>(status: &'a Value, field: &str) -> &'a [Value] {
+    status[field].as_array().map_or(&[], Vec::as_slice)
+}
+
+fn named<'a>(list: &'a [Value], name: &Value) -> Option<&'a Value> {
+    list.iter().find(|item| item["name"] == *name)
+}
+
+fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
+    items(status, "conditions").iter().find(|c| c["type"] == kind)
+}
+
+fn generation(old: &Value, new: &Value) -> Vec<Cause> {
+    const FIELD: &str = "status.observedGeneration";
+    let mut causes = Vec::new();
+    match (old["observedGeneration"].as_i64(), new["observedGeneration"].as_i64()) {
+        (Some(_), None) => causes.push(invalid(FIELD, "null", "field cannot be cleared once set")),
+        (before, Some(after)) => {
+            if after < 1 {
+                causes.push(invalid(FIELD, &after.to_string(), "must be greater than or equal to 1"));
+            }
+            if let Some(before) = before.filter(|before| after < *before) {
+                causes.push(invalid(FIELD, &after.to_string(), &format!("may not be decreased from {before}")));
+            }
+        }
+        (None, None) => {}
+    }
+    causes
+}
+
+fn conditions(new: &Value) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    for (index, condition) in items(new, "conditions").iter().enumerate() {
+        let at = |field: &str| format!("status.conditions[{index}].{field}");
+        causes.extend(one_of(&at("status"), &condition["status"], &["False", "True", "Unknown"]));
+        for field in ["lastTransitionTime", "reason"] {
+            if text(&condition[field]).is_none() {
+                causes.push(Cause::required(at(field), ""));
+            }
+        }
+    }
+    causes
+}
+
+/// Responders in activation order: by priority, then by domain from the TLD, then by key.
+pub(crate) fn in_order(responders: &[Value]) -> Vec<&Value> {
+    let mut sorted: Vec<&Value> = responders.iter().collect();
+    sorted.sort_by_key(|responder| {
+        let name = responder["name"].as_str().unwrap_or_default();
+        let (domain, key) = name.split_once('/').unwrap_or((name, ""));
+        let labels: Vec<&str> = domain.rsplit('.').collect();
+        (Reverse(responder["priority"].as_i64()), labels, key)
+    });
+    sorted
+}
+
+/// The responder states before a write, and how the write changes them.
+struct ResponderTransition<'a> {
+    before: Vec<&'a Value>,
+    active: Option<usize>,
+    left: bool,
+    over: bool,
+}
+
+impl ResponderTransition<'_> {
+    /// The states that a responder may have after this write, and why.
+    fn allowed(&self, index: usize) -> (Vec<&str>, &'static str) {
+        let state = |at: usize| self.before.get(at).and_then(|r| r["state"].as_str()).unwrap_or_default();
+        let all_done = self.before.last().is_some_and(|last| FINAL_STATES.iter().any(|state| last["state"] == *state));
+        let settled = !self.before.is_empty() && self.active.is_none() && (self.over || all_done);
+        let next = self.before.is_empty() && index == 0 || self.left && self.active.map(|a| a + 1) == Some(index);
+        if settled || self.active.is_some_and(|active| index < active) {
+            (vec![state(index)], "final state is immutable")
+        } else if self.active == Some(index) && self.left {
+            (FINAL_STATES.to_vec(), "this responder must reach a final state")
+        } else if self.active == Some(index) && self.over {
+            (FINAL_STATES.to_vec(), "the eviction request has finished processing")
+        } else if self.active == Some(index) {
+            (vec!["Active"], "the eviction request stays active")
+        } else if next && self.over {
+            (vec!["Inactive"], "the eviction request has finished processing")
+        } else if next {
+            (vec!["Active"], "this responder is next in line")
+        } else {
+            (vec!["Inactive"], "the previously active has not finished processing")
+        }
+    }
+}
+
+fn targets(old: &Value, new: &Value, over: bool, now: Timestamp) -> Vec<Cause> {
+    const FIELD: &str = "status.targetResponders";
+    let (before, after) = (items(old, "targetResponders"), items(new, "targetResponders"));
+    let shown = || match after {
+        [] => "null".to_owned(),
+        list => format!("[{}]", list.iter().map(shown_target).collect::<Vec<_>>().join(",")),
+    };
+    if !before.is_empty() {
+        if before.len() != after.len() {
+            return vec![invalid(FIELD, &shown(), "must preserve the same length and the same keys")];
+        }
+        if before.iter().any(|responder| named(after, &responder["name"]).is_none()) {
+            return vec![invalid(FIELD, &shown(), "must preserve the same keys")];
+        }
+    }
+    let (sorted, before) = (in_order(after), in_order(before));
+    let active = before.iter().position(|r| r["state"] == "Active");
+    let left = active.is_some_and(|active| sorted.get(active).is_some_and(|r| r["state"] != "Active"));
+    let turns = ResponderTransition { before, active, left, over };
+    let mut causes = Vec::new();
+    for (turn, responder) in sorted.into_iter().enumerate() {
+        let place = after.iter().position(|r| r["name"] == responder["name"]).unwrap_or(turn);
+        let report = named(items(new, "responders"), &responder["name"]);
+        causes.extend(target(responder, &format!("{FIELD}[{place}]"), report, &turns.allowed(turn), over, now));
+    }
+    causes
+}
+
+fn target(
+    responder: &Value,
+    at: &str,
+    report: Option<&Value>,
+    (allowed, because): &(Vec<&str>, &str),
+    over: bool,
+    now: Timestamp,
+) -> Vec<Cause> {
+    let name = responder["name"].as_str().unwrap_or_default();
+    let Some(report) = report else {
+        let detail = format!("{name:?} has to be tracked in status.responders first");
+        return vec![invalid(at, &shown_target(responder), &detail)];
+    };
+    let mut causes = Vec::new();
+    if let Some(priority) = responder["priority"].as_i64() {
+        let mut wrong = |why: &str| causes.push(invalid(format!("{at}.priority"), &priority.to_string(), why));
+        if name == EVICTOR.0 && priority != EVICTOR.1 {
+            wrong("core k8s responder is expected to have priority: 100");
+        } else if name != EVICTOR.0 && (0..1000).contains(&priority) {
+            wrong(RESERVED_PRIORITY);
+        }
+    }
+    let state = responder["state"].as_str().unwrap_or_default();
+    let field = format!("{at}.state");
+    if !allowed.contains(&state) {
+        let detail = format!("must be one of: {}, because {because}", allowed.join(", "));
+        causes.push(Cause::invalid(field, state, &detail));
+        return causes;
+    }
+    let done = time(report, "completionTime");
+    let seen = time(report, "startTime").map(|start| time(report, "heartbeatTime").unwrap_or(start));
+    if state != "Active" && done.is_none() && !over && seen.is_some_and(|seen| now < seen + HEARTBEAT_DEADLINE - SKEW) {
+        let detail = "must stay Active because the responder is in progress and it should report \
+            status.responders.heartbeatTime or status.responders.completionTime";
+        causes.push(Cause::forbidden(field.clone(), detail));
+    }
+    if state == "Completed" && done.is_none() {
+        let detail = "cannot become Completed because the responder didn't report status.responders.completionTime";
+        causes.push(Cause::invalid(field, state, detail));
+    }
+    causes
+}
+
+fn reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
+    const FIELD: &str = "status.responders";
+    let (targets, after) = (items(new, "targetResponders"), items(new, "responders"));
+    let shown = || match after {
+        [] => "null".to_owned(),
+        list => format!("[{}]", list.iter().map(shown_report).collect::<Vec<_>>().join(",")),
+    };
+    if targets.len() != after.len() {
+        let detail = "must be the same length as status.targetResponders and contain the same keys";
+        return vec![invalid(FIELD, &shown(), detail)];
+    }
+    if targets.iter().any(|target| named(after, &target["name"]).is_none()) {
+        return vec![invalid(FIELD, &shown(), "must contain the same keys as status.targetResponders")];
+    }
+    let mut causes = Vec::new();
+    for (index, report) in after.iter().enumerate() {
+        let at = format!("{FIELD}[{index}]");
+        let active = named(targets, &report["name"]).is_some_and(|target| target["state"] == "Active");
+        let before = named(items(old, "responders"), &report["name"]);
+        if !active && before.is_some_and(|before| before != report) {
+            causes.push(invalid(at, &shown_report(report), "field is immutable"));
+        } else {
+            causes.extend(times(before.unwrap_or(&Value::Null), report, active, &at, now));
+        }
+    }
+    causes
+}
+
+fn time(report: &Value, field: &str) -> Option<Timestamp> {
+    report[field].as_str()?.parse().ok()
+}
+
+/// Validates a responder's timestamps.
+fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Vec<Cause> {
+    let start = time(new, "startTime");
+    let is_near = |time: Timestamp| time > now - SKEW && time < now + SKEW;
+    let mut causes = Vec::new();
+    if start.is_none() && active && time(old, "startTime").is_none() {
+        causes.push(Cause::required(format!("{at}.startTime"), "is required for an active responder"));
+    }
+    for field in ["startTime", "heartbeatTime", "expectedCompletionTime", "completionTime"] {
+        let (before, after) = (time(old, field), time(new, field));
+        let place = format!("{at}.{field}");
+        if field == "heartbeatTime" && before.is_some() && after.is_none() {
+            causes.push(Cause::required(place, "is required once set"));
+            continue;
+        }
+        let Some(after) = after.filter(|after| before != Some(*after)) else { continue };
+        // `fixed_fields` rejects a changed start or completion time.
+        if before.is_some() && matches!(field, "startTime" | "completionTime") {
+            continue;
+        }
+        let why = match (field, start) {
+            ("startTime", _) if is_near(after) => continue,
+            (_, None) => format!("cannot be set before {at}.startTime is set"),
+            ("heartbeatTime", _) if before.is_some_and(|before| after < before) => "cannot be decreased".to_owned(),
+            (_, Some(start)) if after < start => format!("must occur after {at}.startTime"),
+            ("expectedCompletionTime", _) if after < now - SKEW => "cannot be set to the past time".to_owned(),
+            ("expectedCompletionTime", _) if after > now + MAX_EXPECTED_DURATION => {
+                "must complete within 10 years".to_owned()
+            }
+            ("expectedCompletionTime", _) => continue,
+            _ if is_near(after) => continue,
+            _ => "must be set to the present time".to_owned(),
+        };
+        causes.push(Cause::invalid(place, new[field].as_str().unwrap_or_default(), &why));
+    }
+    causes
+}
+
+/// Validates set-once fields and individual field formats.
+fn fixed_fields(old: &Value, new: &Value) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let mut fixed = |before: &Value, after: &Value, field: String| {
+        if !before.is_null() && before != after {
+            let how = if after.is_null() { "cleared" } else { "modified" };
+            causes.push(invalid(field, "null", &format!("field cannot be {how} once set")));
+        }
+    };
+    for (index, target) in items(new, "targetResponders").iter().enumerate() {
+        let before = named(items(old, "targetResponders"), &target["name"]).unwrap_or(&Value::Null);
+        fixed(&before["priority"], &target["priority"], format!("status.targetResponders[{index}].priority"));
+    }
+    for (index, report) in items(new, "responders").iter().enumerate() {
+        let before = named(items(old, "responders"), &report["name"]).unwrap_or(&Value::Null);
+        for field in ["startTime", "completionTime"] {
+            fixed(&before[field], &report[field], format!("status.responders[{index}].{field}"));
+        }
+    }
+    for (index, target) in items(new, "targetResponders").iter().enumerate() {
+        if target["priority"].is_null() {
+            causes.push(Cause::required(format!("status.targetResponders[{index}].priority"), ""));
+        }
+        causes.extend(one_of(&format!("status.targetResponders[{index}].state"), &target["state"], &STATES));
+    }
+    for (index, report) in items(new, "responders").iter().enumerate() {
+        if report["message"].as_str().is_some_and(|message| message.chars().count() > 4000) {
+            let message = "Too long: may not be more than 4000 characters".to_owned();
+            causes.push(Cause {
+                reason: "FieldValueTooLong",
+                message,
+                field: format!("status.responders[{index}].message"),
+            });
+        }
+    }
+    causes
+}
+
+fn shown_target(target: &Value) -> String {
+    format!(r#"{{"Name":{},"Priority":{},"State":{}}}"#, target["name"], target["priority"], target["state"])
+}
+
+fn shown_report(report: &Value) -> String {
+    format!(
+        r#"{{"Name":{},"StartTime":{},"HeartbeatTime":{},"ExpectedCompletionTime":{},"CompletionTime":{},"Message":{}}}"#,
+        report["name"],
+        report["startTime"],
+        report["heartbeatTime"],
+        report["expectedCompletionTime"],
+        report["completionTime"],
+        report["message"]
+    )
+}
+
+fn shown_conditions(status: &Value) -> String {
+    let shown = |c: &Value| {
+        format!(
+            r#"{{"type":{},"status":{},"lastTransitionTime":{},"reason":{},"message":{}}}"#,
+            c["type"], c["status"], c["lastTransitionTime"], c["reason"], c["message"]
+        )
+    };
+    format!("[{}]", items(status, "conditions").iter().map(shown).collect::<Vec<_>>().join(","))
+}

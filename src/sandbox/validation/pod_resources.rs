@@ -1,0 +1,117 @@
+//! Defaulting and validation of pod-level resources (`spec.resources`), as observed on 1.37.
+
+use serde_json::Value;
+
+use crate::sandbox::apiserver::error::Cause;
+use crate::sandbox::resources::{self, amount, text};
+
+const RESOURCES: [&str; 2] = ["cpu", "memory"];
+
+pub(crate) fn is_set(spec: &Value) -> bool {
+    let has = |section: &str| spec["resources"][section].as_object().is_some_and(|map| !map.is_empty());
+    has("requests") || has("limits")
+}
+
+/// Defaults missing values from the containers. Requests default to the aggregate requests, or to the limit if no
+/// container has any. Limits default to the aggregate limits if every container has one, and are at least the request.
+pub(crate) fn fill(spec: &mut Value) {
+    if !is_set(spec) {
+        return;
+    }
+    for resource in RESOURCES {
+        let own = |spec: &Value, section: &str| amount(&spec["resources"], section, resource);
+        let has = |section: &str, container: &Value| amount(&container["resources"], section, resource).is_some();
+        let requested = containers(spec).any(|container| has("requests", container));
+        let limited = containers(spec).all(|container| has("limits", container));
+        let together = |section: &str| resources::aggregate(spec, section).get(resource);
+        let request = if requested { Some(together("requests")) } else { own(spec, "limits") };
+        let request = own(spec, "requests").or(request);
+        let limit = limited.then(|| together("limits").max(request.unwrap_or(0)));
+        let limit = own(spec, "limits").or(limit);
+        for (section, value) in [("requests", request), ("limits", limit)] {
+            if let Some(value) = value.filter(|_| own(spec, section).is_none()) {
+                spec["resources"][section][resource] = text(resource, value).into();
+            }
+        }
+    }
+}
+
+fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
+    let list = |field: &str| spec[field].as_array().into_iter().flatten();
+    list("containers").chain(list("initContainers"))
+}
+
+/// Validates pod-level resources against the containers'.
+pub(crate) fn check(spec: &Value) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    for resource in RESOURCES {
+        let own = |section: &str| amount(&spec["resources"], section, resource);
+        let sum = resources::aggregate(spec, "requests").get(resource);
+        if let Some(request) = own("requests").filter(|request| *request < sum) {
+            let detail =
+                format!("must be greater than or equal to aggregate container requests of {}", text(resource, sum));
+            causes.push(Cause::invalid(
+                format!("spec.resources.requests[{resource}]"),
+                &text(resource, request),
+                &detail,
+            ));
+        }
+        let Some(limit) = own("limits") else { continue };
+        if let Some(request) = own("requests").filter(|request| *request > limit) {
+            let detail = format!("must be less than or equal to {resource} limit of {}", text(resource, limit));
+            causes.push(Cause::invalid("spec.resources.requests", &text(resource, request), &detail));
+        }
+        for (index, container) in spec["containers"].as_array().into_iter().flatten().enumerate() {
+            if let Some(value) = amount(&container["resources"], "limits", resource).filter(|value| *value > limit) {
+                let field = format!("spec.resources.containers[{index}][{resource}].limits");
+                let detail = format!("must be less than or equal to pod limits of {}", text(resource, limit));
+                causes.push(Cause::invalid(field, &text(resource, value), &detail));
+            }
+        }
+    }
+    causes
+}
+
+/// Rejects a resize that removes pod-level resources.
+pub(crate) fn removals(old: &Value, new: &Value) -> Vec<Cause> {
+    let gone = |section: &&str| {
+        let mut keys = old["resources"][*section].as_object().into_iter().flatten().map(|(key, _)| key);
+        keys.any(|key| new["resources"][*section].get(key).is_none())
+    };
+    let forbidden = |section: &str| {
+        let detail = format!("pod-level resource {section} cannot be removed");
+        Cause::forbidden(format!("spec.resources.{section}"), &detail)
+    };
+    ["requests", "limits"].iter().filter(|section| gone(section)).map(|section| forbidden(section)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    /// The expected values come from a 1.37.2 API server.
+    #[rstest]
+    #[case(json!({"requests": {"cpu": "300m"}}), json!([{"limits": {"cpu": "200m"}}, {}]), json!({"requests": {"cpu": "300m"}}))]
+    #[case(
+        json!({"requests": {"cpu": "500m"}}),
+        json!([{"limits": {"cpu": "200m"}}, {"limits": {"cpu": "100m"}}]),
+        json!({"limits": {"cpu": "500m"}, "requests": {"cpu": "500m"}})
+    )]
+    #[case(json!({}), json!([{"limits": {"cpu": "200m"}}]), json!({}))]
+    #[case(json!({"limits": {"cpu": "1"}}), json!([{}]), json!({"limits": {"cpu": "1"}, "requests": {"cpu": "1"}}))]
+    #[case(
+        json!({"limits": {"cpu": "1"}}),
+        json!([{"requests": {"memory": "1Gi"}}, {"requests": {"cpu": "100m"}}]),
+        json!({"limits": {"cpu": "1"}, "requests": {"cpu": "100m", "memory": "1Gi"}})
+    )]
+    fn missing_values_default_from_the_containers(#[case] own: Value, #[case] containers: Value, #[case] want: Value) {
+        let containers = containers.as_array().unwrap().iter().map(|resources| json!({"resources": resources}));
+        let mut spec = json!({"resources": own, "containers": containers.collect::<Vec<_>>()});
+        resources::normalise(&mut spec).unwrap();
+        fill(&mut spec);
+        assert_eq!(spec["resources"], want);
+    }
+}

@@ -1,0 +1,155 @@
+//! KRR reports (`krr simple -f json`, `yaml`, `csv` or `csv-raw`) as recommendations, one per workload.
+//!
+//! A report covers one or more whole clusters, so invalid entries and kinds that cannot be resized are skipped. Of a
+//! report on several clusters, only the current context's entries are used.
+
+pub mod structured;
+pub mod table;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::{structured as krr_tree, table as krr_table};
+use super::diagnostic::{Diagnostic, InputError, SourceSpan, clean, quote};
+use super::{LoadedRecommendation, Origin, SourceContents, Sources, UnusableEntry, quantity};
+use crate::core::model::policy::PolicyPatch;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::preflight::recommender::RecommenderOptions;
+
+/// KRR's placeholders for a missing recommendation.
+const NO_VALUE: [&str; 6] = ["", "?", "unset", "none", "null", "nan"];
+
+/// One container of a report.
+#[derive(Debug)]
+pub struct Scan {
+    /// The entry's first line, starting at 1.
+    pub line: usize,
+    pub cluster: Option<String>,
+    pub kind: String,
+    pub namespace: String,
+    pub name: String,
+    pub container: String,
+    /// The recommended values, unparsed.
+    pub values: Vec<(ResourceKey, String)>,
+    /// Whether the row names its workload, instead of continuing the previous row.
+    pub is_named: bool,
+}
+
+/// Parses a KRR report. `None` if the text is not one.
+pub fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result<Option<SourceContents>, Diagnostic> {
+    let scans = match krr_table::read(content) {
+        Some(scans) => Some(scans),
+        None => krr_tree::read(content).map_err(|fault| fault.in_source(source, content))?,
+    };
+    let gather = |scans| to_recommendations(source, scans, sources).map_err(|fault| fault.in_source(source, content));
+    scans.map(gather).transpose()
+}
+
+fn at(line: usize) -> SourceSpan {
+    SourceSpan { line, column: 1, width: 1 }
+}
+
+fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<SourceContents, InputError> {
+    retain_current_cluster(&mut scans, source, sources)?;
+    let mut found = SourceContents::default();
+    let mut workloads = BTreeMap::<WorkloadRef, (usize, ContainerResources)>::new();
+    let mut seen = BTreeSet::new();
+    for scan in scans {
+        let (line, who) = (scan.line, format!("{}/{}", scan.kind.to_lowercase(), scan.name));
+        let unusable = |text: String| UnusableEntry { workload: who.clone(), error: InputError::at(at(line), text) };
+        let Some(kind) = WorkloadKind::RECOMMENDED.into_iter().find(|kind| kind.name() == scan.kind) else {
+            found.unusable.push(unusable(format!("a {} is not supported in reports", quote(&scan.kind))));
+            continue;
+        };
+        // A totals row, a footer, or a continuation row displaced by sorting.
+        if scan.container.is_empty() || scan.name.is_empty() {
+            found.unusable.push(unusable(format!("line {line} names no workload and container")));
+            continue;
+        }
+        if !scan.is_named && !sources.validates_containers {
+            let text = format!(
+                "container {} may belong to another workload named {}: this table omits the kind; use krr's csv-raw",
+                quote(&scan.container),
+                quote(&scan.name)
+            );
+            return Err(InputError::at(at(line), text));
+        }
+        let workload = WorkloadRef { kind, namespace: scan.namespace, name: scan.name };
+        // Checked even without a recommendation, because the other row may belong to a different workload.
+        if !seen.insert((workload.clone(), scan.container.clone())) {
+            let container = quote(&scan.container);
+            let text = format!("container {container} of {who} is duplicated: use krr's csv-raw, for one cluster");
+            return Err(InputError::at(at(line), text));
+        }
+        let values = match values(&scan.values) {
+            Ok(values) if values.is_empty() => {
+                found.unusable.push(unusable("KRR recommends nothing".to_owned()));
+                continue;
+            }
+            Ok(values) => values,
+            Err(text) => {
+                found.unusable.push(unusable(format!("container {}: {text}", quote(&scan.container))));
+                continue;
+            }
+        };
+        let alone = ContainerResources::from([(scan.container.clone(), values)]);
+        if let Err(error) = Recommendation::new(workload.clone(), alone) {
+            found.unusable.push(unusable(error.to_string()));
+            continue;
+        }
+        let (_, containers) = workloads.entry(workload).or_insert((line, ContainerResources::new()));
+        containers.insert(scan.container, values);
+    }
+    for (workload, (line, containers)) in workloads {
+        let recommendation =
+            Recommendation::new(workload, containers).map_err(|error| InputError::at(at(line), error.to_string()))?;
+        let origin = Origin { source: source.to_owned(), document: None, line: Some(line) };
+        let (policy, advice) = (PolicyPatch::default(), Some(RecommenderOptions::default()));
+        found.recommendations.push(LoadedRecommendation { recommendation, policy, origin, namespaced: true, advice });
+    }
+    Ok(found)
+}
+
+/// Keeps only the current context's entries. KRR names clusters by kubeconfig context.
+fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) -> Result<(), InputError> {
+    let clusters = scans.iter().filter_map(|scan| scan.cluster.as_deref()).collect::<BTreeSet<_>>();
+    let names = clusters.iter().map(|cluster| quote(cluster)).collect::<Vec<_>>().join(", ");
+    let (name, context) = (clean(source), sources.scope.context.as_deref());
+    match context {
+        Some(context) if clusters.contains(context) => {
+            if clusters.len() > 1 {
+                (sources.notice)(&format!("{name} covers {names}; using only {context:?}"));
+            }
+            scans.retain(|scan| scan.cluster.as_deref() == Some(context));
+            return Ok(());
+        }
+        // Only warn: the context may have another name here, or the report may have been generated in-cluster.
+        Some(context) if clusters.len() == 1 => {
+            (sources.notice)(&format!("{name} covers the cluster {names}, but the current context is {context:?}"));
+            return Ok(());
+        }
+        _ if clusters.len() < 2 => return Ok(()),
+        _ => {}
+    }
+    let first = clusters.first().copied().unwrap_or_default();
+    let all = clusters.iter().map(|cluster| clean(cluster)).collect::<Vec<_>>().join(",");
+    let text = format!(
+        "this report covers several clusters ({names}): choose one with --context (or, for a rollout, several with --contexts {all}), or report on one with krr simple -c {first}"
+    );
+    Err(InputError { place: None, text })
+}
+
+fn values(given: &[(ResourceKey, String)]) -> Result<Resources, String> {
+    let mut values = Resources::default();
+    for (key, text) in given {
+        if text.contains("E+") {
+            return Err(format!("{key}: {} was rounded by a spreadsheet", quote(text)));
+        }
+        let is_nothing = NO_VALUE.contains(&text.to_ascii_lowercase().as_str());
+        let value =
+            if is_nothing { None } else { Some(quantity::parse(*key, text).map_err(|why| format!("{key}: {why}"))?) };
+        values.set(*key, value);
+    }
+    Ok(values)
+}

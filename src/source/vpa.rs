@@ -1,0 +1,147 @@
+//! A `VerticalPodAutoscaler` as a recommendation: each container's target becomes its requests. `controlledValues` is
+//! passed on, because the resulting limits depend on the workload's template.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+use serde_saphyr::Spanned;
+
+use super::diagnostic::{InputError, quote};
+use super::text::Document;
+use super::{LoadedRecommendation, Origin, UnusableEntry, quantity};
+use crate::core::model::policy::PolicyPatch;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::preflight::recommender::RecommenderOptions;
+
+pub const GROUP: &str = "autoscaling.k8s.io/";
+pub const KIND: &str = "VerticalPodAutoscaler";
+
+/// The fields that kapr reads. Unknown fields are allowed.
+#[derive(Deserialize)]
+pub struct VpaObject {
+    metadata: Option<Metadata>,
+    spec: Spec,
+    status: Option<Status>,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    namespace: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Spec {
+    target_ref: Target,
+    resource_policy: Option<ResourcePolicy>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Target {
+    api_version: Option<String>,
+    kind: String,
+    name: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ResourcePolicy {
+    container_policies: Option<Vec<ContainerPolicy>>,
+}
+
+/// The policy for one container, or with `*` for all others.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ContainerPolicy {
+    container_name: Option<String>,
+    mode: Option<String>,
+    controlled_values: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Status {
+    recommendation: Option<VpaRecommendation>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct VpaRecommendation {
+    container_recommendations: Option<Vec<VpaContainerRecommendation>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct VpaContainerRecommendation {
+    container_name: String,
+    target: Amounts,
+}
+
+#[derive(Deserialize)]
+struct Amounts {
+    cpu: Option<Spanned<String>>,
+    memory: Option<Spanned<String>>,
+}
+
+impl VpaObject {
+    pub fn into_recommendation(
+        self,
+        document: &Document<'_>,
+        default_namespace: &str,
+        origin: Origin,
+    ) -> Result<LoadedRecommendation, UnusableEntry> {
+        let Target { api_version, kind, name } = self.spec.target_ref;
+        let who = format!("{}/{name}", kind.to_lowercase());
+        let unusable = |why: InputError| UnusableEntry { workload: who.clone(), error: why };
+        let place = origin.place();
+        let version = api_version.as_deref().unwrap_or(WorkloadKind::API_VERSION);
+        let known = WorkloadKind::RECOMMENDED.into_iter().find(|known| known.name() == kind);
+        let Some(kind) = known.filter(|kind| version == kind.api_version()) else {
+            let text = format!("a {} of {} cannot be resized", quote(&kind), quote(version));
+            return Err(unusable(InputError::at(place, text)));
+        };
+        let namespace = self.metadata.and_then(|metadata| metadata.namespace);
+        let namespaced = namespace.is_some();
+        let workload = WorkloadRef { kind, namespace: namespace.unwrap_or_else(|| default_namespace.to_owned()), name };
+        let advised = self.status.and_then(|status| status.recommendation?.container_recommendations);
+        let advised = advised.ok_or_else(|| {
+            unusable(InputError::at(place, format!("its {KIND} has no recommendation in its status yet")))
+        })?;
+        let policies = self.spec.resource_policy.and_then(|policy| policy.container_policies).unwrap_or_default();
+        let (mut containers, mut proportional_limits) = (ContainerResources::new(), BTreeSet::new());
+        for VpaContainerRecommendation { container_name: name, target } in advised {
+            let of =
+                |name: &str| policies.iter().find(|policy| policy.container_name.as_deref().unwrap_or("*") == name);
+            let policy = of(&name).or_else(|| of("*"));
+            let says = |value: fn(&ContainerPolicy) -> Option<&str>, word| policy.and_then(value) == Some(word);
+            if says(|policy| policy.mode.as_deref(), "Off") {
+                continue;
+            }
+            if !says(|policy| policy.controlled_values.as_deref(), "RequestsOnly") {
+                proportional_limits.insert(name.clone());
+            }
+            containers.insert(name, target.requests(document).map_err(unusable)?);
+        }
+        let recommendation = Recommendation::new(workload, containers);
+        let recommendation = recommendation.map_err(|error| unusable(InputError::at(place, error.to_string())))?;
+        let advice = Some(RecommenderOptions { proportional_limits, caps_to_limit_range: true });
+        Ok(LoadedRecommendation { recommendation, policy: PolicyPatch::default(), origin, namespaced, advice })
+    }
+}
+
+impl Amounts {
+    fn requests(&self, document: &Document<'_>) -> Result<Resources, InputError> {
+        let mut out = Resources::default();
+        for (name, key, given) in
+            [("cpu", ResourceKey::RequestsCpu, &self.cpu), ("memory", ResourceKey::RequestsMemory, &self.memory)]
+        {
+            let Some(given) = given else { continue };
+            let value = quantity::parse(key, &given.value);
+            let fault = |why| InputError::at(document.place(given.referenced), format!("target.{name}: {why}"));
+            out.set(key, Some(value.map_err(fault)?));
+        }
+        Ok(out)
+    }
+}

@@ -1,0 +1,343 @@
+//! `commit` against real git repositories, with runs on the sandbox.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::process::{Cluster, CommandOutput, TestDir};
+
+const WORKLOADS: usize = 20;
+
+/// Isolates git from the user's configuration.
+const GIT: [(&str, &str); 6] = [
+    ("GIT_CONFIG_GLOBAL", "/dev/null"),
+    ("GIT_CONFIG_SYSTEM", "/dev/null"),
+    ("GIT_AUTHOR_NAME", "Ana"),
+    ("GIT_AUTHOR_EMAIL", "ana@example.com"),
+    ("GIT_COMMITTER_NAME", "Ana"),
+    ("GIT_COMMITTER_EMAIL", "ana@example.com"),
+];
+
+/// A work tree with one commit.
+struct Tree {
+    root: PathBuf,
+}
+
+impl Tree {
+    fn new(desk: &TestDir, name: &str, files: &[(&str, &str)]) -> Self {
+        let tree = Self { root: desk.dir.path().join(name) };
+        std::fs::create_dir(&tree.root).unwrap();
+        tree.git(&["init", "--quiet", "--initial-branch=main"]);
+        for (file, text) in files {
+            tree.put(file, text);
+        }
+        tree.git(&["add", "--all"]);
+        tree.git(&["commit", "--quiet", "--message=begin"]);
+        tree
+    }
+
+    fn put(&self, file: &str, text: &str) {
+        let path = self.root.join(file);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+    }
+
+    fn text(&self, file: &str) -> String {
+        std::fs::read_to_string(self.root.join(file)).unwrap()
+    }
+
+    fn try_git(&self, args: &[&str]) -> CommandOutput {
+        Command::new("git").current_dir(&self.root).envs(GIT).args(args).output().unwrap().into()
+    }
+
+    #[track_caller]
+    fn git(&self, args: &[&str]) -> String {
+        let ended = self.try_git(args);
+        assert_eq!(ended.code, Some(0), "git {args:?}: {ended:?}");
+        ended.stdout
+    }
+
+    fn commits(&self) -> usize {
+        self.git(&["rev-list", "--count", "HEAD"]).trim().parse().unwrap()
+    }
+
+    /// Uncommitted changes, including ignored files.
+    fn status(&self) -> String {
+        self.git(&["status", "--porcelain", "--ignored"])
+    }
+}
+
+fn commit(desk: &TestDir, tree: &Path, args: &[&str]) -> CommandOutput {
+    let repo = tree.to_str().unwrap();
+    desk.command(&[&["commit", "-n", "shop", "--repo", repo], args].concat()).envs(GIT).output().unwrap().into()
+}
+
+fn manifest(name: &str) -> String {
+    format!(
+        "# {name}, as its team wrote it\napiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {name}, namespace: shop}}\nspec:\n  \
+         replicas: 1\n  selector: {{matchLabels: {{app: {name}}}}}\n  template:\n    metadata: {{labels: {{app: {name}}}}}\n    spec:\n      \
+         containers:\n      - name: app\n        image: 'kapr.test/busybox:1'\n        resources:\n          requests:\n            \
+         cpu: 100m # measured\n            memory: 64Mi\n"
+    )
+}
+
+/// The documents of a text with the first container's CPU request removed, and those requests.
+fn documents(text: &str) -> (Vec<Value>, Vec<Value>) {
+    let mut all = serde_saphyr::from_multiple::<Value>(text).unwrap();
+    let cpu = all
+        .iter_mut()
+        .map(|one| one["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"].take());
+    let cpu = cpu.collect();
+    (all, cpu)
+}
+
+/// Validates 150m of CPU for every deployment.
+async fn validated(desk: &TestDir, names: &[String]) -> Cluster {
+    let cluster = Cluster::start(desk).await;
+    let manifests = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
+    cluster.sandbox.apply_yaml(&manifests).await.unwrap();
+    let ready = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
+        names.iter().all(|name| view.ready_pods("shop", &format!("{name}-")) == 1)
+    });
+    assert!(ready.await.is_ok(), "every deployment has its pod");
+    let recommendations = names.iter().fold(String::new(), |mut text, name| {
+        let _ = write!(
+            text,
+            "---\napiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {{kind: Deployment, name: {name}}}\n  \
+             containers:\n  - {{name: app, requests: {{cpu: 150m}}}}\n"
+        );
+        text
+    });
+    desk.put("wanted.yaml", recommendations);
+    let flags = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
+    let ran = desk.run(&[&["rollout", "-n", "shop", "-f", "wanted.yaml"], &flags[..]].concat());
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn twenty_workloads_are_twenty_commits_that_revert_alone() {
+    let desk = TestDir::new();
+    let names = (0..WORKLOADS).map(|n| format!("shop-{n}")).collect::<Vec<_>>();
+    let _cluster = validated(&desk, &names).await;
+    let single = names.iter().map(|name| (format!("apps/{name}.yaml"), manifest(name))).collect::<Vec<_>>();
+    let single = single.iter().map(|(file, text)| (file.as_str(), text.as_str())).collect::<Vec<_>>();
+    let stream = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
+    for (tree, files) in [("single", single), ("stream", vec![("all.yaml", stream.as_str())])] {
+        let tree = Tree::new(&desk, tree, &files);
+        let whole = |tree: &Tree| files.iter().map(|(file, _)| tree.text(file)).collect::<Vec<_>>().join("---\n");
+        let (old, _) = documents(&whole(&tree));
+
+        let shown = commit(&desk, &tree.root, &["--dry-run"]);
+        assert_eq!((shown.code, tree.commits(), tree.status()), (Some(0), 1, String::new()), "{shown:?}");
+        desk.put("diff", &shown.stdout);
+        let done = commit(&desk, &tree.root, &["--yes", "-o", "json"]);
+        assert_eq!((done.code, tree.commits(), tree.status()), (Some(0), 1 + WORKLOADS, String::new()), "{done:?}");
+        let (new, cpu) = documents(&whole(&tree));
+        assert_eq!((&new, cpu), (&old, vec![Value::from("150m"); WORKLOADS]));
+        // The dry run showed exactly what was committed.
+        tree.git(&["apply", "--reverse", "--check", desk.dir.path().join("diff").to_str().unwrap()]);
+
+        let result = serde_json::from_str::<Value>(&done.stdout).unwrap();
+        for item in result["items"].as_array().unwrap() {
+            let (id, name) = (item["commit"].as_str().unwrap(), item["workload"]["name"].as_str().unwrap());
+            let reverted = tree.try_git(&["revert", "--no-edit", id]);
+            assert_eq!(reverted.code, Some(0), "{reverted:?}");
+            let (now, cpu) = documents(&whole(&tree));
+            let alone = now.iter().map(|one| if one["metadata"]["name"] == name { "100m" } else { "150m" });
+            assert_eq!(cpu, alone.map(Value::from).collect::<Vec<_>>(), "{name}");
+            tree.git(&["reset", "--hard", "--quiet", "HEAD~1"]);
+        }
+        let again = commit(&desk, &tree.root, &[]);
+        assert_eq!((again.code, tree.commits()), (Some(0), 1 + WORKLOADS), "{again:?}");
+        assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
+    }
+    let piped = desk.command(&["inject", "--proven", "-f", "single/apps/shop-3.yaml"]).output().unwrap();
+    assert_eq!(documents(&CommandOutput::from(piped).stdout).1, ["150m"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_commit_leaves_the_work_tree_unchanged() {
+    let desk = TestDir::new();
+    let web = ["web".to_owned()];
+    let _cluster = validated(&desk, &web).await;
+    let old = manifest("web");
+    let new = old.replace("cpu: 100m", "cpu: 150m");
+
+    // A hook that modifies the file and then fails.
+    let tree = Tree::new(&desk, "hook", &[("web.yaml", &old), ("other.yaml", "a: 1\n")]);
+    tree.put(".git/hooks/pre-commit", "#!/bin/sh\necho spoilt >> web.yaml\necho 'no commits on a Friday'\nexit 1\n");
+    make_executable(&tree.root.join(".git/hooks/pre-commit"));
+    tree.put("other.yaml", "a: 2\n");
+    tree.git(&["add", "other.yaml"]);
+    tree.put("notes.txt", "mine");
+    let before = tree.status();
+    commit(&desk, &tree.root, &["deploy/web", "--yes"])
+        .refused(7, &["git commit failed", "\nno commits on a Friday\n"]);
+    assert_eq!((tree.text("web.yaml"), tree.status(), tree.commits()), (old.clone(), before.clone(), 1));
+    // A hook that passes only if nothing but the manifest is staged.
+    tree.put(".git/hooks/pre-commit", "#!/bin/sh\ntest \"$(git diff --cached --name-only -- '*.yaml')\" = web.yaml\n");
+    let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    assert_eq!((done.code, tree.text("web.yaml"), tree.status()), (Some(0), new.clone(), before), "{done:?}");
+    assert_eq!(tree.git(&["show", "--format=", "--name-only"]), "web.yaml\n");
+    let message = tree.git(&["log", "-1", "--format=%B"]);
+    assert!(
+        message.starts_with("Set resources of deployment/web in shop\n\napp: requests.cpu 100m -> 150m\n"),
+        "{message}"
+    );
+
+    // Uncommitted changes in the same file.
+    let tree = Tree::new(&desk, "dirty", &[("web.yaml", &old)]);
+    tree.put("web.yaml", &format!("{old}# mine\n"));
+    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
+    assert_eq!((tree.text("web.yaml"), tree.commits()), (format!("{old}# mine\n"), 1));
+
+    // A repository without commits, and no repository at all.
+    let root = desk.dir.path().join("empty");
+    std::fs::create_dir(&root).unwrap();
+    commit(&desk, &root, &["deploy/web", "--yes"]).refused(7, &["\nfatal: not a git repository"]);
+    let tree = Tree { root };
+    tree.git(&["init", "--quiet"]);
+    tree.put("web.yaml", &old);
+    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
+    tree.git(&["add", "web.yaml"]);
+    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
+    assert_eq!(tree.status(), "A  web.yaml\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unusual_paths_submodules_and_new_files() {
+    let desk = TestDir::new();
+    let web = ["web".to_owned()];
+    let _cluster = validated(&desk, &web).await;
+    let old = manifest("web").replace('\n', "\r\n");
+    let path = "the apps/[web] *.yaml";
+    let tree = Tree::new(&desk, "a b", &[(path, &old), (".gitignore", "built\n")]);
+    tree.put("built/web.yaml", &manifest("web"));
+    tree.git(&["checkout", "--quiet", "--detach"]);
+    let asked = commit(&desk, &tree.root, &["deploy", "web"]);
+    assert_eq!(asked.code, Some(2), "{asked:?}");
+    assert!(
+        asked.stderr.starts_with("deployment/web in shop, the apps/[web] *.yaml\n  app: requests.cpu 100m -> 150m\n")
+    );
+    assert!(asked.stderr.contains("This makes 1 commit on a detached HEAD"), "{asked:?}");
+    let done = commit(&desk, &tree.root.join("the apps"), &["deploy", "web", "--yes"]);
+    assert_eq!((done.code, tree.text(path)), (Some(0), old.replace("cpu: 100m", "cpu: 150m")), "{done:?}");
+    assert!(done.stderr.ends_with(
+        "next  git push origin HEAD:BRANCH\n      kubectl kapr adopt deployment/web -n shop -- kubectl apply -f FILE\n"
+    ), "{done:?}");
+    assert_eq!(tree.text("built/web.yaml"), manifest("web"));
+
+    // A submodule is a separate repository.
+    let outer = Tree::new(&desk, "outer", &[("a.txt", "a")]);
+    outer.git(&[
+        "-c",
+        "protocol.file.allow=always",
+        "submodule",
+        "--quiet",
+        "add",
+        tree.root.to_str().unwrap(),
+        "inner",
+    ]);
+    outer.git(&["commit", "--quiet", "--message=inner"]);
+    commit(&desk, &outer.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
+
+    // New files: an overlay patch and `.kapr.yaml`.
+    let files = [
+        ("base/web.yaml", manifest("web").replace(", namespace: shop", "")),
+        ("base/kustomization.yaml", "resources: [web.yaml]\n".to_owned()),
+        ("dev/kustomization.yaml", "resources: [../base]\nnamespace: dev\n".to_owned()),
+        ("prod/kustomization.yaml", "resources: [../base]\nnamespace: shop\n".to_owned()),
+        ("chart/values.yaml", "web:\n  resources: {}\n".to_owned()),
+    ];
+    let tree = Tree::new(&desk, "more", &files.each_ref().map(|(file, text)| (*file, text.as_str())));
+    let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    assert_eq!((done.code, tree.status()), (Some(0), String::new()), "{done:?}");
+    assert_eq!(tree.git(&["show", "--format=", "--name-only"]), "prod/kustomization.yaml\nprod/web-resources.yaml\n");
+    let chart = ["deploy/web", "--yes", "--values-file=chart/values.yaml", "--values-path=app=web.resources"];
+    let done = commit(&desk, &tree.root, &chart);
+    assert_eq!((done.code, tree.status()), (Some(0), String::new()), "{done:?}");
+    assert_eq!(tree.git(&["show", "--format=", "--name-only"]), ".kapr.yaml\nchart/values.yaml\n");
+    assert_eq!(tree.text("chart/values.yaml"), "web:\n  resources: {requests: {cpu: 150m}}\n");
+    let again = commit(&desk, &tree.root, &["deploy/web"]);
+    assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_branch_is_merged_through_adopt() {
+    let desk = TestDir::new();
+    let cluster = validated(&desk, &["web".to_owned()]).await;
+    let patch = async |body: Value| {
+        let path = "/apis/apps/v1/namespaces/shop/deployments/web";
+        cluster.sandbox.request("PATCH", path, "application/json-patch+json", body.to_string().into()).await.unwrap();
+    };
+    patch(json!([{"op": "add", "path": "/metadata/labels", "value": {"kustomize.toolkit.fluxcd.io/name": "apps"}}]))
+        .await;
+    let tree = Tree::new(&desk, "topic", &[("web.yaml", &manifest("web"))]);
+    tree.git(&["switch", "--quiet", "--create", "resize"]);
+
+    // Neither the cluster nor the repository has the Kustomization.
+    let reason = "the source of Kustomization apps was not found";
+    commit(&desk, &tree.root, &["deploy/web", "--yes", "--strict"]).refused(7, &[reason, "app: requests.cpu=150m"]);
+    assert_eq!((tree.commits(), tree.status()), (1, String::new()));
+    let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    for words in [&format!("not verified: {reason}"), "next  git push -u origin resize\n", "-n shop -- MERGE-COMMAND\n"]
+    {
+        assert!(done.stderr.contains(words), "{done:?}");
+    }
+    assert!(tree.git(&["log", "-1", "--format=%B"]).contains("The edit was not verified: the source of"));
+
+    let advises_commit = || desk.run(&["status", "deploy/web", "-n", "shop"]).stdout.contains("kapr commit");
+    assert!(advises_commit());
+    patch(
+        json!([{"op": "replace", "path": "/spec/template/spec/containers/0/resources/requests/cpu", "value": "150m"}]),
+    )
+    .await;
+    assert!(!advises_commit());
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupt_during_a_render_leaves_nothing_behind() {
+    let desk = TestDir::new();
+    let _cluster = validated(&desk, &["web".to_owned()]).await;
+    let tree =
+        Tree::new(&desk, "tree", &[("web.yaml", &manifest("web")), ("kustomization.yaml", "resources: [web.yaml]\n")]);
+    let [bin, scratch] = ["bin", "scratch"].map(|name| desk.dir.path().join(name));
+    [&bin, &scratch].into_iter().try_for_each(std::fs::create_dir).unwrap();
+    desk.put("bin/kubectl", "#!/bin/sh\nkill -INT $PPID\nexec tail -f /dev/null\n");
+    make_executable(&bin.join("kubectl"));
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
+    let mut command = desk.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
+    CommandOutput::from(command.envs(GIT).env("PATH", path).env("TMPDIR", &scratch).output().unwrap())
+        .refused(130, &["interrupted"]);
+    assert_eq!((tree.commits(), tree.status(), scratch.read_dir().unwrap().count()), (1, String::new(), 0));
+}
+
+#[cfg(unix)]
+fn make_executable(path: &Path) {
+    use std::os::unix::fs::PermissionsExt as _;
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+#[cfg(not(unix))]
+fn make_executable(_: &Path) {}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
+    let desk = TestDir::new();
+    let only_limits = |web: &str| web.replace("requests: {cpu: 100m, memory: 64Mi}, ", "");
+    let _cluster = Cluster::with(&desk, only_limits).await;
+    let tree = Tree::new(&desk, "repo", &[("web.yaml", &only_limits(crate::runs::harness::WEB))]);
+    let rollout = "rollout deploy/web -n shop --set=limits.memory=256Mi --steps=100% --pause=0s --min-ready=0s -y";
+    assert_eq!(desk.run(&rollout.split(' ').collect::<Vec<_>>()).code, Some(0));
+
+    let committed = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    assert_eq!(committed.code, Some(0), "{committed:?}");
+    let web = &serde_saphyr::from_multiple::<Value>(&tree.text("web.yaml")).unwrap()[1];
+    let want = json!({"requests": {"memory": "128Mi"}, "limits": {"memory": "256Mi"}});
+    assert_eq!(web["spec"]["template"]["spec"]["containers"][0]["resources"], want);
+}

@@ -1,0 +1,122 @@
+//! Interactive credential plugins, whose output must be visible while they wait.
+
+use std::fs::{File, OpenOptions};
+use std::io::{Read as _, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::process::Stdio;
+use std::sync::{Arc, Mutex};
+
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use serde_json::{Value, json};
+
+use super::process::{Cluster, TestDir};
+use crate::support::eventually::eventually_blocking;
+use crate::support::proxy::{Proxy, ProxyFault};
+
+fn plugin(mode: &str, script: &str) -> Value {
+    json!({"exec": {
+        "apiVersion": "client.authentication.k8s.io/v1", "interactiveMode": mode, "command": "sh", "args": ["-c", script],
+    }})
+}
+
+fn wait_for(what: &str, mut seen: impl FnMut() -> bool) {
+    eventually_blocking(what, || seen().then_some(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_url_is_visible_while_the_plugin_waits() {
+    let desk = TestDir::new();
+    let cluster = Cluster::start(&desk).await;
+    let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));
+    let script = "echo 'log in at http://localhost:8000' >&2; while [ ! -e done ]; do sleep 0.01; done; \
+                  echo '{status: {token: t}}'";
+    desk.put("config", proxy.kubeconfig(&plugin("Never", script)));
+    let mut child = desk.command(&["status", "-n", "shop"]).spawn().unwrap();
+    let mut output = [0; 32];
+    child.stderr.as_mut().unwrap().read_exact(&mut output).unwrap();
+    assert_eq!(output, *b"log in at http://localhost:8000\n");
+    desk.put("done", "");
+    assert!(child.wait().unwrap().success());
+    tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
+}
+
+/// A pseudo-terminal with an emulated screen.
+struct Terminal {
+    keys: File,
+    screen: Arc<Mutex<vt100::Parser>>,
+    /// The child's end of the pseudo-terminal.
+    side: File,
+}
+
+impl Terminal {
+    fn open() -> Self {
+        let keys = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+        grantpt(&keys).unwrap();
+        unlockpt(&keys).unwrap();
+        let name = ptsname(&keys, Vec::new()).unwrap();
+        let side =
+            OpenOptions::new().read(true).write(true).open(std::ffi::OsStr::from_bytes(name.to_bytes())).unwrap();
+        let keys = File::from(keys);
+        let screen = Arc::new(Mutex::new(vt100::Parser::new(24, 80, 0)));
+        let (shown, mut from) = (screen.clone(), keys.try_clone().unwrap());
+        std::thread::spawn(move || {
+            let mut bytes = [0; 4096];
+            while let Ok(count @ 1..) = from.read(&mut bytes) {
+                shown.lock().unwrap().process(&bytes[..count]);
+            }
+        });
+        Self { keys, screen, side }
+    }
+
+    fn side(&self) -> Stdio {
+        self.side.try_clone().unwrap().into()
+    }
+
+    fn text(&self) -> String {
+        self.screen.lock().unwrap().screen().contents()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prompt_during_a_run_suspends_the_live_view() {
+    let desk = TestDir::new();
+    let cluster = Cluster::start(&desk).await;
+    let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));
+    let accepted = Arc::new(Mutex::new("Bearer one"));
+    let wanted = accepted.clone();
+    proxy.set(
+        move |asked| {
+            if asked.authorization == *wanted.lock().unwrap() { ProxyFault::Pass } else { ProxyFault::Refused(401) }
+        },
+    );
+    let script = "printf 'Password for ann: ' >&2; read -r p; echo \"{status: {token: $p}}\"";
+    desk.put("config", proxy.kubeconfig(&plugin("IfAvailable", script)));
+
+    let mut terminal = Terminal::open();
+    let line = [
+        "rollout",
+        "deploy/web",
+        "-n",
+        "shop",
+        "--yes",
+        "--set=app=requests.cpu=150m",
+        "--steps=1,100%",
+        "--pause=3s",
+        "--min-ready=0s",
+    ];
+    let mut command = desk.command(&line);
+    command.env("TERM", "xterm").stdin(terminal.side()).stderr(terminal.side());
+    let mut child = command.spawn().unwrap();
+    wait_for("the first question", || terminal.text().contains("Password for ann:"));
+    terminal.keys.write_all(b"one\n").unwrap();
+    wait_for("the live view", || terminal.text().contains("deployment/web  namespace shop"));
+    *accepted.lock().unwrap() = "Bearer two";
+    wait_for("the second question", || terminal.text().trim_end().ends_with("Password for ann:"));
+    assert!(!terminal.text().contains("namespace shop"), "{}", terminal.text());
+    terminal.keys.write_all(b"two\n").unwrap();
+    wait_for("the live view again", || terminal.text().contains("deployment/web  namespace shop"));
+    assert_eq!(terminal.text().matches("namespace shop").count(), 1, "{}", terminal.text());
+    let ended = child.wait().unwrap();
+    assert!(ended.success(), "{}", terminal.text());
+    tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
+}

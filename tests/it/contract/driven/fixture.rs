@@ -1,0 +1,196 @@
+//! A fixture that evicts a pod in drive mode, records the Eviction states and acts as responders and other requesters.
+
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
+use k8s_openapi::jiff::Timestamp;
+use kapr::cluster::KubeLifecycle;
+use kapr::cluster::client::connection::Connection;
+use kapr::core::eviction::event::Mode;
+use kapr::core::eviction::objects::Target;
+use kapr::core::eviction::outcome::{EvictResult, EvictStopReason};
+use kapr::core::model::pod::PodUid;
+use kube::runtime::{WatchStreamExt as _, watcher};
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+
+use crate::contract::cluster::{Cluster, TIMEOUT, burstable, pod};
+use crate::contract::lifecycle::{apply, named, path, report};
+use crate::support::crashing_lifecycle::{CrashingLifecycle, process_until};
+
+/// A second requester.
+pub const SECOND: &str = "second.example.com/x";
+
+pub struct DriveFixture<'a> {
+    pub cluster: &'a Cluster,
+    pub target: Target,
+    /// Every state of every Eviction of the namespace, in order.
+    states: watch::Receiver<Vec<Value>>,
+}
+
+/// A running kapr eviction.
+pub struct Driver {
+    stop: mpsc::UnboundedSender<EvictStopReason>,
+    task: JoinHandle<EvictResult>,
+    port: Arc<CrashingLifecycle>,
+}
+
+/// A pod named `web` with these responders.
+pub fn with_responders(names: &[(&str, i32)]) -> Value {
+    let responder = |(name, priority): &(&str, i32)| json!({"name": name, "priority": priority});
+    let mut pod = pod("web", burstable());
+    pod["spec"]["evictionResponders"] = names.iter().map(responder).collect();
+    pod
+}
+
+impl<'a> DriveFixture<'a> {
+    pub async fn begin(cluster: &'a Cluster, pod: Value) -> Self {
+        let pod = cluster.pod_of(pod).await;
+        let text = |value: &Value| value.as_str().expect("it has one").to_owned();
+        let target = Target {
+            name: text(&pod["metadata"]["name"]).as_str().into(),
+            uid: PodUid::new(&text(&pod["metadata"]["uid"])),
+        };
+        let (send, states) = watch::channel(Vec::new());
+        let watched = watcher(cluster.api::<Eviction>(), watcher::Config::default()).applied_objects();
+        tokio::spawn(watched.for_each(move |eviction| {
+            let eviction = serde_json::to_value(eviction.expect("a watch event")).expect("JSON");
+            send.send_modify(|states| states.push(eviction));
+            futures::future::ready(())
+        }));
+        Self { cluster, target, states }
+    }
+
+    /// Starts evicting the pod in drive mode.
+    pub fn drive(&self) -> Driver {
+        let connection = Connection::from_client(self.cluster.client.clone(), &self.cluster.namespace);
+        let port = Arc::new(CrashingLifecycle::without_crash(KubeLifecycle::new(&connection, "kubectl-kapr")));
+        let (stop, stops) = mpsc::unbounded_channel();
+        let (clock, namespace) = (Arc::clone(&self.cluster.clock), self.cluster.namespace.clone());
+        let (targets, by) = ([self.target.clone()], Arc::clone(&port));
+        let task = tokio::spawn(async move {
+            process_until(&*by, &*clock, &namespace, &targets, (Mode::Drive, stops), &mut |_, _| {}).await
+        });
+        Driver { stop, task, port }
+    }
+
+    /// Waits until any recorded Eviction state satisfies the predicate.
+    pub async fn until(&self, what: &str, predicate: impl Fn(&Value) -> bool) -> Value {
+        // The sandbox's paused clock makes a long timeout free.
+        let timeout = if self.cluster.sandbox.is_some() { TIMEOUT * 400 } else { TIMEOUT };
+        let mut states = self.states.clone();
+        let seen = tokio::time::timeout(timeout, states.wait_for(|states| states.iter().any(&predicate))).await;
+        let Ok(Ok(states)) = seen else { panic!("not seen: {what}; the Evictions were {:#?}", self.shapes()) };
+        states.iter().rfind(|state| predicate(state)).cloned().expect("it was seen")
+    }
+
+    /// Waits for this shape and returns the state that had it.
+    pub async fn shape(&self, wanted: &str) -> Value {
+        self.until(wanted, |state| shape(state) == wanted).await
+    }
+
+    /// The distinct Eviction states observed so far.
+    pub fn shapes(&self) -> Vec<String> {
+        let mut shapes = self.states.borrow().iter().map(shape).collect::<Vec<_>>();
+        shapes.retain(|shape| shape.contains(' '));
+        shapes.dedup();
+        shapes
+    }
+
+    /// Waits until responder `name` is active, then reports `fields`. Returns the timestamp used.
+    pub async fn report_as(&self, name: &str, fields: impl Fn(&str) -> Value) -> String {
+        let is_its_turn = |state: &Value| {
+            let turns = state["status"]["targetResponders"].as_array().into_iter().flatten();
+            turns.into_iter().any(|turn| turn["name"] == name && turn["state"] == "Active")
+        };
+        let eviction = self.until(&format!("{name} to be active"), is_its_turn).await;
+        let path = format!("{}/status", eviction["metadata"]["name"].as_str().expect("a name"));
+        // Forced, because kapr owns the evictor's entry.
+        let manager = format!("{}&force=true", name.replace('/', "-"));
+        let now = in_seconds(self.cluster.clock.now());
+        apply(self.cluster, &path, &manager, report(name, fields(&now))).await.expect("the responder is active");
+        now
+    }
+
+    /// Reports completion as responder `name`.
+    pub async fn complete(&self, name: &str) {
+        self.report_as(name, |now| json!({"completionTime": now, "heartbeatTime": now})).await;
+    }
+
+    /// Creates another requester's `EvictionRequest`.
+    pub async fn request(&self, name: &str, requester: &str, intent: &str) {
+        let pod = json!({"name": self.target.name, "uid": self.target.uid});
+        let spec = json!({"target": {"pod": pod}, "requester": requester, "intent": intent});
+        let request = named("EvictionRequest", name, json!({"spec": spec}));
+        self.cluster.create(request).await.expect("a request");
+    }
+
+    pub async fn set_intent(&self, name: &str, intent: &str) {
+        let (path, patch) = (self.request_path(name), json!({"spec": {"intent": intent}}));
+        self.cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect("an intent");
+    }
+
+    pub async fn delete_request(&self, name: &str) {
+        let path = self.request_path(name);
+        self.cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
+    }
+
+    /// A request's status.
+    pub async fn request_status(&self, name: &str) -> Value {
+        let path = self.request_path(name);
+        let found = self.cluster.send("GET", &path, "application/json", &Value::Null).await;
+        found.expect("the request is there")["status"].clone()
+    }
+
+    fn request_path(&self, name: &str) -> String {
+        path(self.cluster, &format!("evictionrequests/{name}"))
+    }
+}
+
+impl Driver {
+    pub fn interrupt(&self) {
+        self.stop.send(EvictStopReason::Interrupted { signal: 2 }).expect("it runs");
+    }
+
+    /// Waits for the result and asserts that no write was rejected.
+    pub async fn end(self) -> EvictResult {
+        let result = tokio::time::timeout(TIMEOUT, self.task).await.expect("it ends").expect("it does not panic");
+        assert_eq!(self.port.refused(), Vec::<String>::new());
+        result
+    }
+}
+
+/// Truncates to seconds, as the API does.
+fn in_seconds(at: jiff::Timestamp) -> String {
+    Timestamp::from_second(at.as_second()).expect("a time").to_string()
+}
+
+pub fn seconds_between(from: &Value, to: &Value) -> i64 {
+    let time = |value: &Value| value.as_str().expect("a time").parse::<jiff::Timestamp>().expect("a time").as_second();
+    time(to) - time(from)
+}
+
+/// `pod-1-web DAI`: the name, one letter per responder (`I` inactive, `A` active, `D` completed, `X` interrupted, `C`
+/// canceled), then the final reason, if any.
+pub fn shape(eviction: &Value) -> String {
+    let letter = |turn: &Value| match turn["state"].as_str() {
+        Some("Completed") => 'D',
+        Some("Interrupted") => 'X',
+        Some(other) => other.chars().next().expect("a state"),
+        None => '?',
+    };
+    let status = &eviction["status"];
+    let turns = status["targetResponders"].as_array().into_iter().flatten().map(letter).collect::<String>();
+    let conditions = status["conditions"].as_array().into_iter().flatten();
+    let over = conditions.into_iter().find(|condition| condition["status"] == "True");
+    let over = over.map(|condition| match condition["type"].as_str() {
+        // The reason is PodDeleted or PodTerminal, depending on watch timing.
+        Some("TargetEvicted") => "evicted".to_owned(),
+        _ => condition["reason"].as_str().unwrap_or_default().to_owned(),
+    });
+    let name = eviction["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+    let words = [name, turns, over.unwrap_or_default()].into_iter().filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,221 @@
+//! Adoption with the real Argo CD, Flux and Helm: no pod is replaced, whereas the same commit without kapr replaces
+//! all.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use rstest::rstest;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::Version::{self, V1_34, V1_37, V1_38};
+use super::workloads::{CPU, container, workload};
+use super::{TestNamespace, wait_for};
+
+const SET: &str = "app=requests.cpu=25m";
+const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
+const KINDS: [(&str, usize); 3] = [("Deployment", 2), ("StatefulSet", 2), ("DaemonSet", 1)];
+
+/// A git repository with a workload of each kind, each in a file of its own.
+struct Repository {
+    _folder: TempDir,
+    path: PathBuf,
+}
+
+fn names() -> impl Iterator<Item = (String, String, usize)> {
+    KINDS.into_iter().map(|(kind, pods)| {
+        let name = format!("web-{}", kind.to_lowercase());
+        (format!("{}/{name}", kind.to_lowercase()), name, pods)
+    })
+}
+
+impl Repository {
+    fn new(place: &TestNamespace) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        // The application is named after the folder.
+        let path = folder.path().join(&place.namespace);
+        std::fs::create_dir(&path).unwrap();
+        for ((_, name, pods), (kind, _)) in names().zip(KINDS) {
+            let mut manifest = workload(kind, &name, pods, vec![container("app")]);
+            manifest["metadata"]["namespace"] = place.namespace.as_str().into();
+            std::fs::write(path.join(format!("{name}.yaml")), kapr::manifest::export::yaml(&manifest)).unwrap();
+        }
+        let repository = Self { _folder: folder, path };
+        repository.git(&["init", "-q"]);
+        repository.git(&["config", "user.name", "ann"]);
+        repository.git(&["config", "user.email", "ann@example.com"]);
+        repository.commit("Begin");
+        repository
+    }
+
+    fn clone_on_branch(&self, branch: &str) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let clone = Self { path: folder.path().to_owned(), _folder: folder };
+        let identity = ["-c", "user.name=ci", "-c", "user.email=ci@example.com"];
+        clone.git(&[&["clone", "-q"], &identity[..], &[self.path.to_str().unwrap(), "."]].concat());
+        clone.git(&["switch", "-qc", branch]);
+        clone
+    }
+
+    fn git(&self, args: &[&str]) -> String {
+        let mut git = Command::new("git");
+        git.arg("-C").arg(&self.path).env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_CONFIG_NOSYSTEM", "1");
+        let ran = git.args(args).output().unwrap();
+        assert!(ran.status.success(), "git {args:?}: {}", String::from_utf8_lossy(&ran.stderr));
+        String::from_utf8(ran.stdout).unwrap()
+    }
+
+    fn commit(&self, subject: &str) {
+        self.git(&["add", "-A"]);
+        self.git(&["commit", "-qm", subject]);
+    }
+
+    /// Edits every manifest without kapr, and commits.
+    fn set_cpu(&self, from: &str, to: &str) {
+        for (_, name, _) in names() {
+            let file = self.path.join(format!("{name}.yaml"));
+            let text = std::fs::read_to_string(&file).unwrap();
+            std::fs::write(file, text.replace(&format!("cpu: {from}"), &format!("cpu: {to}"))).unwrap();
+        }
+        self.commit("Change the CPU");
+    }
+}
+
+fn restarts_by_uid(place: &TestNamespace) -> Vec<(String, u64)> {
+    let pods = names().flat_map(|(_, name, pods)| place.ready_pods(&name, pods));
+    pods.map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
+}
+
+fn assert_cpu(place: &TestNamespace, cpu: &str) {
+    for (workload, name, _) in names() {
+        let seen = place.get(&[&workload])["spec"]["template"]["spec"]["containers"][0].clone();
+        assert_eq!(seen["resources"]["requests"]["cpu"], cpu, "{workload}");
+        place.rolled_out(&workload);
+        place.assert_all_at(&name, "requests.cpu", cpu);
+    }
+}
+
+/// Resizes every workload without persisting the values.
+fn validate(place: &TestNamespace) {
+    for (workload, ..) in names() {
+        place.rollout(&workload, SET, &AT_ONCE).expect(0);
+    }
+}
+
+fn adopt(place: &TestNamespace, command: &[&str]) {
+    let workloads = names().map(|(workload, ..)| workload).collect::<Vec<_>>();
+    let workloads = workloads.iter().map(String::as_str).collect::<Vec<_>>();
+    place.spawn(&[&["adopt"], &workloads[..], &["--yes", "--"], command].concat()).wait().expect(0);
+}
+
+/// Whether the tool reports this commit as synced and healthy.
+fn is_synced(place: &TestNamespace, tool: &str, commit: &str) -> bool {
+    let name = &place.namespace;
+    let get = |kind: &str, namespace: &str| -> Value {
+        let text = place.kubectl(&["get", kind, name, "-n", namespace, "-o", "json"]);
+        serde_json::from_str(&text).unwrap()
+    };
+    if tool == "argocd" {
+        let status = get("application", "argocd")["status"].clone();
+        return status["sync"]["revision"] == commit
+            && status["sync"]["status"] == "Synced"
+            && status["health"]["status"] == "Healthy";
+    }
+    let status = get("kustomization", "flux-system")["status"].clone();
+    let ready = status["conditions"].as_array().into_iter().flatten().find(|one| one["type"] == "Ready");
+    let has_it = status["lastAppliedRevision"].as_str().is_some_and(|revision| revision.ends_with(commit));
+    has_it && ready.is_some_and(|ready| ready["status"] == "True")
+}
+
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn argo_cd_replaces_no_pod(#[values(V1_37)] version: Version) {
+    sync_replaces_no_pod(version, "argocd");
+}
+
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn flux_replaces_no_pod(#[values(V1_34)] version: Version) {
+    sync_replaces_no_pod(version, "flux-url");
+}
+
+fn sync_replaces_no_pod(version: Version, tool: &str) {
+    let place = TestNamespace::open(version, "sync");
+    assert!(place.has(tool), "the cluster has no {tool}");
+    let repository = Repository::new(&place);
+    let path = repository.path.to_str().unwrap();
+    let deliver = || place.cluster(&["deliver", path]);
+    let wait_for_sync = |what: &str| {
+        let commit = repository.git(&["rev-parse", "HEAD"]);
+        wait_for(what, || is_synced(&place, tool, commit.trim()).then_some(()));
+    };
+    deliver();
+    let before = restarts_by_uid(&place);
+    wait_for_sync("the first sync");
+
+    validate(&place);
+    let refused = place.spawn(&["adopt", "deployment/web-deployment", "--yes"]).wait().expect(7);
+    assert!(refused.stderr.contains("would revert the template to the one in git"), "{refused:?}");
+    // The pull request recipe of docs/manifests.md.
+    let clone = repository.clone_on_branch("resize");
+    let committed =
+        place.spawn(&["commit", "--repo", clone.path.to_str().unwrap(), "--strict", "--yes"]).wait().expect(0);
+    assert!(committed.stderr.contains("-- MERGE-COMMAND"), "{committed:?}");
+    assert_eq!(clone.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "one commit for each workload");
+    clone.git(&["push", "-qu", "origin", "resize"]);
+    let script = std::env::var("KAPR_KUBE_DIR").unwrap() + "/cluster";
+    let merge = r#"git -C "$1" merge -q resize && "$0" deliver "$1" --dir "$2""#;
+    adopt(&place, &["sh", "-c", merge, &script, path, place.dir()]);
+    wait_for_sync("the sync of the validated values");
+    assert_eq!(restarts_by_uid(&place), before);
+    assert_cpu(&place, "25m");
+
+    // Roll back the pods first, then git.
+    for (workload, ..) in names() {
+        let undone = place.spawn(&["rollback", &workload, "--yes"]).wait().expect(0);
+        assert!(undone.stderr.contains("revert the change in git"), "{undone:?}");
+    }
+    repository.set_cpu("25m", CPU);
+    adopt(&place, &[&script, "deliver", path, "--dir", place.dir()]);
+    wait_for_sync("the sync of the old values");
+    assert_eq!(restarts_by_uid(&place), before);
+    assert_cpu(&place, CPU);
+
+    // Without kapr.
+    repository.set_cpu(CPU, "30m");
+    deliver();
+    wait_for_sync("the sync of other values");
+    let after = restarts_by_uid(&place);
+    assert!(after.iter().all(|(uid, _)| before.iter().all(|(old, _)| old != uid)), "every pod was replaced");
+    let kind = if tool == "argocd" { ["application", "argocd"] } else { ["kustomization", "flux-system"] };
+    place.kubectl(&["delete", kind[0], &place.namespace, "-n", kind[1], "--wait=false"]);
+}
+
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_38, V1_37)] version: Version) {
+    let place = TestNamespace::open(version, "helm");
+    let tools = TestNamespace::unpack("gitops");
+    let helm = tools.join("helm").to_str().unwrap().to_owned();
+    let chart = tempfile::tempdir().unwrap();
+    std::fs::create_dir(chart.path().join("templates")).unwrap();
+    std::fs::write(chart.path().join("Chart.yaml"), "apiVersion: v2\nname: shop\nversion: 0.1.0\n").unwrap();
+    for ((_, name, pods), (kind, _)) in names().zip(KINDS) {
+        let manifest = workload(kind, &name, pods, vec![container("app")]).to_string();
+        let manifest = manifest.replace(&format!("\"{CPU}\""), "\"{{ .Values.cpu }}\"");
+        std::fs::write(chart.path().join("templates").join(format!("{name}.yaml")), manifest).unwrap();
+    }
+    let chart = chart.path().to_str().unwrap();
+    let (kubeconfig, namespace) = (place.kubeconfig.to_str().unwrap(), place.namespace.as_str());
+    let upgrade = |cpu: &'static str| {
+        let value = if cpu == CPU { "cpu=20m" } else { "cpu=25m" };
+        ["upgrade", "--install", "shop", chart, "-n", namespace, "--kubeconfig", kubeconfig, "--set", value, "--wait"]
+    };
+    let ran = Command::new(&helm).args(upgrade(CPU)).output().unwrap();
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+    let before = restarts_by_uid(&place);
+    validate(&place);
+    adopt(&place, &[&[helm.as_str()], &upgrade("25m")[..]].concat());
+    assert_eq!(restarts_by_uid(&place), before);
+    assert_cpu(&place, "25m");
+}

@@ -1,0 +1,93 @@
+//! Drive mode on a cluster that has the lifecycle API but no controllers.
+
+use rstest::rstest;
+use serde_json::Value;
+
+use super::fixtures::{A, B, pod};
+use crate::e2e::Version::{self, V1_37};
+use crate::e2e::workloads::{container, workload};
+use crate::e2e::{TestNamespace, wait_for};
+
+const DRIVE: [&str; 4] = ["--mode=drive", "--yes", "-o=json", "-v=6"];
+
+/// The writes that the API server rejected. Conflicts (409) are expected and retried, so they are excluded.
+pub fn refused(log: &str) -> Vec<String> {
+    let status = |line: &&str| line.split(' ').nth(2).is_some_and(|status| status.starts_with('4') && status != "409");
+    let written = |line: &&str| line.contains("https://") && !line.starts_with("GET ");
+    log.lines().filter(written).filter(status).map(str::to_owned).collect()
+}
+
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
+    let place = TestNamespace::open(version, "driven");
+    place.start_pod(&pod("web", &[A, B]));
+    let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
+    running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
+    place.complete(A);
+    place.complete(B);
+    let ran = running.wait().expect(0);
+    assert_eq!(refused(&ran.stderr), Vec::<String>::new());
+    let turns = |event: &Value| {
+        let all = event["responders"].as_array().unwrap().iter();
+        all.map(|entry| entry["state"].as_str().unwrap().to_owned()).collect::<Vec<_>>().join(" ")
+    };
+    let mut seen = ran.of_kind("Pod").iter().map(turns).filter(|turns| !turns.is_empty()).collect::<Vec<_>>();
+    seen.dedup();
+    assert_eq!(
+        seen,
+        [
+            "Active Inactive Inactive",
+            "Completed Active Inactive",
+            "Completed Completed Active",
+            "Completed Completed Completed"
+        ]
+    );
+    assert!(place.try_kubectl(&["get", "pod", "web"], "").is_err());
+    wait_for("the garbage collector", || (place.requests().is_empty() && place.evictions().is_empty()).then_some(()));
+}
+
+/// On 1.37, auto mode drives at once instead of waiting for controllers.
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn auto_mode_drives_without_controllers(#[values(V1_37)] version: Version) {
+    let place = TestNamespace::open(version, "silence");
+    place.start_pod(&pod("web", &[]));
+    let ran = place.kapr(&["evict", "pod/web", "--yes", "-o=json"]).expect(0);
+    assert_eq!((ran.of_kind("Mode").len(), &ran.result()["mode"]), (0, &Value::from("drive")));
+}
+
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
+    let place = TestNamespace::open(version, "withdrawn");
+    place.start_pod(&pod("web", &[A]));
+    let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
+    running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
+    running.signal("INT");
+    let ran = running.wait().expect(130);
+    assert_eq!(refused(&ran.stderr), Vec::<String>::new());
+    let last = ran.of_kind("Pod").into_iter().rfind(|event| event["state"] == "Withdrawing").unwrap();
+    assert_eq!(last["responders"][0]["state"], "Canceled");
+    assert_eq!(ran.result()["pods"][0]["outcome"], "Stays");
+    assert!(place.get(&["pod", "web"])["metadata"]["deletionTimestamp"].is_null());
+    wait_for("the garbage collector", || (place.requests().is_empty() && place.evictions().is_empty()).then_some(()));
+}
+
+/// A StatefulSet's replacement pod reuses the name and must not be evicted. The next eviction waits until it is ready.
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_replacement_with_the_same_name_is_not_evicted(#[values(V1_37)] version: Version) {
+    let place = TestNamespace::open(version, "successor");
+    let before = place.start(&workload("StatefulSet", "db", 2, vec![container("app")]), 2);
+    let ran = place.kapr(&[&["evict", "statefulset/db"], &DRIVE[..]].concat()).expect(0);
+    assert_eq!(refused(&ran.stderr), Vec::<String>::new());
+    let after = place.ready_pods("db", 2);
+    assert!(before.iter().zip(&after).all(|(old, new)| old.name == new.name && old.uid != new.uid));
+    let events = ran.of_kind("Pod");
+    let first =
+        |state: &str, name: &str| events.iter().position(|event| event["state"] == state && event["name"] == name);
+    assert!(first("Requested", "db-1").unwrap() > first("Evicted", "db-0").unwrap(), "{}", ran.stdout);
+    let evictions = ran.stderr.lines().filter(|line| line.contains("/eviction ")).count();
+    assert_eq!(evictions, 2, "{}", ran.stderr);
+}

@@ -1,0 +1,156 @@
+//! Real RBAC: docs/rbac.yaml is sufficient, the built-in roles are not, and a permission can be revoked during a run.
+
+use kapr::core::exit::Exit;
+use kapr::core::rollout::types::outcome::StopReason;
+use rstest::rstest;
+use serde_json::{Value, json};
+
+use super::TestNamespace;
+use super::Version::{self, V1_38};
+use super::workloads::{CPU, deployment};
+
+const SET: &str = "app=requests.cpu=25m";
+
+/// The rules of `kapr-rollout` in docs/rbac.yaml, without this resource.
+fn rules(without: &str) -> Value {
+    let documents: Vec<Value> = serde_saphyr::from_multiple(include_str!("../../../docs/rbac.yaml")).unwrap();
+    let role = documents.into_iter().find(|role| role["metadata"]["name"] == "kapr-rollout").unwrap();
+    let mut rules = role["rules"].as_array().unwrap().clone();
+    for rule in &mut rules {
+        rule["resources"].as_array_mut().unwrap().retain(|resource| resource != without);
+    }
+    rules.retain(|rule| !rule["resources"].as_array().unwrap().is_empty());
+    rules.into()
+}
+
+/// Applies the rules as a Role in the test namespace.
+fn grant(place: &TestNamespace, rules: &Value) {
+    place.apply(&json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "kapr"}, "rules": rules,
+    }));
+}
+
+fn bind(place: &TestNamespace, user: &str) {
+    place.kubectl(&["create", "rolebinding", user, "--role=kapr", &format!("--user={user}")]);
+    wait_allowed(place, user, true, &["list", "pods"]);
+}
+
+/// Waits for an RBAC change to reach the authorizer.
+fn wait_allowed(place: &TestNamespace, user: &str, allowed: bool, question: &[&str]) {
+    let user = format!("--as={user}");
+    super::wait_for("the authorizer to know", || {
+        let answer = place.try_kubectl(&[&["auth", "can-i"], question, &[user.as_str()]].concat(), "");
+        (answer.is_ok() == allowed).then_some(())
+    });
+}
+
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
+    let place = TestNamespace::open(version, "document");
+    place.start(&deployment("web", 3), 3);
+    grant(&place, &rules(""));
+    bind(&place, "mia");
+    let mia = "--as=mia";
+    let checked = place.kapr(&["check", mia]).expect(0);
+    assert!(checked.stdout.contains("every permission that a rollout in namespace"), "{}", checked.stdout);
+    assert!(!checked.stdout.contains('✖'), "{}", checked.stdout);
+    place.kapr(&["plan", "deploy/web", "--set", SET, "--exit-code", mia]).expect(10);
+    place.rollout("web", SET, &["--dry-run=server", mia, "-o=json"]).expect(0);
+
+    let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s", mia]);
+    running.wait_at_target(0);
+    running.signal("INT");
+    running.wait().expect(130);
+    let status = place.kapr(&["status", "deploy/web", mia]).expect(0);
+    assert!(status.stdout.contains("kubectl kapr resume"), "{}", status.stdout);
+    place.kapr(&["resume", "deploy/web", "--yes", "-o=json", mia]).expect(0);
+    place.assert_all_at("web", "requests.cpu", "25m");
+    place.kapr(&["history", "deploy/web", mia]).expect(0);
+    place.kapr(&["rollback", "deploy/web", "--yes", mia]).expect(0);
+    place.assert_all_at("web", "requests.cpu", CPU);
+
+    place.rollout("web", "app=requests.cpu=500", &["--steps=1,100%", mia]).expect(3);
+    let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=500", "--exit-code", mia]).expect(7);
+    assert!(planned.stdout.contains("kubectl kapr allow deployment/web"), "{}", planned.stdout);
+    let denied = place.kapr(&["denied", "deploy/web", "-o=json", mia]).expect(0);
+    let record = place.record("deployment-web");
+    let revision = record.compacted.denied.keys().next().unwrap();
+    assert!(denied.stdout.contains(&revision[..10]), "{}", denied.stdout);
+    place.kapr(&["allow", "deploy/web", revision, mia]).expect(0);
+    place.kapr(&["status", mia]).expect(0);
+}
+
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn check_grants_what_the_built_in_roles_lack(#[values(V1_38)] version: Version, #[values("edit", "admin")] role: &str) {
+    let place = TestNamespace::open(version, role);
+    place.start(&deployment("web", 2), 2);
+    place.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=eve"]);
+    wait_allowed(&place, "eve", true, &["list", "pods"]);
+    let checked = place.kapr(&["check", "--as=eve"]).expect(7);
+    assert!(checked.stdout.contains("✖ no permission to patch pods/resize"), "{}", checked.stdout);
+    assert_eq!(checked.stdout.matches('✖').count(), 1, "{}", checked.stdout);
+    let grant = place.kapr(&["check", "--as=eve", "--grant"]).stdout;
+    assert!(checked.stdout.contains(&grant), "{}", checked.stdout);
+    let refused = place.rollout("web", SET, &["--as=eve"]).expect(7);
+    assert!(refused.stderr.contains("you may not patch pods/resize"), "{}", refused.stderr);
+    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
+
+    // The manifests that `check` prints are sufficient.
+    place.try_kubectl(&["apply", "-f", "-"], &grant).unwrap();
+    wait_allowed(&place, "eve", true, &["patch", "pods", "--subresource=resize"]);
+    place.kapr(&["check", "--as=eve"]).expect(0);
+    place.rollout("web", SET, &["--as=eve", "--steps=100%"]).expect(0);
+    place.assert_all_at("web", "requests.cpu", "25m");
+}
+
+#[rstest]
+#[case::resize("pods/resize", &["patch", "pods", "--subresource=resize"])]
+#[case::record("configmaps", &["patch", "configmaps"])]
+#[case::lease("leases", &["patch", "leases"])]
+#[case::workload("deployments", &["get", "deployments"])]
+#[case::binding("", &["list", "pods"])]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_revoked_permission_stops_the_run(
+    #[values(V1_38)] version: Version,
+    #[case] resource: &str,
+    #[case] question: &[&str],
+) {
+    let place = TestNamespace::open(version, &format!("lost-{}", resource.replace('/', "-")));
+    place.start(&deployment("web", 3), 3);
+    grant(&place, &rules(""));
+    bind(&place, "mia");
+    let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=25s", "--as=mia"]);
+    running.wait_at_target(0);
+    if resource.is_empty() {
+        place.kubectl(&["delete", "rolebinding", "mia"]);
+    } else {
+        grant(&place, &rules(resource));
+    }
+    let stopped = running.wait().expect(i32::from(Exit::Refused.code()));
+    let result = stopped.result();
+    assert_eq!(result["outcome"], "Refused");
+    let message = result["message"].as_str().unwrap();
+    assert!(message.contains("User \"mia\" cannot") && message.contains(resource), "{message}");
+    assert!(result["next"].to_string().contains("kubectl kapr resume"), "{result}");
+    assert_eq!(place.count_at("web", "requests.cpu", "25m"), 1);
+    let record = place.record("deployment-web");
+    assert!(record.compacted.denied.is_empty());
+    let run = record.active().unwrap();
+    // The stop is recorded if the record is still writable.
+    if resource != "configmaps" && !resource.is_empty() {
+        assert!(matches!(run.stopped, Some(StopReason::Refused { .. })), "{:?}", run.stopped);
+    }
+
+    wait_allowed(&place, "mia", false, question);
+    let early = place.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(7);
+    assert!(early.stderr.contains(question[0]), "{}", early.stderr);
+    grant(&place, &rules(""));
+    if resource.is_empty() {
+        bind(&place, "mia");
+    }
+    wait_allowed(&place, "mia", true, question);
+    place.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(0);
+    place.assert_all_at("web", "requests.cpu", "25m");
+}

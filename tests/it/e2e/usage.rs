@@ -1,0 +1,172 @@
+//! Usage history from a real Prometheus loaded with a known week: a one-minute peak, a burst, a day without data, a
+//! restart, a replaced pod, and every series duplicated.
+
+use std::fmt::Write as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
+use kapr::core::analysis::source::PrometheusSource;
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
+use kapr::core::usage::{UsageHistory, UsageQueries, UsageRisk};
+use kapr::engine::query_usage_history;
+use kapr::metrics::Metrics as _;
+use kapr::source::set;
+
+use super::TestNamespace;
+use crate::metrics::by_url;
+
+const MINUTE: i64 = 60;
+const DAY: i64 = 24 * 60 * MINUTE;
+const MIB: i64 = 1 << 20;
+
+struct Server(Child);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.0.kill().unwrap();
+        self.0.wait().unwrap();
+    }
+}
+
+/// One pod's lifetime in seconds of the week, with its CPU in millicores, memory and restarts over time.
+struct PodHistory {
+    pod: &'static str,
+    created: i64,
+    deleted: i64,
+    cpu: fn(i64) -> i64,
+    memory: fn(i64) -> i64,
+    restarts: fn(i64) -> i64,
+}
+
+const PEAK: i64 = 4 * DAY + 37 * MINUTE;
+const BURST: std::ops::Range<i64> = 2 * DAY..2 * DAY + 60 * MINUTE;
+/// There are no samples for the sixth day.
+const GAP: std::ops::Range<i64> = 5 * DAY..6 * DAY;
+
+const LIVES: [PodHistory; 2] = [
+    PodHistory {
+        pod: "web-5d5f9d9f6c-aaaaa",
+        created: 0,
+        deleted: 3 * DAY,
+        cpu: |at| if BURST.contains(&at) { 400 } else { 100 },
+        memory: |_| 50 * MIB,
+        restarts: |_| 3,
+    },
+    PodHistory {
+        pod: "web-5d5f9d9f6c-bbbbb",
+        created: 3 * DAY,
+        deleted: 7 * DAY,
+        cpu: |_| 100,
+        memory: |at| if at == PEAK { 200 * MIB } else { 60 * MIB },
+        restarts: |at| i64::from(at > PEAK),
+    },
+];
+
+fn samples(begin: i64) -> String {
+    let mut out = String::new();
+    let mut family = |name: &str, kind: &str, value: &dyn Fn(&PodHistory, i64, &mut f64) -> f64| {
+        let _ = writeln!(out, "# TYPE {name} {kind}");
+        let suffix = if kind == "counter" { "_total" } else { "" };
+        for job in ["one", "two"] {
+            for life in &LIVES {
+                let mut sum = 0.0;
+                for at in (life.created..life.deleted).step_by(60).filter(|at| !GAP.contains(at)) {
+                    let labels = format!("namespace=\"shop\",pod=\"{}\",container=\"app\",job=\"{job}\"", life.pod);
+                    let value = value(life, at, &mut sum);
+                    let _ = writeln!(out, "{name}{suffix}{{{labels}}} {value} {}", begin + at);
+                }
+            }
+        }
+    };
+    #[expect(clippy::cast_precision_loss, reason = "small numbers")]
+    let real = |value: i64| value as f64;
+    family("container_cpu_usage_seconds", "counter", &|life, at, sum| {
+        *sum += real((life.cpu)(at)) * 60.0 / 1000.0;
+        *sum
+    });
+    family("container_memory_working_set_bytes", "gauge", &|life, at, _| real((life.memory)(at)));
+    family("kube_pod_container_status_restarts", "counter", &|life, at, _| real((life.restarts)(at)));
+    let killed = "kube_pod_container_status_last_terminated_reason";
+    let _ = writeln!(out, "# TYPE {killed} gauge");
+    for job in ["one", "two"] {
+        let labels = format!("namespace=\"shop\",pod=\"{}\",container=\"app\",job=\"{job}\"", LIVES[1].pod);
+        for at in (PEAK + MINUTE..7 * DAY).step_by(60).filter(|at| !GAP.contains(at)) {
+            let _ = writeln!(out, "{killed}{{{labels},reason=\"OOMKilled\"}} 1 {}", begin + at);
+        }
+    }
+    out + "# EOF\n"
+}
+
+async fn serve(folder: &Path, begin: i64) -> (Server, String) {
+    let tools = TestNamespace::unpack("prometheus");
+    let text = folder.join("week.om");
+    std::fs::write(&text, samples(begin)).unwrap();
+    let data = folder.join("data");
+    let mut promtool = Command::new(tools.join("promtool"));
+    // promtool rereads the input for each block, so use one block instead of the default two-hour ones.
+    let import = ["tsdb", "create-blocks-from", "openmetrics", "--max-block-duration=8d"];
+    let made = promtool.args(import).arg(&text).arg(&data).output().unwrap();
+    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+    std::fs::write(folder.join("config.yml"), "global: {}\n").unwrap();
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let server = Command::new(tools.join("prometheus"))
+        .arg(format!("--config.file={}", folder.join("config.yml").display()))
+        .arg(format!("--storage.tsdb.path={}", data.display()))
+        .arg(format!("--web.listen-address=127.0.0.1:{port}"))
+        .arg("--storage.tsdb.retention.time=30d")
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let (server, url) = (Server(server), format!("http://127.0.0.1:{port}"));
+    let ready = async {
+        while by_url(&url, |_| {}).time().await.is_err() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    assert!(tokio::time::timeout(Duration::from_mins(1), ready).await.is_ok(), "Prometheus is ready");
+    (server, url)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+async fn usage_history_matches_the_known_week() {
+    let folder = tempfile::tempdir().unwrap();
+    // Align to the hour, so that query steps always fall on the same minutes.
+    let now = Timestamp::now().as_second() / 3600 * 3600;
+    let begin = now - 7 * DAY;
+    let (_server, url) = serve(folder.path(), begin).await;
+    let source = PrometheusSource { url: Some(url.clone()), ..PrometheusSource::default() };
+    let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
+    let selector = SeriesSelector {
+        scope: SelectorScope::Workload(&workload),
+        source: &source,
+        lookback: Duration::from_hours(7 * 24),
+    };
+    let wanted =
+        set::parse_all(&["app=requests.cpu=150m,limits.cpu=250m,limits.memory=128Mi".to_owned()]).unwrap()["app"];
+    let past = UsageQueries { selector, container: "app", target: &wanted };
+    let found = query_usage_history(&by_url(&url, |_| {}), &past, Timestamp::from_second(now).unwrap()).await.unwrap();
+
+    let memory = found.memory.clone().unwrap();
+    let peak = Timestamp::from_second(begin + PEAK).unwrap();
+    assert_eq!((memory.value, &*memory.pod, memory.at), (200 << 20, "web-5d5f9d9f6c-bbbbb", Some(peak)));
+    assert_eq!(found.risk(), UsageRisk::Memory);
+    // An hour has twelve samples; the averages at its edges are partial.
+    assert!(matches!(found.above_limit, Some(11..=13)), "{found:?}");
+    assert!(matches!(found.above_request, Some(12..=14)), "{found:?}");
+    assert!(matches!(found.samples, Some(1700..=1760)), "six days of samples, each pod and copy once: {found:?}");
+    assert!(matches!(found.cpu.as_ref().map(|peak| peak.value), Some(395..=405)), "{found:?}");
+    let missing = SignedDuration::try_from(found.span.saturating_sub(found.covered)).unwrap();
+    assert!((SignedDuration::from_hours(23)..=SignedDuration::from_hours(25)).contains(&missing), "{found:?}");
+    assert_eq!((found.restarts, found.oom_kills), (Some(1), Some(1)), "each copy of a series once");
+
+    let missing = UsageQueries { container: "other", ..past };
+    let found: UsageHistory =
+        query_usage_history(&by_url(&url, |_| {}), &missing, Timestamp::from_second(now).unwrap()).await.unwrap();
+    let (warns, message) = found.findings().remove(0);
+    assert!(warns && message.contains("usage is unknown"), "{message}");
+}

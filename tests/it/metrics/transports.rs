@@ -1,0 +1,151 @@
+//! Requests over each transport.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use kapr::cluster::client::connection::Connection;
+use kapr::core::analysis::source::PrometheusSource;
+use kapr::metrics::{Metrics as _, MetricsErrorKind, connect, discover};
+use kapr::sandbox::{PrometheusMode, Sandbox, SandboxConfig};
+use serde_json::json;
+use wiremock::matchers::{body_string_contains, header, path};
+use wiremock::{Mock, MockServer, ResponseTemplate};
+
+use super::{SandboxTransport, by_url};
+use crate::support::tls::{Authority, TlsTerminator};
+
+const SCALAR: &str =
+    r#"{"status":"success","data":{"resultType":"scalar","result":[1796006790.781,"1796006790.781"]}}"#;
+
+#[tokio::test]
+async fn a_url_with_a_prefix_a_token_and_a_tenant() {
+    let server = MockServer::start().await;
+    let answer = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
+    let tokens = tempfile::tempdir().unwrap();
+    let file = tokens.path().join("token");
+    for token in ["first", "second"] {
+        Mock::given(path("/prefix/api/v1/query"))
+            .and(header("authorization", format!("Bearer {token}").as_str()))
+            .and(header("x-scope-orgid", "team-a"))
+            .and(header("content-type", "application/x-www-form-urlencoded"))
+            .and(body_string_contains("query=time%28%29"))
+            .respond_with(answer.clone())
+            .expect(1)
+            .mount(&server)
+            .await;
+    }
+    let prometheus = by_url(&format!("{}/prefix/", server.uri()), |source| {
+        source.bearer_token_file = Some(file.to_string_lossy().into_owned());
+        source.headers = BTreeMap::from([("X-Scope-OrgID".to_owned(), "team-a".to_owned())]);
+    });
+    // Tokens rotate during a run.
+    for token in ["first\n", "second\n"] {
+        std::fs::write(&file, token).unwrap();
+        assert_eq!(prometheus.time().await.unwrap().as_millisecond(), 1_796_006_790_781);
+    }
+    std::fs::remove_file(&file).unwrap();
+    let error = prometheus.time().await.unwrap_err();
+    assert!(error.is_permanent() && matches!(error.problem, MetricsErrorKind::Settings(_)), "{error}");
+}
+
+/// As for the API server, the CA file may hold the CA or the server's own certificate.
+#[tokio::test]
+async fn the_ca_file_verifies_the_server() {
+    let server = MockServer::start().await;
+    let answer = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
+    Mock::given(path("/api/v1/query")).respond_with(answer).expect(2).mount(&server).await;
+    let front = TlsTerminator::start(*server.address()).await;
+    let folder = tempfile::tempdir().unwrap();
+    let believes = |name: &str, pem: String| {
+        let file = folder.path().join(name).to_string_lossy().into_owned();
+        std::fs::write(&file, pem).unwrap();
+        by_url(&format!("https://{}", front.address), |source| source.ca_file = Some(file))
+    };
+    believes("authority", front.authority.pem()).time().await.unwrap();
+    believes("server", front.certificate.clone()).time().await.unwrap();
+    let error = believes("other", Authority::new("other").pem()).time().await.unwrap_err();
+    assert!(matches!(error.problem, MetricsErrorKind::Unreachable(_)), "{error}");
+}
+
+#[tokio::test]
+async fn basic_authentication_and_the_evaluation_time_are_sent() {
+    let server = MockServer::start().await;
+    Mock::given(header("authorization", "Basic YW5hOnMzY3JldA=="))
+        .and(body_string_contains("&time=1796006790.005&"))
+        .respond_with(ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json"))
+        .expect(1)
+        .mount(&server)
+        .await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("password");
+    std::fs::write(&file, "s3cret\n").unwrap();
+    let prometheus = by_url(&server.uri(), |source| {
+        source.basic_user = Some("ana".to_owned());
+        source.basic_password_file = Some(file.to_string_lossy().into_owned());
+    });
+    let at = Timestamp::from_millisecond(1_796_006_790_005).unwrap();
+    assert_eq!(prometheus.instant_query("up", at).await.unwrap().series.len(), 1);
+}
+
+async fn sandbox() -> (Sandbox, Connection) {
+    let sandbox = Sandbox::start(SandboxConfig::default()).await;
+    for (name, label) in [("prom", "prometheus"), ("web", "web")] {
+        let service = json!({"apiVersion": "v1", "kind": "Service",
+            "metadata": {"name": name, "namespace": "default", "labels": {"app.kubernetes.io/name": label}},
+            "spec": {"ports": [{"name": "http-web", "port": 9090}], "selector": {"app": name}}});
+        sandbox.apply(service).await.unwrap();
+    }
+    let connection = Connection::from_client(sandbox.client(), "default");
+    (sandbox, connection)
+}
+
+fn service(text: &str) -> PrometheusSource {
+    PrometheusSource { service: Some(text.parse().unwrap()), ..PrometheusSource::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn through_the_api_server() {
+    let (sandbox, connection) = sandbox().await;
+    let prometheus = connect(&service("default/prom:http-web"), &connection, "default").unwrap();
+    assert_eq!(prometheus.time().await.unwrap().as_second(), sandbox.now().as_second());
+    let asked = sandbox.requests().pop().unwrap();
+    assert_eq!(
+        (asked.method.as_str(), asked.path.as_str()),
+        ("POST", "/api/v1/namespaces/default/services/prom:http-web/proxy/api/v1/query")
+    );
+
+    sandbox.prometheus(|prometheus| prometheus.mode = PrometheusMode::Stopped);
+    let error = prometheus.time().await.unwrap_err();
+    let want = "service default/prom:http-web through the API server: temporarily unavailable (503): error trying to reach service";
+    assert!(error.to_string().starts_with(want), "{error}");
+    assert!(!error.is_permanent());
+
+    let other = connect(&service("default/web:http-web"), &connection, "default").unwrap();
+    assert!(other.time().await.unwrap_err().to_string().contains("no endpoints available"));
+    let none = connect(&service("default/nothing"), &connection, "default").unwrap();
+    assert!(none.time().await.unwrap_err().to_string().contains("not found"));
+    assert!(connect(&PrometheusSource::default(), &connection, "default").is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn discovery_lists_what_looks_like_a_prometheus() {
+    let (_sandbox, connection) = sandbox().await;
+    let found = discover(&connection).await.unwrap();
+    let names = found.iter().map(|candidate| candidate.service.to_string()).collect::<Vec<_>>();
+    assert_eq!(names, ["default/prom:http-web"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_sandbox_fails_in_the_ways_of_a_real_one() {
+    let (sandbox, _) = sandbox().await;
+    let prometheus = SandboxTransport::prometheus(&sandbox);
+    let fails = async |answers: PrometheusMode| {
+        sandbox.prometheus(|prometheus| prometheus.mode = answers);
+        prometheus.time().await.unwrap_err().problem
+    };
+    assert!(matches!(fails(PrometheusMode::Stopped).await, MetricsErrorKind::Unreachable(_)));
+    assert!(matches!(fails(PrometheusMode::LoginPage).await, MetricsErrorKind::NotPrometheus(_)));
+    assert!(matches!(fails(PrometheusMode::Redirect).await, MetricsErrorKind::NotPrometheus(_)));
+    assert!(matches!(fails(PrometheusMode::TimedOut).await, MetricsErrorKind::Unavailable { status: 503, .. }));
+    assert!(matches!(fails(PrometheusMode::Truncated).await, MetricsErrorKind::Truncated(_)));
+}

@@ -1,0 +1,96 @@
+//! Runs alongside startup CPU boosts and scheduler preemption.
+
+use std::time::Duration;
+
+use kapr::core::model::policy::Policy;
+use kapr::core::rollout::types::observation::Command;
+use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::sandbox::{NodeConfig, Sandbox, SandboxConfig, Version};
+use rstest::rstest;
+use serde_json::json;
+
+use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy};
+
+/// Pods that are created with a CPU request of 500m instead of 100m, until they have started.
+fn boosted() -> String {
+    let note =
+        r#"metadata: {labels: {app: web}, annotations: {vpaCpuStartupBoost/app: '{"requests":{"cpu":"100m"}}'}}"#;
+    WEB.replace("metadata: {labels: {app: web}}", note).replace("cpu: 100m", "cpu: 500m")
+}
+
+/// Removes the boost like the VPA updater: the resize first, then the annotation.
+async fn remove_boost(sandbox: &Sandbox, every: Duration) {
+    for pod in sandbox.view().list("pods", NAMESPACE) {
+        tokio::time::sleep(every).await;
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", pod["metadata"]["name"].as_str().unwrap());
+        let values = json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": "100m"}}}]}});
+        let unmarked = json!({"metadata": {"annotations": {"vpaCpuStartupBoost/app": null}}});
+        for (path, body) in [(format!("{path}/resize"), values), (path, unmarked)] {
+            let patch = "application/strategic-merge-patch+json";
+            sandbox.request("PATCH", &path, patch, body.to_string().into()).await.unwrap();
+        }
+    }
+}
+
+#[rstest]
+#[case::just_before(0)]
+#[case::meanwhile(2)]
+#[tokio::test(start_paused = true)]
+async fn a_removed_startup_boost_is_never_restored(#[case] every: u64) {
+    let stage = RunHarness::with(SandboxConfig::default(), &boosted(), 11).await;
+    assert!(stage.all_have("500m"), "{:?}", stage.cpus());
+    let (sandbox, every) = (stage.sandbox.clone(), Duration::from_secs(every));
+    let removal = async move { remove_boost(&sandbox, every).await };
+    if every.is_zero() {
+        removal.await;
+    } else {
+        tokio::spawn(removal);
+    }
+    let ran = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    assert_eq!(ran.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+    assert_eq!(ran.exit_code, 0, "{:?}", ran.pods);
+    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
+    let back = stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    assert!(matches!(back.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{:?}", back.conclusion);
+    assert!(stage.all_have("100m"), "{:?}", stage.cpus());
+}
+
+const LOW: &str = "
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: NAME, namespace: shop}
+spec: {containers: [{name: app, image: a, resources: {requests: {cpu: 400m}}}]}
+";
+
+/// Two pods with 100m and two others with 400m fill the node. Growing to 500m each preempts both others.
+#[tokio::test(start_paused = true)]
+async fn preemptions_are_counted_across_a_resume() {
+    let class = "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: high}, value: 1000}\n---";
+    let web =
+        WEB.replace("    spec:\n", "    spec:\n      priorityClassName: high\n").replace("replicas: 11", "replicas: 2");
+    let manifest = format!("{class}{web}{}{}", LOW.replace("NAME", "low-a"), LOW.replace("NAME", "low-b"));
+    let nodes = vec![NodeConfig::new("only", "1", "64Gi")];
+    let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
+    let stage = RunHarness::with(config, &manifest, 2).await;
+    let ready = stage.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 4).await;
+    ready.unwrap_or_else(|_| panic!("all run"));
+    let policy = Policy { steps: "1,100%".parse().unwrap(), allow_preemption: true, ..policy() };
+
+    let ann = stage.process("ann");
+    let (sandbox, commands) = (stage.sandbox.clone(), ann.commands.clone());
+    tokio::spawn(async move {
+        let left = sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 3).await;
+        left.unwrap_or_else(|_| panic!("one leaves"));
+        commands.send(Command::Interrupt { signal: 2 }).unwrap();
+    });
+    let stopped = ann.execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
+    assert_eq!(stopped.conclusion, Conclusion::Stopped(StopReason::Interrupted { signal: 2 }));
+    assert_eq!(stopped.preempted.len(), 1);
+    let ended = stage.process("bob").execute(TestCommand::Resume).await.unwrap();
+    assert_eq!(ended.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+    assert_eq!(ended.preempted, ["shop/low-a", "shop/low-b"]);
+    assert_eq!(stage.record().await.run.unwrap().preempted, ended.preempted);
+    let status = stage.status().await;
+    assert_eq!(status.inspection.unwrap().result.unwrap().preempted, ended.preempted);
+}

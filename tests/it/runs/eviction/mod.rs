@@ -1,0 +1,421 @@
+//! Drive-mode evictions on the sandbox with paused time: silent responders, crashes at every write, and availability.
+
+mod timeouts;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use kapr::clock::Clock as _;
+use kapr::cluster::KubeLifecycle;
+use kapr::cluster::client::connection::Connection;
+use kapr::core::eviction::event::{Event, Mode, PodState};
+use kapr::core::eviction::objects::Target;
+use kapr::core::eviction::outcome::Outcome;
+use kapr::core::model::pod::PodUid;
+use kapr::core::model::policy::{OnDeferred, OnInfeasible, Policy};
+use kapr::sandbox::{Behaviour, ClusterSnapshot, NodeConfig, SandboxConfig};
+use serde_json::{Value, json};
+
+use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy};
+use crate::e2e::evict::fixtures::comparable;
+use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint, process, run_until_crash};
+
+const POD: &str = r"
+apiVersion: v1
+kind: Namespace
+metadata: {name: shop}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web-0, namespace: shop, labels: {app: web}}
+spec:
+  terminationGracePeriodSeconds: 1
+  evictionResponders: RESPONDERS
+  containers: [{name: app, image: kapr.test/busybox:1}]
+";
+
+async fn stage(responders: &str) -> (RunHarness, Target) {
+    let config = SandboxConfig::default();
+    let stage = RunHarness::with(config, &POD.replace("RESPONDERS", responders), 0).await;
+    let seen = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+        view.list("pods", NAMESPACE).iter().any(|pod| pod["status"]["phase"] == "Running")
+    });
+    let view = seen.await.unwrap();
+    let uid = view.list("pods", NAMESPACE)[0]["metadata"]["uid"].as_str().unwrap().to_owned();
+    (stage, Target { name: "web-0".into(), uid: PodUid::new(&uid) })
+}
+
+fn port(stage: &RunHarness) -> KubeLifecycle {
+    KubeLifecycle::new(&Connection::from_client(stage.sandbox.client(), NAMESPACE), "kubectl-kapr")
+}
+
+/// Adds a second request, which keeps the Eviction from being garbage collected.
+async fn second_requester(stage: &RunHarness, target: &Target) {
+    let spec = json!({"target": {"pod": {"name": target.name, "uid": target.uid}},
+        "requester": "test.example.com/second", "intent": "Eviction"});
+    let request = json!({"apiVersion": "lifecycle.k8s.io/v1alpha1", "kind": "EvictionRequest",
+        "metadata": {"name": "second", "namespace": NAMESPACE}, "spec": spec});
+    stage.sandbox.apply(request).await.unwrap();
+}
+
+/// The requests that the server rejected, excluding conflicts (409).
+fn refused(stage: &RunHarness) -> Vec<String> {
+    let requests = stage.sandbox.requests();
+    let refused = requests.iter().filter(|request| matches!(request.status, 400 | 403 | 422));
+    refused.map(|request| format!("{} {} {}", request.status, request.method, request.path)).collect()
+}
+
+/// The Eviction and the second request, after kapr's request has been cleaned up.
+async fn end(stage: &RunHarness) -> Vec<Value> {
+    let is_tidy = |objects: &[&Value]| {
+        objects.iter().all(|object| {
+            let owners = object["metadata"]["ownerReferences"].as_array().map_or(1, Vec::len);
+            owners == 1 && object["metadata"]["labels"]["kapr.dev/cli"].is_null()
+        })
+    };
+    let seen = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+        view.list("evictionrequests", NAMESPACE).len() == 1 && is_tidy(&view.list("evictions", NAMESPACE))
+    });
+    let view = seen.await.unwrap_or_else(|view| panic!("not tidy: {:#?}", view.list("evictions", NAMESPACE)));
+    let both = [view.list("evictions", NAMESPACE), view.list("evictionrequests", NAMESPACE)].concat();
+    both.into_iter().map(comparable).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_at_any_write_recovers_to_the_same_state() {
+    let (whole, target) = stage("[]").await;
+    second_requester(&whole, &target).await;
+    let result = process(&port(&whole), &whole.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
+    assert_eq!(result.outcome, Outcome::Evicted);
+    let expected = end(&whole).await;
+    let mut points = 0;
+    for moment in (1..40).flat_map(|number| [LifecycleCrashPoint::Before(number), LifecycleCrashPoint::After(number)]) {
+        let (stage, target) = stage("[]").await;
+        second_requester(&stage, &target).await;
+        let targets = [target];
+        let mortal = CrashingLifecycle::new(port(&stage), moment);
+        if run_until_crash(&mortal, &stage.clock, NAMESPACE, &targets).await.is_some() {
+            break;
+        }
+        points += 1;
+        let result = process(&port(&stage), &stage.clock, NAMESPACE, &targets, Mode::Drive, &mut |_, _| {}).await;
+        assert_eq!(result.outcome, Outcome::Evicted, "{moment:?}");
+        assert_eq!(end(&stage).await, expected, "{moment:?}");
+        assert_eq!(refused(&stage), Vec::<String>::new(), "{moment:?}");
+    }
+    assert!(points >= 16, "only {points} moments");
+}
+
+/// The new process starts in request mode, and must detect that only kapr has driven the Eviction.
+#[tokio::test(start_paused = true)]
+async fn request_mode_recovers_a_crashed_driver() {
+    for moment in (1..9).map(LifecycleCrashPoint::After) {
+        let (stage, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
+        let targets = [target];
+        let mortal = CrashingLifecycle::new(port(&stage), moment);
+        assert!(run_until_crash(&mortal, &stage.clock, NAMESPACE, &targets).await.is_none(), "{moment:?}");
+        let (port, mut modes) = (port(&stage), Vec::new());
+        let mut note = |_: jiff::Timestamp, event: &Event| {
+            if let Event::Mode { mode, .. } = event {
+                modes.push(*mode);
+            }
+        };
+        let again = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Request, &mut note);
+        let result = tokio::time::timeout(Duration::from_mins(21), again).await.expect("it proceeds");
+        assert_eq!(result.outcome, Outcome::Evicted, "{moment:?}");
+        assert!(modes.len() <= 1 && modes.iter().all(|mode| *mode == Mode::Drive), "{moment:?}: {modes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_silent_responders_take_forty_minutes() {
+    let (stage, target) =
+        stage("[{name: a.example.com/x, priority: 2000}, {name: b.example.com/x, priority: 1000}]").await;
+    let began = stage.clock.now();
+    let mut evicting = None;
+    let mut note = |at: jiff::Timestamp, event: &Event| {
+        if let Event::Pod(pod) = event
+            && pod.state == PodState::Evicting
+        {
+            evicting.get_or_insert(at);
+        }
+    };
+    let result = process(&port(&stage), &stage.clock, NAMESPACE, &[target], Mode::Drive, &mut note).await;
+    assert_eq!(result.outcome, Outcome::Evicted);
+    // Times are stored in whole seconds.
+    let seconds = evicting.unwrap().duration_since(began).as_secs();
+    assert!((2399..2402).contains(&seconds), "{seconds}");
+    assert_eq!(refused(&stage), Vec::<String>::new());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_budget_blocks_the_eviction_until_it_is_deleted() {
+    let (stage, target) = stage("[]").await;
+    let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+        "metadata": {"name": "web", "namespace": NAMESPACE},
+        "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}});
+    stage.sandbox.apply(budget).await.unwrap();
+    let began = stage.clock.now();
+    let sandbox = stage.sandbox.clone();
+    let lift = tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_mins(1)).await;
+        let path = format!("/apis/policy/v1/namespaces/{NAMESPACE}/poddisruptionbudgets/web");
+        sandbox.request("DELETE", &path, "application/json", "{}".into()).await.unwrap();
+    });
+    let mut named = Vec::new();
+    let mut note = |_: jiff::Timestamp, event: &Event| {
+        let Event::Pod(pod) = event else { return };
+        named.extend(pod.blocked.iter().flat_map(|blocked| &blocked.budgets).map(|budget| budget.name.clone()));
+    };
+    let result = process(&port(&stage), &stage.clock, NAMESPACE, &[target], Mode::Drive, &mut note).await;
+    lift.await.unwrap();
+    assert_eq!(result.outcome, Outcome::Evicted);
+    named.dedup();
+    assert_eq!(named, ["web"]);
+    // Attempts at 0, 5, 15, 35 and 75 seconds; the last succeeds.
+    let seconds = stage.clock.now().duration_since(began).as_secs();
+    assert!((75..90).contains(&seconds), "{seconds}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relabeled_pod_is_not_mistaken_for_evicted() {
+    let (stage, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
+    let sandbox = stage.sandbox.clone();
+    let relabel = tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_mins(1)).await;
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/web-0");
+        let patch = json!({"metadata": {"labels": {"app": "other"}}}).to_string();
+        sandbox.request("PATCH", &path, "application/merge-patch+json", patch.into()).await.unwrap();
+    });
+    let result = process(&port(&stage), &stage.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
+    relabel.await.unwrap();
+    assert_eq!(result.outcome, Outcome::Evicted);
+    assert!(stage.sandbox.view().list("pods", NAMESPACE).is_empty(), "it runs");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_target_does_not_block_the_next() {
+    let (stage, target) = stage("[]").await;
+    let gone = Target { name: "web-9".into(), uid: PodUid::new("gone") };
+    let (port, targets) = (port(&stage), [gone, target]);
+    let mut deaf = |_: jiff::Timestamp, _: &Event| {};
+    let evicting = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Drive, &mut deaf);
+    let result = tokio::time::timeout(Duration::from_mins(5), evicting).await.expect("it ends");
+    assert_eq!(result.outcome, Outcome::Evicted);
+}
+
+/// Tracks the minimum number of ready pods from now on.
+pub(super) fn fewest_ready(stage: &RunHarness) -> Arc<AtomicUsize> {
+    let fewest = Arc::new(AtomicUsize::new(usize::MAX));
+    let (sandbox, seen) = (stage.sandbox.clone(), Arc::clone(&fewest));
+    tokio::spawn(async move {
+        let count = |view: &ClusterSnapshot| {
+            seen.fetch_min(view.ready_pods(NAMESPACE, "web"), Ordering::Relaxed);
+            false
+        };
+        let _ = sandbox.wait_until(Duration::from_hours(24), count).await;
+    });
+    fewest
+}
+
+/// A Deployment whose pods request 500m each; see `shrink_and_fill`.
+pub(super) const CROWDED: &str = r"
+apiVersion: v1
+kind: Namespace
+metadata: {name: shop}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web, namespace: shop}
+spec:
+  replicas: 3
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      containers:
+      - name: app
+        image: kapr.test/busybox:1
+        resources: {requests: {cpu: 500m}}
+";
+
+const BATCH: &str = r"
+apiVersion: v1
+kind: Pod
+metadata: {name: batch, namespace: shop}
+spec:
+  containers:
+  - name: app
+    image: kapr.test/busybox:1
+    resources: {requests: {cpu: 1250m}}
+";
+
+/// Resizes the pods down to 100m, then fills the freed capacity with another pod.
+pub(super) async fn shrink_and_fill(stage: &RunHarness) {
+    let view = stage.sandbox.view();
+    for pod in view.list("pods", NAMESPACE) {
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}/resize", pod["metadata"]["name"].as_str().unwrap());
+        let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": "100m"}}}]}});
+        let kind = "application/strategic-merge-patch+json";
+        stage.sandbox.request("PATCH", &path, kind, patch.to_string().into()).await.unwrap();
+    }
+    stage.sandbox.wait_until(Duration::from_mins(1), |_| stage.all_have("100m")).await.unwrap();
+    stage.sandbox.apply_yaml(BATCH).await.unwrap();
+    let running = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+        view.list("pods", NAMESPACE)
+            .iter()
+            .any(|pod| pod["metadata"]["name"] == "batch" && pod["spec"]["nodeName"] == "node-1")
+    });
+    running.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_evicts_pods_whose_node_lacks_capacity() {
+    let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi"), NodeConfig::new("node-2", "2", "8Gi")];
+    let behaviour = Behaviour { ready_delay: Duration::from_secs(10), ..Behaviour::default() };
+    let stage = RunHarness::with(SandboxConfig { nodes, behaviour, ..SandboxConfig::default() }, CROWDED, 3).await;
+    shrink_and_fill(&stage).await;
+    let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
+    let fewest = fewest_ready(&stage);
+    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
+    assert_eq!(result.exit_code, 0, "{result:?}");
+    assert_eq!(fewest.load(Ordering::Relaxed), 2);
+    let view = stage.sandbox.view();
+    let pods = view.list("pods", NAMESPACE).into_iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web");
+    let places = pods.map(|pod| {
+        let cpu = &pod["spec"]["containers"][0]["resources"]["requests"]["cpu"];
+        format!("{} {}", pod["spec"]["nodeName"].as_str().unwrap(), cpu.as_str().unwrap())
+    });
+    assert_eq!(places.collect::<Vec<_>>(), ["node-2 500m", "node-2 500m", "node-2 500m"]);
+    assert!(view.list("evictionrequests", NAMESPACE).is_empty());
+}
+
+/// A Deployment with four pods, each of which takes `ready_delay` to become ready.
+async fn four(ready_delay: Duration) -> (RunHarness, Vec<Target>) {
+    let manifest = WEB.replace("replicas: 11", "replicas: 4");
+    let behaviour = Behaviour { ready_delay, ..Behaviour::default() };
+    let stage = RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 4).await;
+    let targets = targets(&stage);
+    (stage, targets)
+}
+
+/// The current pods.
+fn targets(stage: &RunHarness) -> Vec<Target> {
+    let target = |pod: &Value| Target {
+        name: pod["metadata"]["name"].as_str().unwrap().into(),
+        uid: PodUid::new(pod["metadata"]["uid"].as_str().unwrap()),
+    };
+    stage.sandbox.view().list("pods", NAMESPACE).into_iter().map(target).collect()
+}
+
+/// After a crash with one pod unavailable, availability is measured against the desired replicas.
+#[tokio::test(start_paused = true)]
+async fn a_new_process_counts_missing_replicas() {
+    for moment in [4, 8, 12].map(LifecycleCrashPoint::After) {
+        let (stage, first) = four(Duration::from_secs(20)).await;
+        let fewest = fewest_ready(&stage);
+        let mortal = CrashingLifecycle::new(port(&stage), moment);
+        assert!(run_until_crash(&mortal, &stage.clock, NAMESPACE, &first).await.is_none(), "{moment:?}");
+        let (port, targets) = (port(&stage), targets(&stage));
+        let result = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Request, &mut |_, _| {}).await;
+        assert_eq!((result.outcome, fewest.load(Ordering::Relaxed)), (Outcome::Evicted, 3), "{moment:?}");
+    }
+}
+
+/// Evicts four pods in turn, and patches the workload when the first is terminating. Returns the outcome (`None` after
+/// five minutes), the notices, and the number of evictions started.
+async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Vec<String>, usize) {
+    let (stage, targets) = four(Duration::ZERO).await;
+    let (mut notices, mut first) = (Vec::new(), Some(change));
+    let mut asked = std::collections::BTreeSet::new();
+    let (send, mut changes) = tokio::sync::mpsc::unbounded_channel::<serde_json::Value>();
+    let sandbox = stage.sandbox.clone();
+    let changing = tokio::spawn(async move {
+        let change = changes.recv().await.expect("a pod is deleted");
+        let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web");
+        let kind = "application/strategic-merge-patch+json";
+        sandbox.request("PATCH", &path, kind, change.to_string().into()).await.unwrap();
+    });
+    let mut note = |_: jiff::Timestamp, event: &Event| match event {
+        Event::Notice { message, .. } => notices.push(message.clone()),
+        Event::Pod(pod) if pod.state == PodState::Terminating => {
+            first.take().into_iter().for_each(|change| send.send(change).unwrap());
+        }
+        Event::Pod(pod) if pod.state != PodState::Queued => drop(asked.insert(pod.name.clone())),
+        _ => {}
+    };
+    let port = port(&stage);
+    let evicting = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Drive, &mut note);
+    let end = tokio::time::timeout(Duration::from_mins(5), evicting).await.ok();
+    changing.await.unwrap();
+    (end.map(|result| result.outcome), notices, asked.len())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scale_down_lowers_the_expected_replicas() {
+    let (end, notices, _) = evict_while_patching(json!({"spec": {"replicas": 2}})).await;
+    assert_eq!((end, notices), (Some(Outcome::Evicted), Vec::new()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unschedulable_replacement_blocks_further_evictions() {
+    let container = json!({"name": "app", "resources": {"requests": {"cpu": "900"}}});
+    let change = json!({"spec": {"paused": false, "template": {"spec": {"containers": [container]}}}});
+    let (end, notices, asked) = evict_while_patching(change).await;
+    assert_eq!((end, asked), (None, 1));
+    let [notice] = &*notices else { panic!("{notices:?}") };
+    assert!(notice.starts_with("waiting for ready pods before the next eviction: 3 of 4 ready; cannot schedule web-"));
+    assert!(notice.contains(" nodes are available: ") && notice.contains("Insufficient cpu"), "{notice}");
+}
+
+/// `--max-unavailable` also applies to a single named pod.
+#[tokio::test(start_paused = true)]
+async fn one_pod_waits_for_another_that_is_not_ready() {
+    let (stage, targets) = four(Duration::from_secs(20)).await;
+    let fewest = fewest_ready(&stage);
+    let other = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", targets[1].name);
+    stage.sandbox.request("DELETE", &other, "application/json", "{}".into()).await.unwrap();
+    let unready = |view: &ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == 3;
+    stage.sandbox.wait_until(Duration::from_mins(1), unready).await.unwrap();
+    let mut notices = Vec::new();
+    let mut note = |_: jiff::Timestamp, event: &Event| {
+        if let Event::Notice { message, .. } = event {
+            notices.push(message.clone());
+        }
+    };
+    let port = port(&stage);
+    let result = process(&port, &stage.clock, NAMESPACE, &targets[..1], Mode::Drive, &mut note).await;
+    assert_eq!((result.outcome, fewest.load(Ordering::Relaxed)), (Outcome::Evicted, 3));
+    assert_eq!(notices, ["waiting for ready pods before the next eviction: 3 of 4 ready"]);
+}
+
+/// No node fits the template's request: the run loses one pod, not all of them.
+#[tokio::test(start_paused = true)]
+async fn an_unschedulable_template_costs_a_run_only_one_pod() {
+    let nodes = vec![NodeConfig::new("node-1", "2", "8Gi")];
+    let manifest = CROWDED.replace("cpu: 500m", "cpu: 100m");
+    let stage = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
+    let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web");
+    let container = json!({"name": "app", "resources": {"requests": {"cpu": "3"}}});
+    // No pod of the new template finds a node, so the change itself replaces none.
+    let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
+    let change = json!({"spec": {"strategy": strategy, "template": {"spec": {"containers": [container]}}}});
+    let kind = "application/strategic-merge-patch+json";
+    stage.sandbox.request("PATCH", &path, kind, change.to_string().into()).await.unwrap();
+    let fewest = fewest_ready(&stage);
+    let policy = Policy { steps: "100%".parse().unwrap(), on_infeasible: OnInfeasible::Evict, ..policy() };
+    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=3", policy)).await.unwrap();
+    assert_eq!((result.exit_code, fewest.load(Ordering::Relaxed)), (4, 2), "{result:?}");
+}
+
+/// An evicted pod counts against its step until its replacement is ready.
+#[tokio::test(start_paused = true)]
+async fn a_run_does_not_pass_without_the_replacement_pod() {
+    let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
+    let stage = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, CROWDED, 3).await;
+    shrink_and_fill(&stage).await;
+    let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
+    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
+    assert_eq!(result.exit_code, 4, "{result:?}");
+}

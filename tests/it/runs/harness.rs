@@ -1,0 +1,344 @@
+//! The test harness: a sandbox with a workload, and simulated kapr processes that use the real clients.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kapr::clock::{Clock, TokioClock};
+use kapr::cluster::client::connection::Connection;
+use kapr::cluster::{Cluster as _, KubeCluster, KubeLifecycle};
+use kapr::core::adopt::preflight;
+use kapr::core::adopt::request::AdoptRequest;
+use kapr::core::analysis::gate::ServerTiming;
+use kapr::core::control::ControlAction;
+use kapr::core::journal::{Entry, Record, RunStarted};
+use kapr::core::model::policy::Policy;
+use kapr::core::model::recommendation::Recommendation;
+use kapr::core::model::revision::Revision;
+use kapr::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use kapr::core::preflight::first_entries;
+use kapr::core::rollout::types::event::Event;
+use kapr::core::rollout::types::observation::Command;
+use kapr::core::rollout::types::outcome::RunResult;
+use kapr::core::status::Status;
+use kapr::engine::eviction::EvictionTasks;
+use kapr::engine::{DeployGate, FirstEntriesFn, ProcessIdentity, RunError, RunRequest, Runner, StatusReader};
+use kapr::sandbox::{Sandbox, SandboxConfig};
+use kapr::source::set;
+use kapr::store::{KubeStore, LeaseClaim, RecordOwner, Store as _};
+use serde_json::Value;
+use tokio::sync::mpsc;
+
+use crate::metrics::SandboxTransport;
+
+pub const NAMESPACE: &str = "shop";
+
+/// A sandbox with a Deployment `web`.
+pub struct RunHarness {
+    pub sandbox: Sandbox,
+    pub clock: TokioClock,
+    /// The minor version that it simulates.
+    minor: u32,
+}
+
+/// One simulated kapr process.
+pub struct TestProcess {
+    pub cluster: KubeCluster,
+    pub store: KubeStore,
+    pub holder: ProcessIdentity,
+    clock: Arc<dyn Clock>,
+    server_minor: u32,
+    pub commands: mpsc::UnboundedSender<Command>,
+    prometheus: Option<kapr::metrics::Prometheus>,
+    evictor: EvictionTasks<KubeLifecycle>,
+    pub deploy_gate: DeployGate,
+    receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
+    pub events: Arc<Mutex<Vec<(Timestamp, Event)>>>,
+}
+
+/// The command that a process executes.
+#[expect(clippy::large_enum_variant, reason = "only one per process")]
+pub enum TestCommand<'a> {
+    /// `rollout --set …`
+    Rollout(&'a str, Policy),
+    Adopt(AdoptRequest),
+    Resume,
+    RollBack,
+    Abort,
+    /// The same with `--supersede`.
+    TakeOver(Box<Self>),
+}
+
+pub const WEB: &str = r"
+apiVersion: v1
+kind: Namespace
+metadata: {name: shop}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web, namespace: shop}
+spec:
+  replicas: 11
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      containers:
+      - name: app
+        image: kapr.test/busybox:1
+        resources: {requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 128Mi}}
+";
+
+/// Steps of 10 %, 25 % and 100 % with short waits.
+pub fn policy() -> Policy {
+    Policy {
+        steps: "10%,25%,100%".parse().unwrap(),
+        pause: Duration::from_secs(5),
+        min_ready: Duration::from_secs(2),
+        resize_timeout: Duration::from_mins(1),
+        deferred_timeout: Duration::from_secs(90),
+        ..Policy::default()
+    }
+}
+
+impl RunHarness {
+    pub async fn with(config: SandboxConfig, manifest: &str, ready: usize) -> Self {
+        let minor = config.version.minor;
+        let start: Timestamp = "2026-12-01T08:00:00Z".parse().unwrap();
+        let sandbox = Sandbox::start(SandboxConfig { start_time: Some(start), ..config }).await;
+        let clock = TokioClock::starting_at(start);
+        sandbox.apply_yaml(manifest).await.unwrap();
+        sandbox
+            .wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == ready)
+            .await
+            .unwrap_or_else(|view| panic!("{} of {ready} pods are ready", view.ready_pods(NAMESPACE, "web")));
+        Self { sandbox, clock, minor }
+    }
+
+    /// 11 ready pods of the Deployment `web`.
+    pub async fn with_eleven_pods() -> Self {
+        Self::with(SandboxConfig::default(), WEB, 11).await
+    }
+
+    pub fn process(&self, name: &str) -> TestProcess {
+        self.process_with_clock(name, self.clock)
+    }
+
+    /// A process with its own wall clock.
+    pub fn process_with_clock(&self, name: &str, clock: impl Clock + 'static) -> TestProcess {
+        let actor = TestProcess::over(&Connection::from_client(self.sandbox.client(), NAMESPACE), name, clock);
+        TestProcess { prometheus: Some(SandboxTransport::prometheus(&self.sandbox)), server_minor: self.minor, ..actor }
+    }
+
+    /// The spec and status `requests.cpu` of each pod, sorted.
+    pub fn cpus(&self) -> Vec<(String, String)> {
+        let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
+        let view = self.sandbox.view();
+        let mut pods = view
+            .list("pods", NAMESPACE)
+            .into_iter()
+            .filter(|pod| pod["metadata"]["deletionTimestamp"].is_null())
+            .map(|pod| {
+                (
+                    text(&pod["spec"]["containers"][0]["resources"]["requests"]["cpu"]),
+                    text(&pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"]),
+                )
+            })
+            .collect::<Vec<_>>();
+        pods.sort();
+        pods
+    }
+
+    /// Whether every pod has this CPU request in both spec and status.
+    pub fn all_have(&self, cpu: &str) -> bool {
+        self.cpus().iter().all(|(asked, has)| asked == cpu && has == cpu)
+    }
+
+    /// The lease has no holder.
+    pub fn lease_is_free(&self) -> bool {
+        let view = self.sandbox.view();
+        view.list("leases", NAMESPACE)
+            .iter()
+            .all(|lease| lease["spec"]["holderIdentity"].as_str().unwrap_or("").is_empty())
+    }
+
+    /// Leaves the lease held, as a crashed process would.
+    pub async fn hold_lease(&self, holder: &str) {
+        let actor = self.process("reader");
+        let subject = self.subject(&actor).await;
+        let lease = actor.store.read_lease(&subject).await.unwrap();
+        let claim = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
+        actor.store.acquire_lease(&subject, claim, holder).await.unwrap();
+    }
+
+    pub async fn subject(&self, actor: &TestProcess) -> RecordOwner {
+        let workload = actor.cluster.workload(&web()).await.unwrap().expect("the workload is there");
+        RecordOwner { workload: web(), uid: workload.uid }
+    }
+
+    pub fn clock_now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// The record as a new process reads it.
+    pub async fn record(&self) -> Record {
+        let actor = self.process("reader");
+        let subject = self.subject(&actor).await;
+        actor.store.read(&subject).await.unwrap().record
+    }
+
+    /// What `status` shows.
+    pub async fn status(&self) -> Status {
+        let TestProcess { cluster, store, clock, server_minor, .. } = &self.process("reader");
+        let workload = cluster.workload(&web()).await.unwrap().expect("the workload is there");
+        let reader = StatusReader { cluster, store, clock: &**clock, server_minor: *server_minor };
+        reader.get(&workload).await.unwrap()
+    }
+}
+
+pub fn web() -> WorkloadRef {
+    WorkloadRef { kind: WorkloadKind::Deployment, namespace: NAMESPACE.into(), name: "web".into() }
+}
+
+pub fn recommendation(values: &str) -> Recommendation {
+    let containers = set::parse_all(&[values.to_owned()]).unwrap();
+    Recommendation::new(web(), containers).unwrap()
+}
+
+impl TestProcess {
+    pub fn over(connection: &Connection, name: &str, clock: impl Clock + 'static) -> Self {
+        let clock: Arc<dyn Clock> = Arc::new(clock);
+        let (commands, receiver) = mpsc::unbounded_channel();
+        Self {
+            // Told apart in the request log by the field manager.
+            cluster: KubeCluster::new(connection, name),
+            store: KubeStore::new(connection, name),
+            holder: ProcessIdentity::new(name, "test"),
+            clock: Arc::clone(&clock),
+            server_minor: 37,
+            commands,
+            prometheus: None,
+            deploy_gate: DeployGate::default(),
+            evictor: EvictionTasks {
+                lifecycle: KubeLifecycle::new(connection, name),
+                clock,
+                namespace: NAMESPACE.to_owned(),
+                operator: format!("{name}@test"),
+                on_event: Arc::new(|_, _| {}),
+                tasks: Mutex::default(),
+            },
+            receiver: Mutex::new(Some(receiver)),
+            events: Arc::default(),
+        }
+    }
+
+    pub const fn cluster(&self) -> &KubeCluster {
+        &self.cluster
+    }
+
+    /// Executes the command as the CLI does after confirmation.
+    pub async fn execute(&self, wish: TestCommand<'_>) -> Result<RunResult, RunError<String>> {
+        let workload = self.cluster.workload(&web()).await.map_err(|error| RunError::Engine(error.into()))?;
+        let workload = workload.expect("the workload is there");
+        let (uid, eligible) = (workload.uid.clone(), usize::try_from(workload.replicas).unwrap());
+        let mut initial_command = None;
+        let (wish, supersede) = match wish {
+            TestCommand::TakeOver(wish) => {
+                let subject = RecordOwner { workload: web(), uid: uid.clone() };
+                let record = self.store.read(&subject).await.unwrap().record;
+                (*wish, Some(record.run.expect("there is a run to take over").started.revision))
+            }
+            wish => (wish, None),
+        };
+        // Preflight would have read the record.
+        let cached_record = match &wish {
+            TestCommand::Rollout(..) => self.store.read(&RecordOwner { workload: web(), uid: uid.clone() }).await.ok(),
+            _ => None,
+        };
+        let by = self.holder.operator.as_str();
+        let mut control = |action: ControlAction| -> FirstEntriesFn<'_, String> {
+            initial_command = action.command(by);
+            Box::new(move |record, _| {
+                let entries = action.select(record, false).and_then(|(_, intent)| intent.first_entries(record, by));
+                entries.map_err(|error| format!("{error:?}"))
+            })
+        };
+        let decide: FirstEntriesFn<'_, String> = match wish {
+            TestCommand::Rollout(values, policy) => {
+                let recommendation = recommendation(values);
+                Box::new(move |record, _| start(record, &recommendation, policy.clone(), &uid, eligible))
+            }
+            TestCommand::Adopt(request) => adopt(request, workload.clone()),
+            TestCommand::Resume => control(ControlAction::Resume),
+            TestCommand::RollBack => control(ControlAction::RollBack),
+            TestCommand::Abort => control(ControlAction::Abort),
+            TestCommand::TakeOver(_) => unreachable!("taken apart above"),
+        };
+        let operator = Runner {
+            metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
+            deploy_gate: &self.deploy_gate,
+            in_flight: None,
+            evictor: Some(&self.evictor),
+            cluster: &self.cluster,
+            store: &self.store,
+            clock: &*self.clock,
+            holder: &self.holder,
+            server_minor: self.server_minor,
+            context: None,
+        };
+        let commands = self.receiver.lock().unwrap().take().expect("an actor acts once");
+        let intention = RunRequest {
+            workload,
+            read_at: None,
+            cached_record,
+            decide,
+            initial_command,
+            commands,
+            deadline: None,
+            supersede,
+        };
+        let events = self.events.clone();
+        let mut report = move |at: Timestamp, event: &Event| events.lock().unwrap().push((at, event.clone()));
+        Box::pin(operator.run(intention, &mut report)).await
+    }
+
+    /// The events so far, as JSON.
+    pub fn events_json(&self) -> Vec<Value> {
+        self.events.lock().unwrap().iter().map(|(_, event)| serde_json::to_value(event).unwrap()).collect()
+    }
+}
+
+fn start(
+    record: &Record,
+    recommendation: &Recommendation,
+    policy: Policy,
+    uid: &str,
+    eligible: usize,
+) -> Result<Vec<Entry>, String> {
+    // Preflight would have measured these.
+    let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
+    let start = RunStarted {
+        run: 0,
+        revision: Revision::of(recommendation),
+        workload_uid: uid.to_owned(),
+        target: recommendation.containers().clone(),
+        metrics: policy.analysis.is_enabled().then_some(server),
+        policy,
+        eligible,
+        reason: None,
+        origin: "--set".to_owned(),
+        supersedes: None,
+        history: Vec::new(),
+        has_pod_level_resources: false,
+        version: "test".to_owned(),
+    };
+    first_entries(record, &web(), &start).map_err(|error| error.to_string())
+}
+
+fn adopt(request: AdoptRequest, workload: WorkloadView) -> FirstEntriesFn<'static, String> {
+    Box::new(move |record, _| {
+        let validated = preflight::adoptable_values(record, &web()).map_err(|error| error.to_string())?;
+        let is_in_template = workload.new_pods_have(&validated.target);
+        Ok(request.entries(record, validated, is_in_template))
+    })
+}

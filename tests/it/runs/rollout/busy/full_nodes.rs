@@ -1,0 +1,134 @@
+//! Full nodes: pods that run below their template's requests, and replacements that cannot be scheduled.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kapr::core::model::policy::{OnDeferred, Policy};
+use kapr::core::rollout::types::event::{Event, PodState};
+use kapr::core::rollout::types::outcome::RunResult;
+use kapr::core::rollout::types::wait_reason::WaitReason;
+use kapr::sandbox::{Fault, NodeConfig, Phase, SandboxConfig};
+use tokio::time::Instant;
+
+use super::{final_state, is_step_at_target, pod_with_cpu, policy, resize, run_to_end, scale, web_pods, with_change};
+use crate::runs::eviction::{CROWDED, shrink_and_fill};
+use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand};
+
+const SET_FLAG: &str = "app=requests.cpu=500m";
+
+/// Pods at 100m whose template requests 500m, on a full node. `second` is the CPU of an optional second node.
+async fn full(replicas: usize, second: Option<&str>) -> RunHarness {
+    let mut nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
+    nodes.extend(second.map(|cpu| NodeConfig::new("node-2", cpu, "8Gi")));
+    let manifest = CROWDED.replace("replicas: 3", &format!("replicas: {replicas}"));
+    let stage = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, replicas).await;
+    shrink_and_fill(&stage).await;
+    stage
+}
+
+fn evicts(steps: &str) -> Policy {
+    Policy { on_deferred: OnDeferred::Evict, ..policy(steps) }
+}
+
+/// The replacement is ready in time only if the outage is not counted.
+#[tokio::test(start_paused = true)]
+async fn an_outage_does_not_count_toward_timeouts() {
+    let stage = full(3, Some("2")).await;
+    let (ann, sandbox) = (stage.process("ann"), &stage.sandbox);
+    sandbox.behave(NAMESPACE, "web", |pod| pod.ready_delay = Duration::from_secs(35));
+    let outage = async {
+        let over = Instant::now() + Duration::from_secs(30);
+        sandbox.intercept(Some(Arc::new(move |phase, _| {
+            let left = over.saturating_duration_since(Instant::now());
+            if phase == Phase::Before && !left.is_zero() { Fault::Delay(left) } else { Fault::None }
+        })));
+    };
+    let is_gone = |event: &Event| matches!(event, Event::Waiting { on: Some(on) } if matches!(on.reason, WaitReason::EvictedReplacement { .. }));
+    let result = with_change(&ann, TestCommand::Rollout(SET_FLAG, evicts("1")), is_gone, outage).await;
+    let left = ["100m", "100m", "500m"].map(str::to_owned).to_vec();
+    assert_eq!(final_state(&stage, &result, "requests.cpu").await, (0, Vec::new(), left));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unschedulable_scale_up_pod_does_not_block_the_run() {
+    let stage = full(3, Some("1600m")).await;
+    let ann = stage.process("ann");
+    let policy = Policy { pause: Duration::from_secs(40), ..evicts("100%") };
+    let fourth = scale(&stage.sandbox, 4);
+    let result = with_change(&ann, TestCommand::Rollout(SET_FLAG, policy), is_step_at_target, fourth).await;
+    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
+    let view = stage.sandbox.view();
+    let homeless = web_pods(&view).into_iter().filter(|pod| pod["spec"]["nodeName"].is_null()).collect::<Vec<_>>();
+    assert_eq!((homeless.len(), pods.iter().filter(|has| *has == "500m").count()), (1, 3), "{pods:?}");
+    assert_eq!(denied, Vec::<String>::new());
+    // The pod is either ignored or listed in the result.
+    let is_named = result.pods.iter().any(|pod| homeless[0]["metadata"]["name"] == *pod.name);
+    assert_eq!(exit_code, if is_named { 8 } else { 0 }, "{result:?}");
+}
+
+/// Three pods on a full node, each with a Deferred resize from another client.
+async fn run_with_deferred_pods(policy: Policy) -> (RunHarness, RunResult, Duration) {
+    let stage = full(3, None).await;
+    for _ in 0..3 {
+        let pod = pod_with_cpu(&stage, "100m");
+        resize(&stage.sandbox, &pod, "500m").await;
+    }
+    let deferred = |pod: &&serde_json::Value| {
+        pod["status"]["conditions"].as_array().unwrap().iter().any(|condition| condition["reason"] == "Deferred")
+    };
+    let all = stage
+        .sandbox
+        .wait_until(Duration::from_secs(5), |view| web_pods(view).iter().filter(|pod| deferred(pod)).count() == 3);
+    all.await.unwrap();
+    let begun = Instant::now();
+    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout(SET_FLAG, policy)).await;
+    (stage, result, begun.elapsed())
+}
+
+#[tokio::test(start_paused = true)]
+async fn already_deferred_pods_are_awaited() {
+    let (stage, result, took) = run_with_deferred_pods(policy("100%")).await;
+    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
+    assert!(matches!(exit_code, 3 | 4), "{result:?}");
+    assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
+    assert!(denied.len() == 1 && denied[0].contains("Deferred"), "{denied:?}");
+    assert_eq!(result.pods.len(), 3, "{result:?}");
+    assert_eq!(pods, vec!["100m".to_owned(); 3], "the pending resize is cancelled");
+}
+
+#[tokio::test(start_paused = true)]
+async fn already_deferred_pods_are_listed_when_skipped() {
+    let (stage, result, took) =
+        run_with_deferred_pods(Policy { on_deferred: OnDeferred::Skip, ..policy("100%") }).await;
+    assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
+    let (exit_code, _, pods) = final_state(&stage, &result, "requests.cpu").await;
+    assert_eq!(pods, vec!["100m".to_owned(); 3], "the pending resize is cancelled");
+    assert_ne!(exit_code, 0, "{result:?}");
+    assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Skipped).count(), 3, "{result:?}");
+}
+
+/// The first pod is evicted, and a PDB then blocks the second.
+#[tokio::test(start_paused = true)]
+async fn an_eviction_blocked_by_a_pdb_times_out() {
+    let stage = full(2, Some("2")).await;
+    stage.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(8));
+    let sandbox = stage.sandbox.clone();
+    let budget = tokio::spawn(async move {
+        let leaves = |view: &kapr::sandbox::ClusterSnapshot| {
+            view.list("pods", NAMESPACE).iter().any(|pod| !pod["metadata"]["deletionTimestamp"].is_null())
+        };
+        sandbox.wait_until(Duration::from_mins(5), leaves).await.expect("a pod leaves");
+        let budget = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: shop}, \
+                      spec: {minAvailable: 2, selector: {matchLabels: {app: web}}}}";
+        sandbox.apply_yaml(budget).await.unwrap();
+    });
+    let policy = Policy { deferred_timeout: Duration::from_secs(40), ..evicts("100%") };
+    let begun = Instant::now();
+    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout(SET_FLAG, policy)).await;
+    budget.await.unwrap();
+    let took = begun.elapsed();
+    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
+    let left = ["100m", "500m"].map(str::to_owned).to_vec();
+    assert_eq!((exit_code, denied.len(), pods), (3, 1, left), "{result:?}");
+    assert!(took < Duration::from_mins(3), "{took:?}");
+}

@@ -1,0 +1,247 @@
+//! Runs on a busy cluster: pods are killed, edited, evicted and recreated, nodes are full, and clocks jump. Each test
+//! checks the outcome and the pods' final resources.
+
+mod full_nodes;
+mod restarts;
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use kapr::clock::{Clock, TokioClock};
+use kapr::core::model::policy::Policy;
+use kapr::core::rollout::types::event::{Event, PodState};
+use kapr::core::rollout::types::observation::Command;
+use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::sandbox::{ClusterSnapshot, Sandbox, SandboxConfig, Version};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand, TestProcess, WEB};
+
+/// A run that takes longer than this is considered stuck.
+const STUCK_AFTER: Duration = Duration::from_mins(20);
+
+/// Short waits.
+fn policy(steps: &str) -> Policy {
+    Policy {
+        steps: steps.parse().unwrap(),
+        pause: Duration::from_secs(1),
+        min_ready: Duration::from_secs(1),
+        resize_timeout: Duration::from_secs(15),
+        deferred_timeout: Duration::from_secs(20),
+        ..Policy::default()
+    }
+}
+
+async fn pods(replicas: usize) -> RunHarness {
+    let manifest = WEB.replace("replicas: 11", &format!("replicas: {replicas}"));
+    RunHarness::with(SandboxConfig::default(), &manifest, replicas).await
+}
+
+/// The final state: the exit code, the denial causes, and one resource value of each pod.
+type FinalState = (u8, Vec<String>, Vec<String>);
+
+/// A successful end, with every pod at `amount`.
+fn all_resized(amount: &str, pods: usize) -> FinalState {
+    (0, Vec::new(), vec![amount.to_owned(); pods])
+}
+
+async fn final_state(stage: &RunHarness, result: &RunResult, value: &str) -> FinalState {
+    let denied = stage.record().await.compacted.denied;
+    (result.exit_code, denied.values().map(|denial| denial.cause.to_string()).collect(), pod_values(stage, value))
+}
+
+/// One value of each pod, such as `requests.cpu`. Shows both spec and status if they differ.
+fn pod_values(stage: &RunHarness, value: &str) -> Vec<String> {
+    let (section, resource) = value.split_once('.').unwrap();
+    let of = |block: &Value| block["resources"][section][resource].as_str().unwrap_or("nothing").to_owned();
+    let pod = |pod: &Value| {
+        let (asks, has) = (of(&pod["spec"]["containers"][0]), of(&pod["status"]["containerStatuses"][0]));
+        if asks == has { has } else { format!("asks for {asks}, has {has}") }
+    };
+    let mut pods = web_pods(&stage.sandbox.view()).into_iter().map(pod).collect::<Vec<_>>();
+    pods.sort();
+    pods
+}
+
+fn web_pods(view: &ClusterSnapshot) -> Vec<&Value> {
+    let is_there =
+        |pod: &&Value| pod["metadata"]["labels"]["app"] == "web" && pod["metadata"]["deletionTimestamp"].is_null();
+    view.list("pods", NAMESPACE).into_iter().filter(is_there).collect()
+}
+
+/// The name of a pod with this CPU request.
+fn pod_with_cpu(stage: &RunHarness, cpu: &str) -> String {
+    let view = stage.sandbox.view();
+    let asks = |pod: &&Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == cpu;
+    let pod = web_pods(&view).into_iter().find(asks).expect("no pod has this request");
+    pod["metadata"]["name"].as_str().unwrap().to_owned()
+}
+
+async fn patch(sandbox: &Sandbox, path: &str, body: Value) {
+    let kind = "application/strategic-merge-patch+json";
+    sandbox.request("PATCH", path, kind, body.to_string().into()).await.unwrap();
+}
+
+async fn scale(sandbox: &Sandbox, replicas: usize) {
+    let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web");
+    patch(sandbox, &path, json!({"spec": {"replicas": replicas}})).await;
+}
+
+/// Resizes a pod as another client.
+async fn resize(sandbox: &Sandbox, pod: &str, cpu: &str) {
+    let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{pod}/resize");
+    let container = json!({"name": "app", "resources": {"requests": {"cpu": cpu}}});
+    patch(sandbox, &path, json!({"spec": {"containers": [container]}})).await;
+}
+
+async fn run_to_end(actor: &TestProcess, wish: TestCommand<'_>) -> RunResult {
+    let result = tokio::time::timeout(STUCK_AFTER, Box::pin(actor.execute(wish))).await;
+    let waits = || actor.events_json().into_iter().rev().find(|event| event["kind"] == "Waiting");
+    let Ok(result) = result else { panic!("it never ends: {:?}", waits()) };
+    result.unwrap()
+}
+
+/// Runs to the end, applying `change` after the first event that matches `moment`.
+async fn with_change(
+    actor: &TestProcess,
+    wish: TestCommand<'_>,
+    moment: impl Fn(&Event) -> bool,
+    change: impl Future<Output = ()>,
+) -> RunResult {
+    let changed = Cell::new(false);
+    let changing = async {
+        while !actor.events.lock().unwrap().iter().any(|(_, event)| moment(event)) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        change.await;
+        changed.set(true);
+        std::future::pending::<()>().await;
+    };
+    let result = tokio::select! {
+        result = run_to_end(actor, wish) => result,
+        () = changing => unreachable!("it waits for the run"),
+    };
+    assert!(changed.get(), "the run ended before the change: {result:?}");
+    result
+}
+
+const fn is_step_at_target(event: &Event) -> bool {
+    matches!(event, Event::StepAtTarget { .. })
+}
+
+/// Runs until the first step is at target, then interrupts it like Ctrl-C.
+async fn interrupted(stage: &RunHarness, values: &str, policy: Policy) {
+    let ann = stage.process("ann");
+    let commands = ann.commands.clone();
+    let stop = async move { commands.send(Command::Interrupt { signal: 2 }).unwrap() };
+    let stopped = with_change(&ann, TestCommand::Rollout(values, policy), is_step_at_target, stop).await;
+    assert_eq!(stopped.exit_code, 130, "{stopped:?}");
+}
+
+/// `kubectl debug` and other tools write pod fields that are unrelated to resources.
+#[tokio::test(start_paused = true)]
+async fn a_write_to_another_pod_field_is_not_a_resize() {
+    let stage = pods(4).await;
+    let policy = Policy { pause: Duration::from_secs(30), ..policy("3,100%") };
+    let (ann, sandbox) = (stage.process("ann"), &stage.sandbox);
+    let write = async {
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", pod_with_cpu(&stage, "150m"));
+        patch(sandbox, &path, json!({"spec": {"activeDeadlineSeconds": 86400}})).await;
+    };
+    let wish = TestCommand::Rollout("app=requests.cpu=150m", policy);
+    let result = with_change(&ann, wish, is_step_at_target, write).await;
+    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 4));
+}
+
+/// A wall clock that can be set back.
+struct AdjustableClock {
+    clock: TokioClock,
+    behind: Arc<AtomicI64>,
+}
+
+impl Clock for AdjustableClock {
+    fn now(&self) -> Timestamp {
+        self.clock.now() - SignedDuration::from_secs(self.behind.load(Ordering::Relaxed))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clock_that_is_set_back_fails_no_pod() {
+    let stage = pods(4).await;
+    let behind = Arc::new(AtomicI64::new(0));
+    let ann = stage.process_with_clock("ann", AdjustableClock { clock: stage.clock, behind: Arc::clone(&behind) });
+    let set = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        behind.store(300, Ordering::Relaxed);
+    };
+    let wish =
+        TestCommand::Rollout("app=requests.cpu=150m", Policy { pause: Duration::from_secs(10), ..policy("1,100%") });
+    let begun = Instant::now();
+    let result = with_change(&ann, wish, is_step_at_target, set).await;
+    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 4));
+    assert!(begun.elapsed() < Duration::from_mins(1), "a pause of 10 s took {:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_created_in_the_last_pause_are_resized() {
+    let stage = pods(4).await;
+    let ann = stage.process("ann");
+    let is_last = |event: &Event| matches!(event, Event::StepAtTarget { step: 1, .. });
+    let wish =
+        TestCommand::Rollout("app=requests.cpu=150m", Policy { pause: Duration::from_secs(8), ..policy("50%,100%") });
+    let result = with_change(&ann, wish, is_last, scale(&stage.sandbox, 7)).await;
+    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 7));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_reverted_while_stopped_is_reported_on_resume() {
+    let stage = pods(4).await;
+    interrupted(&stage, "app=requests.cpu=150m", policy("1,100%")).await;
+    let pod = pod_with_cpu(&stage, "150m");
+    resize(&stage.sandbox, &pod, "100m").await;
+    let result = run_to_end(&stage.process("bob"), TestCommand::Resume).await;
+    let left = ["100m", "150m", "150m", "150m"].map(str::to_owned).to_vec();
+    assert_eq!(final_state(&stage, &result, "requests.cpu").await, (8, Vec::new(), left), "{result:?}");
+    let foreign = result.pods.iter().filter(|pod| pod.state == PodState::Foreign).map(|pod| &*pod.name);
+    assert_eq!(foreign.collect::<Vec<_>>(), [pod]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_infeasible_resize_is_rolled_back_on_1_33() {
+    let manifest = WEB.replace("replicas: 11", "replicas: 4");
+    let config = SandboxConfig { version: Version::V1_33, ..SandboxConfig::default() };
+    let stage = RunHarness::with(config, &manifest, 4).await;
+    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=requests.cpu=64", policy("1,100%"))).await;
+    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
+    assert_eq!((exit_code, denied.len(), pods), (3, 1, vec!["100m".to_owned(); 4]), "{result:?}");
+    let shown = stage.status().await.inspection.and_then(|survey| survey.result).expect("the run has ended");
+    assert!(matches!(shown.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{shown:?}");
+    assert_eq!((shown.exit_code, shown.pods), (result.exit_code, result.pods));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_adds_no_pod_has_no_pause() {
+    let stage = pods(1).await;
+    let pause = Duration::from_secs(10);
+    let policy = Policy { pause, ..policy("10%,25%,50%,100%") };
+    let begun = Instant::now();
+    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=requests.cpu=150m", policy)).await;
+    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 1));
+    let took = begun.elapsed();
+    assert!((pause..pause * 2).contains(&took), "expected one pause, took {took:?}");
+}
+
+/// The scale-down deletes most of the pods that the step selected.
+#[tokio::test(start_paused = true)]
+async fn a_scale_down_does_not_count_as_lost_pods() {
+    let stage = pods(12).await;
+    let wish =
+        TestCommand::Rollout("app=requests.cpu=150m", Policy { pause: Duration::from_secs(8), ..policy("25%,100%") });
+    let result = with_change(&stage.process("ann"), wish, is_step_at_target, scale(&stage.sandbox, 2)).await;
+    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 2));
+}

@@ -1,0 +1,305 @@
+//! Crashes before and after every write. A resumed run must always reach the same outcome.
+
+use std::collections::BTreeSet;
+use std::io::Read as _;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use flate2::read::GzDecoder;
+use kapr::core::model::policy::Policy;
+use kapr::core::persist::Persist;
+use kapr::core::rollout::types::observation::Command;
+use kapr::core::rollout::types::outcome::Conclusion;
+use kapr::sandbox::{Fault, LoggedRequest, Phase};
+use serde_json::Value;
+use tokio::sync::Notify;
+
+use crate::runs::harness::{RunHarness, TestCommand, TestProcess, policy};
+
+/// Where the process dies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CrashPoint {
+    /// The write never reaches the server.
+    Before(u64),
+    /// The server applied the write, and the response is never read.
+    After(u64),
+}
+
+/// Simulates a crash at a write: the request hangs, and the caller drops the process's future.
+fn arm(stage: &RunHarness, moment: CrashPoint) -> Arc<Notify> {
+    let (order, dead) = (Mutex::new(Vec::<u64>::new()), Arc::new(Notify::new()));
+    let reported = dead.clone();
+    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
+        if !seen.is_write() || seen.user_agent.starts_with("sandbox/") {
+            return Fault::None;
+        }
+        let mut order = order.lock().unwrap();
+        let at = phase == Phase::Before;
+        if at {
+            order.push(seen.number);
+        }
+        let number = order.iter().position(|known| *known == seen.number).map_or(0, |i| i as u64 + 1);
+        let hit = match moment {
+            CrashPoint::Before(n) => at && number == n,
+            CrashPoint::After(n) => !at && number == n,
+        };
+        if hit {
+            reported.notify_one();
+            return Fault::Hang;
+        }
+        Fault::None
+    })));
+    dead
+}
+
+/// Runs the first process until it crashes or ends. Returns `true` if it ended.
+pub async fn run_until_crash(
+    stage: &RunHarness,
+    actor: &TestProcess,
+    wish: TestCommand<'_>,
+    moment: CrashPoint,
+) -> bool {
+    let dead = arm(stage, moment);
+    let ended = tokio::select! {
+        result = actor.execute(wish) => { let _ = result; true }
+        () = dead.notified() => false,
+    };
+    stage.sandbox.intercept(None);
+    ended
+}
+
+/// The expected final state.
+pub struct ExpectedEnd {
+    pub conclusion: fn(&Conclusion) -> bool,
+    pub cpu: &'static str,
+    /// The baseline CPU request.
+    pub before: &'static str,
+}
+
+/// Crashes the scenario at each write in turn, and finishes it from a fresh process. Returns the number of crash
+/// points.
+pub async fn crash_at_every_write(
+    prepare: impl AsyncFn() -> RunHarness,
+    wish: impl Fn() -> TestCommand<'static>,
+    again: impl Fn() -> TestCommand<'static>,
+    end: ExpectedEnd,
+) -> u64 {
+    let mut points = 0;
+    for after in [false, true] {
+        for n in 1.. {
+            let moment = if after { CrashPoint::After(n) } else { CrashPoint::Before(n) };
+            let stage = prepare().await;
+            let ended = stage.record().await.run.and_then(|run| run.is_ended().then_some(run.started.run));
+            let before = persistence_state(&stage).await;
+            if run_until_crash(&stage, &stage.process("ann"), wish(), moment).await {
+                break;
+            }
+            points += 1;
+            let result = finish(&stage, ended, &again).await.unwrap_or_else(|e| panic!("{moment:?}: {e}"));
+            assert!((end.conclusion)(&result), "{moment:?}: {result:?}");
+            if end.cpu.is_empty() {
+                let touched = stage.cpus().iter().filter(|(asked, has)| asked == "150m" && has == "150m").count();
+                assert_eq!(touched, 3, "{moment:?}: an abort leaves the pods as they are");
+            } else {
+                assert!(stage.all_have(end.cpu), "{moment:?}: {:?}", stage.cpus());
+            }
+            assert!(stage.lease_is_free(), "{moment:?}: the lease is still held");
+            assert!(stage.record().await.active().is_none(), "{moment:?}: the run is still active");
+            check_write_ahead(&stage, moment, end.before).await;
+            assert_eq!(persistence_state(&stage).await, before, "{moment:?}: the earlier persistence must be restored");
+        }
+    }
+    points
+}
+
+/// The recorded persistence state and the number of admission policy bindings.
+async fn persistence_state(stage: &RunHarness) -> (Option<(u32, bool)>, usize) {
+    let known = stage.record().await.compacted.persistence;
+    let policies = stage.sandbox.view().list("mutatingadmissionpolicybindings", "").len();
+    (known.map(|known| (known.run, known.persisted.is_some())), policies)
+}
+
+/// Finishes from a second process: resumes the run, or starts it if nothing was recorded. `before` is the run that had
+/// ended before the scenario.
+async fn finish(
+    stage: &RunHarness,
+    before: Option<u32>,
+    again: &dyn Fn() -> TestCommand<'static>,
+) -> Result<Conclusion, String> {
+    // An ended run is not restarted. `resume` finds nothing to do and releases the lease.
+    let ended_already = stage.record().await.run.is_some_and(|run| run.is_ended() && Some(run.started.run) != before);
+    let wish = if ended_already { TestCommand::Resume } else { again() };
+    match stage.process("bob").execute(wish).await {
+        Ok(result) => Ok(result.conclusion),
+        // The first process's last write ended the run, so take the outcome from the record.
+        Err(kapr::engine::RunError::Declined(_) | kapr::engine::RunError::NoRun) => Ok(ended(stage).await),
+        Err(other) => Err(format!("{other:?}")),
+    }
+}
+
+async fn ended(stage: &RunHarness) -> Conclusion {
+    use kapr::core::journal::Stage as RunStage;
+    let record = stage.record().await;
+    match &record.run.expect("there is a run").stage {
+        RunStage::Ended { outcome, .. } => Conclusion::Ended(outcome.clone()),
+        other => panic!("not ended: {other:?}"),
+    }
+}
+
+/// Checks that no pod was patched before it was recorded, and that each baseline is the pod's original values.
+///
+/// The request log is in server order, so each patch is checked against the record as of that moment.
+async fn check_write_ahead(stage: &RunHarness, moment: CrashPoint, cpu: &str) {
+    let record = stage.record().await;
+    let run = record.run.expect("there is a run");
+    let mut known = BTreeSet::new();
+    let mut patches = 0;
+    for request in stage.sandbox.requests() {
+        if request.path.contains("/configmaps") && matches!(request.status, 200 | 201) {
+            known.extend(names_in(&request.body));
+        }
+        if request.path.ends_with("/resize") && request.method == "PATCH" {
+            let pod = request.path.split('/').rev().nth(1).unwrap().to_owned();
+            assert!(known.contains(&pod), "{moment:?}: {pod} was patched before its intent was recorded");
+            patches += 1;
+        }
+    }
+    assert!(patches > 0 || run.pods.is_empty(), "{moment:?}: intents and no patch");
+    for intent in run.pods.values() {
+        let before = intent.baseline["app"].to_string();
+        let wanted = format!("requests.cpu={cpu},requests.memory=64Mi,limits.memory=128Mi");
+        assert_eq!(before, wanted, "{moment:?}: {}", intent.name);
+    }
+}
+
+/// The names of the pods that a record write selects.
+fn names_in(body: &[u8]) -> Vec<String> {
+    let Ok(body) = serde_json::from_slice::<Value>(body) else { return Vec::new() };
+    let mut names = Vec::new();
+    for packed in body["binaryData"].as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str()) {
+        let packed = STANDARD.decode(packed).unwrap();
+        let mut text = String::new();
+        GzDecoder::new(&packed[..]).read_to_string(&mut text).unwrap();
+        let append = serde_json::from_str::<Value>(&text).unwrap();
+        for entry in append["entries"].as_array().into_iter().flatten() {
+            let pods = entry["pods"].as_array().into_iter().flatten();
+            names.extend(pods.filter_map(|pod| pod["name"].as_str()).map(str::to_owned));
+        }
+    }
+    names
+}
+
+fn validated(conclusion: &Conclusion) -> bool {
+    use kapr::core::rollout::types::outcome::RunOutcome;
+    *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)
+}
+
+fn rolled_back(conclusion: &Conclusion) -> bool {
+    use kapr::core::rollout::types::outcome::RunOutcome;
+    matches!(conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. }))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_passes() {
+    let end = ExpectedEnd { conclusion: validated, cpu: "150m", before: "100m" };
+    let wish = || TestCommand::Rollout("app=requests.cpu=150m", policy());
+    let points = crash_at_every_write(async || RunHarness::with_eleven_pods().await, wish, wish, end).await;
+    println!("{points} crash points of a run that passes");
+    assert!(points > 40, "only {points} points");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_in_the_second_step_and_its_rollback() {
+    // The third pod in StableHash order crashes after its resize.
+    let prepare = async || {
+        let stage = RunHarness::with_eleven_pods().await;
+        let third = third_pod(&stage);
+        stage.sandbox.behave("shop", &third, |b| b.crash_after_resize = Some(Duration::from_secs(1)));
+        stage
+    };
+    let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let wish = || TestCommand::Rollout("app=requests.cpu=150m", policy());
+    let points = crash_at_every_write(prepare, wish, wish, end).await;
+    println!("{points} crash points of a run that fails in step 2");
+    assert!(points > 15, "only {points} points");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_after_a_persisted_run() {
+    let prepare = async || {
+        let stage = RunHarness::with_eleven_pods().await;
+        let steps = "100%".parse().unwrap();
+        let kept = Policy { steps, persist: Persist::AdmissionOnNextPodTemplateChange, ..policy() };
+        stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", kept)).await.unwrap();
+        stage
+    };
+    let end = ExpectedEnd { conclusion: rolled_back, cpu: "150m", before: "150m" };
+    // More than any node has.
+    let wish = || TestCommand::Rollout("app=requests.cpu=900", policy());
+    let points = crash_at_every_write(prepare, wish, wish, end).await;
+    println!("{points} crash points of a run that removes and restores a policy");
+    assert!(points > 25, "only {points} points");
+}
+
+/// A run that was interrupted in its second step: three pods are at 150m.
+async fn interrupted() -> RunHarness {
+    let stage = RunHarness::with_eleven_pods().await;
+    let ann = stage.process("ann");
+    let commands = ann.commands.clone();
+    tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_secs(11)).await;
+        let _ = commands.send(Command::Interrupt { signal: 2 });
+    });
+    ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    stage
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_supersession_in_flight() {
+    let end = ExpectedEnd { conclusion: validated, cpu: "170m", before: "100m" };
+    let wish = || TestCommand::Rollout("app=requests.cpu=170m", policy());
+    let points = crash_at_every_write(interrupted, wish, wish, end).await;
+    println!("{points} crash points of a supersession");
+    assert!(points > 40, "only {points} points");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abort() {
+    let end = ExpectedEnd { conclusion: aborted, cpu: "", before: "100m" };
+    let points = crash_at_every_write(interrupted, || TestCommand::Abort, || TestCommand::Abort, end).await;
+    println!("{points} crash points of an abort");
+    assert!(points >= 6, "only {points} points");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_that_is_itself_killed() {
+    let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let points = crash_at_every_write(interrupted, || TestCommand::RollBack, || TestCommand::RollBack, end).await;
+    println!("{points} crash points of a rollback");
+    assert!(points >= 10, "only {points} points");
+}
+
+fn aborted(conclusion: &Conclusion) -> bool {
+    use kapr::core::rollout::types::outcome::RunOutcome;
+    matches!(conclusion, Conclusion::Ended(RunOutcome::Aborted { .. }))
+}
+
+/// The pod that the second step of 10%, 25% selects.
+fn third_pod(stage: &RunHarness) -> String {
+    use kapr::core::model::pod::PodUid;
+    let view = stage.sandbox.view();
+    let uid = view.get("deployments", "shop", "web").unwrap()["metadata"]["uid"].as_str().unwrap().to_owned();
+    let pods = view.list("pods", "shop");
+    let uids = pods.iter().map(|pod| PodUid::new(pod["metadata"]["uid"].as_str().unwrap())).collect::<Vec<_>>();
+    let third = kapr::core::model::stable_hash::stable_order(&uid, &uids)[2].clone();
+    let pod = pods.iter().find(|pod| pod["metadata"]["uid"] == *third.0).unwrap();
+    pod["metadata"]["name"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_total_of_a_resumed_run_includes_pods_resized_earlier() {
+    let run = interrupted().await.record().await.run.unwrap();
+    assert_eq!((run.pods.len(), kapr::core::fleet::RequestsDelta::resumed(&run).millicores), (3, 11 * 50));
+}

@@ -1,0 +1,178 @@
+//! A `Lifecycle` wrapper that records rejected writes and can simulate a crash at a chosen write.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use futures::future::pending;
+use futures::stream::BoxStream;
+use kapr::clock::Clock;
+use kapr::cluster::eviction::{Lifecycle, LifecycleWatchEvent, LifecycleWriteResult, TargetPodFilter};
+use kapr::cluster::{ClusterError, KubeLifecycle, WriteMode};
+use kapr::core::eviction::event::{BudgetView, Event, Mode};
+use kapr::core::eviction::evictor::EvictResponse;
+use kapr::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
+use kapr::core::eviction::outcome::{EvictResult, EvictStopReason};
+use kapr::core::eviction::write::{EvictionObjectRef, ResponderReport, Write};
+use kapr::core::model::workload::WorkloadRef;
+use kapr::engine::eviction::{EvictionRunner, EvictionSpec};
+use tokio::sync::{Notify, mpsc};
+
+/// The write at which the process crashes, counted from 1.
+#[derive(Clone, Copy, Debug)]
+pub enum LifecycleCrashPoint {
+    /// The write is not sent.
+    Before(usize),
+    /// The write is applied, but its response is lost.
+    After(usize),
+}
+
+pub struct CrashingLifecycle {
+    inner: KubeLifecycle,
+    /// `None` if it never crashes.
+    moment: Option<LifecycleCrashPoint>,
+    writes: AtomicUsize,
+    crashed: Notify,
+    refused: Mutex<Vec<String>>,
+}
+
+impl CrashingLifecycle {
+    pub fn new(inner: KubeLifecycle, moment: LifecycleCrashPoint) -> Self {
+        Self { moment: Some(moment), ..Self::without_crash(inner) }
+    }
+
+    pub fn without_crash(inner: KubeLifecycle) -> Self {
+        Self { inner, moment: None, writes: AtomicUsize::new(0), crashed: Notify::new(), refused: Mutex::default() }
+    }
+
+    /// The writes that the API server rejected, with its messages.
+    pub fn refused(&self) -> Vec<String> {
+        self.refused.lock().unwrap().clone()
+    }
+
+    async fn crash(&self) {
+        self.crashed.notify_one();
+        pending::<()>().await;
+    }
+}
+
+/// Drives the evictions of these pods. `None` if the process crashed.
+pub async fn run_until_crash(
+    port: &CrashingLifecycle,
+    clock: &dyn Clock,
+    namespace: &str,
+    targets: &[Target],
+) -> Option<EvictResult> {
+    let mut deaf = |_: jiff::Timestamp, _: &Event| {};
+    tokio::select! {
+        result = process(port, clock, namespace, targets, Mode::Drive, &mut deaf) => Some(result),
+        () = port.crashed.notified() => None,
+    }
+}
+
+/// Runs the evictions to completion. `Mode::Request` is for clusters that may have their own controllers.
+pub async fn process<L: Lifecycle + Sync>(
+    lifecycle: &L,
+    clock: &dyn Clock,
+    namespace: &str,
+    targets: &[Target],
+    mode: Mode,
+    report: &mut (dyn FnMut(jiff::Timestamp, &Event) + Send),
+) -> EvictResult {
+    // Keep the sender alive, so that the stop channel stays open.
+    let (_signals, stops) = mpsc::unbounded_channel::<EvictStopReason>();
+    process_until(lifecycle, clock, namespace, targets, (mode, stops), report).await
+}
+
+/// Runs the evictions until they complete or are stopped.
+pub async fn process_until<L: Lifecycle + Sync>(
+    lifecycle: &L,
+    clock: &dyn Clock,
+    namespace: &str,
+    targets: &[Target],
+    (mode, stops): (Mode, mpsc::UnboundedReceiver<EvictStopReason>),
+    report: &mut (dyn FnMut(jiff::Timestamp, &Event) + Send),
+) -> EvictResult {
+    let operator = "ann@laptop".to_owned();
+    let by = EvictionRunner { lifecycle, clock, namespace: namespace.to_owned(), operator, context: None };
+    let intention = EvictionSpec {
+        targets: targets.to_vec(),
+        mode,
+        fallback: Ok(()),
+        max_unavailable: Some(1),
+        deadline: None,
+        stops,
+    };
+    by.evict(intention, report).await
+}
+
+impl Lifecycle for CrashingLifecycle {
+    async fn is_served(&self) -> Result<bool, ClusterError> {
+        self.inner.is_served().await
+    }
+
+    async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {
+        let number = self.writes.fetch_add(1, Ordering::Relaxed) + 1;
+        if matches!(self.moment, Some(LifecycleCrashPoint::Before(last)) if last == number) {
+            self.crash().await;
+        }
+        let written = self.inner.write(namespace, write).await;
+        if let LifecycleWriteResult::Refused { message, .. } = &written {
+            self.refused.lock().unwrap().push(format!("{message}: {write:?}"));
+        }
+        if matches!(self.moment, Some(LifecycleCrashPoint::After(last)) if last == number) {
+            self.crash().await;
+        }
+        written
+    }
+
+    async fn report(
+        &self,
+        namespace: &str,
+        eviction: &EvictionObjectRef,
+        report: &ResponderReport,
+        manager: &str,
+    ) -> LifecycleWriteResult {
+        self.inner.report(namespace, eviction, report, manager).await
+    }
+
+    async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictResponse {
+        self.inner.evict(namespace, target, mode).await
+    }
+
+    async fn targets(&self, namespace: &str, selection: &TargetPodFilter) -> Result<Vec<TargetPod>, ClusterError> {
+        self.inner.targets(namespace, selection).await
+    }
+
+    fn watch_targets(
+        &self,
+        namespace: &str,
+        selection: &TargetPodFilter,
+    ) -> BoxStream<'static, LifecycleWatchEvent<TargetPod>> {
+        self.inner.watch_targets(namespace, selection)
+    }
+
+    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<RequestView>> {
+        self.inner.watch_requests(namespace)
+    }
+
+    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<EvictionView>> {
+        self.inner.watch_evictions(namespace)
+    }
+
+    async fn requests(&self, namespace: &str) -> Result<Vec<RequestView>, ClusterError> {
+        self.inner.requests(namespace).await
+    }
+
+    async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
+        self.inner.desired_replicas(workload).await
+    }
+
+    async fn budgets(
+        &self,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<Vec<BudgetView>, ClusterError> {
+        self.inner.budgets(namespace, labels).await
+    }
+}
