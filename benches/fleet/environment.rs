@@ -22,6 +22,7 @@ pub struct Environment {
 }
 
 /// Equally sized Deployments in their own namespace, reused by later parts of the same size.
+#[expect(clippy::struct_field_names, reason = "the number of workloads, next to their pods")]
 pub struct Workloads<'a> {
     pub env: &'a Environment,
     pub namespace: String,

@@ -1,31 +1,31 @@
 //! The command line: one module per command, with its arguments and its `run`. Doc comments on arguments are the help
 //! text.
 
-pub mod adopt;
-pub mod allow;
+pub(crate) mod adopt;
+pub(crate) mod allow;
 pub mod args;
-pub mod check;
-pub mod commit;
-pub mod completion;
-pub mod control;
-pub mod demo;
-pub mod evict;
-pub mod export;
-pub mod fleet;
+pub(crate) mod check;
+pub(crate) mod commit;
+pub(crate) mod completion;
+pub(crate) mod control;
+pub(crate) mod demo;
+pub(crate) mod evict;
+pub(crate) mod export;
+pub(crate) mod fleet;
 pub mod help;
-pub mod inject;
-pub mod job;
-pub mod persist;
-pub mod pipeline;
+pub(crate) mod inject;
+pub(crate) mod job;
+pub(crate) mod persist;
+pub(crate) mod pipeline;
 mod plan;
-pub mod report;
-pub mod respond;
-pub mod revision;
-pub mod rollout;
-pub mod sandbox;
-pub mod session;
-pub mod status;
-pub mod ui;
+pub(crate) mod report;
+pub(crate) mod respond;
+pub(crate) mod revision;
+pub(crate) mod rollout;
+pub(crate) mod sandbox;
+pub(crate) mod session;
+pub(crate) mod status;
+pub(crate) mod ui;
 mod validated_values;
 
 use std::ffi::OsString;

@@ -157,7 +157,7 @@ impl Journal {
                     return Ok(AppendResult::Lost);
                 }
                 Err(StoreError::Unknown { .. } | StoreError::WebhookUnavailable { .. }) => {
-                    tokio::time::sleep(WRITE_RETRY_DELAY).await
+                    tokio::time::sleep(WRITE_RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
             }

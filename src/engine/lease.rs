@@ -40,7 +40,7 @@ pub struct HeldLease {
 #[derive(Debug, thiserror::Error)]
 pub enum LeaseError {
     /// The holder was observed to be alive.
-    #[error("{workload} is held by {}{}", readable(holder), since.as_ref().map(|s| format!(" since {s}")).unwrap_or_default())]
+    #[error("{workload} is held by {}{}", format_holder(holder), since.as_ref().map(|s| format!(" since {s}")).unwrap_or_default())]
     Held { workload: WorkloadRef, holder: String, since: Option<String> },
     #[error(transparent)]
     Store(#[from] StoreError),

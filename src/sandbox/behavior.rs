@@ -149,7 +149,7 @@ struct Rule {
 }
 
 /// The default behavior and its overrides.
-pub(super) struct Rules {
+pub(crate) struct Rules {
     base: Behaviour,
     rules: Vec<Rule>,
 }

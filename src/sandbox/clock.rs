@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// The cluster's wall clock.
 #[derive(Clone, Debug)]
-pub(super) struct Clock {
+pub(crate) struct Clock {
     started: Instant,
     at_start: Timestamp,
 }
@@ -41,7 +41,7 @@ fn seconds(at: Timestamp) -> String {
 
 /// A deterministic generator of names and UIDs (splitmix64).
 #[derive(Debug)]
-pub(super) struct Ids(u64);
+pub(crate) struct Ids(u64);
 
 impl Ids {
     pub(super) fn new(seed: u64) -> Self {

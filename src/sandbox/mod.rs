@@ -5,19 +5,19 @@
 //! both. In process it uses no sockets and only tokio's clock, so tests with paused time are deterministic. It must not
 //! depend on the rest of this crate, and `core` must not depend on it.
 
-pub mod admission;
-pub mod apiserver;
+mod admission;
+mod apiserver;
 mod behavior;
 mod clock;
-pub mod controllers;
-pub mod kubelet;
-pub mod prometheus;
+mod controllers;
+mod kubelet;
+mod prometheus;
 mod quantity;
 mod resources;
 mod state;
 #[cfg(test)]
 mod tests;
-pub mod validation;
+mod validation;
 
 use std::future::Future;
 use std::net::SocketAddr;

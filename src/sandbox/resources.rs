@@ -7,7 +7,7 @@ use super::validation::pod_resources;
 
 /// CPU in millicores and memory in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Amounts {
+pub(crate) struct Amounts {
     pub cpu: i64,
     pub memory: i64,
 }

@@ -18,7 +18,7 @@ use super::kubelet::{Kubelets, Timer};
 
 /// A work queue item. The queue is FIFO and deduplicated.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Work {
+pub(crate) enum Work {
     Deployment(Key),
     ReplicaSet(Key),
     StatefulSet(Key),
@@ -40,19 +40,19 @@ pub(super) enum Work {
 
 /// Pod counts of one controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct OwnedPodCounts {
+pub(crate) struct OwnedPodCounts {
     pub alive: usize,
     pub ready: usize,
 }
 
 /// An object's storage location.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct StorageRef {
+pub(crate) struct StorageRef {
     pub id: &'static str,
     pub key: Key,
 }
 
-pub(super) struct SandboxState {
+pub(crate) struct SandboxState {
     pub config: SandboxConfig,
     pub rules: Rules,
     pub store: Storage,
@@ -368,7 +368,7 @@ fn counts(pod: &Value) -> (Health, &Value) {
 
 /// Whether a pod is active (neither terminating nor terminated) and ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Health {
+pub(crate) struct Health {
     pub alive: bool,
     pub ready: bool,
 }

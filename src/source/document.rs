@@ -163,7 +163,7 @@ fn read_one(
         let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(place.line) };
         match object {
             Object::Recommendation(file) => {
-                found.recommendations.push(file.into_recommendation(document, namespace, origin)?)
+                found.recommendations.push(file.into_recommendation(document, namespace, origin)?);
             }
             Object::Autoscaler(object) => match object.into_recommendation(document, namespace, origin) {
                 Ok(wanted) => found.recommendations.push(wanted),

@@ -271,7 +271,7 @@ fn digest(mut value: Value) -> String {
 
 /// Removes null and empty fields.
 fn without_empty_fields(value: Value) -> Value {
-    let says = |value: &Value| match value {
+    let is_set = |value: &Value| match value {
         Value::Null => false,
         Value::Array(items) => !items.is_empty(),
         Value::Object(fields) => !fields.is_empty(),
@@ -281,10 +281,10 @@ fn without_empty_fields(value: Value) -> Value {
         Value::Object(fields) => {
             let fields = fields.into_iter().map(|(key, value)| (key, without_empty_fields(value)));
             // Sorted, so that the digest does not depend on the server's key order.
-            let fields = fields.filter(|(_, value)| says(value)).collect::<BTreeMap<_, _>>();
+            let fields = fields.filter(|(_, value)| is_set(value)).collect::<BTreeMap<_, _>>();
             Value::Object(fields.into_iter().collect())
         }
-        Value::Array(items) => Value::Array(items.into_iter().map(without_nothing).collect()),
+        Value::Array(items) => Value::Array(items.into_iter().map(without_empty_fields).collect()),
         value @ (Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_)) => value,
     }
 }

@@ -354,13 +354,13 @@ impl EvaluatorState {
                 }
             }
             MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {
-                self.undecided = Some(UndecidedReason::Inconclusive(why.clone()))
+                self.undecided = Some(UndecidedReason::Inconclusive(why.clone()));
             }
             MeasurementOutcome::Error { message, permanent: false } => {
-                self.undecided = Some(UndecidedReason::Error(message.clone()))
+                self.undecided = Some(UndecidedReason::Error(message.clone()));
             }
             MeasurementOutcome::Error { message, permanent: true } => {
-                self.undecided = Some(UndecidedReason::PermanentError(message.clone()))
+                self.undecided = Some(UndecidedReason::PermanentError(message.clone()));
             }
         }
     }

@@ -46,7 +46,7 @@ pub fn apply(world: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
             });
         }
         Write::UpdateStatus { eviction, progress } => {
-            change_eviction(world, eviction, |known| apply_status(known, progress))
+            change_eviction(world, eviction, |known| apply_status(known, progress));
         }
         Write::UpdateRequestStatus { request, observed_generation, conditions } => {
             change_request(world, request, |known| {

@@ -365,7 +365,7 @@ fn pod_warnings(
                 );
             }
             ConflictingController::Vpa { name, mode } if mode == "Initial" => {
-                found.push(PodWarning::VpaInitial { name: name.clone() })
+                found.push(PodWarning::VpaInitial { name: name.clone() });
             }
             ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => {}
         }

@@ -277,7 +277,7 @@ impl Rollout {
                 self.record(out, Entry::TemplateRestored, observation.now);
             }
             AdoptionOutcome::NothingToUndo | AdoptionOutcome::ManifestNotApplied => {
-                self.record(out, Entry::TemplateRestored, observation.now)
+                self.record(out, Entry::TemplateRestored, observation.now);
             }
             AdoptionOutcome::NormalRollout { why, .. } => {
                 self.record(out, Entry::TemplateRestored, observation.now);

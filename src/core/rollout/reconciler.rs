@@ -98,7 +98,7 @@ pub struct ReconcileOutput {
 
 /// The output accumulated during a reconcile.
 #[derive(Debug)]
-pub(super) struct PendingOutput {
+pub(crate) struct PendingOutput {
     pub entries: Vec<Entry>,
     pub resizes: Vec<Resize>,
     pub evictions: Vec<Target>,

@@ -46,30 +46,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     {
         pods.extend(ineligible_pods(rollout, observation).chain(replacements(rollout, observation)));
     }
-    // After a rollback, a skipped pod is at its baseline like the others.
     let validated = matches!(conclusion, Conclusion::Ended(ending) if ending.is_validated());
-    let lacks = |state| matches!(state, PodState::Skipped | PodState::NotRestored);
-    let is_left = |pod: &PodResult| pod.state == PodState::Foreign || validated && lacks(pod.state);
-    let left =
-        pods.iter().any(is_left) || rollout.adopting.has_outdated_pods || !rollout.adopting.unrestored.is_empty();
-    // Persistence was requested but failed.
-    let adopts = rollout.run.adoption.is_some() || rollout.adopting.has_failed;
-    let wants_persistence = adopts || !rollout.run.started.policy.persist.is_none();
-    let persist_failed = wants_persistence && *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
-    let exit = match &rollout.adopting.deferred_stop {
-        _ if matches!(conclusion, Conclusion::Ended(RunOutcome::Aborted { .. }))
-            && !rollout.adopting.unrestored.is_empty() =>
-        {
-            Exit::PartiallyDone
-        }
-        Some(stop) if persist_failed => exit_of(&Conclusion::Stopped(stop.clone()), left),
-        _ => match rollout.run.startup.as_ref().filter(|_| validated) {
-            None | Some(StartupCheck::Passed) => exit_of(conclusion, left || persist_failed),
-            Some(StartupCheck::Inconclusive { .. }) => Exit::Inconclusive,
-            // The check was requested and never ran.
-            Some(_) => Exit::PartiallyDone,
-        },
-    };
     let (old_values, template) = old_values(rollout, conclusion, &pods, observation);
     let restored_policy = rollout.removed_policy.as_ref().filter(|displaced| displaced.state == RestoreState::Restored);
     let policy_sets_values = restored_policy.is_some_and(|displaced| displaced.order.mode == Persist::Pods);
@@ -87,7 +64,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     };
     RunResult {
         conclusion: conclusion.clone(),
-        exit_code: exit.code(),
+        exit_code: run_exit(rollout, conclusion, &pods).code(),
         workload: rollout.workload.clone(),
         run: rollout.run.started.run,
         revision: rollout.run.started.revision.clone(),
@@ -102,6 +79,33 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
         restored_persistence: restored_policy.map(|displaced| displaced.order.target.clone()).unwrap_or_default(),
         preempted: rollout.run.preempted.clone(),
+    }
+}
+
+fn run_exit(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Exit {
+    // After a rollback, a skipped pod is at its baseline like the others.
+    let validated = matches!(conclusion, Conclusion::Ended(ending) if ending.is_validated());
+    let lacks = |state| matches!(state, PodState::Skipped | PodState::NotRestored);
+    let is_left = |pod: &PodResult| pod.state == PodState::Foreign || validated && lacks(pod.state);
+    let left =
+        pods.iter().any(is_left) || rollout.adopting.has_outdated_pods || !rollout.adopting.unrestored.is_empty();
+    // Persistence was requested but failed.
+    let adopts = rollout.run.adoption.is_some() || rollout.adopting.has_failed;
+    let wants_persistence = adopts || !rollout.run.started.policy.persist.is_none();
+    let persist_failed = wants_persistence && *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
+    match &rollout.adopting.deferred_stop {
+        _ if matches!(conclusion, Conclusion::Ended(RunOutcome::Aborted { .. }))
+            && !rollout.adopting.unrestored.is_empty() =>
+        {
+            Exit::PartiallyDone
+        }
+        Some(stop) if persist_failed => exit_of(&Conclusion::Stopped(stop.clone()), left),
+        _ => match rollout.run.startup.as_ref().filter(|_| validated) {
+            None | Some(StartupCheck::Passed) => exit_of(conclusion, left || persist_failed),
+            Some(StartupCheck::Inconclusive { .. }) => Exit::Inconclusive,
+            // The check was requested and never ran.
+            Some(_) => Exit::PartiallyDone,
+        },
     }
 }
 

@@ -1,13 +1,17 @@
 //! Preflight reads, each made once. `core` evaluates the results.
 
+mod analysis;
+mod permissions;
 pub mod runtimes;
 pub mod startup;
 
-use std::collections::{BTreeMap, BTreeSet};
+pub use self::analysis::skew;
+pub use self::permissions::run_permissions;
+
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use jiff::Timestamp;
 
 use super::{EngineError, Journal};
 use crate::clock::Clock;
@@ -17,34 +21,24 @@ use crate::cluster::errors::OperationError;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient as _};
-use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, missing_permissions, permissions_for, user_name};
+use crate::cluster::rbac::{Permission, RbacFeature, permissions_for};
 use crate::cluster::resources::quotas::quotas;
 use crate::cluster::resources::{node_autoscalers, pod_config};
 use crate::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle, WriteMode};
-use crate::core::analysis::evaluator::evaluators;
-use crate::core::analysis::expected::ExpectedPods;
-use crate::core::analysis::gate::ServerTiming;
-use crate::core::analysis::policy::AnalysisPolicy;
-use crate::core::analysis::preflight::{check_lookback, preflight, window};
-use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::eviction::event::Mode;
 use crate::core::journal::{Append, Record, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::persist::Persist;
 use crate::core::preflight::capacity::preemption::{RESIZE_PREEMPTION_SINCE, RollbackCapacity, rollback_changes};
 use crate::core::preflight::capacity::surge;
 use crate::core::preflight::capacity::{NodeCapacity, NodeDetail};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::{Plan, plan};
 use crate::core::preflight::{
-    DryRunResult, MissingPermissions, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec, persistence_uses,
-    restart_blocked,
+    DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec, restart_blocked,
 };
 use crate::core::rollout::types::effect::Resize;
 use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
-use crate::core::time::{after, elapsed};
-use crate::metrics::{Metrics, MetricsError, connect, discover};
 use crate::store::{KubeStore, RecordOwner, StoreError, StoredRecord, Version};
 
 /// The clients and identity for preflight reads.
@@ -388,148 +382,4 @@ impl PreflightRunner<'_> {
         };
         Ok(Some(PersistPreflight { template, rejection, adopt_error }))
     }
-
-    async fn require_run_permissions(&self, spec: &RunSpec) -> Result<(), PreflightFailure> {
-        let workload = &spec.recommendation.workload;
-        let policy = &spec.policy;
-        self.require_permissions(&workload.namespace, &run_permissions(), PermissionPurpose::Run).await?;
-        self.expect_startup_permissions(&workload.namespace, policy.verify_startup).await?;
-        if policy.persist.is_none() {
-            return Ok(());
-        }
-        if policy.persist == Persist::Adopt {
-            return self.expect_adopt_permissions(workload).await;
-        }
-        if !self.version.supports_persistence() {
-            return Err(PreflightFailure::Refused(PreflightError::PersistUnsupported {
-                workload: workload.clone(),
-                version: self.version.git.clone(),
-            }));
-        }
-        let is_needed = |permission: &Permission| {
-            persistence_uses(policy, workload.kind, permission.resource, permission.namespaced)
-        };
-        let needed = permissions_for(RbacFeature::Persist).into_iter().filter(is_needed);
-        let of = PermissionPurpose::Persist { mode: policy.persist, workload: workload.clone() };
-        self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), of).await
-    }
-
-    /// Fails with every missing permission and the RBAC manifest that grants it.
-    pub async fn require_permissions(
-        &self,
-        namespace: &str,
-        permissions: &[Permission],
-        of: PermissionPurpose,
-    ) -> Result<(), PreflightFailure> {
-        let missing = self.check_permissions(namespace, permissions, of).await?;
-        missing.map_or(Ok(()), |missing| {
-            Err(PreflightFailure::Refused(PreflightError::MissingPermissions(Box::new(missing))))
-        })
-    }
-
-    async fn check_permissions(
-        &self,
-        namespace: &str,
-        permissions: &[Permission],
-        of: PermissionPurpose,
-    ) -> Result<Option<MissingPermissions>, PreflightFailure> {
-        let missing = self.missing(namespace, permissions).await?;
-        Ok(if missing.is_empty() { None } else { Some(self.describe_missing(namespace, &missing, of).await) })
-    }
-
-    async fn missing(&self, namespace: &str, permissions: &[Permission]) -> Result<Vec<Permission>, PreflightFailure> {
-        missing_permissions(&self.connection.read, namespace, permissions).await.map_err(PreflightFailure::Failure)
-    }
-
-    async fn describe_missing(
-        &self,
-        namespace: &str,
-        missing: &[Permission],
-        needed_for: PermissionPurpose,
-    ) -> MissingPermissions {
-        // RBAC needs the authenticated user name, not the kubeconfig's.
-        let user = user_name(&self.connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
-        let permissions = missing.iter().map(|right| format!("{} {}", right.verb, right.resource_path())).collect();
-        MissingPermissions {
-            needed_for,
-            namespace: namespace.to_owned(),
-            permissions,
-            rbac_manifest: grant_yaml(missing, namespace, &user),
-        }
-    }
-
-    /// A client for the configured Prometheus; `None` if the analysis needs none.
-    pub fn metrics(&self, policy: &AnalysisPolicy, namespace: &str) -> Result<Option<Box<dyn Metrics>>, MetricsError> {
-        if !policy.is_enabled() || !policy.prometheus.is_configured() {
-            return Ok(None);
-        }
-        Ok(Some(Box::new(connect(&policy.prometheus, self.connection, namespace)?)))
-    }
-
-    /// Rejects an analysis that cannot reach a verdict, and measures Prometheus's scrape interval and clock skew.
-    async fn check_analysis(
-        &self,
-        facts: &mut PreflightReport,
-        spec: &RunSpec,
-        pods: Vec<PodView>,
-    ) -> Result<Option<ServerTiming>, PreflightError> {
-        let policy = &spec.policy.analysis;
-        if !policy.is_enabled() {
-            return Ok(None);
-        }
-        let workload = &facts.workload.reference;
-        let evaluators = evaluators(policy);
-        let selector = SeriesSelector {
-            scope: SelectorScope::Workload(workload),
-            source: &policy.prometheus,
-            lookback: window(policy),
-        };
-        if evaluators.iter().all(|evaluator| evaluator.queries(&selector).is_empty()) {
-            return Ok(Some(ServerTiming { interval: Duration::ZERO, skew: Duration::ZERO }));
-        }
-        let metrics =
-            self.metrics(policy, &workload.namespace).map_err(|error| PreflightError::new(error.to_string()))?;
-        let Some(metrics) = metrics else { return Err(self.prometheus_not_configured("the analysis").await) };
-        let refused = PreflightError::AnalysisUnusable;
-        check_lookback(policy, Duration::ZERO).map_err(refused)?;
-        let before = self.clock.now();
-        let reported = metrics.time().await.map_err(|error| refused(error.to_string()))?;
-        let now = self.clock.now();
-        let mut server = ServerTiming { interval: Duration::ZERO, skew: skew(reported, before, now) };
-        // Every eligible pod will be a canary or a control, so all need metrics.
-        let eligible = facts.plan.eligible().map(|(pod, _)| &pod.uid).collect::<BTreeSet<_>>();
-        let targeted = spec.recommendation.containers().keys().map(|name| name.as_str().into()).collect();
-        let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect::<BTreeMap<_, _>>();
-        let expected = ExpectedPods::new(workload, &targeted, &BTreeMap::new(), &eligible, &pods);
-        for evaluator in &evaluators {
-            let queries = evaluator.queries(&selector);
-            if queries.is_empty() {
-                continue;
-            }
-            let answer = metrics.query_all(&queries, now).await.map_err(|error| refused(error.to_string()))?;
-            let found = preflight(policy, &**evaluator, &expected, &answer, server.skew).map_err(refused)?;
-            server.interval = server.interval.max(found.server.interval);
-            facts.warnings.extend(found.warnings);
-        }
-        Ok(Some(server))
-    }
-
-    /// The error for an unconfigured Prometheus, with candidate Services for the user to choose from.
-    pub(super) async fn prometheus_not_configured(&self, needed_by: &str) -> PreflightError {
-        let found = discover(self.connection).await.ok();
-        let found =
-            found.map(|all| all.into_iter().map(|one| (one.because, one.service.to_string())).collect::<Vec<_>>());
-        PreflightError::PrometheusNotConfigured { needed_by: needed_by.to_owned(), candidates: found }
-    }
-}
-
-/// The permissions that every run needs.
-pub fn run_permissions() -> Vec<Permission> {
-    permissions_for(RbacFeature::Rollout).into_iter().filter(|right| right.required).collect()
-}
-
-/// The offset of the server's clock from the midpoint of the request.
-pub fn skew(reported: Timestamp, before: Timestamp, now: Timestamp) -> Duration {
-    let middle = after(before, elapsed(before, now) / 2);
-    elapsed(reported, middle).max(elapsed(middle, reported))
 }

@@ -145,7 +145,7 @@ fn count(tally: &mut ResponderTotals, state: Option<ResponderTaskState>, place: 
         Some(ResponderTaskState::Declined) => tally.declined += 1,
         Some(ResponderTaskState::Stopped) => tally.stopped += 1,
         Some(ResponderTaskState::Started | ResponderTaskState::Working | ResponderTaskState::Retrying) => {
-            tally.unfinished.push(place)
+            tally.unfinished.push(place);
         }
         None => {}
     }

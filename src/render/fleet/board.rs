@@ -144,7 +144,7 @@ impl LiveView for Board {
             FleetEvent::Run { member, event } => self.rows[*member].apply(at, event),
             FleetEvent::Ended { member, outcome } => self.rows[*member].ended = Some((at, outcome.clone())),
             FleetEvent::BudgetExceeded => {
-                self.notice = Some("--max-failed exceeded: not starting more workloads".to_owned())
+                self.notice = Some("--max-failed exceeded: not starting more workloads".to_owned());
             }
             FleetEvent::Notice(message) => self.notice = Some(text::sanitize(message).into_owned()),
             FleetEvent::Total(_) => {}

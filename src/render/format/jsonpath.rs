@@ -198,7 +198,9 @@ fn write(parts: &[TemplateNode], document: &Value, out: &mut String) {
                 out.push_str(&found.collect::<Vec<_>>().join(" "));
             }
             TemplateNode::Range(path, inside) => {
-                find(document, path).into_iter().for_each(|value| write(inside, value, out))
+                for value in find(document, path) {
+                    write(inside, value, out);
+                }
             }
         }
     }

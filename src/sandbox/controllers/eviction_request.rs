@@ -29,7 +29,7 @@ const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const POD_LOOKUP_GRACE: Duration = Duration::from_secs(3);
 
 /// The requests and Evictions of one target pod.
-pub(super) struct EvictionTargetState {
+pub(crate) struct EvictionTargetState {
     /// Namespace and UID of the pod.
     pub key: Key,
     pub name: String,

@@ -19,7 +19,7 @@ use super::state::{SandboxState, Work, is_deleting};
 
 /// A delayed action. A `u64` is the pod's resize epoch; timers from older epochs are ignored.
 #[derive(Clone, Debug)]
-pub(super) enum Timer {
+pub(crate) enum Timer {
     Start(String),
     Startup(String),
     Deadline(String),
@@ -66,7 +66,7 @@ impl Timer {
 
 /// A container's `state` or `lastState`.
 #[derive(Clone, Debug)]
-pub(super) enum ContainerState {
+pub(crate) enum ContainerState {
     Waiting { reason: &'static str, message: String },
     Running { since: String },
     Terminated(Value),
@@ -74,7 +74,7 @@ pub(super) enum ContainerState {
 
 /// The kubelet's state for a container or sidecar.
 #[derive(Clone, Debug)]
-pub(super) struct KubeletContainer {
+pub(crate) struct KubeletContainer {
     pub name: String,
     pub sidecar: bool,
     pub image: String,
@@ -95,7 +95,7 @@ pub(super) struct KubeletContainer {
 
 /// The `PodResizePending` condition.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct PendingResizeCondition {
+pub(crate) struct PendingResizeCondition {
     pub reason: &'static str,
     pub message: String,
     pub generation: i64,
@@ -104,7 +104,7 @@ pub(super) struct PendingResizeCondition {
 
 /// The `PodResizeInProgress` condition.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct InProgressResizeCondition {
+pub(crate) struct InProgressResizeCondition {
     pub generation: i64,
     pub error: Option<String>,
     pub since: String,
@@ -112,7 +112,7 @@ pub(super) struct InProgressResizeCondition {
 
 /// The kubelet's state for a pod.
 #[derive(Clone, Debug)]
-pub(super) struct KubeletPod {
+pub(crate) struct KubeletPod {
     pub key: Key,
     pub uid: String,
     pub node: String,
@@ -139,7 +139,7 @@ pub(super) struct KubeletPod {
 
 /// The kubelet's state for a node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct KubeletNode {
+pub(crate) struct KubeletNode {
     pub allocatable: Amounts,
     pub pods_allowed: usize,
     pub ready: bool,
@@ -156,7 +156,7 @@ pub(super) struct KubeletNode {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Kubelets {
+pub(crate) struct Kubelets {
     pub pods: BTreeMap<String, KubeletPod>,
     pub nodes: BTreeMap<String, KubeletNode>,
     pub unscheduled: BTreeSet<Key>,

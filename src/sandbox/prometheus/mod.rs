@@ -67,7 +67,7 @@ impl Default for PrometheusConfig {
 }
 
 /// An HTTP response.
-pub(super) struct PrometheusReply {
+pub(crate) struct PrometheusReply {
     pub code: u16,
     pub content_type: &'static str,
     pub body: Bytes,
@@ -89,7 +89,7 @@ impl PrometheusReply {
 
 /// How a request reached Prometheus, with the path relative to its root.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum PrometheusRoute<'a> {
+pub(crate) enum PrometheusRoute<'a> {
     Direct(&'a str),
     /// Through the API server's service proxy, which returns 503 if the backend is down.
     Proxied(&'a str),

@@ -237,24 +237,21 @@ impl TestProcess {
     }
 
     /// Executes the command as the CLI does after confirmation.
-    pub async fn execute(&self, wish: TestCommand<'_>) -> Result<RunResult, RunError<String>> {
-        let workload = self.cluster.workload(&web()).await.map_err(|error| RunError::Engine(error.into()))?;
-        let workload = workload.expect("the workload is there");
+    pub async fn execute(&self, command: TestCommand<'_>) -> Result<RunResult, RunError<String>> {
+        let workload = self.cluster.workload(&web()).await?.expect("the workload exists");
         let (uid, eligible) = (workload.uid.clone(), usize::try_from(workload.replicas).unwrap());
+        let owner = RecordOwner::of(&workload);
         let mut initial_command = None;
-        let (wish, supersede) = match wish {
-            TestCommand::TakeOver(wish) => {
-                let subject = RecordOwner { workload: web(), uid: uid.clone() };
-                let record = self.store.read(&subject).await.unwrap().record;
-                (*wish, Some(record.run.expect("there is a run to take over").started.revision))
+        let (command, supersede) = match command {
+            TestCommand::TakeOver(command) => {
+                let record = self.store.read(&owner).await.unwrap().record;
+                (*command, Some(record.run.expect("there is a run to take over").started.revision))
             }
-            wish => (wish, None),
+            command => (command, None),
         };
         // Preflight would have read the record.
-        let cached_record = match &wish {
-            TestCommand::Rollout(..) => self.store.read(&RecordOwner { workload: web(), uid: uid.clone() }).await.ok(),
-            _ => None,
-        };
+        let cached_record =
+            if matches!(command, TestCommand::Rollout(..)) { self.store.read(&owner).await.ok() } else { None };
         let by = self.holder.operator.as_str();
         let mut control = |action: ControlAction| -> FirstEntriesFn<'_, String> {
             initial_command = action.command(by);
@@ -263,7 +260,7 @@ impl TestProcess {
                 entries.map_err(|error| format!("{error:?}"))
             })
         };
-        let decide: FirstEntriesFn<'_, String> = match wish {
+        let decide: FirstEntriesFn<'_, String> = match command {
             TestCommand::Rollout(values, policy) => {
                 let recommendation = recommendation(values);
                 Box::new(move |record, _| start(record, &recommendation, policy.clone(), &uid, eligible))
@@ -287,7 +284,7 @@ impl TestProcess {
             context: None,
         };
         let commands = self.receiver.lock().unwrap().take().expect("an actor acts once");
-        let intention = RunRequest {
+        let request = RunRequest {
             workload,
             read_at: None,
             cached_record,
@@ -299,7 +296,7 @@ impl TestProcess {
         };
         let events = self.events.clone();
         let mut report = move |at: Timestamp, event: &Event| events.lock().unwrap().push((at, event.clone()));
-        Box::pin(operator.run(intention, &mut report)).await
+        Box::pin(operator.run(request, &mut report)).await
     }
 
     /// The events so far, as JSON.

@@ -1,12 +1,12 @@
 //! Helpers shared by the integration tests.
 
 #[cfg(test)]
-mod crashing_lifecycle;
+pub mod crashing_lifecycle;
 #[cfg(test)]
-mod eventually;
+pub mod eventually;
 #[cfg(test)]
-mod proxy;
+pub mod proxy;
 #[cfg(test)]
-mod rng;
+pub mod rng;
 #[cfg(test)]
-mod tls;
+pub mod tls;

@@ -73,7 +73,7 @@ fn turn_rules(old: &ResponderView, new: &TargetResponderPatch, is_final: bool, n
     }
     match (old.state, new.state) {
         (ResponderState::Active, ResponderState::Completed) => {
-            assert!(old.completed_at.is_some(), "didn't report completionTime")
+            assert!(old.completed_at.is_some(), "didn't report completionTime");
         }
         (ResponderState::Active, ResponderState::Interrupted | ResponderState::Canceled) => {
             let is_silent = elapsed(old.last_heartbeat().unwrap(), now) + MAX_CLOCK_SKEW >= HEARTBEAT_DEADLINE;

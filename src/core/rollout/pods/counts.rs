@@ -132,10 +132,10 @@ impl PodCounts {
                     usize::from(matches!(pod.progress, PodProgress::AtTarget { awaiting_ready_since: None, .. }));
             }
             Some(PodDisposition::Selected { step: taken }) => {
-                self.lost += usize::from(step == Some(taken) && !pod.observed.old_template)
+                self.lost += usize::from(step == Some(taken) && !pod.observed.old_template);
             }
             Some(PodDisposition::Skipped) => {
-                self.excluded += usize::from(exists && !matches!(pod.progress, PodProgress::Restored))
+                self.excluded += usize::from(exists && !matches!(pod.progress, PodProgress::Restored));
             }
             Some(PodDisposition::Foreign) if pod.is_reverted() => self.lost += 1,
             Some(PodDisposition::Evicted | PodDisposition::Foreign) => self.excluded += usize::from(exists),

@@ -65,37 +65,28 @@ pub(crate) struct PatchBatch {
 pub(crate) fn next_patches(
     run: &Run,
     pods: &BTreeMap<PodUid, TrackedRunPod>,
-    sum: &PodCounts,
+    counts: &PodCounts,
     concurrency: usize,
     observation: &Observation<'_>,
 ) -> PatchBatch {
     let mut out = PatchBatch::default();
     let policy = &run.started.policy;
-    let request_slots = concurrency.saturating_sub(sum.requests_in_flight);
-    let mut slots = policy.max_in_flight.saturating_sub(sum.in_flight);
-    let mut resends = sum.resends;
-    if sum.needs_patch == 0 || request_slots == 0 || slots == 0 && resends == 0 {
+    let request_slots = concurrency.saturating_sub(counts.requests_in_flight);
+    let mut slots = policy.max_in_flight.saturating_sub(counts.in_flight);
+    let mut resends = counts.resends;
+    if counts.needs_patch == 0 || request_slots == 0 || slots == 0 && resends == 0 {
         return out;
     }
-    // No restarts while an evicted pod awaits its replacement.
-    let is_replacing = !run.is_rolling_back() && evictions::awaited_eviction(run, pods, observation).is_some();
-    let mut restart_slots = if is_replacing { 0 } else { policy.max_unavailable.saturating_sub(sum.unavailable) };
-    if run.is_rolling_back() {
-        // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
-        let missing =
-            evictions::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
-        let rest = restart_slots.saturating_sub(missing);
-        restart_slots = restart_slots.min(rest.max(usize::from(sum.unavailable == 0)));
-    }
+    let mut restart_slots = restart_slots(run, pods, counts, observation);
     let mut budget = match &observation.budget {
         DisruptionBudget::Unknown | DisruptionBudget::Unreadable { .. } | DisruptionBudget::NeverAllows { .. } => 0,
         DisruptionBudget::Unlimited => usize::MAX,
         // The PDB still counts a pod that is about to restart as healthy.
-        DisruptionBudget::Limited { allowed, .. } => allowed.saturating_sub(sum.about_to_restart),
+        DisruptionBudget::Limited { allowed, .. } => allowed.saturating_sub(counts.about_to_restart),
     };
     let mut node_slots = NodeSlots::of(run, pods, observation);
     let template = observation.workload.pod_level();
-    let mut unpatched = sum.unpatched - sum.surplus;
+    let mut unpatched = counts.unpatched - counts.surplus;
     for (uid, pod, again) in patch_queue(run, pods) {
         if out.resizes.len() == request_slots || slots == 0 && resends == 0 {
             break;
@@ -137,6 +128,27 @@ pub(crate) fn next_patches(
         out.resizes.push(Resize { restarts, ..Resize::new(view, changes, &template) });
     }
     out
+}
+
+/// How many more pods may restart within `--max-unavailable`.
+fn restart_slots(
+    run: &Run,
+    pods: &BTreeMap<PodUid, TrackedRunPod>,
+    counts: &PodCounts,
+    observation: &Observation<'_>,
+) -> usize {
+    // No restarts while an evicted pod awaits its replacement.
+    let is_replacing = !run.is_rolling_back() && evictions::awaited_eviction(run, pods, observation).is_some();
+    let mut restart_slots =
+        if is_replacing { 0 } else { run.started.policy.max_unavailable.saturating_sub(counts.unavailable) };
+    if run.is_rolling_back() {
+        // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
+        let missing =
+            evictions::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
+        let rest = restart_slots.saturating_sub(missing);
+        restart_slots = restart_slots.min(rest.max(usize::from(counts.unavailable == 0)));
+    }
+    restart_slots
 }
 
 /// Adds this run's resizes in flight to `others`, by node. A Deferred resize does not occupy the kubelet.

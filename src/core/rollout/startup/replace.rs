@@ -93,7 +93,7 @@ impl Rollout {
             }
             Some(StartupVerdict::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
             Some(StartupVerdict::Blocked(message)) => {
-                self.roll_back(Cause::StartupInconclusive { message }, observation, out)
+                self.roll_back(Cause::StartupInconclusive { message }, observation, out);
             }
         }
         true

@@ -43,7 +43,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             match effect {
                 Effect::Record(_) if self.record_gone => {}
                 Effect::Resize(resize) if self.record_gone => {
-                    self.responses.push((resize.uid, ResizePatchResult::Gone))
+                    self.responses.push((resize.uid, ResizePatchResult::Gone));
                 }
                 Effect::Record(entries) => {
                     if !self.record(entries, journal, report).await? {
@@ -58,7 +58,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 Effect::Resize(resize) => self.send(resize),
                 Effect::ReadBudgets => self.read_budgets(),
                 Effect::Evict(target) => {
-                    self.runner.evictor.into_iter().for_each(|evicts| evicts.begin(target.clone()))
+                    self.runner.evictor.into_iter().for_each(|evicts| evicts.begin(target.clone()));
                 }
                 Effect::Persist(order) => {
                     let cluster = self.runner.cluster;
@@ -168,7 +168,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         let seen = loop {
             match self.runner.cluster.workload(&self.reference).await {
                 Err(ClusterError::Unknown { .. }) if self.lease.is_valid() => {
-                    tokio::time::sleep(RECONCILE_INTERVAL).await
+                    tokio::time::sleep(RECONCILE_INTERVAL).await;
                 }
                 seen => break seen.ok().flatten(),
             }

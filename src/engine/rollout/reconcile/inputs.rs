@@ -137,7 +137,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 self.renewal_outage.get_or_insert((self.runner.clock.now(), message));
             }
             RenewResult::Lost(holder) => {
-                self.stop = Some(StopReason::LostLease { holder: format_holder(&holder), takeover: None })
+                self.stop = Some(StopReason::LostLease { holder: format_holder(&holder), takeover: None });
             }
         }
         self.renewal = PeriodicTask::at(next);

@@ -182,10 +182,9 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
             if connected { (state.measured.take(), state.persist_outcome.take()) } else { (None, None) };
         let (changed, startup) = (changed.as_ref(), state.startup.take());
         let begun = Instant::now();
-        let outcome = reconcile(
-            rollout,
-            &Observation { changed, measured, persist_outcome, startup, ..state.observation(command, answers) },
-        );
+        let observed =
+            Observation { changed, measured, persist_outcome, startup, ..state.observation(command, answers) };
+        let outcome = reconcile(rollout, &observed);
         state.debounce.begin(Instant::now(), begun.elapsed());
         let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = outcome;
         rollout = next;
@@ -196,11 +195,8 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
         if let Some(evicts) = by.evictor.filter(|_| rollout.run.is_rolling_back()) {
             evicts.cancel_all();
         }
-        if conclusion.is_some()
-            && connected
-            && let Some(displaced) = &mut state.preemptions
-        {
-            let pods = displaced.refresh(by.cluster, &state.reference.namespace).await;
+        if let Some(preemptions) = state.preemptions.as_mut().filter(|_| conclusion.is_some() && connected) {
+            let pods = preemptions.refresh(by.cluster, &state.reference.namespace).await;
             add_preempted(&mut effects, &mut events, &pods);
         }
         if !state.perform(effects, journal, report).await? {

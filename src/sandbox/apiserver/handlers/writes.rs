@@ -224,7 +224,7 @@ fn finish(
     let new_uid = written["metadata"]["uid"].as_str().filter(|u| !u.is_empty());
     if let Some(uid) = new_uid.filter(|uid| old["metadata"]["uid"] != **uid) {
         let mut cause = Cause::invalid("metadata.uid", uid, "field is immutable");
-        if state.minor() >= 38 {
+        if state.minor() >= 38 && kind.kind == "Pod" {
             "Invalid value: null: field is immutable".clone_into(&mut cause.message);
         }
         return Err(StatusError::invalid(kind.group, kind.kind, name, &[cause]));

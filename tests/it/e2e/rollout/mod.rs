@@ -1,10 +1,10 @@
 //! Rollouts on a real cluster.
 
-mod cluster_changes;
-mod faults;
-mod interruptions;
-mod kinds;
-mod restarts;
-mod steps;
-mod suspension;
-mod takeover;
+pub mod cluster_changes;
+pub mod faults;
+pub mod interruptions;
+pub mod kinds;
+pub mod restarts;
+pub mod steps;
+pub mod suspension;
+pub mod takeover;

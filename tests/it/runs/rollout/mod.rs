@@ -1,9 +1,9 @@
 //! Rollouts under faults, crashes, takeovers and cluster changes.
 
-mod basic;
-mod busy;
-mod cluster_changes;
-mod crashes;
-mod faults;
-mod fencing;
-mod supersede;
+pub mod basic;
+pub mod busy;
+pub mod cluster_changes;
+pub mod crashes;
+pub mod faults;
+pub mod fencing;
+pub mod supersede;

@@ -1,6 +1,8 @@
 //! Request middleware: headers, deadlines, read retries, credential refresh on 401, warnings, tracing and clock skew.
 //! All clients of a connection share one [`Middleware`]. Must not read a kubeconfig or print.
 
+mod messages;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
@@ -16,6 +18,8 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tower::BoxError;
 
+pub(crate) use self::messages::is_stream;
+use self::messages::{clone_request, is_complete, is_review, set_header};
 use super::auth_grace::AuthGrace;
 use super::connection::{ConnectError, Invocation};
 use super::limiter::{ConcurrencyLimiter, bypasses_limiter, is_retryable, retry_delay};
@@ -23,7 +27,6 @@ use super::response_cache;
 use super::warnings;
 use crate::cluster::cache::ttl_cache::TtlCache;
 use crate::cluster::errors::{self, RequestError};
-use crate::cluster::wire::protobuf::{self, PROTOBUF};
 
 /// Builds a new client from the current kubeconfig.
 pub type Rebuild = Box<dyn Fn() -> BoxFuture<'static, Result<kube::Client, ConnectError>> + Send + Sync>;
@@ -453,53 +456,6 @@ impl Middleware {
 /// request that is blocked on `work`. Dropping the future aborts the task.
 async fn run_as_task<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T, JoinError> {
     JoinSet::from_iter([work]).join_next().await.expect("the set has one task")
-}
-
-/// Sets a header, or removes it if the value is empty or invalid.
-fn set_header(headers: &mut HeaderMap, name: HeaderName, text: &str) {
-    match HeaderValue::from_str(text) {
-        Ok(value) if !text.is_empty() => headers.insert(name, value),
-        _ => headers.remove(name),
-    };
-}
-
-/// Clones a request, unless its body is a stream.
-fn clone_request(request: &Request<Body>) -> Option<Request<Body>> {
-    let mut copy = Request::new(request.body().try_clone()?);
-    *copy.method_mut() = request.method().clone();
-    *copy.uri_mut() = request.uri().clone();
-    *copy.headers_mut() = request.headers().clone();
-    *copy.extensions_mut() = request.extensions().clone();
-    Some(copy)
-}
-
-/// Whether the response is a stream. Streams have no deadline on any client.
-pub(crate) fn is_stream(request: &Request<Body>) -> bool {
-    let query = request.uri().query().unwrap_or_default();
-    let asks = |name: &str| {
-        query.split('&').any(|pair| {
-            pair.split_once('=').is_some_and(|(key, value)| key == name && (value == "true" || value == "1"))
-        })
-    };
-    asks("watch") || asks("follow") || request.headers().contains_key(http::header::UPGRADE)
-}
-
-/// Whether the request is an authentication or authorization review. These are not persisted, so they can be retried.
-fn is_review(request: &Request<Body>) -> bool {
-    let path = request.uri().path();
-    request.method() == Method::POST
-        && (path.starts_with("/apis/authorization.k8s.io/") || path.starts_with("/apis/authentication.k8s.io/"))
-}
-
-/// Whether a JSON or protobuf body is complete rather than truncated.
-fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
-    let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    let ends = match kind {
-        kind if kind.starts_with("application/json") => bytes.trim_ascii_end().ends_with(b"}"),
-        kind if kind.starts_with(PROTOBUF) => protobuf::has_complete_object(bytes),
-        _ => true,
-    };
-    ends || bytes.is_empty()
 }
 
 #[cfg(test)]

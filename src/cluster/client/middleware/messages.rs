@@ -1,0 +1,54 @@
+//! Inspection and copying of HTTP requests and responses.
+
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use http::{Method, Request};
+use kube::client::Body;
+
+use crate::cluster::wire::protobuf::{self, PROTOBUF};
+
+/// Sets a header, or removes it if the value is empty or invalid.
+pub(super) fn set_header(headers: &mut HeaderMap, name: HeaderName, text: &str) {
+    match HeaderValue::from_str(text) {
+        Ok(value) if !text.is_empty() => headers.insert(name, value),
+        _ => headers.remove(name),
+    };
+}
+
+/// Clones a request, unless its body is a stream.
+pub(super) fn clone_request(request: &Request<Body>) -> Option<Request<Body>> {
+    let mut copy = Request::new(request.body().try_clone()?);
+    *copy.method_mut() = request.method().clone();
+    *copy.uri_mut() = request.uri().clone();
+    *copy.headers_mut() = request.headers().clone();
+    *copy.extensions_mut() = request.extensions().clone();
+    Some(copy)
+}
+
+/// Whether the response is a stream. Streams have no deadline on any client.
+pub(crate) fn is_stream(request: &Request<Body>) -> bool {
+    let query = request.uri().query().unwrap_or_default();
+    let is_set = |name: &str| {
+        query.split('&').any(|pair| {
+            pair.split_once('=').is_some_and(|(key, value)| key == name && (value == "true" || value == "1"))
+        })
+    };
+    is_set("watch") || is_set("follow") || request.headers().contains_key(http::header::UPGRADE)
+}
+
+/// Whether the request is an authentication or authorization review. These are not persisted, so they can be retried.
+pub(super) fn is_review(request: &Request<Body>) -> bool {
+    let path = request.uri().path();
+    request.method() == Method::POST
+        && (path.starts_with("/apis/authorization.k8s.io/") || path.starts_with("/apis/authentication.k8s.io/"))
+}
+
+/// Whether a JSON or protobuf body is complete rather than truncated.
+pub(super) fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
+    let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let ends = match kind {
+        kind if kind.starts_with("application/json") => bytes.trim_ascii_end().ends_with(b"}"),
+        kind if kind.starts_with(PROTOBUF) => protobuf::has_complete_object(bytes),
+        _ => true,
+    };
+    ends || bytes.is_empty()
+}

@@ -1,0 +1,246 @@
+//! Health checks and timeouts, which decide when a pod fails or its restore is abandoned.
+
+use super::{MIN_READY_AFTER_RESTART, PodReconciler};
+use crate::core::journal::RecordedPod;
+use crate::core::model::pod::PodView;
+use crate::core::model::policy::{OnDeferred, OnInfeasible};
+use crate::core::model::resize::{self, ResizeState};
+use crate::core::rollout::health;
+use crate::core::rollout::health::recovery;
+use crate::core::rollout::pods::desired::{expected_restarts, unremovable_keys};
+use crate::core::rollout::pods::state::{PodGoal, PodProgress, TrackedRunPod, kubelet_message, to_pod_state};
+use crate::core::rollout::types::cause::Cause;
+use crate::core::rollout::types::event::PodState;
+use crate::core::time::{ConnectedInstant, Deadlines};
+use std::time::Duration;
+
+/// How long a resize error is tolerated. The kubelet retries on every sync (10 s), and a container that has just
+/// started has no memory usage statistics to check a limit against.
+const FAILED_GRACE: Duration = Duration::from_secs(10);
+
+enum PodTransition {
+    Unchanged,
+    To(PodProgress),
+    AbandonRestore(Box<str>),
+}
+
+impl PodTransition {
+    fn failed(state: PodState, cause: Cause) -> Self {
+        Self::To(PodProgress::Failed(state, Box::new(cause)))
+    }
+}
+
+pub(super) const FOREIGN: &str = "another client changed its resources";
+const CANCEL_FAILED: &str = "its pending resize could not be cancelled";
+
+impl PodReconciler<'_> {
+    /// Applies health checks and timeouts to the pod's progress.
+    pub(super) fn evaluate(
+        &self,
+        intent: &RecordedPod,
+        view: Option<&PodView>,
+        mut pod: TrackedRunPod,
+    ) -> TrackedRunPod {
+        let mut limits = Deadlines::at(self.now);
+        pod.lost_patch_until = pod.lost_patch_until.filter(|at| !limits.reached(*at));
+        if let PodProgress::NeedsPatch { retry_at: Some(at), .. } = pod.progress {
+            limits.reached(at);
+        }
+        if let Some(view) = view {
+            let verdict = match &pod.goal {
+                PodGoal::Unchanged => PodTransition::Unchanged,
+                PodGoal::Target => self.evaluate_rollout(intent, view, &mut pod, &mut limits),
+                PodGoal::Baseline => self.evaluate_restore(intent, view, &mut pod, &mut limits),
+                PodGoal::Current => self.evaluate_cancellation(CANCEL_FAILED, &pod, &mut limits),
+                PodGoal::RestoreAbandoned(why) => self.evaluate_cancellation(why, &pod, &mut limits),
+            };
+            match verdict {
+                PodTransition::Unchanged => {}
+                PodTransition::To(progress) if progress.is_same_state(&pod.progress) => pod.progress = progress,
+                PodTransition::To(progress) => (pod.progress, pod.since) = (progress, self.now),
+                PodTransition::AbandonRestore(why) => {
+                    let lost_patch_until = pod.lost_patch_until;
+                    let asks = TrackedRunPod::new(
+                        pod.disposition,
+                        PodGoal::RestoreAbandoned(why),
+                        PodProgress::NeedsPatch { tries: 0, retry_at: None },
+                        self.now,
+                    );
+                    let TrackedRunPod { restarts, mutated, observed, eviction_requested, node, .. } = pod;
+                    let mut pod = TrackedRunPod {
+                        lost_patch_until,
+                        eviction_requested,
+                        restarts,
+                        mutated,
+                        observed,
+                        node,
+                        ..asks
+                    };
+                    pod.progress = self.observed_progress(intent, Some(view), &pod);
+                    return self.with_availability(pod, limits);
+                }
+            }
+        }
+        self.with_availability(pod, limits)
+    }
+
+    fn evaluate_cancellation(&self, why: &str, pod: &TrackedRunPod, limits: &mut Deadlines) -> PodTransition {
+        let timed_out = !matches!(pod.progress, PodProgress::AtTarget { .. })
+            && pod
+                .attempt_started
+                .is_some_and(|began| limits.has_elapsed(began, self.run.started.policy.resize_timeout));
+        if timed_out || matches!(pod.progress, PodProgress::Failed(..)) {
+            PodTransition::To(PodProgress::NotRestored(why.into()))
+        } else {
+            PodTransition::Unchanged
+        }
+    }
+
+    fn evaluate_rollout(
+        &self,
+        intent: &RecordedPod,
+        view: &PodView,
+        pod: &mut TrackedRunPod,
+        limits: &mut Deadlines,
+    ) -> PodTransition {
+        let policy = &self.run.started.policy;
+        let name = view.name.clone();
+        if matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
+            && !self.predates_resize(intent, view, pod)
+            && let Some(unhealthy) =
+                health::check_pod(view, &intent.restarts, &expected_restarts(self.run, intent, view))
+        {
+            let cause = recovery::cause(self.run, intent, view, unhealthy, self.server_minor);
+            return PodTransition::failed(PodState::Unhealthy, cause);
+        }
+        let began = pod.attempt_started.unwrap_or(self.now);
+        if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
+            && limits.has_elapsed(began, policy.resize_timeout)
+        {
+            return PodTransition::failed(
+                PodState::Chosen,
+                Cause::NotSent { pod: name, waited: self.now.since(began) },
+            );
+        }
+        if let PodProgress::Resizing(state) = &pod.progress {
+            return self.evaluate_resizing(name, state, (pod.since, began), limits);
+        }
+        // A `NodeCapacity` rejection is equivalent to the kubelet's Infeasible.
+        if let PodProgress::Failed(PodState::Infeasible, cause) = &pod.progress {
+            return self.does_not_fit(PodState::Infeasible, (**cause).clone());
+        }
+        if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = &mut pod.progress
+            && let Some(since) = *awaiting_ready_since
+        {
+            let is_recovering = recovery::applies(self.run, intent, view);
+            let min_ready =
+                if is_recovering { policy.min_ready.max(MIN_READY_AFTER_RESTART) } else { policy.min_ready };
+            if ready_since.is_some_and(|ready_since| limits.has_elapsed(ready_since, min_ready)) {
+                *awaiting_ready_since = None;
+            } else if limits.has_elapsed(since, policy.resize_timeout.saturating_add(min_ready)) {
+                return PodTransition::failed(
+                    PodState::Applied,
+                    Cause::NotReady { pod: name, waited: self.now.since(since) },
+                );
+            }
+        }
+        PodTransition::Unchanged
+    }
+
+    /// Timeouts of a resize in flight. The pod entered `state` at `since`, and the attempt started at `began`.
+    fn evaluate_resizing(
+        &self,
+        pod: Box<str>,
+        state: &ResizeState,
+        (since, began): (ConnectedInstant, ConnectedInstant),
+        limits: &mut Deadlines,
+    ) -> PodTransition {
+        let policy = &self.run.started.policy;
+        match state {
+            ResizeState::Infeasible(words) => {
+                self.does_not_fit(PodState::Infeasible, Cause::Infeasible { pod, message: words.to_string() })
+            }
+            ResizeState::Deferred(words) => {
+                if !limits.has_elapsed(since, policy.deferred_timeout) {
+                    return PodTransition::Unchanged;
+                }
+                let (message, waited) = (words.to_string(), self.now.since(since));
+                self.does_not_fit(PodState::Deferred, Cause::DeferredTooLong { pod, message, waited })
+            }
+            ResizeState::Failed(words) if limits.has_elapsed(since, FAILED_GRACE) => {
+                PodTransition::failed(PodState::Failed, Cause::ResizeFailed { pod, message: words.to_string() })
+            }
+            ResizeState::Unsettled(message) if limits.has_elapsed(since, resize::DIVERGENCE_GRACE) => {
+                PodTransition::failed(PodState::Diverged, Cause::Diverged { pod, message: message.clone() })
+            }
+            _ if !limits.has_elapsed(began, policy.resize_timeout) => PodTransition::Unchanged,
+            ResizeState::Pending
+            | ResizeState::InProgress
+            | ResizeState::Failed(_)
+            | ResizeState::Unsettled(_)
+            | ResizeState::Applied
+            | ResizeState::Foreign(_)
+            | ResizeState::Gone(_) => {
+                let shown = if *state == ResizeState::Pending { PodState::Pending } else { PodState::InProgress };
+                let waited = self.now.since(began);
+                PodTransition::failed(shown, Cause::ResizeTimeout { pod, state: format!("{shown:?}"), waited })
+            }
+        }
+    }
+
+    /// Applies `--on-deferred` or `--on-infeasible` to a pod that does not fit on its node.
+    fn does_not_fit(&self, state: PodState, cause: Cause) -> PodTransition {
+        let policy = &self.run.started.policy;
+        let is_deferred = state == PodState::Deferred;
+        let evicts = if is_deferred {
+            policy.on_deferred == OnDeferred::Evict
+        } else {
+            policy.on_infeasible == OnInfeasible::Evict
+        };
+        let skips = is_deferred && policy.on_deferred == OnDeferred::Skip;
+        if skips || evicts {
+            PodTransition::To(PodProgress::DoesNotFit { state, cause: Box::new(cause), evict: evicts })
+        } else {
+            PodTransition::failed(state, cause)
+        }
+    }
+
+    fn evaluate_restore(
+        &self,
+        intent: &RecordedPod,
+        view: &PodView,
+        pod: &mut TrackedRunPod,
+        limits: &mut Deadlines,
+    ) -> PodTransition {
+        let policy = &self.run.started.policy;
+        let began = pod.attempt_started.unwrap_or(self.now);
+        if let PodProgress::AtTarget { .. } = pod.progress {
+            let unremovable = unremovable_keys(&intent.baseline, view);
+            return PodTransition::To(if unremovable.is_empty() {
+                PodProgress::Restored
+            } else {
+                PodProgress::NotRestored(unremovable.join("; ").into())
+            });
+        }
+        if let PodProgress::Failed(_, cause) = &pod.progress {
+            return PodTransition::AbandonRestore(cause.message().into());
+        }
+        if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
+            && limits.has_elapsed(began, policy.resize_timeout)
+        {
+            return PodTransition::AbandonRestore("the patch could not be applied".into());
+        }
+        if let PodProgress::Resizing(state) = &pod.progress {
+            let is_deferred = matches!(state, ResizeState::Deferred(_));
+            let limit = if is_deferred { policy.deferred_timeout } else { policy.resize_timeout };
+            if limits.has_elapsed(if is_deferred { pod.since } else { began }, limit) {
+                let (name, words) = (to_pod_state(state), kubelet_message(state));
+                let colon = if words.is_empty() { "" } else { ": " };
+                return PodTransition::AbandonRestore(
+                    format!("still {name:?} after {}s{colon}{words}", limit.as_secs()).into(),
+                );
+            }
+        }
+        PodTransition::Unchanged
+    }
+}

@@ -1,0 +1,87 @@
+//! Access reviews for the permissions that a run needs.
+
+use super::{PreflightFailure, PreflightRunner};
+use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, missing_permissions, permissions_for, user_name};
+use crate::core::persist::Persist;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::{MissingPermissions, PermissionPurpose, RunSpec, persistence_uses};
+
+impl PreflightRunner<'_> {
+    pub(super) async fn require_run_permissions(&self, spec: &RunSpec) -> Result<(), PreflightFailure> {
+        let workload = &spec.recommendation.workload;
+        let policy = &spec.policy;
+        self.require_permissions(&workload.namespace, &run_permissions(), PermissionPurpose::Run).await?;
+        self.expect_startup_permissions(&workload.namespace, policy.verify_startup).await?;
+        if policy.persist.is_none() {
+            return Ok(());
+        }
+        if policy.persist == Persist::Adopt {
+            return self.expect_adopt_permissions(workload).await;
+        }
+        if !self.version.supports_persistence() {
+            return Err(PreflightFailure::Refused(PreflightError::PersistUnsupported {
+                workload: workload.clone(),
+                version: self.version.git.clone(),
+            }));
+        }
+        let is_needed = |permission: &Permission| {
+            persistence_uses(policy, workload.kind, permission.resource, permission.namespaced)
+        };
+        let needed = permissions_for(RbacFeature::Persist).into_iter().filter(is_needed);
+        let of = PermissionPurpose::Persist { mode: policy.persist, workload: workload.clone() };
+        self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), of).await
+    }
+
+    /// Fails with every missing permission and the RBAC manifest that grants it.
+    pub async fn require_permissions(
+        &self,
+        namespace: &str,
+        permissions: &[Permission],
+        of: PermissionPurpose,
+    ) -> Result<(), PreflightFailure> {
+        let missing = self.check_permissions(namespace, permissions, of).await?;
+        missing.map_or(Ok(()), |missing| {
+            Err(PreflightFailure::Refused(PreflightError::MissingPermissions(Box::new(missing))))
+        })
+    }
+
+    pub(super) async fn check_permissions(
+        &self,
+        namespace: &str,
+        permissions: &[Permission],
+        of: PermissionPurpose,
+    ) -> Result<Option<MissingPermissions>, PreflightFailure> {
+        let missing = self.missing(namespace, permissions).await?;
+        Ok(if missing.is_empty() { None } else { Some(self.describe_missing(namespace, &missing, of).await) })
+    }
+
+    pub(super) async fn missing(
+        &self,
+        namespace: &str,
+        permissions: &[Permission],
+    ) -> Result<Vec<Permission>, PreflightFailure> {
+        missing_permissions(&self.connection.read, namespace, permissions).await.map_err(PreflightFailure::Failure)
+    }
+
+    pub(super) async fn describe_missing(
+        &self,
+        namespace: &str,
+        missing: &[Permission],
+        needed_for: PermissionPurpose,
+    ) -> MissingPermissions {
+        // RBAC needs the authenticated user name, not the kubeconfig's.
+        let user = user_name(&self.connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
+        let permissions = missing.iter().map(|right| format!("{} {}", right.verb, right.resource_path())).collect();
+        MissingPermissions {
+            needed_for,
+            namespace: namespace.to_owned(),
+            permissions,
+            rbac_manifest: grant_yaml(missing, namespace, &user),
+        }
+    }
+}
+
+/// The permissions that every run needs.
+pub fn run_permissions() -> Vec<Permission> {
+    permissions_for(RbacFeature::Rollout).into_iter().filter(|permission| permission.required).collect()
+}
