@@ -1,13 +1,14 @@
-# The rights kubectl-kapr can use, generated from the list in the code (`kubectl kapr check` asks for the same).
+# The permissions that kubectl-kapr can use. Generated from the code; `kubectl kapr check` checks the same list.
 # Bind kapr-rollout in each namespace where pods are resized:
 #   kubectl create rolebinding kapr-rollout --clusterrole=kapr-rollout --user=NAME -n NAMESPACE
-# kapr-cluster (one ClusterRoleBinding) lets plans tell whether a target fits its node, and runs notice values that wait
-# for the next template.
-# kapr-analyze is for the namespace of a Prometheus that is asked through the API server; a Prometheus that is
-# reached by its address needs none of it.
+# kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, and lets runs detect pending persistence
+# policies.
+# Bind kapr-analyze in the namespace of a Prometheus that is queried through the API server. A Prometheus that is
+# queried by URL does not need it.
 # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the
-# cluster at admission. Bind them only to those who may.
+# cluster at admission. Bind them only to trusted users.
 # kapr-adopt can change every workload of its namespace, as the role edit can.
+# kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -155,5 +156,20 @@ rules:
   resources: ["replicasets"]
   verbs: ["patch", "delete"]
 - apiGroups: ["argoproj.io"]
-  resources: ["rollouts"]
+  resources: ["rollouts", "rollouts/status"]
   verbs: ["patch"]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: kapr-verify-startup
+rules:
+- apiGroups: [""]
+  resources: ["persistentvolumeclaims"]
+  verbs: ["get"]
+- apiGroups: [""]
+  resources: ["services"]
+  verbs: ["list"]
+- apiGroups: [""]
+  resources: ["pods"]
+  verbs: ["create", "delete"]
