@@ -20,7 +20,7 @@ pub struct CommandOutput {
 }
 
 /// Timeout for a command, so that a hang fails the test.
-const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
+const COMMAND_TIMEOUT: Duration = crate::support::eventually::TIMEOUT;
 
 impl TestDir {
     pub fn new() -> Self {
