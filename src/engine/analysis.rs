@@ -8,8 +8,8 @@ use crate::core::rollout::types::observation::{CompletedQuery, QueryFailure};
 use crate::metrics::Metrics;
 
 /// Runs the queries concurrently and returns the results in the same order.
-pub async fn measure(metrics: Option<&dyn Metrics>, questions: Vec<QuerySet>) -> Vec<CompletedQuery> {
-    join_all(questions.into_iter().map(|question| run_query_set(metrics, question))).await
+pub async fn measure(metrics: Option<&dyn Metrics>, query_sets: Vec<QuerySet>) -> Vec<CompletedQuery> {
+    join_all(query_sets.into_iter().map(|query_set| run_query_set(metrics, query_set))).await
 }
 
 async fn run_query_set(metrics: Option<&dyn Metrics>, query: QuerySet) -> CompletedQuery {

@@ -72,20 +72,20 @@ pub async fn acquire(
     mut guess: Option<LeaseClaim<'static>>,
     mut waiting: impl FnMut(AcquireWait<'_>),
 ) -> Result<HeldLease, LeaseError> {
-    let begun = DualInstant::now();
-    let start = begun.instant;
+    let started = DualInstant::now();
+    let start = started.instant;
     let mut watch = LeaseWatch::default();
     loop {
         let guess = guess.take();
         let lease = if guess.is_some() { None } else { store.read_lease(subject).await? };
-        let seen = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
+        let claim = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
         match (watch.observe(lease.as_ref(), start.elapsed()), &lease) {
             (LeaseLiveness::Free | LeaseLiveness::Stale, _) => {
-                let before = DualInstant::now();
-                match store.acquire_lease(subject, guess.unwrap_or(seen), &holder.identity).await {
+                let sent_at = DualInstant::now();
+                match store.acquire_lease(subject, guess.unwrap_or(claim), &holder.identity).await {
                     Ok(version) => {
                         let identity = holder.identity.clone();
-                        return Ok(HeldLease { subject: subject.clone(), identity, version, renewed: before });
+                        return Ok(HeldLease { subject: subject.clone(), identity, version, renewed: sent_at });
                     }
                     // Another process won, or our own write succeeded and its response was lost. Read again.
                     Err(StoreError::Conflict { .. }) => watch = LeaseWatch::default(),
@@ -100,7 +100,7 @@ pub async fn acquire(
             }
             (LeaseLiveness::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&holder.identity) => {
                 let (subject, identity) = (subject.clone(), holder.identity.clone());
-                return Ok(HeldLease { subject, identity, version: lease.version.clone(), renewed: begun });
+                return Ok(HeldLease { subject, identity, version: lease.version.clone(), renewed: started });
             }
             (LeaseLiveness::Watching { left }, Some(lease)) => {
                 waiting(AcquireWait::Holder(lease, left));
@@ -154,14 +154,14 @@ impl HeldLease {
 
     /// Renews the lease. Validity counts from before the request, so a slow response does not extend it.
     pub async fn renew(&mut self, store: &impl Store) -> RenewResult {
-        let before = DualInstant::now();
+        let sent_at = DualInstant::now();
         let version = match store.acquire_lease(&self.subject, LeaseClaim::Renew(&self.version), &self.identity).await {
             Err(StoreError::Conflict { .. }) => self.resolve_conflict(store).await,
             held => held.map_err(|error| RenewResult::failed(&error)),
         };
         match version {
             Ok(version) => {
-                (self.version, self.renewed) = (version, before);
+                (self.version, self.renewed) = (version, sent_at);
                 RenewResult::Renewed
             }
             Err(failed) => failed,
@@ -223,9 +223,9 @@ mod tests {
     struct FakeLeaseStore(Mutex<(Option<String>, u32)>);
 
     impl FakeLeaseStore {
-        fn change(&self, seen: Option<&str>, holder: Option<&str>) -> Result<String, StoreError> {
+        fn change(&self, version: Option<&str>, holder: Option<&str>) -> Result<String, StoreError> {
             let mut lease = self.0.lock().unwrap();
-            if seen.is_some_and(|seen| seen != lease.1.to_string()) {
+            if version.is_some_and(|version| version != lease.1.to_string()) {
                 return Err(StoreError::Conflict { what: "the lease".to_owned() });
             }
             *lease = (holder.map(str::to_owned), lease.1 + 1);
@@ -273,8 +273,8 @@ mod tests {
             self.change(Some(seen), Some(holder))
         }
 
-        async fn release_lease(&self, _: &RecordOwner, seen: &str) -> Result<(), StoreError> {
-            self.change(Some(seen), None).map(drop)
+        async fn release_lease(&self, _: &RecordOwner, version: &str) -> Result<(), StoreError> {
+            self.change(Some(version), None).map(drop)
         }
 
         async fn list(
@@ -289,25 +289,25 @@ mod tests {
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".to_owned(), name: "web".to_owned() };
         let (store, holder) = (FakeLeaseStore::default(), ProcessIdentity::new("ann", "desk"));
-        let hold =
+        let lease =
             acquire(&store, &RecordOwner { workload, uid: "uid".to_owned() }, &holder, None, |_| {}).await.unwrap();
         assert_eq!(store.holder().as_ref(), Some(&holder.identity));
-        (store, hold, holder)
+        (store, lease, holder)
     }
 
     #[tokio::test]
     async fn release_retries_after_an_abandoned_renewal() {
-        let (store, hold, holder) = held().await;
+        let (store, lease, holder) = held().await;
         store.change(None, Some(&holder.identity)).unwrap();
-        hold.release(&store).await;
+        lease.release(&store).await;
         assert_eq!(store.holder(), None);
     }
 
     #[tokio::test]
     async fn release_leaves_a_lease_held_by_another_process() {
-        let (store, hold, _) = held().await;
+        let (store, lease, _) = held().await;
         store.change(None, Some("bob@laptop:1:2")).unwrap();
-        hold.release(&store).await;
+        lease.release(&store).await;
         assert_eq!(store.holder().as_deref(), Some("bob@laptop:1:2"));
     }
 }

@@ -27,44 +27,44 @@ const REQUIRED_MATCHES: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Installs the policies for a persistence request.
-pub async fn install_policies(policies: &dyn PolicyClient, order: &PersistRequest) -> PersistOutcome {
+pub async fn install_policies(policies: &dyn PolicyClient, request: &PersistRequest) -> PersistOutcome {
     let until = Instant::now() + ACTIVATION_TIMEOUT;
     loop {
-        match attempt(policies, order).await {
+        match attempt(policies, request).await {
             Ok(kept) => return kept,
             // Every write is idempotent.
             Err(ClusterError::Unknown { .. }) if Instant::now() < until => tokio::time::sleep(RETRY_DELAY).await,
-            Err(error) => return fail(policies, order, error.to_string()).await,
+            Err(error) => return fail(policies, request, error.to_string()).await,
         }
     }
 }
 
-async fn attempt(policies: &dyn PolicyClient, order: &PersistRequest) -> Result<PersistOutcome, ClusterError> {
-    let workload = &order.workload;
+async fn attempt(policies: &dyn PolicyClient, request: &PersistRequest) -> Result<PersistOutcome, ClusterError> {
+    let workload = &request.workload;
     let (template, installed) = futures::try_join!(policies.template(workload), policies.installed(Some(workload)))?;
-    let Some(template) = template.filter(|template| template.uid == order.uid) else {
+    let Some(template) = template.filter(|template| template.uid == request.uid) else {
         return Ok(PersistOutcome::Failed { message: format!("{workload} is gone"), leftovers: false });
     };
-    let new_pod = match (order.mode, order.owners.first()) {
+    let new_pod = match (request.mode, request.owners.first()) {
         (persist::Persist::Pods, Some(owner)) => match policies.dry_run_create_pod(workload, owner, None).await? {
             Ok(pod) => Some(pod),
-            Err(AdmissionRejection(message)) => return Ok(fail(policies, order, message).await),
+            Err(AdmissionRejection(message)) => return Ok(fail(policies, request, message).await),
         },
         _ => None,
     };
-    let drafts = match persist::decide(order, &template, new_pod.as_ref(), &installed) {
+    let drafts = match persist::decide(request, &template, new_pod.as_ref(), &installed) {
         PersistDecision::InTemplate => return Ok(PersistOutcome::InTemplate),
-        PersistDecision::Refused(message) => return Ok(fail(policies, order, message).await),
+        PersistDecision::Refused(message) => return Ok(fail(policies, request, message).await),
         PersistDecision::Write { drafts } => drafts,
     };
     for draft in &drafts {
         if let Err(AdmissionRejection(message)) = policies.put(draft).await? {
-            return Ok(fail(policies, order, message).await);
+            return Ok(fail(policies, request, message).await);
         }
     }
     for draft in &drafts {
         if let Err(AdmissionRejection(message)) = verify_active(policies, workload, draft).await? {
-            return Ok(fail(policies, order, message).await);
+            return Ok(fail(policies, request, message).await);
         }
     }
     let carried =
@@ -73,8 +73,8 @@ async fn attempt(policies: &dyn PolicyClient, order: &PersistRequest) -> Result<
 }
 
 /// Cleans up after a failure, because an unverified policy might become active later.
-async fn fail(policies: &dyn PolicyClient, order: &PersistRequest, message: String) -> PersistOutcome {
-    match remove_pending_policy(policies, &order.workload, None).await {
+async fn fail(policies: &dyn PolicyClient, request: &PersistRequest, message: String) -> PersistOutcome {
+    match remove_pending_policy(policies, &request.workload, None).await {
         Ok(_) => PersistOutcome::Failed { message, leftovers: false },
         Err(error) => {
             PersistOutcome::Failed { message: format!("{message}; cleanup also failed: {error}"), leftovers: true }
@@ -93,10 +93,11 @@ async fn verify_active(
         (PolicyType::Warning, _) | (PolicyType::Pods, None) => Ok(Ok(())),
         (PolicyType::Template, _) => {
             let ask = || probe(policies, workload, &draft.blocks);
-            probe_until(ask, |answer| persist::shows_want(answer, want, &draft.revision)).await
+            probe_until(ask, |response| persist::shows_want(response, want, &draft.revision)).await
         }
         (PolicyType::Pods, Some(owner)) => {
-            probe_until(|| policies.dry_run_create_pod(workload, owner, None), |answer| answer.has_blocks(want)).await
+            probe_until(|| policies.dry_run_create_pod(workload, owner, None), |response| response.has_blocks(want))
+                .await
         }
     }
 }
@@ -121,7 +122,7 @@ async fn probe_until<'a>(
     let mut seen = 0;
     loop {
         match ask().await? {
-            Ok(answer) if shows(&answer) => seen += 1,
+            Ok(response) if shows(&response) => seen += 1,
             Ok(_) => seen = 0,
             Err(refused) => return Ok(Err(refused)),
         }
@@ -148,7 +149,7 @@ pub async fn read_policies(
         Err(ClusterError::Forbidden { .. }) => {
             ensure_none_pending(policies, workload, recorded).await.map(|()| Vec::new())
         }
-        answer => answer,
+        response => response,
     }
 }
 
@@ -207,9 +208,9 @@ async fn ensure_none_pending(
     recorded: Option<&str>,
 ) -> Result<(), ClusterError> {
     let Some(template) = policies.template(workload).await? else { return Ok(()) };
-    let answer = policies.probe(workload, &Probe::new(&template, &BTreeMap::new())).await;
-    let revision = match answer {
-        Ok(Ok(answer)) => answer.revision.filter(|revision| template.revision.as_ref() != Some(revision)),
+    let response = policies.probe(workload, &Probe::new(&template, &BTreeMap::new())).await;
+    let revision = match response {
+        Ok(Ok(response)) => response.revision.filter(|revision| template.revision.as_ref() != Some(revision)),
         // The dry run failed, so trust the record.
         Ok(Err(_)) | Err(_) => recorded.map(str::to_owned),
     };
@@ -228,8 +229,8 @@ pub async fn pending_revision(
     workload: &WorkloadRef,
     template: &TemplateResources,
 ) -> Option<String> {
-    let answer = policies.probe(workload, &Probe::new(template, &BTreeMap::new())).await.ok()?.ok()?;
-    answer.revision.filter(|revision| template.revision.as_ref() != Some(revision))
+    let response = policies.probe(workload, &Probe::new(template, &BTreeMap::new())).await.ok()?.ok()?;
+    response.revision.filter(|revision| template.revision.as_ref() != Some(revision))
 }
 
 /// Removes all of a workload's policies, verifies with a dry run that none is active, and returns them.
@@ -247,7 +248,7 @@ pub async fn remove_policies(
     {
         let base = blocks.base();
         let seen =
-            probe_until(|| probe(policies, workload, blocks), |answer| persist::shows_base(answer, &base)).await?;
+            probe_until(|| probe(policies, workload, blocks), |response| persist::shows_base(response, &base)).await?;
         if let Err(AdmissionRejection(reason)) = seen {
             let operation = format!("cannot verify removal of the admission policy of {workload}");
             return Err(ClusterError::Unknown { operation, reason });

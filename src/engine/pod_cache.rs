@@ -133,9 +133,9 @@ impl PodCache {
     }
 
     /// Updates the workload, and adopts cached pods whose owners are now known.
-    pub(super) fn update_workload(&mut self, seen: Option<WorkloadView>) {
+    pub(super) fn update_workload(&mut self, observed: Option<WorkloadView>) {
         let gone = |why: &str| ObservedWorkload::Gone(why.to_owned());
-        let seen = match seen {
+        let observed = match observed {
             None => gone("the workload was deleted"),
             Some(workload) if workload.uid != self.uid => gone("the workload was deleted and recreated"),
             Some(workload) if workload.terminating => gone("the workload is being deleted"),
@@ -147,8 +147,8 @@ impl PodCache {
                 ObservedWorkload::Present(Box::new(workload))
             }
         };
-        if seen != self.workload {
-            (self.workload, self.changed) = (seen, None);
+        if observed != self.workload {
+            (self.workload, self.changed) = (observed, None);
         }
         for (_, pod) in std::mem::take(&mut self.unowned) {
             self.upsert(pod);

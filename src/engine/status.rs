@@ -55,11 +55,11 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
     /// The status of an existing workload.
     pub async fn get(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
         let subject = RecordOwner::of(workload);
-        let (kept, pods) = tokio::join!(self.read_record(&subject, None), self.cluster.pods(workload));
-        let (kept, pods) = (kept?, pods?.pods);
+        let (stored, pods) = tokio::join!(self.read_record(&subject, None), self.cluster.pods(workload));
+        let (stored, pods) = (stored?, pods?.pods);
         let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
         let observed = ObservedWorkload::Present(Box::new(workload.clone()));
-        Ok(self.build_status(&workload.reference, kept, &pods, &observed, None, &BTreeMap::new()))
+        Ok(self.build_status(&workload.reference, stored, &pods, &observed, None, &BTreeMap::new()))
     }
 
     /// The status of a deleted workload whose record has not been garbage-collected yet.
@@ -79,7 +79,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
         let (reference, subject) = (workload.reference.clone(), RecordOwner::of(&workload));
         let mut changes = self.cluster.watch(&workload, None);
         let mut cache = PodCache::new(workload);
-        let mut kept = self.read_record(&subject, None).await?;
+        let mut stored = self.read_record(&subject, None).await?;
         // An outage of record reads. The pod watch tracks its own.
         let mut record_outage = None;
         let mut ready_since = BTreeMap::new();
@@ -89,8 +89,8 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
             tokio::select! {
                 biased;
                 () = sleep_until(record_due) => {
-                    match self.read_record(&subject, Some(&kept)).await {
-                        Ok(read) => (kept, record_outage) = (read, None),
+                    match self.read_record(&subject, Some(&stored)).await {
+                        Ok(read) => (stored, record_outage) = (read, None),
                         Err(StoreError::Unknown { operation, reason }) => {
                             record_outage = record_outage.or_else(|| Some((self.clock.now(), format!("{operation}: {reason}"))));
                         }
@@ -113,20 +113,20 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
                 return Err(ClusterError::Forbidden { operation: "cannot watch pods".to_owned(), reason }.into());
             }
             if Instant::now() >= workload_due || cache.has_new_unowned {
-                if let Ok(seen) = self.cluster.workload(&reference).await {
-                    cache.update_workload(seen);
+                if let Ok(observed) = self.cluster.workload(&reference).await {
+                    cache.update_workload(observed);
                 }
                 workload_due = Instant::now() + WORKLOAD_POLL_INTERVAL;
             }
             if !cache.listed {
                 continue;
             }
-            let (pods, seen, blind) =
+            let (pods, observed, blind) =
                 (&cache.pods, &cache.workload, cache.outage.clone().or_else(|| record_outage.clone()));
-            let picture = self.build_status(&reference, kept.clone(), pods, seen, blind, &ready_since);
-            ready_since = picture.inspection.as_ref().map(|survey| survey.ready_since.clone()).unwrap_or_default();
+            let status = self.build_status(&reference, stored.clone(), pods, observed, blind, &ready_since);
+            ready_since = status.inspection.as_ref().map(|survey| survey.ready_since.clone()).unwrap_or_default();
             let workload = cache.known_workload();
-            if show(&picture, self.clock.now(), workload.as_ref()).is_break() {
+            if show(&status, self.clock.now(), workload.as_ref()).is_break() {
                 return Ok(());
             }
         }
@@ -135,13 +135,13 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
     async fn read_record(
         &self,
         subject: &RecordOwner,
-        before: Option<&RecordAndLease>,
+        previous: Option<&RecordAndLease>,
     ) -> Result<RecordAndLease, StoreError> {
-        let known = before.map_or(&Version::Absent, |kept| &kept.version);
+        let known = previous.map_or(&Version::Absent, |stored| &stored.version);
         let (changed, lease) = tokio::join!(self.store.read_changed(subject, known), self.store.read_lease(subject));
-        let (record, version) = match (changed?, before) {
+        let (record, version) = match (changed?, previous) {
             (Some(StoredRecord { record, version }), _) => (Arc::new(record), version),
-            (None, Some(kept)) => (Arc::clone(&kept.record), kept.version.clone()),
+            (None, Some(stored)) => (Arc::clone(&stored.record), stored.version.clone()),
             (None, None) => (Arc::default(), Version::Absent),
         };
         let holder = lease_holder(lease, self.clock.now());
@@ -151,7 +151,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
     fn build_status(
         &self,
         reference: &WorkloadRef,
-        kept: RecordAndLease,
+        stored: RecordAndLease,
         pods: &BTreeMap<PodUid, PodView>,
         workload: &ObservedWorkload,
         outage: Option<(Timestamp, String)>,
@@ -159,8 +159,9 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
     ) -> Status {
         let now = self.clock.now();
         let observation = Observation { outage, ..Observation::new(now, pods, workload) };
-        let foreign_record = matches!(kept.version, Version::Foreign { .. });
-        let made = status(reference.clone(), kept.record, kept.holder, self.server_minor, &observation, ready_since);
+        let foreign_record = matches!(stored.version, Version::Foreign { .. });
+        let made =
+            status(reference.clone(), stored.record, stored.holder, self.server_minor, &observation, ready_since);
         Status { foreign_record, ..made }
     }
 }

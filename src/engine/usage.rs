@@ -21,18 +21,18 @@ impl PreflightRunner<'_> {
     /// Prometheus error is a warning.
     pub async fn add_usage_history(
         &self,
-        facts: &mut PreflightReport,
+        preflight: &mut PreflightReport,
         spec: &RunSpec,
         requested: Option<Duration>,
     ) -> Result<(), PreflightFailure> {
         let Some(span) = requested.or(spec.policy.require_history) else { return Ok(()) };
         match Box::pin(self.load_usage_history(spec, span)).await {
-            Ok(past) => facts.usage_history = past,
+            Ok(past) => preflight.usage_history = past,
             Err(PreflightFailure::Refused(PreflightError::PrometheusNotConfigured { .. })) if requested.is_none() => {
-                facts.warnings.push("usage history is unavailable: no Prometheus is configured".to_owned());
+                preflight.warnings.push("usage history is unavailable: no Prometheus is configured".to_owned());
             }
             Err(PreflightFailure::Refused(PreflightError::Message(reason))) if requested.is_none() => {
-                facts.warnings.push(format!("usage history is unavailable: {reason}"));
+                preflight.warnings.push(format!("usage history is unavailable: {reason}"));
             }
             Err(error) => return Err(error),
         }
@@ -68,10 +68,10 @@ pub async fn query_usage_history(
         let _turn = QUERY_PERMITS.acquire().await;
         Ok::<_, MetricsError>((ask, metrics.instant_query(&past.query(ask), past.evaluation_time(ask, now)).await?))
     };
-    let answers = try_join_all(past.required_queries().into_iter().map(ask)).await?;
-    let mut found = past.to_history(&answers, now);
+    let results = try_join_all(past.required_queries().into_iter().map(ask)).await?;
+    let mut found = past.to_history(&results, now);
     // Find the exact time of the peak by querying only its bucket, not a week of raw samples.
-    let parts = answers
+    let parts = results
         .iter()
         .find(|(asked, _)| *asked == UsageQuery::MemorySeries)
         .and_then(|(_, answer)| answer.series.first());

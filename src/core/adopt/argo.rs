@@ -28,16 +28,16 @@ const EPHEMERAL_METADATA: &str = "rollout.argoproj.io/ephemeral-metadata";
 const PASSIVE_STEPS: [&str; 3] = ["setWeight", "pause", "setCanaryScale"];
 
 /// Whether the stable ReplicaSet is the current one, and no other has pods.
-pub(super) fn is_fully_promoted(seen: &WorkloadSnapshot) -> bool {
-    let status = &seen.workload["status"];
+pub(super) fn is_fully_promoted(snapshot: &WorkloadSnapshot) -> bool {
+    let status = &snapshot.workload["status"];
     status["stableRS"].is_string()
         && status["stableRS"] == status["currentPodHash"]
-        && seen.active_replica_sets().count() <= 1
+        && snapshot.active_replica_sets().count() <= 1
 }
 
-pub(super) fn replica_set_in_status<'a>(seen: &'a WorkloadSnapshot, field: &str) -> Option<&'a ReplicaSet> {
-    let hash = seen.workload["status"].get(field).filter(|hash| hash.is_string())?;
-    seen.replica_sets.iter().find(|set| set.meta("labels")[HASH] == *hash)
+pub(super) fn replica_set_in_status<'a>(snapshot: &'a WorkloadSnapshot, field: &str) -> Option<&'a ReplicaSet> {
+    let hash = snapshot.workload["status"].get(field).filter(|hash| hash.is_string())?;
+    snapshot.replica_sets.iter().find(|set| set.meta("labels")[HASH] == *hash)
 }
 
 /// `status.observedGeneration`, which is a string in a Rollout.
@@ -46,8 +46,8 @@ pub(super) fn observed_generation(status: &Value) -> Option<i64> {
 }
 
 /// Why the Rollout's strategy rules out an adoption, as a predicate of the workload.
-pub(super) fn unsupported_strategy(seen: &WorkloadSnapshot) -> Option<String> {
-    let strategy = &seen.workload["spec"]["strategy"];
+pub(super) fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String> {
+    let strategy = &snapshot.workload["spec"]["strategy"];
     let canary = &strategy["canary"];
     if !canary.is_object() || strategy["blueGreen"].is_object() {
         return Some("is not a canary Rollout: pausing a blue-green Rollout does not stop its update".to_owned());
@@ -60,8 +60,8 @@ pub(super) fn unsupported_strategy(seen: &WorkloadSnapshot) -> Option<String> {
 }
 
 /// Why the controller would not recognize the stable ReplicaSet by its template, as a predicate of the workload.
-pub(super) fn mismatch(seen: &WorkloadSnapshot, adoption: &Adoption) -> Option<String> {
-    let stable = replica_set_in_status(seen, "stableRS")?;
+pub(super) fn mismatch(snapshot: &WorkloadSnapshot, adoption: &Adoption) -> Option<String> {
+    let stable = replica_set_in_status(snapshot, "stableRS")?;
     let mut live = without_resources(&stable.0["spec"]["template"], &adoption.desired);
     let ephemeral = stable.meta("annotations")[EPHEMERAL_METADATA].as_str();
     let ephemeral = ephemeral.and_then(|text| serde_json::from_str::<Value>(text).ok()).unwrap_or_default();
@@ -70,7 +70,7 @@ pub(super) fn mismatch(seen: &WorkloadSnapshot, adoption: &Adoption) -> Option<S
             entries.retain(|key, _| key != HASH && ephemeral[kind].get(key).is_none());
         }
     }
-    let desired = without_resources(&seen.workload["spec"]["template"], &adoption.desired);
+    let desired = without_resources(&snapshot.workload["spec"]["template"], &adoption.desired);
     let path = difference(&canonical(live), &canonical(desired))?;
     Some(format!(
         "differs from its ReplicaSet {} in .spec.template{path}, so Argo Rollouts would replace the pods",
@@ -78,8 +78,8 @@ pub(super) fn mismatch(seen: &WorkloadSnapshot, adoption: &Adoption) -> Option<S
     ))
 }
 
-fn collision_count(seen: &WorkloadSnapshot) -> i64 {
-    seen.workload["status"]["collisionCount"].as_i64().unwrap_or(0)
+fn collision_count(snapshot: &WorkloadSnapshot) -> i64 {
+    snapshot.workload["status"]["collisionCount"].as_i64().unwrap_or(0)
 }
 
 fn min_collision_count(set: &ReplicaSet) -> Option<i64> {
@@ -87,25 +87,25 @@ fn min_collision_count(set: &ReplicaSet) -> Option<i64> {
 }
 
 /// The write that retires the hash label of an edited ReplicaSet, unless that is done.
-pub(super) fn retire_hash(seen: &WorkloadSnapshot) -> Option<AdoptionWrite> {
-    let count = seen
+pub(super) fn retire_hash(snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
+    let count = snapshot
         .replica_sets
         .iter()
         .filter_map(min_collision_count)
         .max()
-        .filter(|count| *count > collision_count(seen))?;
+        .filter(|count| *count > collision_count(snapshot))?;
     let operation = json!({"op": "add", "path": "/status/collisionCount", "value": count});
-    Some(AdoptionWrite::Status(with_resource_version(seen.resource_version(), vec![operation])))
+    Some(AdoptionWrite::Status(with_resource_version(snapshot.resource_version(), vec![operation])))
 }
 
 /// Copies the template's resources to the stable ReplicaSet and, in the same patch, notes that its hash label is stale.
 fn edit(
     adoption: &Adoption,
-    seen: &WorkloadSnapshot,
+    snapshot: &WorkloadSnapshot,
     stable: &ReplicaSet,
     template: &TemplateResources,
 ) -> Option<AdoptionWrite> {
-    let count = collision_count(seen);
+    let count = collision_count(snapshot);
     // Undoing an unfinished edit makes the label correct again.
     let is_restored = adoption.is_undo && min_collision_count(stable).is_some_and(|needed| needed > count);
     let mut annotations = stable.meta("annotations").clone();
@@ -119,26 +119,26 @@ fn edit(
 }
 
 /// The template has the values: makes the stable ReplicaSet the current one again.
-pub(super) fn settle(adoption: &Adoption, seen: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
-    if !seen.is_observed() {
+pub(super) fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
+    if !snapshot.is_observed() {
         return AdoptionStep::Wait(AdoptionWait::Controller);
     }
-    let Some(stable) = replica_set_in_status(seen, "stableRS") else { return finish(adoption, seen) };
+    let Some(stable) = replica_set_in_status(snapshot, "stableRS") else { return finish(adoption, snapshot) };
     let is_settled = stable.has_resources_of(template, &adoption.desired);
-    let is_current = is_settled && is_fully_promoted(seen);
-    if !seen.is_held() && !is_current {
-        return release_for_rollout(adoption, seen, RELEASED_EARLY.to_owned());
+    let is_current = is_settled && is_fully_promoted(snapshot);
+    if !snapshot.is_held() && !is_current {
+        return release_for_rollout(adoption, snapshot, RELEASED_EARLY.to_owned());
     }
-    if seen.active_replica_sets().any(|set| set.name() != stable.name()) {
-        return release_for_rollout(adoption, seen, "its pods belong to another template".to_owned());
+    if snapshot.active_replica_sets().any(|set| set.name() != stable.name()) {
+        return release_for_rollout(adoption, snapshot, "its pods belong to another template".to_owned());
     }
     // One write at a time. The controller creates an empty ReplicaSet for the new template even while paused, and would create it
     // again if it saw the deletion before the edit.
-    let duplicate = replica_set_in_status(seen, "currentPodHash").filter(|current| current.name() != stable.name());
-    let write = if is_settled { duplicate.map(delete_replica_set) } else { edit(adoption, seen, stable, template) };
+    let duplicate = replica_set_in_status(snapshot, "currentPodHash").filter(|current| current.name() != stable.name());
+    let write = if is_settled { duplicate.map(delete_replica_set) } else { edit(adoption, snapshot, stable, template) };
     match write {
         Some(write) => AdoptionStep::Write(vec![write]),
-        None if is_fully_promoted(seen) && seen.are_pods_updated() => finish(adoption, seen),
+        None if is_fully_promoted(snapshot) && snapshot.are_pods_updated() => finish(adoption, snapshot),
         None => AdoptionStep::Wait(AdoptionWait::Controller),
     }
 }

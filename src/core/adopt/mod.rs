@@ -98,8 +98,8 @@ impl Adoption {
     }
 
     /// Whether the template has the values.
-    pub fn is_in_template(&self, seen: &WorkloadSnapshot) -> bool {
-        seen.template().is_some_and(|template| has_resources(&template, &self.desired))
+    pub fn is_in_template(&self, snapshot: &WorkloadSnapshot) -> bool {
+        snapshot.template().is_some_and(|template| has_resources(&template, &self.desired))
     }
 
     /// Whether the template is unchanged apart from the adopted resources.
@@ -111,16 +111,24 @@ impl Adoption {
         }
     }
 
-    /// Whether admission changed the template in `answer`, the response to a dry run of `write`.
-    pub fn is_mutated_by_admission(&self, seen: &WorkloadSnapshot, write: &AdoptionWrite, answer: &Value) -> bool {
-        let has_values = TemplateResources::of(answer).is_some_and(|template| has_resources(&template, &self.desired));
+    /// Whether admission changed the template in `response`, the response to a dry run of `write`.
+    pub fn is_mutated_by_admission(
+        &self,
+        snapshot: &WorkloadSnapshot,
+        write: &AdoptionWrite,
+        response: &Value,
+    ) -> bool {
+        let has_values =
+            TemplateResources::of(response).is_some_and(|template| has_resources(&template, &self.desired));
         match write {
             AdoptionWrite::Workload(_) => {
-                !(has_values || self.manifest_deadline.is_some()) || !self.is_otherwise_unchanged(seen.kind, answer)
+                !(has_values || self.manifest_deadline.is_some())
+                    || !self.is_otherwise_unchanged(snapshot.kind, response)
             }
             AdoptionWrite::ReplicaSet { name, .. } => {
                 let rest = |set: &Value| snapshot::without_resources(&set["spec"]["template"], &self.desired);
-                !has_values || seen.replica_sets.iter().any(|set| set.name() == name && rest(&set.0) != rest(answer))
+                !has_values
+                    || snapshot.replica_sets.iter().any(|set| set.name() == name && rest(&set.0) != rest(response))
             }
             AdoptionWrite::Status(_) | AdoptionWrite::DeleteReplicaSet { .. } | AdoptionWrite::Pod { .. } => false,
         }

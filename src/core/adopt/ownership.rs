@@ -9,8 +9,8 @@ use super::snapshot::WorkloadSnapshot;
 use super::step::{AdoptionWrite, with_resource_version};
 
 /// The patch that ends `manager`'s ownership of the update strategy, if it has any.
-pub fn disown_strategy(seen: &WorkloadSnapshot, manager: &str) -> Option<AdoptionWrite> {
-    let entries = seen.workload["metadata"]["managedFields"].as_array()?;
+pub fn disown_strategy(snapshot: &WorkloadSnapshot, manager: &str) -> Option<AdoptionWrite> {
+    let entries = snapshot.workload["metadata"]["managedFields"].as_array()?;
     let index = entries.iter().position(|entry| {
         entry["manager"] == manager
             && entry["operation"] == "Update"
@@ -26,7 +26,7 @@ pub fn disown_strategy(seen: &WorkloadSnapshot, manager: &str) -> Option<Adoptio
     } else {
         json!({"op": "replace", "path": format!("{path}/fieldsV1"), "value": fields})
     };
-    Some(AdoptionWrite::Workload(with_resource_version(seen.resource_version(), vec![operation])))
+    Some(AdoptionWrite::Workload(with_resource_version(snapshot.resource_version(), vec![operation])))
 }
 
 #[cfg(test)]
@@ -48,7 +48,7 @@ mod tests {
         let entry = |manager, spec| json!({"manager": manager, "operation": "Update", "fieldsV1": {"f:spec": spec}});
         let entries = [entry("helm", json!({"f:updateStrategy": {}})), entry("kapr", owned)];
         let workload = json!({"metadata": {"resourceVersion": "7", "managedFields": entries}});
-        let seen = WorkloadSnapshot {
+        let snapshot = WorkloadSnapshot {
             kind: WorkloadKind::DaemonSet,
             workload,
             replica_sets: Vec::new(),
@@ -56,6 +56,6 @@ mod tests {
             pods: Vec::new(),
         };
         let want = want.map(|operation| AdoptionWrite::Workload(with_resource_version(&json!("7"), vec![operation])));
-        assert_eq!(disown_strategy(&seen, "kapr"), want);
+        assert_eq!(disown_strategy(&snapshot, "kapr"), want);
     }
 }

@@ -49,12 +49,12 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
     let (target, revision) = (started.target.clone(), started.revision.clone());
     let is_persisted = *outcome == RunOutcome::Persisted;
     let values = with_earlier(&target, &run.distinct_baselines(), &record.left_on_pods());
-    let proven = AdoptableValues { target, values, revision, run: number, is_persisted, new_run: None };
+    let validated = AdoptableValues { target, values, revision, run: number, is_persisted, new_run: None };
     if outcome.is_validated() {
-        return Ok(proven);
+        return Ok(validated);
     }
-    let back = matches!(outcome, RunOutcome::RolledBack { .. }).then(|| restored_values(run, record)).flatten();
-    if let Some(values) = &back
+    let restored = matches!(outcome, RunOutcome::RolledBack { .. }).then(|| restored_values(run, record)).flatten();
+    if let Some(values) = &restored
         && let Some(aborted) = record.unvalidated_run(values)
     {
         let message = format!(
@@ -63,13 +63,13 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
         let again = format!("{}{} --persist=adopt", command("rollout", workload), set_flags(values));
         return Err(PreflightError::new(message).hint(format!("to validate and keep them: {again}")));
     }
-    let back = back.and_then(|target| Recommendation::new(workload.clone(), target).ok());
-    let Some(back) = back else {
+    let restored = restored.and_then(|target| Recommendation::new(workload.clone(), target).ok());
+    let Some(restored) = restored else {
         let message =
             format!("run {number} of {workload} did not validate its values: it ended as {}", outcome_name(outcome));
         return Err(PreflightError::new(message).hint(command("history", workload)));
     };
-    let (target, revision) = (back.containers().clone(), Revision::of(&back));
+    let (target, revision) = (restored.containers().clone(), Revision::of(&restored));
     let start = RunStarted {
         run: record.next_run_number(),
         revision: revision.clone(),
@@ -83,15 +83,15 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
         has_pod_level_resources: false,
         ..started.clone()
     };
-    Ok(AdoptableValues { values: target.clone(), target, revision, new_run: Some(Box::new(start)), ..proven })
+    Ok(AdoptableValues { values: target.clone(), target, revision, new_run: Some(Box::new(start)), ..validated })
 }
 
 /// The values that a rollback restored, for the keys that this run or earlier ones changed. `None` if the pods differ.
 fn restored_values(run: &Run, record: &Record) -> Option<ContainerResources> {
     let baselines = run.distinct_baselines();
     let before = restrict_to_keys(baselines.first()?, &run.started.target);
-    let is_alike = baselines.iter().all(|block| restrict_to_keys(block, &run.started.target) == before);
-    (is_alike && before.keys().eq(run.started.target.keys()))
+    let is_uniform = baselines.iter().all(|block| restrict_to_keys(block, &run.started.target) == before);
+    (is_uniform && before.keys().eq(run.started.target.keys()))
         .then(|| with_earlier(&before, &baselines, &record.left_on_pods()))
 }
 
@@ -103,15 +103,15 @@ pub fn check_pods(
     validated: &AdoptableValues,
     is_new: impl Fn(&PodUid) -> bool,
 ) -> Result<usize, PreflightError> {
-    let behind = plan.eligible().filter(|(_, eligible)| !eligible.at_target || eligible.is_pending);
+    let outdated = plan.eligible().filter(|(_, eligible)| !eligible.at_target || eligible.is_pending);
     // Only the run's own values can be applied as part of it, not those of earlier runs.
     let is_resizable = |(pod, eligible): &(&PodPlan, &Eligible)| {
         is_new(&pod.uid) && !eligible.is_pending && validated.values == validated.target
     };
-    let (new, behind): (Vec<_>, Vec<_>) = behind.partition(is_resizable);
-    let behind = behind.iter().map(|(pod, _)| format!("{} does not have them", pod.name));
+    let (new, outdated): (Vec<_>, Vec<_>) = outdated.partition(is_resizable);
+    let outdated = outdated.iter().map(|(pod, _)| format!("{} does not have them", pod.name));
     let refused = plan.ineligible().map(|(pod, refusal)| format!("{} {refusal}", pod.name));
-    let lacking = behind.chain(refused).collect::<Vec<_>>();
+    let lacking = outdated.chain(refused).collect::<Vec<_>>();
     let Some(first) = lacking.first() else { return Ok(new.len()) };
     let more = if lacking.len() > 1 { format!(" (and {} more)", lacking.len() - 1) } else { String::new() };
     let message = format!("not every pod of {workload} has the values: pod {first}{more}");
@@ -136,12 +136,12 @@ pub fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods:
 
 /// Why the workload cannot be adopted. `until` is set if another tool applies the manifest.
 pub fn check_workload(
-    seen: &WorkloadSnapshot,
+    snapshot: &WorkloadSnapshot,
     workload: &WorkloadRef,
     target: &ContainerResources,
     until: Option<Timestamp>,
 ) -> Option<PreflightError> {
-    let template = seen.template();
+    let template = snapshot.template();
     if let Some(objection) = template.as_ref().and_then(|template| template.owner.as_ref()?.objection(workload)) {
         return Some(objection);
     }
@@ -149,13 +149,13 @@ pub fn check_workload(
     if let Some(delivery) = delivery.filter(|_| until.is_none()) {
         return Some(managed_by_refusal(workload, delivery));
     }
-    if let Some(field) = until.and_then(|_| seen.hold_field_in_manifest()) {
+    if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest()) {
         let message = format!("the manifest of {workload} sets {field}, so applying it would end the hold");
         return Some(
             PreflightError::new(message).hint("remove that field from the manifest first; that alone replaces no pod"),
         );
     }
-    match plan_adoption(seen, target, until) {
+    match plan_adoption(snapshot, target, until) {
         AdoptionPlan::Refused(why) => Some(PreflightError::new(format!("{workload} {why}"))),
         AdoptionPlan::Adoption(_) | AdoptionPlan::NotObserved => None,
     }

@@ -55,8 +55,8 @@ impl WorkloadSnapshot {
     /// Whether the controller has observed the current generation.
     pub(super) fn is_observed(&self) -> bool {
         let status = &self.workload["status"];
-        let seen = status["observedGeneration"].as_i64().or_else(|| argo::observed_generation(status));
-        seen.is_some() && seen >= self.workload["metadata"]["generation"].as_i64()
+        let observed_generation = status["observedGeneration"].as_i64().or_else(|| argo::observed_generation(status));
+        observed_generation.is_some() && observed_generation >= self.workload["metadata"]["generation"].as_i64()
     }
 
     /// Whether the controller counts every pod as updated. Its cache may lag, so an earlier release would replace the

@@ -66,30 +66,31 @@ pub enum AdoptionWrite {
     },
 }
 
-pub fn next_step(adoption: &Adoption, seen: &WorkloadSnapshot) -> AdoptionStep {
-    let Some(template) = seen.template() else {
-        return release_for_rollout(adoption, seen, "its template cannot be read".to_owned());
+pub fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
+    let Some(template) = snapshot.template() else {
+        return release_for_rollout(adoption, snapshot, "its template cannot be read".to_owned());
     };
-    let same_rest = adoption.is_otherwise_unchanged(seen.kind, &seen.workload);
-    if same_rest && has_resources(&template, &adoption.desired) {
-        return settle(adoption, seen, &template);
+    let is_otherwise_unchanged = adoption.is_otherwise_unchanged(snapshot.kind, &snapshot.workload);
+    if is_otherwise_unchanged && has_resources(&template, &adoption.desired) {
+        return settle(adoption, snapshot, &template);
     }
-    if !same_rest || !has_resources(&template, &adoption.previous) {
-        let what = if same_rest { "the resources to other values" } else { "more than the validated values" };
-        return release_for_rollout(adoption, seen, format!("its manifest changes {what}"));
+    if !is_otherwise_unchanged || !has_resources(&template, &adoption.previous) {
+        let what =
+            if is_otherwise_unchanged { "the resources to other values" } else { "more than the validated values" };
+        return release_for_rollout(adoption, snapshot, format!("its manifest changes {what}"));
     }
-    match (adoption.manifest_deadline, seen.is_held()) {
+    match (adoption.manifest_deadline, snapshot.is_held()) {
         // The tool that applied the template would apply it again, so it stays.
-        (Some(_), _) if adoption.is_undo => settle(adoption, seen, &template),
+        (Some(_), _) if adoption.is_undo => settle(adoption, snapshot, &template),
         (Some(_), true) => AdoptionStep::Wait(AdoptionWait::Manifest),
-        (Some(_), false) if *seen.strategy() != adoption.strategy => {
+        (Some(_), false) if *snapshot.strategy() != adoption.strategy => {
             AdoptionStep::NormalRollout("its update strategy was changed".to_owned())
         }
-        (Some(_), false) => AdoptionStep::Write(vec![patch(seen, vec![hold(seen)])]),
+        (Some(_), false) => AdoptionStep::Write(vec![patch(snapshot, vec![hold(snapshot)])]),
         (None, is_held) => {
-            let holds = (!is_held).then(|| hold(seen));
+            let holds = (!is_held).then(|| hold(snapshot));
             AdoptionStep::Write(vec![patch(
-                seen,
+                snapshot,
                 holds.into_iter().chain(resource_operations(&template, &adoption.desired)).collect(),
             )])
         }
@@ -97,105 +98,111 @@ pub fn next_step(adoption: &Adoption, seen: &WorkloadSnapshot) -> AdoptionStep {
 }
 
 /// The writes to try as a dry run before anything changes: the first one, and the edit of the ReplicaSet that follows it.
-pub fn dry_run_writes(adoption: &Adoption, seen: &WorkloadSnapshot) -> Vec<AdoptionWrite> {
-    let AdoptionStep::Write(mut writes) = next_step(adoption, seen) else { return Vec::new() };
+pub fn dry_run_writes(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Vec<AdoptionWrite> {
+    let AdoptionStep::Write(mut writes) = next_step(adoption, snapshot) else { return Vec::new() };
     writes.retain(|write| matches!(write, AdoptionWrite::Workload(_)));
-    let set = if seen.kind == WorkloadKind::Rollout {
-        argo::replica_set_in_status(seen, "stableRS")
+    let set = if snapshot.kind == WorkloadKind::Rollout {
+        argo::replica_set_in_status(snapshot, "stableRS")
     } else {
-        seen.current_replica_set()
+        snapshot.current_replica_set()
     };
     writes.extend(set.and_then(|set| patch_set(set, &adoption.desired, None)));
     writes
 }
 
 /// The next write that releases the workload with its current template; `None` once it is released.
-fn release(adoption: &Adoption, seen: &WorkloadSnapshot) -> Option<AdoptionWrite> {
-    argo::retire_hash(seen).or_else(|| end_hold(adoption, seen))
+fn release(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
+    argo::retire_hash(snapshot).or_else(|| end_hold(adoption, snapshot))
 }
 
-pub fn end_hold(adoption: &Adoption, seen: &WorkloadSnapshot) -> Option<AdoptionWrite> {
-    seen.is_held_for(adoption).then(|| {
-        let operation = match seen.kind {
+pub fn end_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
+    snapshot.is_held_for(adoption).then(|| {
+        let operation = match snapshot.kind {
             WorkloadKind::Deployment | WorkloadKind::Rollout => json!({"op": "remove", "path": "/spec/paused"}),
             WorkloadKind::StatefulSet | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
-                json!({"op": "add", "path": "/spec/updateStrategy", "value": seen.strategy_without_hold(adoption)})
+                json!({"op": "add", "path": "/spec/updateStrategy", "value": snapshot.strategy_without_hold(adoption)})
             }
         };
-        patch(seen, vec![operation])
+        patch(snapshot, vec![operation])
     })
 }
 
-pub(super) fn release_for_rollout(adoption: &Adoption, seen: &WorkloadSnapshot, why: String) -> AdoptionStep {
-    release(adoption, seen).map_or(AdoptionStep::NormalRollout(why), |write| AdoptionStep::Write(vec![write]))
+pub(super) fn release_for_rollout(adoption: &Adoption, snapshot: &WorkloadSnapshot, why: String) -> AdoptionStep {
+    release(adoption, snapshot).map_or(AdoptionStep::NormalRollout(why), |write| AdoptionStep::Write(vec![write]))
 }
 
-pub(super) fn finish(adoption: &Adoption, seen: &WorkloadSnapshot) -> AdoptionStep {
-    match release(adoption, seen) {
+pub(super) fn finish(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
+    match release(adoption, snapshot) {
         Some(write) => AdoptionStep::Write(vec![write]),
         // `kubectl rollout status` would still wait.
-        None if !seen.is_observed() => AdoptionStep::Wait(AdoptionWait::Controller),
+        None if !snapshot.is_observed() => AdoptionStep::Wait(AdoptionWait::Controller),
         None => AdoptionStep::Done,
     }
 }
 
 /// The template has the values: makes the controller count the pods as up to date.
-fn settle(adoption: &Adoption, seen: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
-    match seen.kind {
-        WorkloadKind::Deployment => settle_replica_sets(adoption, seen, template),
-        WorkloadKind::Rollout => argo::settle(adoption, seen, template),
+fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
+    match snapshot.kind {
+        WorkloadKind::Deployment => settle_replica_sets(adoption, snapshot, template),
+        WorkloadKind::Rollout => argo::settle(adoption, snapshot, template),
         WorkloadKind::StatefulSet | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
-            settle_pods(adoption, seen)
+            settle_pods(adoption, snapshot)
         }
     }
 }
 
 /// The Deployment controller finds its ReplicaSet by comparing templates.
-fn settle_replica_sets(adoption: &Adoption, seen: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
+fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
     let touched = &adoption.desired;
-    let rest = &adoption.template_digest;
-    let Some(current) = seen.current_replica_set() else { return finish(adoption, seen) };
-    if seen.active_replica_sets().count() > 1 && !seen.is_held() {
+    let digest = &adoption.template_digest;
+    let Some(current) = snapshot.current_replica_set() else { return finish(adoption, snapshot) };
+    if snapshot.active_replica_sets().count() > 1 && !snapshot.is_held() {
         return AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned());
     }
-    if seen.active_replica_sets().count() > 1 || !current.differs_only_in_resources(rest, touched) {
-        return release_for_rollout(adoption, seen, "its pods belong to another template".to_owned());
+    if snapshot.active_replica_sets().count() > 1 || !current.differs_only_in_resources(digest, touched) {
+        return release_for_rollout(adoption, snapshot, "its pods belong to another template".to_owned());
     }
-    let is_settled = current.has_template(template, rest, touched);
-    if !seen.is_held() {
+    let is_settled = current.has_template(template, digest, touched);
+    if !snapshot.is_held() {
         return if is_settled {
-            finish(adoption, seen)
+            finish(adoption, snapshot)
         } else {
             AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned())
         };
     }
-    let is_twin = |set: &&ReplicaSet| set.name() != current.name() && set.has_template(template, rest, touched);
-    let mut writes = seen.replica_sets.iter().filter(is_twin).map(delete_replica_set).collect::<Vec<_>>();
+    let is_duplicate = |set: &&ReplicaSet| set.name() != current.name() && set.has_template(template, digest, touched);
+    let mut writes = snapshot.replica_sets.iter().filter(is_duplicate).map(delete_replica_set).collect::<Vec<_>>();
     if !is_settled {
-        let Some(write) = copy_resources(current, template, touched, None) else { return finish(adoption, seen) };
+        let Some(write) = copy_resources(current, template, touched, None) else { return finish(adoption, snapshot) };
         writes.push(write);
     }
     if !writes.is_empty() {
         return AdoptionStep::Write(writes);
     }
-    if seen.are_pods_updated() { finish(adoption, seen) } else { AdoptionStep::Wait(AdoptionWait::Controller) }
+    if snapshot.are_pods_updated() { finish(adoption, snapshot) } else { AdoptionStep::Wait(AdoptionWait::Controller) }
 }
 
-/// Copies the template's resources to a ReplicaSet. `also` is one more operation for the same patch.
+/// Copies the template's resources to a ReplicaSet. `extra_operation` is one more operation for the same patch.
 pub(super) fn copy_resources(
     set: &ReplicaSet,
     template: &TemplateResources,
     touched: &BTreeMap<String, ResourceBlock>,
-    also: Option<Value>,
+    extra_operation: Option<Value>,
 ) -> Option<AdoptionWrite> {
-    let now = touched.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
-    patch_set(set, &now, also)
+    let resources = touched.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
+    patch_set(set, &resources, extra_operation)
 }
 
-fn patch_set(set: &ReplicaSet, want: &BTreeMap<String, ResourceBlock>, also: Option<Value>) -> Option<AdoptionWrite> {
+fn patch_set(
+    set: &ReplicaSet,
+    desired: &BTreeMap<String, ResourceBlock>,
+    extra_operation: Option<Value>,
+) -> Option<AdoptionWrite> {
     let own = TemplateResources::of(&set.0)?;
-    let patch =
-        with_resource_version(set.meta("resourceVersion"), resource_operations(&own, want).chain(also).collect());
+    let patch = with_resource_version(
+        set.meta("resourceVersion"),
+        resource_operations(&own, desired).chain(extra_operation).collect(),
+    );
     Some(AdoptionWrite::ReplicaSet { name: set.name().to_owned(), patch })
 }
 
@@ -205,24 +212,24 @@ pub(super) fn delete_replica_set(set: &ReplicaSet) -> AdoptionWrite {
 }
 
 /// The StatefulSet and DaemonSet controllers go by each pod's revision label.
-fn settle_pods(adoption: &Adoption, seen: &WorkloadSnapshot) -> AdoptionStep {
-    let Some(newest) = seen.update_revision.as_ref().filter(|_| seen.is_observed()) else {
+fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
+    let Some(newest) = snapshot.update_revision.as_ref().filter(|_| snapshot.is_observed()) else {
         return AdoptionStep::Wait(AdoptionWait::Controller);
     };
-    if seen.outdated_pods().next().is_some() {
-        if !seen.is_held() {
+    if snapshot.outdated_pods().next().is_some() {
+        if !snapshot.is_held() {
             return AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned());
         }
-        return AdoptionStep::Write(seen.outdated_pods().map(|pod| relabel(pod, newest)).collect());
+        return AdoptionStep::Write(snapshot.outdated_pods().map(|pod| relabel(pod, newest)).collect());
     }
     // Until `currentRevision` advances, a recreated pod gets the old revision and is replaced later.
-    let status = &seen.workload["status"];
-    let follows = seen.kind == WorkloadKind::StatefulSet && seen.strategy()["type"] != "OnDelete";
-    let is_behind = follows && status["currentRevision"] != status["updateRevision"] && seen.is_complete();
-    if seen.is_held() && (is_behind || !seen.are_pods_updated()) {
+    let status = &snapshot.workload["status"];
+    let follows = snapshot.kind == WorkloadKind::StatefulSet && snapshot.strategy()["type"] != "OnDelete";
+    let is_behind = follows && status["currentRevision"] != status["updateRevision"] && snapshot.is_complete();
+    if snapshot.is_held() && (is_behind || !snapshot.are_pods_updated()) {
         return AdoptionStep::Wait(AdoptionWait::Controller);
     }
-    finish(adoption, seen)
+    finish(adoption, snapshot)
 }
 
 fn relabel(pod: &PodView, hash: &str) -> AdoptionWrite {
@@ -233,13 +240,13 @@ fn relabel(pod: &PodView, hash: &str) -> AdoptionWrite {
     AdoptionWrite::Pod { name: pod.name.to_string(), patch: operations }
 }
 
-fn hold(seen: &WorkloadSnapshot) -> Value {
-    let value = match seen.kind {
+fn hold(snapshot: &WorkloadSnapshot) -> Value {
+    let value = match snapshot.kind {
         WorkloadKind::Deployment | WorkloadKind::Rollout => {
             return json!({"op": "add", "path": "/spec/paused", "value": true});
         }
         WorkloadKind::StatefulSet => {
-            let mut strategy = seen.strategy().clone();
+            let mut strategy = snapshot.strategy().clone();
             strategy["rollingUpdate"]["partition"] = HOLD_PARTITION.into();
             strategy
         }
@@ -251,17 +258,17 @@ fn hold(seen: &WorkloadSnapshot) -> Value {
 /// JSON patch operations that replace the containers' `resources`.
 fn resource_operations<'a>(
     template: &'a TemplateResources,
-    want: &'a BTreeMap<String, ResourceBlock>,
+    desired: &'a BTreeMap<String, ResourceBlock>,
 ) -> impl Iterator<Item = Value> + 'a {
-    template.containers.iter().filter_map(|one| {
-        let list = if one.init { "initContainers" } else { "containers" };
-        let path = format!("/spec/template/spec/{list}/{}/resources", one.position);
-        Some(json!({"op": "add", "path": path, "value": want.get(&one.name)?}))
+    template.containers.iter().filter_map(|container| {
+        let list = if container.init { "initContainers" } else { "containers" };
+        let path = format!("/spec/template/spec/{list}/{}/resources", container.position);
+        Some(json!({"op": "add", "path": path, "value": desired.get(&container.name)?}))
     })
 }
 
-fn patch(seen: &WorkloadSnapshot, operations: Vec<Value>) -> AdoptionWrite {
-    AdoptionWrite::Workload(with_resource_version(seen.resource_version(), operations))
+fn patch(snapshot: &WorkloadSnapshot, operations: Vec<Value>) -> AdoptionWrite {
+    AdoptionWrite::Workload(with_resource_version(snapshot.resource_version(), operations))
 }
 
 /// Adds a `resourceVersion` precondition: the API server returns 409 if the object has changed.

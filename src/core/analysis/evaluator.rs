@@ -96,7 +96,7 @@ pub trait Evaluator: Send + Sync {
     fn rules(&self) -> EvaluatorRules;
 
     /// One container's sample.
-    fn sample(&self, container: &ExpectedContainer, readings: &ContainerSeries<'_>, window: &Window) -> SampleState;
+    fn sample(&self, container: &ExpectedContainer, series: &ContainerSeries<'_>, window: &Window) -> SampleState;
 
     /// One pod's sample. By default, containers are sampled separately and combined.
     fn pod_sample(&self, pod: &ExpectedPod, indexed: &SeriesIndex<'_>, window: &Window) -> PodSample {
@@ -120,9 +120,9 @@ pub trait Evaluator: Send + Sync {
 
 /// The evaluators that a policy selects, in order.
 pub fn evaluators(policy: &AnalysisPolicy) -> Vec<Box<dyn Evaluator>> {
-    let make = |chosen: &EvaluatorSpec| {
-        let known = REGISTRY.iter().find(|(name, _)| *name == chosen.name);
-        known.map(|(_, make)| make(policy, chosen)).unwrap_or_default()
+    let make = |spec: &EvaluatorSpec| {
+        let known = REGISTRY.iter().find(|(name, _)| *name == spec.name);
+        known.map(|(_, make)| make(policy, spec)).unwrap_or_default()
     };
     policy.evaluators.iter().flat_map(make).collect()
 }
@@ -131,10 +131,10 @@ pub fn evaluators(policy: &AnalysisPolicy) -> Vec<Box<dyn Evaluator>> {
 pub fn read_samples(
     evaluator: &dyn Evaluator,
     expected: &ExpectedPods,
-    answer: &QueryResult,
+    result: &QueryResult,
     window: &Window,
 ) -> Vec<PodSample> {
-    let indexed = SeriesIndex::new(answer);
+    let indexed = SeriesIndex::new(result);
     expected
         .pods
         .iter()

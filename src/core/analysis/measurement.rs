@@ -130,21 +130,21 @@ impl Measurement {
     pub fn new(
         policy: &AnalysisPolicy,
         evaluator: &dyn Evaluator,
-        question: &QuerySet,
+        query_set: &QuerySet,
         expected: &ExpectedPods,
-        answers: EvaluatorResults<'_>,
+        results: EvaluatorResults<'_>,
         server: &ServerTiming,
     ) -> Self {
         let rules = evaluator.rules();
         let window = Window {
-            end: question.at,
+            end: query_set.at,
             lookback: policy.lookback,
             interval: server.interval,
             lag: policy.collection_lag,
         };
-        let now = negate_if_below(read_samples(evaluator, expected, answers.current, &window), &rules);
-        let past = answers.baseline.map_or_else(Vec::new, |(at, answer)| {
-            negate_if_below(read_samples(evaluator, expected, answer, &Window { end: at, ..window }), &rules)
+        let now = negate_if_below(read_samples(evaluator, expected, results.current, &window), &rules);
+        let past = results.baseline.map_or_else(Vec::new, |(at, result)| {
+            negate_if_below(read_samples(evaluator, expected, result, &Window { end: at, ..window }), &rules)
         });
         let judging = if rules.below {
             EvaluatorRules { threshold: Decimal::ZERO.minus(rules.threshold), ..rules.clone() }
@@ -153,21 +153,21 @@ impl Measurement {
         };
         let evidence = ComparisonSamples { current: &now, baseline: &past };
         let comparison = Comparison::new(&judging, evidence);
-        let partial = !answers.current.warnings.is_empty();
+        let partial = !results.current.warnings.is_empty();
         let rule = AggregationRule { aggregation: policy.aggregation, percent: policy.percent };
         let verdict = judge(rule, &comparison, evidence, partial);
         let pods = pod_measurements(&comparison, &now, &rules);
         let failing = pods.iter().filter(|pod| pod.fails == Fails::Yes).count();
         let (shown, shown_past) = (negate_if_below(now, &rules), negate_if_below(past, &rules));
         let tally = |group| GroupStats::of(shown.iter().filter(move |sample| sample.group == group), &shown_past);
-        let mut remarks = answers.current.warnings.clone();
-        remarks.extend(evaluator.remarks(expected, &SeriesIndex::new(answers.current)));
+        let mut remarks = results.current.warnings.clone();
+        remarks.extend(evaluator.remarks(expected, &SeriesIndex::new(results.current)));
         Self {
             evaluator: evaluator.name(),
-            at: question.at,
+            at: query_set.at,
             lookback: policy.lookback,
             outcome: MeasurementOutcome::Judged(verdict),
-            query: merge_queries(&question.queries),
+            query: merge_queries(&query_set.queries),
             threshold: rules.threshold,
             canary: GroupStats { failing, ..tally(AnalysisGroup::Canary) },
             control: if rules.margin.is_some() { tally(AnalysisGroup::Control) } else { GroupStats::default() },
@@ -180,16 +180,16 @@ impl Measurement {
     pub fn error(
         policy: &AnalysisPolicy,
         evaluator: &dyn Evaluator,
-        question: &QuerySet,
+        query_set: &QuerySet,
         message: String,
         permanent: bool,
     ) -> Self {
         Self {
             evaluator: evaluator.name(),
-            at: question.at,
+            at: query_set.at,
             lookback: policy.lookback,
             outcome: MeasurementOutcome::Error { message, permanent },
-            query: merge_queries(&question.queries),
+            query: merge_queries(&query_set.queries),
             threshold: evaluator.rules().threshold,
             canary: GroupStats::default(),
             control: GroupStats::default(),
@@ -200,9 +200,9 @@ impl Measurement {
 
     /// A copy for the record, truncated to the worst pods.
     pub fn for_record(&self) -> Self {
-        let mut kept = self.clone();
-        kept.pods.truncate(MAX_RECORDED_PODS);
-        kept
+        let mut compacted = self.clone();
+        compacted.pods.truncate(MAX_RECORDED_PODS);
+        compacted
     }
 
     pub const fn verdict(&self) -> Option<&Verdict> {

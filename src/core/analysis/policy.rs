@@ -181,7 +181,7 @@ impl AnalysisPolicy {
 
     /// The first validation error, if any.
     pub fn validation_error(&self) -> Option<String> {
-        let chosen = |name: &str| self.evaluators.iter().find(|chosen| chosen.name == name);
+        let spec = |name: &str| self.evaluators.iter().find(|spec| spec.name == name);
         if self.percent == 0 || self.percent > 100 {
             return Some("percent: must be between 1 and 100".to_owned());
         }
@@ -194,7 +194,7 @@ impl AnalysisPolicy {
         if let Some(diagnostic) = self.prometheus.label_names.validation_error() {
             return Some(format!("labelNames: {diagnostic}"));
         }
-        let promql = chosen(super::evaluators::promql::NAME)?;
+        let promql = spec(super::evaluators::promql::NAME)?;
         if self.promql.is_empty() {
             return Some("the promql evaluator requires a query in analysis.promql".to_owned());
         }

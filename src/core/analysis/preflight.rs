@@ -34,7 +34,7 @@ pub fn preflight(
     policy: &AnalysisPolicy,
     evaluator: &dyn Evaluator,
     expected: &ExpectedPods,
-    answer: &QueryResult,
+    result: &QueryResult,
     skew: Duration,
 ) -> Result<MetricsPreflight, String> {
     if skew > MAX_SKEW {
@@ -44,16 +44,16 @@ pub fn preflight(
     let name = evaluator.name();
     let there = expected.pods.iter().filter(|pod| !pod.gone).map(|pod| &*pod.name).collect::<BTreeSet<_>>();
     let pods = applicable(policy, evaluator, expected);
-    let mut warnings = answer.warnings.clone();
+    let mut warnings = result.warnings.clone();
     let mut interval = Duration::ZERO;
     if pods.is_empty() && !there.is_empty() {
         let total = there.len();
         warnings.push(format!("{name} applies to none of the {total} current pods"));
-        let series = answer.series.iter().filter(|series| there.contains(&*series.labels.pod));
+        let series = result.series.iter().filter(|series| there.contains(&*series.labels.pod));
         interval = median_interval(series).unwrap_or_default();
     }
     for metric in evaluator.metrics().iter().filter(|_| !pods.is_empty()) {
-        let series = answer.series.iter().filter(|series| &*series.labels.metric == *metric);
+        let series = result.series.iter().filter(|series| &*series.labels.metric == *metric);
         let series = series.filter(|series| pods.contains(&*series.labels.pod)).collect::<Vec<_>>();
         let known = series.iter().map(|series| &*series.labels.pod).collect::<BTreeSet<_>>().len();
         if known == 0 {
@@ -100,8 +100,8 @@ fn median_interval<'a>(series: impl Iterator<Item = &'a Series>) -> Option<Durat
 
 /// The lookback must span four scrapes and four kubelet refreshes.
 pub fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Result<(), String> {
-    let (scrapes, readings) = (interval.saturating_mul(4), policy.collection_lag.saturating_mul(4));
-    let least = scrapes.max(readings);
+    let (scrapes, series) = (interval.saturating_mul(4), policy.collection_lag.saturating_mul(4));
+    let least = scrapes.max(series);
     if policy.lookback >= least {
         return Ok(());
     }
@@ -109,7 +109,7 @@ pub fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Result<(),
         humantime::format_duration(Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
             .to_string()
     };
-    let why = if scrapes >= readings {
+    let why = if scrapes >= series {
         format!("Prometheus scrapes these pods every {}", text(interval))
     } else {
         format!("the counters lag up to {} behind (--collection-lag)", text(policy.collection_lag))

@@ -105,10 +105,10 @@ impl PrometheusSource {
 
     /// Every inline secret in these settings, for scrubbing output.
     pub fn secrets(&self) -> Vec<String> {
-        let kept = self.redacted();
+        let redacted = self.redacted();
         let mut all = Vec::new();
         for (name, value) in &self.headers {
-            if kept.headers.get(name) != Some(value) {
+            if redacted.headers.get(name) != Some(value) {
                 all.extend([value.clone()]);
                 // A server may echo the token of `Bearer TOKEN` on its own.
                 all.extend(value.split_once(' ').map(|(_, token)| token.to_owned()));
@@ -242,10 +242,10 @@ mod tests {
         let headers = [("X-Scope-OrgID", "team-a"), ("X-Api-Key", "s3cret"), ("Authorization", "Bearer s3cret")];
         let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let source = PrometheusSource { headers: BTreeMap::from(headers), ..source("https://p.example") };
-        let kept = source.redacted();
-        assert_eq!(kept.headers.values().collect::<Vec<_>>(), [REDACTED, REDACTED, "team-a"]);
+        let redacted = source.redacted();
+        assert_eq!(redacted.headers.values().collect::<Vec<_>>(), [REDACTED, REDACTED, "team-a"]);
         assert_eq!(
-            kept.missing_secret_flags(),
+            redacted.missing_secret_flags(),
             ["--prometheus-header-file Authorization=FILE", "--prometheus-header-file X-Api-Key=FILE"]
         );
         assert_eq!(source.secrets(), ["Bearer s3cret", "s3cret", "s3cret"]);
@@ -255,13 +255,13 @@ mod tests {
     fn resume_merges_given_credentials_into_stored_settings() {
         let headers = BTreeMap::from([("X-Api-Key".to_owned(), "s3cret".to_owned())]);
         let ca_file = Some("ca.pem".to_owned());
-        let kept =
+        let redacted =
             PrometheusSource { ca_file, headers, ..source("https://ana:s3cret@p.example/x?dedup=true") }.redacted();
         let header_files = BTreeMap::from([("x-api-key".to_owned(), "key".to_owned())]);
         let file = Some("password".to_owned());
         let (basic_user, basic_password_file) = (Some("ana".to_owned()), file);
         let given = PrometheusSource { basic_user, basic_password_file, header_files, ..PrometheusSource::default() };
-        let now = kept.merged_for_resume(&given);
+        let now = redacted.merged_for_resume(&given);
         assert_eq!(now.url.as_deref(), Some("https://p.example/x?dedup=true"));
         assert!(
             now.missing_secret_flags().is_empty() && now.headers.is_empty() && now.ca_file.is_some(),
@@ -269,9 +269,9 @@ mod tests {
             now.missing_secret_flags()
         );
         // The same URL again, with its password.
-        let again = kept.merged_for_resume(&source("https://ana:s3cret@p.example/x"));
+        let again = redacted.merged_for_resume(&source("https://ana:s3cret@p.example/x"));
         assert_eq!(again.missing_secret_flags(), ["--prometheus-header-file X-Api-Key=FILE"]);
         // A different server inherits nothing.
-        assert_eq!(kept.merged_for_resume(&source("https://other.example")), source("https://other.example"));
+        assert_eq!(redacted.merged_for_resume(&source("https://other.example")), source("https://other.example"));
     }
 }

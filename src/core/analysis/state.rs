@@ -168,9 +168,9 @@ impl AnalysisState {
             errors |= matches!(measurement.outcome, MeasurementOutcome::Error { .. });
             self.open_since = self.open_since.or(Some(measurement.at));
             self.last_at = self.last_at.max(Some(measurement.at));
-            let news = self.should_record(&measurement);
+            let should_record = self.should_record(&measurement);
             self.progress.entry(measurement.evaluator.clone()).or_default().apply(&measurement, needed);
-            if news {
+            if should_record {
                 self.measurements.push(measurement);
             }
         }
@@ -254,10 +254,10 @@ impl AnalysisState {
     ) -> AnalysisAction {
         let mut due = Vec::new();
         let mut earliest: Option<(Timestamp, AnalysisWait)> = None;
-        for (place, name) in open {
+        for (index, name) in open {
             let (at, why) = self.due(policy, server, name);
             if now >= at {
-                due.push(*place);
+                due.push(*index);
             } else if earliest.as_ref().is_none_or(|(first, _)| at < *first) {
                 earliest = Some((at, why));
             }
@@ -376,13 +376,13 @@ pub fn build_queries(
     before: Option<Timestamp>,
 ) -> Vec<QuerySet> {
     let mut out = Vec::new();
-    for evaluator in asked.iter().filter_map(|place| evaluators.get(*place)) {
+    for evaluator in asked.iter().filter_map(|index| evaluators.get(*index)) {
         let queries = evaluator.queries(selector);
-        let question = QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false };
-        if let Some(before) = before.filter(|_| evaluator.rules().margin.is_some() && !question.queries.is_empty()) {
-            out.push(QuerySet { at: before, is_baseline: true, ..question.clone() });
+        let query_set = QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false };
+        if let Some(before) = before.filter(|_| evaluator.rules().margin.is_some() && !query_set.queries.is_empty()) {
+            out.push(QuerySet { at: before, is_baseline: true, ..query_set.clone() });
         }
-        out.push(question);
+        out.push(query_set);
     }
     out
 }

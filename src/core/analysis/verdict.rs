@@ -184,7 +184,7 @@ fn judge_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
 /// Why neither Pass nor Fail is certain.
 fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> InconclusiveReason {
     let expected = comparison.judged.len();
-    let of = |standing| comparison.judged.iter().filter(|pod| pod.sample.state.class() == standing).count();
+    let of = |status| comparison.judged.iter().filter(|pod| pod.sample.state.class() == status).count();
     let unknown = of(SampleClass::Unknown);
     // Definitely above the cutoff, but with no control group.
     let uncompared = |pod: &&JudgedPod<'_>| {
@@ -205,7 +205,7 @@ fn reason_to_withhold_pass(
     partial: bool,
 ) -> Option<InconclusiveReason> {
     let expected = comparison.judged.len();
-    let of = |standing| comparison.judged.iter().filter(|pod| pod.sample.state.class() == standing).count();
+    let of = |status| comparison.judged.iter().filter(|pod| pod.sample.state.class() == status).count();
     let (measured, idle) = (of(SampleClass::Measured), of(SampleClass::Idle));
     let known = measured + idle;
     if known * 100 < expected * 80 {

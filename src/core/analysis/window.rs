@@ -76,10 +76,10 @@ pub struct ContainerSeries<'a> {
 }
 
 impl<'a> SeriesIndex<'a> {
-    pub fn new(answer: &'a QueryResult) -> Self {
+    pub fn new(result: &'a QueryResult) -> Self {
         let mut by_container = BTreeMap::<_, Vec<_>>::new();
         let mut by_pod = BTreeMap::<_, Vec<_>>::new();
-        for series in &answer.series {
+        for series in &result.series {
             let Labels { pod, container, .. } = &series.labels;
             by_container.entry((&**pod, &**container)).or_default().push(series);
             by_pod.entry(&**pod).or_default().push(series.trace.last.value);

@@ -60,7 +60,7 @@ impl WorkloadPods {
         let ready = self.ready();
         self.peak_ready = self.peak_ready.max(ready);
         // The workload may have scaled up since it was read.
-        self.desired = self.desired.map(|wanted| wanted.max(ready));
+        self.desired = self.desired.map(|desired| desired.max(ready));
     }
 
     /// The desired replicas, or the peak ready count if they are unknown.

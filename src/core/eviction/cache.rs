@@ -186,10 +186,10 @@ impl EvictionCache {
 
 /// Inserts or replaces an object, unless a newer version is cached.
 fn upsert<T>(list: &mut Vec<T>, object: T, key: impl Fn(&T) -> (&Box<str>, &Box<str>)) {
-    let place = list.iter().position(|known| key(known).0 == key(&object).0);
-    match place {
-        Some(place) if is_older(key(&object).1, key(&list[place]).1) => {}
-        Some(place) => list[place] = object,
+    let position = list.iter().position(|known| key(known).0 == key(&object).0);
+    match position {
+        Some(position) if is_older(key(&object).1, key(&list[position]).1) => {}
+        Some(position) => list[position] = object,
         None => list.push(object),
     }
 }

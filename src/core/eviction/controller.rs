@@ -28,44 +28,44 @@ pub const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_REQUESTERS: usize = 100;
 
 /// The next write for this pod.
-pub fn next(target: &Target, seen: &EvictionObservation<'_>) -> EvictionAction {
-    let is_wanted = seen.requests.iter().any(RequestView::wants_eviction);
-    let relevant = relevant(seen.evictions);
-    let invalid = invalid(seen);
+pub fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
+    let is_wanted = observation.requests.iter().any(RequestView::wants_eviction);
+    let relevant = relevant(observation.evictions);
+    let invalid = invalid(observation);
     let is_open = relevant.is_some_and(|eviction| !eviction.conditions.has_failed());
     if is_wanted && !is_open && invalid.is_none() {
-        return EvictionAction::write(Write::CreateEviction(new_metadata(target, seen)));
+        return EvictionAction::write(Write::CreateEviction(new_metadata(target, observation)));
     }
-    if !seen.requests.is_empty()
+    if !observation.requests.is_empty()
         && let Some((eviction, metadata)) =
-            seen.evictions.iter().find_map(|eviction| Some((eviction, updated_metadata(eviction, seen)?)))
+            observation.evictions.iter().find_map(|eviction| Some((eviction, updated_metadata(eviction, observation)?)))
     {
         return EvictionAction::write(Write::UpdateMetadata { eviction: eviction.into(), metadata });
     }
-    let progress = seen.evictions.iter().filter(|eviction| !eviction.is_final()).map(|eviction| {
+    let progress = observation.evictions.iter().filter(|eviction| !eviction.is_final()).map(|eviction| {
         if relevant.is_some_and(|relevant| relevant.uid == eviction.uid) {
-            progress(eviction, seen, is_wanted)
+            progress(eviction, observation, is_wanted)
         } else {
-            duplicate(eviction, seen)
+            duplicate(eviction, observation)
         }
     });
     let progress = progress.fold(EvictionAction::nothing(), |all, one| all.or(|| one));
-    progress.or(|| sync_request_status(relevant, invalid.as_ref(), seen))
+    progress.or(|| sync_request_status(relevant, invalid.as_ref(), observation))
 }
 
 /// Whether the controllers have pending work that they normally do at once, or only kapr has ever driven this eviction.
 /// If this persists, the cluster has no controllers.
-pub fn is_stalled(seen: &EvictionObservation<'_>) -> bool {
-    let unanswered = seen.requests.iter().any(|request| {
+pub fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
+    let unanswered = observation.requests.iter().any(|request| {
         !request.deleting && request.observed_generation.is_none_or(|observed| observed < request.generation)
     });
-    let open = seen.evictions.iter().filter(|eviction| !eviction.is_final());
+    let open = observation.evictions.iter().filter(|eviction| !eviction.is_final());
     let waits = |active: &ResponderView| {
         let is_silent_evictor = &*active.name == EVICTOR && active.heartbeat_at.is_none();
         active.completed_at.is_some() || is_silent_evictor
     };
     let mut open = open.peekable();
-    let is_ours = open.peek().is_some() && other_drivers(seen).is_empty();
+    let is_ours = open.peek().is_some() && other_drivers(observation).is_empty();
     unanswered || is_ours || open.filter_map(EvictionView::active).any(waits)
 }
 
@@ -86,9 +86,9 @@ pub fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
 }
 
 /// The reason no `Eviction` can be created for this pod.
-fn invalid(seen: &EvictionObservation<'_>) -> Option<EvictionVerdict> {
-    let message = match seen.pod {
-        PodPresence::Gone if seen.evictions.is_empty() => "Target pod not found.",
+fn invalid(observation: &EvictionObservation<'_>) -> Option<EvictionVerdict> {
+    let message = match observation.pod {
+        PodPresence::Gone if observation.evictions.is_empty() => "Target pod not found.",
         PodPresence::Present(pod) if pod.has_scheduling_group => {
             "Target pod references a SchedulingGroup. Eviction is currently not supported."
         }
@@ -98,34 +98,34 @@ fn invalid(seen: &EvictionObservation<'_>) -> Option<EvictionVerdict> {
 }
 
 /// Fails a duplicate `Eviction` that has not started.
-fn duplicate(eviction: &EvictionView, seen: &EvictionObservation<'_>) -> EvictionAction {
+fn duplicate(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> EvictionAction {
     if !eviction.responders.is_empty() {
         // The API server rejects a final condition while a responder is active.
         return EvictionAction::nothing();
     }
     let verdict =
         EvictionVerdict::Invalid { message: "Active Eviction already exists for the same target.".to_owned() };
-    let conditions = eviction.conditions.with_verdict(&verdict, seen.now);
+    let conditions = eviction.conditions.with_verdict(&verdict, observation.now);
     let progress =
         EvictionStatusPatch { observed_generation: 1, conditions, requesters: Vec::new(), responders: Vec::new() };
     EvictionAction::write(Write::UpdateStatus { eviction: eviction.into(), progress })
 }
 
 /// The next status update of the relevant `Eviction`, or the time to requeue.
-fn progress(eviction: &EvictionView, seen: &EvictionObservation<'_>, is_wanted: bool) -> EvictionAction {
-    let had = eviction.responders.iter().map(|responder| TargetResponderPatch {
+fn progress(eviction: &EvictionView, observation: &EvictionObservation<'_>, is_wanted: bool) -> EvictionAction {
+    let existing = eviction.responders.iter().map(|responder| TargetResponderPatch {
         name: responder.name.clone(),
         priority: responder.priority,
         state: responder.state,
         started_at: responder.started_at,
     });
-    let had = had.collect::<Vec<_>>();
-    let Transition { responders, verdict, wake_at } = match (seen.pod, invalid(seen)) {
-        (_, Some(verdict)) if had.is_empty() => Transition { responders: Vec::new(), verdict, wake_at: None },
-        (PodPresence::Gone, _) if had.is_empty() => {
+    let existing = existing.collect::<Vec<_>>();
+    let Transition { responders, verdict, wake_at } = match (observation.pod, invalid(observation)) {
+        (_, Some(verdict)) if existing.is_empty() => Transition { responders: Vec::new(), verdict, wake_at: None },
+        (PodPresence::Gone, _) if existing.is_empty() => {
             Transition { responders: Vec::new(), verdict: EvictionVerdict::Deleted, wake_at: None }
         }
-        (PodPresence::Present(pod), _) if had.is_empty() => {
+        (PodPresence::Present(pod), _) if existing.is_empty() => {
             let all = in_order(&pod.responders).into_iter();
             let responders = all.map(|responder| TargetResponderPatch {
                 name: responder.name,
@@ -133,13 +133,13 @@ fn progress(eviction: &EvictionView, seen: &EvictionObservation<'_>, is_wanted: 
                 state: ResponderState::Inactive,
                 started_at: None,
             });
-            next_transition(eviction, responders.collect(), seen, is_wanted)
+            next_transition(eviction, responders.collect(), observation, is_wanted)
         }
-        _ => next_transition(eviction, had.clone(), seen, is_wanted),
+        _ => next_transition(eviction, existing.clone(), observation, is_wanted),
     };
-    let conditions = eviction.conditions.with_verdict(&verdict, seen.now);
-    let requesters = requesters(seen.requests, &eviction.requesters);
-    let is_new = responders != had
+    let conditions = eviction.conditions.with_verdict(&verdict, observation.now);
+    let requesters = requesters(observation.requests, &eviction.requesters);
+    let is_new = responders != existing
         || conditions != eviction.conditions
         || requesters != eviction.requesters
         || eviction.observed_generation != Some(1);
@@ -161,15 +161,15 @@ struct Transition {
 fn next_transition(
     eviction: &EvictionView,
     mut responders: Vec<TargetResponderPatch>,
-    seen: &EvictionObservation<'_>,
+    observation: &EvictionObservation<'_>,
     is_wanted: bool,
 ) -> Transition {
-    let now = seen.now;
+    let now = observation.now;
     let active = responders.iter().position(|turn| turn.state == ResponderState::Active);
     let is_complete = eviction.active().is_some_and(|responder| responder.completed_at.is_some());
-    if seen.pod.is_terminated() {
-        let ending = if seen.pod.pod().is_some() { EvictionVerdict::Terminal } else { EvictionVerdict::Deleted };
-        let deadline = after(seen.terminated_at.unwrap_or(now), FINAL_REPORT_TIMEOUT);
+    if observation.pod.is_terminated() {
+        let ending = if observation.pod.pod().is_some() { EvictionVerdict::Terminal } else { EvictionVerdict::Deleted };
+        let deadline = after(observation.terminated_at.unwrap_or(now), FINAL_REPORT_TIMEOUT);
         if let Some(active) = active {
             if !is_complete && now < deadline {
                 return Transition {
@@ -213,12 +213,12 @@ fn next_transition(
 }
 
 /// `status.requesters`: current requesters by relevance, then past ones, deduplicated by name.
-fn requesters(requests: &[RequestView], had: &[Requester]) -> Vec<Requester> {
+fn requesters(requests: &[RequestView], existing: &[Requester]) -> Vec<Requester> {
     let mut live = requests.iter().collect::<Vec<_>>();
     live.sort_by_key(|request| (request.deleting, request.intent, request.created_at, request.name.clone()));
     let intent = |request: &RequestView| if request.wants_eviction() { Intent::Eviction } else { Intent::Withdrawn };
     let live = live.into_iter().map(|request| Requester { name: request.requester.clone(), intent: intent(request) });
-    let remembered = had.iter().map(|old| Requester { name: old.name.clone(), intent: Intent::Withdrawn });
+    let remembered = existing.iter().map(|old| Requester { name: old.name.clone(), intent: Intent::Withdrawn });
     let mut all: Vec<Requester> = Vec::new();
     for requester in live.chain(remembered) {
         if !all.iter().any(|known| known.name == requester.name) {
@@ -233,9 +233,9 @@ fn requesters(requests: &[RequestView], had: &[Requester]) -> Vec<Requester> {
 fn sync_request_status(
     relevant: Option<&EvictionView>,
     invalid: Option<&EvictionVerdict>,
-    seen: &EvictionObservation<'_>,
+    observation: &EvictionObservation<'_>,
 ) -> EvictionAction {
-    let now = seen.now;
+    let now = observation.now;
     let reported = |request: &RequestView| -> Conditions {
         match (relevant, invalid) {
             (Some(eviction), _) => eviction.conditions.copied_to(&request.conditions, now),
@@ -245,11 +245,12 @@ fn sync_request_status(
             }
         }
     };
-    let answers = seen.requests.iter().filter(|request| !request.deleting).map(|request| (request, reported(request)));
-    let mut news = answers.filter(|(request, conditions)| {
+    let conditions_by_request =
+        observation.requests.iter().filter(|request| !request.deleting).map(|request| (request, reported(request)));
+    let mut changed = conditions_by_request.filter(|(request, conditions)| {
         *conditions != request.conditions || request.observed_generation != Some(request.generation)
     });
-    news.next().map_or(EvictionAction::nothing(), |(request, conditions)| {
+    changed.next().map_or(EvictionAction::nothing(), |(request, conditions)| {
         let observed_generation = request.generation;
         EvictionAction::write(Write::UpdateRequestStatus { request: request.into(), observed_generation, conditions })
     })

@@ -47,11 +47,11 @@ pub struct Evictor {
 
 impl Evictor {
     /// The next write, if the evictor is active.
-    pub fn next(&self, target: &Target, seen: &EvictionObservation<'_>) -> EvictionAction {
-        let turn = seen.evictions.iter().find_map(|eviction| Some((eviction, active_entry(eviction)?)));
+    pub fn next(&self, target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
+        let turn = observation.evictions.iter().find_map(|eviction| Some((eviction, active_entry(eviction)?)));
         let Some((eviction, entry)) = turn else { return EvictionAction::nothing() };
         let report = |message: String, expected_at, completed_at| {
-            let heartbeat_at = entry.last_heartbeat().max(Some(seen.now));
+            let heartbeat_at = entry.last_heartbeat().max(Some(observation.now));
             let name = entry.name.clone();
             let report = ResponderReport {
                 name,
@@ -64,17 +64,17 @@ impl Evictor {
             EvictionAction::write(Write::Report { eviction: eviction.into(), report })
         };
         let last_sign = entry.heartbeat_at;
-        let heartbeat_due = last_sign.map_or(seen.now, |last| after(last, HEARTBEAT));
-        match seen.pod {
+        let heartbeat_due = last_sign.map_or(observation.now, |last| after(last, HEARTBEAT));
+        match observation.pod {
             pod if pod.is_terminated() => {
-                let now = entry.last_heartbeat().max(Some(seen.now));
+                let now = entry.last_heartbeat().max(Some(observation.now));
                 report(final_message(target, pod), now, now)
             }
             PodPresence::Present(pod) if pod.deleting_at.is_some() => {
                 let message = terminating_message(target, entry);
-                let expected = expected_end(pod, entry, seen.now);
+                let expected = expected_end(pod, entry, observation.now);
                 let has_changed = *message != *entry.message || expected != entry.expected_at;
-                if has_changed || heartbeat_due <= seen.now {
+                if has_changed || heartbeat_due <= observation.now {
                     return report(message, expected, None);
                 }
                 EvictionAction::wait_until(heartbeat_due)
@@ -83,10 +83,10 @@ impl Evictor {
                 if let Some(owed) = &self.pending_message {
                     return report(owed.clone(), None, None);
                 }
-                if self.next_try.is_none_or(|at| at <= seen.now) {
+                if self.next_try.is_none_or(|at| at <= observation.now) {
                     return EvictionAction::write(Write::Evict(target.clone()));
                 }
-                if last_sign.is_some() && heartbeat_due <= seen.now {
+                if last_sign.is_some() && heartbeat_due <= observation.now {
                     return report(entry.message.to_string(), None, None);
                 }
                 let requeue_at = self.next_try.into_iter().chain(last_sign.map(|_| heartbeat_due)).min();
@@ -97,22 +97,22 @@ impl Evictor {
 
     /// Clears the pending message once it is observed, so that it never overwrites another evictor's later message.
     #[must_use]
-    pub fn observe(self, seen: &EvictionObservation<'_>) -> Self {
-        let entry = seen.evictions.iter().find_map(active_entry);
+    pub fn observe(self, observation: &EvictionObservation<'_>) -> Self {
+        let entry = observation.evictions.iter().find_map(active_entry);
         let is_reported = |owed: &String| entry.is_some_and(|entry| **owed == *entry.message);
         Self { pending_message: self.pending_message.filter(|owed| !is_reported(owed)), ..self }
     }
 
     /// Handles the response to an eviction attempt.
     #[must_use]
-    pub fn on_response(self, target: &Target, answer: &EvictResponse, seen: &EvictionObservation<'_>) -> Self {
-        let entry = seen.evictions.iter().find_map(active_entry);
+    pub fn on_response(self, target: &Target, response: &EvictResponse, observation: &EvictionObservation<'_>) -> Self {
+        let entry = observation.evictions.iter().find_map(active_entry);
         let before =
             self.pending_message.as_deref().or(entry.map(|entry| &*entry.message)).and_then(attempts).unwrap_or(0);
         let pod = &target.name;
-        match answer {
+        match response {
             EvictResponse::Accepted => Self {
-                next_try: Some(after(seen.now, ACCEPTED_RETRY_DELAY)),
+                next_try: Some(after(observation.now, ACCEPTED_RETRY_DELAY)),
                 was_accepted: true,
                 pending_message: Some(format!(
                     "\"{pod}\" pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
@@ -120,14 +120,14 @@ impl Evictor {
             },
             // Not retried.
             EvictResponse::Denied { .. } => self,
-            EvictResponse::Gone => Self { next_try: Some(after(seen.now, Duration::from_secs(1))), ..self },
+            EvictResponse::Gone => Self { next_try: Some(after(observation.now, Duration::from_secs(1))), ..self },
             EvictResponse::Refused { message, retry_after } => {
                 let count = before.saturating_add(1);
                 let pause = backoff_after(count).max(retry_after.unwrap_or_default());
                 let output = format!(
                     "\"{pod}\" pod deletion via the /eviction subresource failed (attempts={count}): {message}"
                 );
-                Self { next_try: Some(after(seen.now, pause)), pending_message: Some(output), ..self }
+                Self { next_try: Some(after(observation.now, pause)), pending_message: Some(output), ..self }
             }
         }
     }

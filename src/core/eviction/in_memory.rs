@@ -12,56 +12,56 @@ use super::order::Responder;
 use super::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, NewRequest, ResponderReport, Write};
 
 /// Applies the write to the cache. Returns `false` if it must go to the API server instead.
-pub fn apply(world: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
+pub fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
     match write {
         Write::Evict(_) => return false,
         Write::CreateRequest(new) => {
-            let uid = new_uid(&new.name, world);
-            world.update_request(request(new, uid, now));
+            let uid = new_uid(&new.name, cache);
+            cache.update_request(request(new, uid, now));
         }
         Write::SetIntent { request, intent } => {
-            change_request(world, request, |known| {
+            change_request(cache, request, |known| {
                 known.generation += 1;
                 known.intent = *intent;
             });
         }
         Write::DeleteRequest { request } => {
-            world.mark_deleted(&request.uid);
-            let is_there = |uid: &str| world.requests().any(|request| &*request.uid == uid);
+            cache.mark_deleted(&request.uid);
+            let is_there = |uid: &str| cache.requests().any(|request| &*request.uid == uid);
             let orphans =
-                world.evictions().filter(|eviction| !eviction.owners.iter().any(|owner| is_there(&owner.uid)));
+                cache.evictions().filter(|eviction| !eviction.owners.iter().any(|owner| is_there(&owner.uid)));
             let orphans = orphans.map(|eviction| eviction.uid.clone()).collect::<Vec<_>>();
             for uid in &orphans {
-                world.mark_deleted(uid);
+                cache.mark_deleted(uid);
             }
         }
         Write::CreateEviction(metadata) => {
-            let uid = new_uid(&metadata.name, world);
-            world.update_eviction(eviction(metadata, uid, now));
+            let uid = new_uid(&metadata.name, cache);
+            cache.update_eviction(eviction(metadata, uid, now));
         }
         Write::UpdateMetadata { eviction, metadata } => {
-            change_eviction(world, eviction, |known| {
+            change_eviction(cache, eviction, |known| {
                 known.labels.clone_from(&metadata.labels);
                 known.owners.clone_from(&metadata.owners);
             });
         }
         Write::UpdateStatus { eviction, progress } => {
-            change_eviction(world, eviction, |known| apply_status(known, progress));
+            change_eviction(cache, eviction, |known| apply_status(known, progress));
         }
         Write::UpdateRequestStatus { request, observed_generation, conditions } => {
-            change_request(world, request, |known| {
+            change_request(cache, request, |known| {
                 known.observed_generation = Some(*observed_generation);
                 known.conditions.clone_from(conditions);
             });
         }
-        Write::Report { eviction, report } => change_eviction(world, eviction, |known| apply_report(known, report)),
+        Write::Report { eviction, report } => change_eviction(cache, eviction, |known| apply_report(known, report)),
     }
     true
 }
 
 /// A UID that is unique even if the name is reused after a deletion.
-fn new_uid(name: &str, world: &EvictionCache) -> Box<str> {
-    format!("{name}-{}", world.deletions()).into()
+fn new_uid(name: &str, cache: &EvictionCache) -> Box<str> {
+    format!("{name}-{}", cache.deletions()).into()
 }
 
 fn request(new: &NewRequest, uid: Box<str>, now: Timestamp) -> RequestView {
@@ -101,27 +101,27 @@ fn next_version(version: &str) -> Box<str> {
     (version.parse::<u64>().unwrap_or_default() + 1).to_string().into()
 }
 
-fn change_request(world: &mut EvictionCache, handle: &EvictionObjectRef, change: impl FnOnce(&mut RequestView)) {
-    let Some(mut request) = world.requests().find(|request| request.uid == handle.uid).cloned() else { return };
+fn change_request(cache: &mut EvictionCache, handle: &EvictionObjectRef, change: impl FnOnce(&mut RequestView)) {
+    let Some(mut request) = cache.requests().find(|request| request.uid == handle.uid).cloned() else { return };
     request.version = next_version(&request.version);
     change(&mut request);
-    world.update_request(request);
+    cache.update_request(request);
 }
 
-fn change_eviction(world: &mut EvictionCache, handle: &EvictionObjectRef, change: impl FnOnce(&mut EvictionView)) {
-    let Some(mut eviction) = world.evictions().find(|eviction| eviction.uid == handle.uid).cloned() else { return };
+fn change_eviction(cache: &mut EvictionCache, handle: &EvictionObjectRef, change: impl FnOnce(&mut EvictionView)) {
+    let Some(mut eviction) = cache.evictions().find(|eviction| eviction.uid == handle.uid).cloned() else { return };
     eviction.version = next_version(&eviction.version);
     change(&mut eviction);
-    world.update_eviction(eviction);
+    cache.update_eviction(eviction);
 }
 
 fn apply_status(known: &mut EvictionView, progress: &EvictionStatusPatch) {
     known.observed_generation = Some(progress.observed_generation);
     known.conditions.clone_from(&progress.conditions);
     known.requesters.clone_from(&progress.requesters);
-    let had = std::mem::take(&mut known.responders);
+    let existing = std::mem::take(&mut known.responders);
     let entries = progress.responders.iter().map(|turn| {
-        let entry = had.iter().find(|entry| entry.name == turn.name).cloned();
+        let entry = existing.iter().find(|entry| entry.name == turn.name).cloned();
         let new = || ResponderView::new(Responder { name: turn.name.clone(), priority: turn.priority });
         ResponderView { state: turn.state, started_at: turn.started_at, ..entry.unwrap_or_else(new) }
     });

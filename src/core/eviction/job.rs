@@ -36,10 +36,10 @@ mod tests {
         #[case] backoff_limit: i64,
         #[case] failed: i64,
         #[case] pods: i64,
-        #[case] ends: bool,
+        #[case] expected: bool,
     ) {
         let job = JobView { backoff_limit, failed, ..JobView::default() };
-        assert_eq!(job.fails_if_evicting(pods), ends);
+        assert_eq!(job.fails_if_evicting(pods), expected);
         assert!(!JobView { ignores_disruptions: true, ..job }.fails_if_evicting(pods));
     }
 

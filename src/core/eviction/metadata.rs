@@ -15,19 +15,19 @@ const BOTH: &str = "requester-responder";
 const MAX_NAME_LEN: usize = 253;
 
 /// The metadata of a new `Eviction` for this pod.
-pub fn new_metadata(target: &Target, seen: &EvictionObservation<'_>) -> EvictionMetadata {
+pub fn new_metadata(target: &Target, observation: &EvictionObservation<'_>) -> EvictionMetadata {
     EvictionMetadata {
-        name: next_name(&target.name, seen.cache),
+        name: next_name(&target.name, observation.cache),
         target: target.clone(),
-        labels: labels(seen, None),
-        owners: owners(seen.requests, &[]),
+        labels: labels(observation, None),
+        owners: owners(observation.requests, &[]),
     }
 }
 
 /// The desired metadata of an existing `Eviction`; `None` if it is up to date.
-pub fn updated_metadata(eviction: &EvictionView, seen: &EvictionObservation<'_>) -> Option<EvictionMetadata> {
-    let labels = labels(seen, Some(eviction));
-    let owners = owners(seen.requests, &eviction.owners);
+pub fn updated_metadata(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> Option<EvictionMetadata> {
+    let labels = labels(observation, Some(eviction));
+    let owners = owners(observation.requests, &eviction.owners);
     let own = |value: &String| [REQUESTER, BOTH].contains(&value.as_str());
     let stale = eviction.labels.iter().any(|(key, value)| own(value) && labels.get(key) != Some(value));
     let missing = labels.iter().any(|(key, value)| eviction.labels.get(key) != Some(value));
@@ -38,8 +38,8 @@ pub fn updated_metadata(eviction: &EvictionView, seen: &EvictionObservation<'_>)
 }
 
 /// One label per requester and responder. Once the pod is gone, the responders are read from the existing labels.
-fn labels(seen: &EvictionObservation<'_>, eviction: Option<&EvictionView>) -> BTreeMap<String, String> {
-    let responders = match (seen.pod.pod(), eviction) {
+fn labels(observation: &EvictionObservation<'_>, eviction: Option<&EvictionView>) -> BTreeMap<String, String> {
+    let responders = match (observation.pod.pod(), eviction) {
         (Some(pod), _) => in_order(&pod.responders).into_iter().map(|responder| responder.name.into()).collect(),
         (None, Some(eviction)) => {
             let are_responders =
@@ -49,7 +49,7 @@ fn labels(seen: &EvictionObservation<'_>, eviction: Option<&EvictionView>) -> BT
         (None, None) => Vec::new(),
     };
     let mut labels: BTreeMap<String, String> =
-        seen.requests.iter().map(|request| (request.requester.to_string(), REQUESTER.to_owned())).collect();
+        observation.requests.iter().map(|request| (request.requester.to_string(), REQUESTER.to_owned())).collect();
     for name in responders {
         labels.entry(name).and_modify(|value| BOTH.clone_into(value)).or_insert_with(|| RESPONDER.to_owned());
     }
@@ -57,8 +57,8 @@ fn labels(seen: &EvictionObservation<'_>, eviction: Option<&EvictionView>) -> BT
 }
 
 /// Adds missing owners. Removing them is left to the garbage collector.
-fn owners(requests: &[RequestView], had: &[Owner]) -> Vec<Owner> {
-    let mut owners = had.to_vec();
+fn owners(requests: &[RequestView], existing: &[Owner]) -> Vec<Owner> {
+    let mut owners = existing.to_vec();
     for request in requests.iter().filter(|request| !request.deleting) {
         if !owners.iter().any(|owner| owner.uid == request.uid) {
             owners.push(Owner { name: request.name.clone(), uid: request.uid.clone() });
@@ -68,7 +68,7 @@ fn owners(requests: &[RequestView], had: &[Owner]) -> Vec<Owner> {
 }
 
 /// `pod-N-POD`, with `N` above that of every `Eviction` of this name pattern in the namespace, whatever its target.
-fn next_name(pod: &str, world: &EvictionCache) -> Box<str> {
+fn next_name(pod: &str, cache: &EvictionCache) -> Box<str> {
     let name = |number: u64| {
         let whole = format!("pod-{number}-{pod}");
         whole[..whole.len().min(MAX_NAME_LEN)].trim_end_matches(['-', '.']).to_owned()
@@ -77,6 +77,6 @@ fn next_name(pod: &str, world: &EvictionCache) -> Box<str> {
         let number = taken.strip_prefix("pod-")?.split('-').next()?.parse::<u64>().ok()?;
         (name(number) == taken).then_some(number)
     };
-    let last = world.evictions().filter_map(|eviction| number(&eviction.name)).max().unwrap_or(0);
+    let last = cache.evictions().filter_map(|eviction| number(&eviction.name)).max().unwrap_or(0);
     name(last + 1).into()
 }

@@ -26,42 +26,42 @@ pub fn replacement_differences(
     target: &ContainerResources,
 ) -> Option<String> {
     let mut new_pod = workload.template.clone();
-    for (name, given) in record.new_pod_overrides().into_iter().flatten() {
-        new_pod.entry(name.clone()).and_modify(|block| *block = block.overlaid(given));
+    for (name, overrides) in record.new_pod_overrides().into_iter().flatten() {
+        new_pod.entry(name.clone()).and_modify(|block| *block = block.overlaid(overrides));
     }
     if contains_values(&new_pod, target) {
         return None;
     }
     let mut out = String::new();
-    for (name, wanted) in target {
-        let has = new_pod.get(name).copied().unwrap_or_default();
-        let changes = wanted.changes_from(&has);
+    for (name, desired) in target {
+        let current = new_pod.get(name).copied().unwrap_or_default();
+        let changes = desired.changes_from(&current);
         if !changes.is_empty() {
             let gap = if out.is_empty() { "" } else { "; " };
-            let _ = write!(out, "{gap}{name}: {}", describe_differences(&changes, &has));
+            let _ = write!(out, "{gap}{name}: {}", describe_differences(&changes, &current));
         }
     }
     Some(out)
 }
 
-fn describe_differences(changes: &Resources, has: &Resources) -> String {
-    let word = |(key, _)| match has.get(key) {
+fn describe_differences(changes: &Resources, current: &Resources) -> String {
+    let describe = |(key, _)| match current.get(key) {
         Some(value) => format!("{key} {}", key.display(value)),
         None => format!("no {key}"),
     };
-    changes.present().map(word).collect::<Vec<_>>().join(", ")
+    changes.present().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 fn is_at_target(pod: &PodView, target: &ContainerResources) -> bool {
-    let one = super::objects::Target { name: pod.name.clone(), uid: pod.uid.clone() };
-    super::selection::off_target(vec![one], std::slice::from_ref(pod), target).is_empty()
+    let eviction_target = super::objects::Target { name: pod.name.clone(), uid: pod.uid.clone() };
+    super::selection::off_target(vec![eviction_target], std::slice::from_ref(pod), target).is_empty()
 }
 
 /// The warnings to show before evicting these pods.
-pub fn warnings(workload: &WorkloadView, record: &Record, operator: &LeaseHolder, pods: &[PodView]) -> Vec<String> {
+pub fn warnings(workload: &WorkloadView, record: &Record, lease_holder: &LeaseHolder, pods: &[PodView]) -> Vec<String> {
     let reference = &workload.reference;
     let mut out = Vec::new();
-    if let (Some(run), LeaseHolder::Held { identity, expired_age: None, .. }) = (record.active(), operator) {
+    if let (Some(run), LeaseHolder::Held { identity, expired_age: None, .. }) = (record.active(), lease_holder) {
         let who = operator_of(identity);
         out.push(format!(
             "Run {} by {who} is active on {reference} and must wait for the replacement pods.",
@@ -72,7 +72,7 @@ pub fn warnings(workload: &WorkloadView, record: &Record, operator: &LeaseHolder
     let has_values = |started: &&RunStarted| pods.iter().any(|pod| is_at_target(pod, &started.target));
     let Some(started) = effective_run(record).filter(has_values) else { return out };
     let Some(new_pod) = replacement_differences(workload, record, &started.target) else { return out };
-    let lost = match (record.active(), operator.is_alive()) {
+    let lost = match (record.active(), lease_holder.is_alive()) {
         (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
         (Some(_), false) => {
             let resume = command("resume", reference);

@@ -105,8 +105,9 @@ impl PodEviction {
 
     /// Requeues the pod, unless it is already terminating or terminated.
     #[must_use]
-    pub fn requeue(self, seen: &EvictionObservation<'_>) -> Self {
-        let is_untouched = seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_none() && pod.terminated.is_none());
+    pub fn requeue(self, observation: &EvictionObservation<'_>) -> Self {
+        let is_untouched =
+            observation.pod.pod().is_some_and(|pod| pod.deleting_at.is_none() && pod.terminated.is_none());
         if self.desired == DesiredEviction::Evict && is_untouched {
             Self { desired: DesiredEviction::Queued, ..self }
         } else {
@@ -116,8 +117,8 @@ impl PodEviction {
 
     /// Starts acting as the controllers for this pod.
     #[must_use]
-    pub fn drive(self, seen: &EvictionObservation<'_>) -> Self {
-        Self { driving: Some(other_drivers(seen)), ..self }
+    pub fn drive(self, observation: &EvictionObservation<'_>) -> Self {
+        Self { driving: Some(other_drivers(observation)), ..self }
     }
 
     /// Stops acting as the controllers.
@@ -149,42 +150,42 @@ impl PodEviction {
 
     /// Handles the response of the eviction subresource.
     #[must_use]
-    pub fn on_evict_response(self, answer: &EvictResponse, seen: &EvictionObservation<'_>) -> Self {
-        if let EvictResponse::Denied { message } = answer {
-            return self.withdraw(message, seen.now);
+    pub fn on_evict_response(self, response: &EvictResponse, observation: &EvictionObservation<'_>) -> Self {
+        if let EvictResponse::Denied { message } = response {
+            return self.withdraw(message, observation.now);
         }
-        Self { evictor: self.evictor.on_response(&self.target, answer, seen), ..self }
+        Self { evictor: self.evictor.on_response(&self.target, response, observation), ..self }
     }
 
     /// Reconciles the observed state and returns the next action.
-    pub fn reconcile(mut self, seen: &EvictionObservation<'_>) -> EvictionStep {
-        self.attempts = EvictionAttempts::of(self.attempts, seen);
-        self.evictor = self.evictor.observe(seen);
+    pub fn reconcile(mut self, observation: &EvictionObservation<'_>) -> EvictionStep {
+        self.attempts = EvictionAttempts::of(self.attempts, observation);
+        self.evictor = self.evictor.observe(observation);
         let mut yielded_to = None;
         if let Some(known) = &self.driving
-            && let Some(other) = other_drivers(seen).into_iter().find(|driver| !known.contains(driver))
+            && let Some(other) = other_drivers(observation).into_iter().find(|driver| !known.contains(driver))
         {
             self.driving = None;
             yielded_to = Some(other.manager);
         }
-        let own = seen.requests.iter().find(|request| request.name == self.request_name);
+        let own = observation.requests.iter().find(|request| request.name == self.request_name);
         let next = match self.desired.clone() {
             DesiredEviction::Queued => EvictionAction::nothing(),
-            DesiredEviction::Finished(_) => self.clean_up(own, seen),
-            DesiredEviction::Evict => self.reconcile_evict(own, seen),
-            DesiredEviction::Withdraw { reason, since } => self.reconcile_withdraw(own, &reason, since, seen),
+            DesiredEviction::Finished(_) => self.clean_up(own, observation),
+            DesiredEviction::Evict => self.reconcile_evict(own, observation),
+            DesiredEviction::Withdraw { reason, since } => self.reconcile_withdraw(own, &reason, since, observation),
         };
         EvictionStep { eviction: self, next, yielded_to }
     }
 
-    fn reconcile_evict(&mut self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> EvictionAction {
-        if seen.pod.is_terminated() {
-            return self.await_deletion(own, seen);
+    fn reconcile_evict(&mut self, own: Option<&RequestView>, observation: &EvictionObservation<'_>) -> EvictionAction {
+        if observation.pod.is_terminated() {
+            return self.await_deletion(own, observation);
         }
-        if self.is_withdrawn_externally(own, seen) {
+        if self.is_withdrawn_externally(own, observation) {
             let why = "its eviction request was withdrawn externally".to_owned();
-            self.desired = DesiredEviction::Withdraw { reason: why.clone(), since: seen.now };
-            return self.reconcile_withdraw(own, &why, seen.now, seen);
+            self.desired = DesiredEviction::Withdraw { reason: why.clone(), since: observation.now };
+            return self.reconcile_withdraw(own, &why, observation.now, observation);
         }
         let Some(own) = own else {
             let (name, target) = (self.request_name.clone(), self.target.clone());
@@ -202,34 +203,35 @@ impl PodEviction {
             return set_intent(own, Intent::Eviction);
         }
         self.request_uid = Some(own.uid.clone());
-        if let Some(message) = invalid_reason(own, seen) {
+        if let Some(message) = invalid_reason(own, observation) {
             self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
             return self.delete_own_request(own);
         }
-        self.next_driver_write(seen)
+        self.next_driver_write(observation)
     }
 
     /// Whether our request was deleted or withdrawn externally. That is how users stop an eviction, so it is not
     /// recreated.
-    fn is_withdrawn_externally(&self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> bool {
+    fn is_withdrawn_externally(&self, own: Option<&RequestView>, observation: &EvictionObservation<'_>) -> bool {
         let Some(asked) = &self.request_uid else { return false };
         match own {
             Some(own) => own.uid == *asked && !own.wants_eviction(),
-            None => seen.cache.was_deleted(asked),
+            None => observation.cache.was_deleted(asked),
         }
     }
 
     /// Waits for a terminated pod to be reported as evicted and for its object to be deleted.
-    fn await_deletion(&mut self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> EvictionAction {
-        let over_at = seen.terminated_at.unwrap_or(seen.now);
-        let since = elapsed(over_at, seen.now);
-        let is_reported = controller::relevant(seen.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
+    fn await_deletion(&mut self, own: Option<&RequestView>, observation: &EvictionObservation<'_>) -> EvictionAction {
+        let over_at = observation.terminated_at.unwrap_or(observation.now);
+        let since = elapsed(over_at, observation.now);
+        let is_reported =
+            controller::relevant(observation.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
         if !is_reported && since < EVICTED_STATUS_TIMEOUT {
             return self
-                .next_driver_write(seen)
+                .next_driver_write(observation)
                 .or(|| EvictionAction::wait_until(after(over_at, EVICTED_STATUS_TIMEOUT)));
         }
-        let fate = match seen.pod {
+        let outcome = match observation.pod {
             PodPresence::Gone => PodEvictionOutcome::Evicted,
             PodPresence::Present(pod) if pod.deleting_at.is_none() => {
                 let phase = pod.terminated.as_ref().map_or("ended", |ended| ended.phase);
@@ -237,7 +239,7 @@ impl PodEviction {
             }
             PodPresence::Present(_) if since < DELETION_TIMEOUT => {
                 return self
-                    .next_driver_write(seen)
+                    .next_driver_write(observation)
                     .or(|| EvictionAction::wait_until(after(over_at, DELETION_TIMEOUT)));
             }
             PodPresence::Present(pod) => {
@@ -247,11 +249,11 @@ impl PodEviction {
                 }
             }
         };
-        let last = self.next_driver_write(seen);
+        let last = self.next_driver_write(observation);
         if last.write.is_some() {
             return last;
         }
-        self.desired = DesiredEviction::Finished(fate);
+        self.desired = DesiredEviction::Finished(outcome);
         own.map_or(EvictionAction::nothing(), |own| self.delete_own_request(own))
     }
 
@@ -261,49 +263,53 @@ impl PodEviction {
         own: Option<&RequestView>,
         why: &str,
         since: Timestamp,
-        seen: &EvictionObservation<'_>,
+        observation: &EvictionObservation<'_>,
     ) -> EvictionAction {
-        let is_leaving = self.evictor.was_accepted || seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_some());
-        let fate = match seen.pod {
+        let is_leaving =
+            self.evictor.was_accepted || observation.pod.pod().is_some_and(|pod| pod.deleting_at.is_some());
+        let outcome = match observation.pod {
             PodPresence::Gone => PodEvictionOutcome::Evicted,
             PodPresence::Present(pod) if is_leaving => PodEvictionOutcome::Terminating { deadline: pod.deleting_at },
             PodPresence::Present(_) => PodEvictionOutcome::NotEvicted { message: why.to_owned() },
         };
         let Some(own) = own.filter(|own| !own.deleting) else {
             // Try to cancel the active responder before the garbage collector deletes the Eviction.
-            let canceled = self.cancel(seen);
+            let canceled = self.cancel(observation);
             if canceled.write.is_none() {
-                self.desired = DesiredEviction::Finished(fate);
+                self.desired = DesiredEviction::Finished(outcome);
             }
             return canceled;
         };
-        let is_evicted = seen.evictions.iter().any(|eviction| eviction.conditions.is_evicted());
+        let is_evicted = observation.evictions.iter().any(|eviction| eviction.conditions.is_evicted());
         if own.intent == Intent::Eviction && !is_evicted {
             return set_intent(own, Intent::Withdrawn);
         }
-        let others_want = seen.requests.iter().any(RequestView::wants_eviction);
+        let others_want = observation.requests.iter().any(RequestView::wants_eviction);
         let is_acknowledged = own.conditions.is_final() && own.observed_generation == Some(own.generation);
-        let not_started = seen.evictions.is_empty();
+        let not_started = observation.evictions.is_empty();
         if !is_evicted
             && !others_want
             && !is_acknowledged
             && !not_started
-            && elapsed(since, seen.now) < WITHDRAWAL_TIMEOUT
+            && elapsed(since, observation.now) < WITHDRAWAL_TIMEOUT
         {
-            let next =
-                if self.driving.is_some() { controller::next(&self.target, seen) } else { EvictionAction::nothing() };
+            let next = if self.driving.is_some() {
+                controller::next(&self.target, observation)
+            } else {
+                EvictionAction::nothing()
+            };
             return next.or(|| EvictionAction::wait_until(after(since, WITHDRAWAL_TIMEOUT)));
         }
-        self.desired = DesiredEviction::Finished(fate);
+        self.desired = DesiredEviction::Finished(outcome);
         self.delete_own_request(own)
     }
 
     /// In drive mode, cancels the active responder once no requester wants the eviction.
-    fn cancel(&self, seen: &EvictionObservation<'_>) -> EvictionAction {
-        if self.driving.is_none() || seen.requests.iter().any(RequestView::wants_eviction) {
+    fn cancel(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
+        if self.driving.is_none() || observation.requests.iter().any(RequestView::wants_eviction) {
             return EvictionAction::nothing();
         }
-        let next = controller::next(&self.target, seen);
+        let next = controller::next(&self.target, observation);
         if matches!(next.write, Some(Write::UpdateStatus { .. })) { next } else { EvictionAction::nothing() }
     }
 
@@ -314,15 +320,15 @@ impl PodEviction {
 
     /// In drive mode, updates labels and the other requesters' status after our request is gone. Activating the next
     /// responder is left to the remaining requesters.
-    fn clean_up(&self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> EvictionAction {
+    fn clean_up(&self, own: Option<&RequestView>, observation: &EvictionObservation<'_>) -> EvictionAction {
         // Retry a failed deletion.
         if let Some(own) = own.filter(|own| !own.deleting && self.deleted_request_uid.as_ref() == Some(&own.uid)) {
             return delete_request(own);
         }
-        if self.driving.is_none() || own.is_some() || seen.requests.is_empty() {
+        if self.driving.is_none() || own.is_some() || observation.requests.is_empty() {
             return EvictionAction::nothing();
         }
-        let next = controller::next(&self.target, seen);
+        let next = controller::next(&self.target, observation);
         match next.write {
             Some(Write::UpdateMetadata { .. } | Write::UpdateRequestStatus { .. }) => next,
             _ => EvictionAction::nothing(),
@@ -331,11 +337,11 @@ impl PodEviction {
 
     /// The controllers' next write in drive mode. The evictor goes first, because its final report saves the controller
     /// an interim status update.
-    fn next_driver_write(&self, seen: &EvictionObservation<'_>) -> EvictionAction {
+    fn next_driver_write(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
         if self.driving.is_none() {
             return EvictionAction::nothing();
         }
-        self.evictor.next(&self.target, seen).or(|| controller::next(&self.target, seen))
+        self.evictor.next(&self.target, observation).or(|| controller::next(&self.target, observation))
     }
 }
 
@@ -349,17 +355,17 @@ fn delete_request(own: &RequestView) -> EvictionAction {
 }
 
 /// The reason the controllers will never evict this pod. After any other `Failed` reason they create a new `Eviction`.
-fn invalid_reason(own: &RequestView, seen: &EvictionObservation<'_>) -> Option<String> {
+fn invalid_reason(own: &RequestView, observation: &EvictionObservation<'_>) -> Option<String> {
     let failed =
         own.conditions.failed.as_ref().filter(|failed| failed.is_true && &*failed.reason == "EvictionInvalid")?;
     let is_current = own.observed_generation == Some(own.generation);
-    let none_active = seen.evictions.iter().all(super::objects::EvictionView::is_final);
+    let none_active = observation.evictions.iter().all(super::objects::EvictionView::is_final);
     (is_current && none_active).then(|| failed.message.to_string())
 }
 
 /// The field managers, other than kapr's, that have driven this pod's evictions.
-pub fn other_drivers(seen: &EvictionObservation<'_>) -> BTreeSet<Driver> {
-    let all = seen.evictions.iter().flat_map(|eviction| &eviction.drivers);
+pub fn other_drivers(observation: &EvictionObservation<'_>) -> BTreeSet<Driver> {
+    let all = observation.evictions.iter().flat_map(|eviction| &eviction.drivers);
     all.filter(|driver| ![CONTROLLER_MANAGER, EVICTOR_MANAGER].contains(&&*driver.manager)).cloned().collect()
 }
 

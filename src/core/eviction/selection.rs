@@ -44,22 +44,22 @@ pub fn by_name(
     operator: &str,
     now: Timestamp,
 ) -> Result<ResolvedPodNames, Vec<String>> {
-    let (mut missing, mut named) = (Vec::new(), ResolvedPodNames::default());
+    let (mut missing, mut resolved) = (Vec::new(), ResolvedPodNames::default());
     for name in names {
-        let there = pods.iter().map(|pod| &pod.target).find(|target| *target.name == **name);
-        let left = orphaned_requests(requests, pods, operator)
-            .filter(|request| there.is_none() || elapsed(request.created_at, now) < RESUME_WINDOW);
-        let mut left = left.map(|request| &request.target);
-        let list = if there.is_some() { &mut named.replaced } else { &mut named.targets };
-        match (left.find(|target| *target.name == **name), there) {
+        let existing = pods.iter().map(|pod| &pod.target).find(|target| *target.name == **name);
+        let orphaned = orphaned_requests(requests, pods, operator)
+            .filter(|request| existing.is_none() || elapsed(request.created_at, now) < RESUME_WINDOW);
+        let mut orphaned = orphaned.map(|request| &request.target);
+        let list = if existing.is_some() { &mut resolved.replaced } else { &mut resolved.targets };
+        match (orphaned.find(|target| *target.name == **name), existing) {
             (Some(target), _) if list.contains(target) => {}
             (Some(target), _) => list.push(target.clone()),
-            (None, Some(target)) if named.targets.contains(target) => {}
-            (None, Some(target)) => named.targets.push(target.clone()),
+            (None, Some(target)) if resolved.targets.contains(target) => {}
+            (None, Some(target)) => resolved.targets.push(target.clone()),
             (None, None) => missing.push(name.clone()),
         }
     }
-    if missing.is_empty() { Ok(named) } else { Err(missing) }
+    if missing.is_empty() { Ok(resolved) } else { Err(missing) }
 }
 
 /// All pods that have not terminated. Unready pods come first, since evicting them costs no availability.
@@ -71,12 +71,12 @@ pub fn all(pods: &[TargetPod]) -> Vec<Target> {
 
 /// The targets whose spec resources differ from the recommendation.
 pub fn off_target(targets: Vec<Target>, pods: &[PodView], recommendation: &ContainerResources) -> Vec<Target> {
-    let is_off = |pod: &PodView| {
-        recommendation.iter().any(|(name, wanted)| {
-            pod.containers.get(name).is_some_and(|container| !wanted.changes_from(&container.desired).is_empty())
+    let is_off_target = |pod: &PodView| {
+        recommendation.iter().any(|(name, desired)| {
+            pod.containers.get(name).is_some_and(|container| !desired.changes_from(&container.desired).is_empty())
         })
     };
-    let off = pods.iter().filter(|pod| is_off(pod)).map(|pod| &pod.uid).collect::<Vec<_>>();
+    let off = pods.iter().filter(|pod| is_off_target(pod)).map(|pod| &pod.uid).collect::<Vec<_>>();
     targets.into_iter().filter(|target| off.contains(&&target.uid)).collect()
 }
 
@@ -90,12 +90,12 @@ mod tests {
     /// A new pod has the name of the evicted one.
     #[test]
     fn a_name_resolves_to_an_interrupted_eviction_for_an_hour() {
-        let play = EvictionHarness::begin(&[]);
-        let requests = play.cache.requests().cloned().collect::<Vec<_>>();
+        let harness = EvictionHarness::begin(&[]);
+        let requests = harness.cache.requests().cloned().collect::<Vec<_>>();
         let mut successor = pod(&[]);
         successor.target.uid = PodUid::new("successor");
         let name = |pods: &[TargetPod], hours: u64| {
-            let now = after(play.now, Duration::from_hours(hours));
+            let now = after(harness.now, Duration::from_hours(hours));
             by_name(&["web".to_owned()], pods, &requests, "me@here", now)
         };
         let pods = [successor];

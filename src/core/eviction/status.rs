@@ -25,33 +25,33 @@ pub struct EvictionAttempts {
 
 impl EvictionAttempts {
     /// Updates the count from the observed state. A briefly empty evictor message does not reset it.
-    pub fn of(before: Option<Self>, seen: &EvictionObservation<'_>) -> Option<Self> {
-        let entry = evictor(seen)?;
+    pub fn of(before: Option<Self>, observation: &EvictionObservation<'_>) -> Option<Self> {
+        let entry = evictor(observation)?;
         let Some(count) = attempts(&entry.message) else { return before.filter(|_| entry.message.is_empty()) };
         if let Some(before) = before.as_ref().filter(|before| before.count == count) {
             return Some(before.clone());
         }
-        let since = before.map_or(seen.now, |before| before.since);
-        Some(Self { count, message: entry.message.clone(), since, last: entry.heartbeat_at.unwrap_or(seen.now) })
+        let since = before.map_or(observation.now, |before| before.since);
+        Some(Self { count, message: entry.message.clone(), since, last: entry.heartbeat_at.unwrap_or(observation.now) })
     }
 }
 
 /// The evictor's status entry while it is active.
-fn evictor<'a>(seen: &EvictionObservation<'a>) -> Option<&'a ResponderView> {
-    let open = seen.evictions.iter().filter(|eviction| !eviction.is_final());
+fn evictor<'a>(observation: &EvictionObservation<'a>) -> Option<&'a ResponderView> {
+    let open = observation.evictions.iter().filter(|eviction| !eviction.is_final());
     open.filter_map(EvictionView::active).find(|responder| &*responder.name == EVICTOR)
 }
 
 /// The pod's status event. `since` is carried over from `last` while the state is unchanged.
 pub fn pod_event(
     case: &PodEviction,
-    seen: &EvictionObservation<'_>,
+    observation: &EvictionObservation<'_>,
     budgets: &[BudgetView],
     last: Option<&PodEvent>,
 ) -> PodEvent {
-    let state = state(case, seen);
-    let since = last.filter(|last| last.state == state).map_or(seen.now, |last| last.since);
-    let eviction = controller::relevant(seen.evictions);
+    let state = state(case, observation);
+    let since = last.filter(|last| last.state == state).map_or(observation.now, |last| last.since);
+    let eviction = controller::relevant(observation.evictions);
     // Keep the last responder status after the objects are garbage collected.
     let responders = match (eviction, last) {
         (None, Some(last)) if case.is_finished() => last.responders.clone(),
@@ -63,11 +63,12 @@ pub fn pod_event(
         next_try: after(tries.last, backoff_after(tries.count)),
         message: tries.message.split_once("): ").map_or(&*tries.message, |(_, words)| words).to_owned(),
         budgets: budgets.to_vec(),
-        by_unhealthy_pod_policy: is_blocked_while_unhealthy(seen, budgets, last),
+        by_unhealthy_pod_policy: is_blocked_while_unhealthy(observation, budgets, last),
     });
-    let node = seen.pod.pod().and_then(|pod| pod.node.clone()).or_else(|| last.and_then(|last| last.node.clone()));
+    let node =
+        observation.pod.pod().and_then(|pod| pod.node.clone()).or_else(|| last.and_then(|last| last.node.clone()));
     let message = match &case.desired {
-        DesiredEviction::Finished(fate) => fate.message(),
+        DesiredEviction::Finished(disposition) => disposition.message(),
         DesiredEviction::Withdraw { reason, .. } if state == PodState::Withdrawing => reason.clone(),
         DesiredEviction::Queued | DesiredEviction::Evict | DesiredEviction::Withdraw { .. } => String::new(),
     };
@@ -76,19 +77,23 @@ pub fn pod_event(
 }
 
 /// Stays true while the pod is blocked, because a crash-looping pod is ready for moments.
-fn is_blocked_while_unhealthy(seen: &EvictionObservation<'_>, budgets: &[BudgetView], last: Option<&PodEvent>) -> bool {
+fn is_blocked_while_unhealthy(
+    observation: &EvictionObservation<'_>,
+    budgets: &[BudgetView],
+    last: Option<&PodEvent>,
+) -> bool {
     let [budget] = budgets else { return false };
     let was_blocked =
         last.and_then(|last| last.blocked.as_ref()).is_some_and(|blocked| blocked.by_unhealthy_pod_policy);
-    let is_unready = seen.pod.pod().is_some_and(|pod| !pod.ready);
+    let is_unready = observation.pod.pod().is_some_and(|pod| !pod.ready);
     was_blocked && !budget.always_allows_unhealthy || is_unready && budget.blocks_unhealthy()
 }
 
-fn state(case: &PodEviction, seen: &EvictionObservation<'_>) -> PodState {
+fn state(case: &PodEviction, observation: &EvictionObservation<'_>) -> PodState {
     match &case.desired {
         DesiredEviction::Queued => return PodState::Queued,
         // A deletion cannot be withdrawn.
-        DesiredEviction::Withdraw { .. } if seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_some()) => {
+        DesiredEviction::Withdraw { .. } if observation.pod.pod().is_some_and(|pod| pod.deleting_at.is_some()) => {
             return PodState::Terminating;
         }
         DesiredEviction::Withdraw { .. } => return PodState::Withdrawing,
@@ -101,11 +106,11 @@ fn state(case: &PodEviction, seen: &EvictionObservation<'_>) -> PodState {
         }
         DesiredEviction::Evict => {}
     }
-    let is_ending = match seen.pod {
+    let is_ending = match observation.pod {
         PodPresence::Gone => true,
         PodPresence::Present(pod) => pod.deleting_at.is_some() || pod.terminated.is_some(),
     };
-    let active = seen.evictions.iter().filter(|eviction| !eviction.is_final()).find_map(EvictionView::active);
+    let active = observation.evictions.iter().filter(|eviction| !eviction.is_final()).find_map(EvictionView::active);
     match active {
         _ if is_ending => PodState::Terminating,
         None => PodState::Requested,

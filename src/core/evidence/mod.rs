@@ -33,7 +33,7 @@ pub struct Checks {
 
 impl Checks {
     pub fn of(run: &RunSummary) -> Self {
-        let passed_if = |holds: bool| if holds { CheckResult::Passed } else { CheckResult::NotChecked };
+        let passed_if = |passed: bool| if passed { CheckResult::Passed } else { CheckResult::NotChecked };
         let is_complete = run.validated_at().is_some();
         let mut checks = Self {
             resize_applied: passed_if(is_complete),
@@ -87,7 +87,7 @@ fn metrics_passed(steps: &[StepRecord]) -> bool {
             let last = step
                 .measurements
                 .iter()
-                .map(|look| (&look.evaluator, &look.outcome))
+                .map(|measurement| (&measurement.evaluator, &measurement.outcome))
                 .collect::<std::collections::BTreeMap<_, _>>();
             last.values().all(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass | Verdict::Skipped)))
                 && last.values().any(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass)))

@@ -63,26 +63,26 @@ impl FleetMember {
         }
     }
 
-    pub fn planned(facts: &PreflightReport, spec: &RunSpec, changes: Vec<String>, context: Option<String>) -> Self {
-        let requests_delta = match facts.start_decision(spec) {
+    pub fn planned(preflight: &PreflightReport, spec: &RunSpec, changes: Vec<String>, context: Option<String>) -> Self {
+        let requests_delta = match preflight.start_decision(spec) {
             StartDecision::Resume(run) if !run.pods.is_empty() => RequestsDelta::resumed(run),
             StartDecision::Resume(_)
             | StartDecision::Start
             | StartDecision::Supersede(_)
-            | StartDecision::Denied(_) => RequestsDelta::of(&facts.plan),
+            | StartDecision::Denied(_) => RequestsDelta::of(&preflight.plan),
         };
-        let shortage = facts.shortages().first().map(ToString::to_string);
+        let shortage = preflight.shortages().first().map(ToString::to_string);
         Self {
-            workload: facts.workload.reference.clone(),
+            workload: preflight.workload.reference.clone(),
             context,
-            pods: facts.plan.to_change(),
+            pods: preflight.plan.to_change(),
             changes,
             requests_delta,
-            history: facts.usage_history.clone(),
+            history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
-            is_denied: matches!(facts.start_decision(spec), StartDecision::Denied(_)),
-            warning: facts.too_large_warning(spec).or(shortage),
-            startup_warning: facts.safety.startup_warning.clone(),
+            is_denied: matches!(preflight.start_decision(spec), StartDecision::Denied(_)),
+            warning: preflight.too_large_warning(spec).or(shortage),
+            startup_warning: preflight.safety.startup_warning.clone(),
         }
     }
 
@@ -118,9 +118,9 @@ pub struct RequestsDelta {
 impl RequestsDelta {
     pub fn of(plan: &Plan) -> Self {
         let changes = plan.eligible().filter(|(_, eligible)| !eligible.at_target).map(|(pod, _)| pod.effective);
-        changes.fold(Self::default(), |sum, counts| {
+        changes.fold(Self::default(), |total, counts| {
             let more = |key| amount(counts.after.get(key)).saturating_sub(amount(counts.before.get(key)));
-            sum.plus(Self { millicores: more(ResourceKey::RequestsCpu), bytes: more(ResourceKey::RequestsMemory) })
+            total.plus(Self { millicores: more(ResourceKey::RequestsCpu), bytes: more(ResourceKey::RequestsMemory) })
         })
     }
 
@@ -143,20 +143,20 @@ impl RequestsDelta {
     }
 
     fn back_to(run: &Run, baselines: Vec<(ContainerResources, usize)>) -> Self {
-        let mut sum = Self::default();
-        for (had, pods) in baselines {
+        let mut total = Self::default();
+        for (current, pods) in baselines {
             for (name, has) in &run.started.target {
                 let more = |key| {
-                    let had = had.get(name).and_then(|block| block.get(key));
-                    if has.get(key).is_none() { 0 } else { amount(had).saturating_sub(amount(has.get(key))) }
+                    let current = current.get(name).and_then(|block| block.get(key));
+                    if has.get(key).is_none() { 0 } else { amount(current).saturating_sub(amount(has.get(key))) }
                 };
                 let pods = i64::try_from(pods).unwrap_or(i64::MAX);
                 let of = |key| more(key).saturating_mul(pods);
-                sum =
-                    sum.plus(Self { millicores: of(ResourceKey::RequestsCpu), bytes: of(ResourceKey::RequestsMemory) });
+                total = total
+                    .plus(Self { millicores: of(ResourceKey::RequestsCpu), bytes: of(ResourceKey::RequestsMemory) });
             }
         }
-        sum
+        total
     }
 
     pub const fn shrinks(self) -> bool {

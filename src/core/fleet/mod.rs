@@ -115,8 +115,8 @@ pub struct FleetScheduler {
 }
 
 impl FleetScheduler {
-    pub fn new(places: impl IntoIterator<Item = ScheduleSlot>, parallel: usize, max_failed: usize) -> Self {
-        let members = places.into_iter().map(|place| (place, MemberState::Pending)).collect();
+    pub fn new(slots: impl IntoIterator<Item = ScheduleSlot>, parallel: usize, max_failed: usize) -> Self {
+        let members = slots.into_iter().map(|slot| (slot, MemberState::Pending)).collect();
         Self { members, parallel, max_failed, stopped: None }
     }
 
@@ -125,15 +125,15 @@ impl FleetScheduler {
         if self.stopped.is_some() || self.is_budget_exceeded() {
             return None;
         }
-        let is_open = |(_, standing): &&(ScheduleSlot, MemberState)| !matches!(standing, MemberState::Finished(_));
-        let wave = self.members.iter().filter(is_open).map(|(place, _)| place.wave).min()?;
+        let is_open = |(_, status): &&(ScheduleSlot, MemberState)| !matches!(status, MemberState::Finished(_));
+        let wave = self.members.iter().filter(is_open).map(|(slot, _)| slot.wave).min()?;
         let mut at_work = BTreeMap::<usize, usize>::new();
-        for (place, _) in self.members.iter().filter(|(_, standing)| *standing == MemberState::Running) {
-            *at_work.entry(place.cluster).or_default() += 1;
+        for (slot, _) in self.members.iter().filter(|(_, status)| *status == MemberState::Running) {
+            *at_work.entry(slot.cluster).or_default() += 1;
         }
-        let has_turn = |(place, standing): &(ScheduleSlot, MemberState)| {
-            let busy = at_work.get(&place.cluster).copied().unwrap_or_default();
-            place.wave == wave && *standing == MemberState::Pending && busy < self.parallel
+        let has_turn = |(slot, status): &(ScheduleSlot, MemberState)| {
+            let busy = at_work.get(&slot.cluster).copied().unwrap_or_default();
+            slot.wave == wave && *status == MemberState::Pending && busy < self.parallel
         };
         let next = self.members.iter().position(has_turn)?;
         self.members[next].1 = MemberState::Running;
@@ -156,9 +156,9 @@ impl FleetScheduler {
 
     /// The exit code once no workload is running.
     pub fn exit(&self) -> Exit {
-        let has = |wanted: Exit| self.exits().any(|exit| exit == wanted);
+        let has = |expected: Exit| self.exits().any(|exit| exit == expected);
         let first = self.stopped.or_else(|| has(Exit::RollbackIncomplete).then_some(Exit::RollbackIncomplete));
-        let is_whole = self.members.iter().all(|(_, standing)| *standing == MemberState::Finished(Exit::Done));
+        let is_whole = self.members.iter().all(|(_, status)| *status == MemberState::Finished(Exit::Done));
         match first {
             Some(exit) => exit,
             None if self.is_budget_exceeded() => Exit::RolledBack,
@@ -169,7 +169,7 @@ impl FleetScheduler {
     }
 
     fn exits(&self) -> impl Iterator<Item = Exit> {
-        self.members.iter().filter_map(|(_, standing)| match standing {
+        self.members.iter().filter_map(|(_, status)| match status {
             MemberState::Finished(exit) => Some(*exit),
             MemberState::Pending | MemberState::Running => None,
         })
@@ -227,8 +227,8 @@ mod tests {
 
     #[test]
     fn a_wave_starts_after_the_previous_one_finishes() {
-        let places = [0, 0, 1].map(|wave| ScheduleSlot { wave, cluster: 0 });
-        let mut fleet = FleetScheduler::new(places, 2, 0);
+        let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, cluster: 0 });
+        let mut fleet = FleetScheduler::new(slots, 2, 0);
         assert_eq!([fleet.start_next(), fleet.start_next(), fleet.start_next()], [Some(0), Some(1), None]);
         fleet.ended(1, Exit::Done);
         assert_eq!(fleet.start_next(), None);
@@ -256,10 +256,10 @@ mod tests {
 
     #[test]
     fn an_unresponsive_cluster_does_not_block_others() {
-        let places = [0, 0, 0, 1, 1].map(|cluster| ScheduleSlot { wave: 0, cluster });
-        let mut fleet = FleetScheduler::new(places, 2, 0);
-        let begun = std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>();
-        assert_eq!(begun, [0, 1, 3, 4]);
+        let slots = [0, 0, 0, 1, 1].map(|cluster| ScheduleSlot { wave: 0, cluster });
+        let mut fleet = FleetScheduler::new(slots, 2, 0);
+        let started = std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>();
+        assert_eq!(started, [0, 1, 3, 4]);
     }
 
     proptest! {
@@ -273,13 +273,13 @@ mod tests {
             ends in prop::collection::vec((any::<prop::sample::Index>(), prop::bool::weighted(0.2)), 30),
         ) {
             let (mut fleet, mut at_work, mut failed) = (FleetScheduler::new(waves.iter().map(|wave| ScheduleSlot { wave: *wave, cluster: 0 }), parallel, max_failed), Vec::new(), 0);
-            let mut begun = Vec::new();
+            let mut started = Vec::new();
             for (which, fails) in ends {
                 while let Some(member) = fleet.start_next() {
                     prop_assert!(failed <= max_failed);
-                    prop_assert!(!begun.contains(&member));
+                    prop_assert!(!started.contains(&member));
                     at_work.push(member);
-                    begun.push(member);
+                    started.push(member);
                 }
                 prop_assert!(at_work.len() <= parallel);
                 prop_assert!(at_work.iter().all(|member| waves[*member] == waves[at_work[0]]));
@@ -292,7 +292,7 @@ mod tests {
             }
             prop_assert_eq!(fleet.is_budget_exceeded(), failed > max_failed);
             if !fleet.is_budget_exceeded() {
-                prop_assert_eq!(begun.len(), waves.len());
+                prop_assert_eq!(started.len(), waves.len());
             }
         }
     }

@@ -31,8 +31,8 @@ impl Waves {
         match self {
             Self::Contexts(order) => {
                 let wave = |context: Option<&str>| {
-                    let place = order.iter().position(|name| Some(name.as_str()) == context);
-                    place.unwrap_or(order.len())
+                    let position = order.iter().position(|name| Some(name.as_str()) == context);
+                    position.unwrap_or(order.len())
                 };
                 contexts.iter().copied().map(wave).collect()
             }

@@ -261,12 +261,12 @@ impl Entry {
             return 4;
         }
         let adopts = matches!(self, Self::RunStarted(started) if matches!(started.policy.persist, Persist::Adopt));
-        let is_third =
+        let needs_format_3 =
             matches!(self, Self::Adopt { .. } | Self::Adopting(_) | Self::TemplateRestored | Self::PersistenceRestored);
-        if adopts || is_third {
+        if adopts || needs_format_3 {
             return ADOPTION_SCHEMA;
         }
-        let is_second = matches!(
+        let needs_format_2 = matches!(
             self,
             Self::RollbackStarted { is_abort: true, .. }
                 | Self::RollbackStarted { cause: Cause::Preempted { .. }, .. }
@@ -276,7 +276,7 @@ impl Entry {
                     ..
                 }
         );
-        if is_second { 2 } else { 1 }
+        if needs_format_2 { 2 } else { 1 }
     }
 
     /// Whether the entry may follow the end of a run: to roll it back, or to check and persist its values.

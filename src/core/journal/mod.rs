@@ -71,7 +71,7 @@ impl Record {
         appends: impl IntoIterator<Item = Append>,
     ) -> Result<Self, JournalError> {
         let mut compacted = compacted;
-        let run = compacted.unfinished.take().map(|kept| kept.into_run()).transpose()?;
+        let run = compacted.unfinished.take().map(|compacted_run| compacted_run.into_run()).transpose()?;
         let record = Self { compacted, run, supersede_request: None, had_secrets: false };
         let mut record = appends.into_iter().try_fold(record, Self::append)?;
         record.redact_secrets();

@@ -143,11 +143,11 @@ pub struct StepRecord {
 impl StepRecord {
     /// The compacted form, which keeps only the deciding pods of each measurement.
     fn compacted(&self) -> Self {
-        let mut kept = self.clone();
-        for look in &mut kept.measurements {
-            look.pods.truncate(RETAINED_SAMPLES);
+        let mut compacted = self.clone();
+        for measurement in &mut compacted.measurements {
+            measurement.pods.truncate(RETAINED_SAMPLES);
         }
-        kept
+        compacted
     }
 }
 
@@ -314,21 +314,21 @@ impl Run {
     }
 
     fn exclude_pods(&mut self, why: ExclusionReason, pods: Vec<PodUid>) {
-        let fate = match why {
+        let disposition = match why {
             ExclusionReason::Foreign => PodDisposition::Foreign,
             ExclusionReason::Skipped => PodDisposition::Skipped,
             ExclusionReason::Evicted => PodDisposition::Evicted,
         };
         for uid in pods {
-            self.pods.entry(uid).and_modify(|intent| intent.disposition = fate);
+            self.pods.entry(uid).and_modify(|intent| intent.disposition = disposition);
         }
     }
 
-    fn add_measurements(&mut self, step: usize, looks: Vec<Measurement>, at: Timestamp) {
-        self.step(step, at).measurements.extend(looks.iter().cloned());
+    fn add_measurements(&mut self, step: usize, measurements: Vec<Measurement>, at: Timestamp) {
+        self.step(step, at).measurements.extend(measurements.iter().cloned());
         let policy = &self.started.policy.analysis;
         if let Some(analysis) = &mut self.analysis {
-            analysis.apply_round(policy, &evaluators(policy), looks);
+            analysis.apply_round(policy, &evaluators(policy), measurements);
         }
     }
 

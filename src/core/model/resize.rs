@@ -42,7 +42,7 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
         return ResizeState::Foreign(difference);
     }
     // Before 1.34 the kubelet reports no observedGeneration, so only conditions and values are available.
-    if view.observed_generation.is_some_and(|seen| seen < view.generation) {
+    if view.observed_generation.is_some_and(|observed| observed < view.generation) {
         return ResizeState::Pending;
     }
     let current = |condition: &&ResizeCondition| condition.observed_generation.is_none_or(|g| g >= view.generation);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     /// Classifies a pod whose spec has the target at generation 5, after applying `change`.
-    fn seen(change: impl Fn(&mut PodView)) -> ResizeState {
+    fn state_with(change: impl Fn(&mut PodView)) -> ResizeState {
         let mut view = pod(AT);
         (view.generation, view.observed_generation) = (5, Some(5));
         change(&mut view);
@@ -235,17 +235,17 @@ mod tests {
 
     #[test]
     fn at_the_values_and_running_is_applied() {
-        assert_eq!(seen(|_| {}), ResizeState::Applied);
+        assert_eq!(state_with(|_| {}), ResizeState::Applied);
     }
 
     #[test]
     fn an_older_observed_generation_is_pending() {
-        assert_eq!(seen(|view| view.observed_generation = Some(4)), ResizeState::Pending);
+        assert_eq!(state_with(|view| view.observed_generation = Some(4)), ResizeState::Pending);
     }
 
     #[test]
     fn without_observed_generation_the_values_decide() {
-        assert_eq!(seen(|view| view.observed_generation = None), ResizeState::Applied);
+        assert_eq!(state_with(|view| view.observed_generation = None), ResizeState::Applied);
     }
 
     #[rstest]
@@ -257,7 +257,7 @@ mod tests {
     // A condition from an older generation is ignored.
     #[case("Infeasible", Some(4), ResizeState::Applied)]
     fn pending(#[case] reason: &str, #[case] generation: Option<i64>, #[case] want: ResizeState) {
-        assert_eq!(seen(|view| view.resize_pending = Some(condition(reason, generation))), want);
+        assert_eq!(state_with(|view| view.resize_pending = Some(condition(reason, generation))), want);
     }
 
     #[rstest]
@@ -266,7 +266,7 @@ mod tests {
     // An error message may be stale until the kubelet has processed the new generation.
     #[case("Error", Some(4), ResizeState::InProgress)]
     fn in_progress(#[case] reason: &str, #[case] generation: Option<i64>, #[case] want: ResizeState) {
-        assert_eq!(seen(|view| view.resize_in_progress = Some(condition(reason, generation))), want);
+        assert_eq!(state_with(|view| view.resize_in_progress = Some(condition(reason, generation))), want);
     }
 
     #[test]
@@ -274,7 +274,10 @@ mod tests {
         let stale = |view: &mut PodView| {
             view.containers.get_mut("app").unwrap().actual = Some(block("requests.cpu=100m,limits.memory=1Gi"));
         };
-        assert_eq!(seen(stale), ResizeState::Unsettled("container app requests.cpu is 100m, granted 200m".into()));
+        assert_eq!(
+            state_with(stale),
+            ResizeState::Unsettled("container app requests.cpu is 100m, granted 200m".into())
+        );
     }
 
     #[test]
@@ -298,7 +301,7 @@ mod tests {
 
     #[test]
     fn an_unallocated_request_is_pending() {
-        let state = seen(|view| {
+        let state = state_with(|view| {
             let container = view.containers.get_mut("app").unwrap();
             container.allocated = Some(Amounts { cpu: Some(Millicores::new(100)), memory: None });
         });
@@ -307,7 +310,7 @@ mod tests {
 
     #[test]
     fn a_container_that_does_not_run_proves_nothing() {
-        let state = seen(|view| {
+        let state = state_with(|view| {
             view.containers.get_mut("app").unwrap().state = ContainerState::Waiting { reason: "".into() };
         });
         assert_eq!(state, ResizeState::InProgress);
@@ -315,7 +318,7 @@ mod tests {
 
     #[test]
     fn other_values_in_the_spec_are_foreign() {
-        let state = seen(|view| view.containers.get_mut("app").unwrap().desired = block("requests.cpu=300m"));
+        let state = state_with(|view| view.containers.get_mut("app").unwrap().desired = block("requests.cpu=300m"));
         assert_eq!(state, ResizeState::Foreign("container app requests.cpu is 300m, not 200m".into()));
     }
 
@@ -324,7 +327,7 @@ mod tests {
     #[case(PodPhase::Failed, false, "the pod has failed")]
     #[case(PodPhase::Running, true, "the pod is terminating")]
     fn an_ended_pod_is_gone(#[case] phase: PodPhase, #[case] terminating: bool, #[case] why: &'static str) {
-        let state = seen(|view| (view.phase, view.terminating) = (phase, terminating));
+        let state = state_with(|view| (view.phase, view.terminating) = (phase, terminating));
         assert_eq!(state, ResizeState::Gone(why));
     }
 

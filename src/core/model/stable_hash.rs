@@ -1,10 +1,10 @@
-//! The StableHash order in which steps select pods.
+//! The stable hash order in which steps select pods.
 
 use sha2::{Digest, Sha256};
 
 use super::pod::PodUid;
 
-/// A pod's StableHash sort key: SHA-256 over the workload's UID, a newline and the pod's UID.
+/// A pod's sort key: SHA-256 over the workload's UID, a newline and the pod's UID.
 pub fn stable_hash_key(workload_uid: &str, uid: &PodUid) -> [u8; 32] {
     let mut hash = Sha256::new();
     hash.update(workload_uid.as_bytes());
@@ -13,7 +13,7 @@ pub fn stable_hash_key(workload_uid: &str, uid: &PodUid) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// The pods in StableHash order, without duplicates. Independent of the machine and of the input order.
+/// The pods in stable hash order, without duplicates. Independent of the machine and of the input order.
 pub fn stable_order<'a>(workload_uid: &str, uids: impl IntoIterator<Item = &'a PodUid>) -> Vec<PodUid> {
     let mut keyed = uids.into_iter().map(|uid| (stable_hash_key(workload_uid, uid), uid)).collect::<Vec<_>>();
     keyed.sort();

@@ -86,29 +86,29 @@ fn plural(kind: WorkloadKind) -> String {
 }
 
 impl PolicyManifest {
-    pub(super) fn new(form: PolicyType, order: &PersistRequest, blocks: &PolicyBlocks) -> Self {
-        let name = policy_name(form, &order.workload);
-        let owners = order.owners.iter().map(|uid| cel::text(uid)).collect::<Vec<_>>();
+    pub(super) fn new(form: PolicyType, request: &PersistRequest, blocks: &PolicyBlocks) -> Self {
+        let name = policy_name(form, &request.workload);
+        let owners = request.owners.iter().map(|uid| cel::text(uid)).collect::<Vec<_>>();
         let values = [
             ("name", name.clone()),
-            ("namespace", order.workload.namespace.clone()),
-            ("kind", order.workload.kind.name().to_owned()),
-            ("singular", order.workload.kind.singular().to_owned()),
-            ("resources", plural(order.workload.kind)),
-            ("workload", order.workload.name.clone()),
-            ("uid", order.uid.clone()),
-            ("revision", order.revision.clone()),
-            ("by", quoted(&order.by)),
+            ("namespace", request.workload.namespace.clone()),
+            ("kind", request.workload.kind.name().to_owned()),
+            ("singular", request.workload.kind.singular().to_owned()),
+            ("resources", plural(request.workload.kind)),
+            ("workload", request.workload.name.clone()),
+            ("uid", request.uid.clone()),
+            ("revision", request.revision.clone()),
+            ("by", quoted(&request.by)),
             ("owners", owners.join(", ")),
             ("want", cel::blocks(&blocks.want)),
             ("from", cel::lists(&blocks.from)),
             ("kept", cel::lists(&blocks.kept)),
-            ("change", changes(blocks, &order.target, |before, now| format!("{before} -> {now}"))),
-            ("values", changes(blocks, &order.target, |_, now| now.to_owned())),
-            ("replaced", changes(blocks, &order.target, |before, _| before.to_owned())),
+            ("change", changes(blocks, &request.target, |before, now| format!("{before} -> {now}"))),
+            ("values", changes(blocks, &request.target, |_, now| now.to_owned())),
+            ("replaced", changes(blocks, &request.target, |before, _| before.to_owned())),
         ];
         let text = fill(form.manifest_template(), &BTreeMap::from(values));
-        let (revision, owners) = (order.revision.clone(), order.owners.clone());
+        let (revision, owners) = (request.revision.clone(), request.owners.clone());
         Self { form, name, text, blocks: blocks.clone(), revision, owners }
     }
 }

@@ -167,7 +167,7 @@ pub fn managed_type_error(typed: &str, name: &str) -> Option<PreflightError> {
 
 /// The workload's owner, if any.
 pub fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> {
-    workload.conflicting_controllers.iter().find_map(|rival| match rival {
+    workload.conflicting_controllers.iter().find_map(|controller| match controller {
         ConflictingController::Owner(owner) => Some(owner),
         ConflictingController::Hpa { .. } | ConflictingController::Vpa { .. } => None,
     })

@@ -35,11 +35,11 @@ impl Probe {
 }
 
 /// Whether this revision's policy mutated the probe.
-pub fn shows_want(answer: &TemplateResources, want: &BTreeMap<String, ResourceBlock>, revision: &str) -> bool {
-    answer.revision.as_deref() == Some(revision) && answer.has_blocks(want)
+pub fn shows_want(response: &TemplateResources, want: &BTreeMap<String, ResourceBlock>, revision: &str) -> bool {
+    response.revision.as_deref() == Some(revision) && response.has_blocks(want)
 }
 
 /// Whether no kapr policy mutated the probe. Containers no longer in the template are ignored.
-pub fn shows_base(answer: &TemplateResources, base: &BTreeMap<String, ResourceBlock>) -> bool {
-    base.iter().all(|(name, block)| answer.get(name).is_none_or(|now| now == block))
+pub fn shows_base(response: &TemplateResources, base: &BTreeMap<String, ResourceBlock>) -> bool {
+    base.iter().all(|(name, block)| response.get(name).is_none_or(|now| now == block))
 }

@@ -59,23 +59,23 @@ pub fn unsupported_reason(kind: WorkloadKind, template: &TemplateResources) -> O
 /// Decides which policies to install. `new_pod` is a pod from the current template after admission; only
 /// [`Persist::Pods`] needs it.
 pub fn decide(
-    order: &PersistRequest,
+    request: &PersistRequest,
     template: &TemplateResources,
     new_pod: Option<&TemplateResources>,
     installed: &[InstalledPolicy],
 ) -> PersistDecision {
-    if let Some(refusal) = unsupported_reason(order.workload.kind, template) {
+    if let Some(refusal) = unsupported_reason(request.workload.kind, template) {
         return PersistDecision::Refused(refusal);
     }
     // Ignore policies of an earlier workload with the same name.
     let before = |form: PolicyType| {
-        let same = installed.iter().find(|policy| policy.form == form && policy.uid == order.uid);
+        let same = installed.iter().find(|policy| policy.form == form && policy.uid == request.uid);
         same.and_then(|policy| policy.blocks.as_ref())
     };
     let missing = || PersistDecision::Refused("a container in the recommendation is not in the template".to_owned());
     let Some(blocks) = PolicyBlocks::new(
         template,
-        &with_validated(&order.target, &order.validated, template),
+        &with_validated(&request.target, &request.validated, template),
         before(PolicyType::Template),
     ) else {
         return missing();
@@ -83,18 +83,18 @@ pub fn decide(
     if blocks.want.is_empty() {
         return PersistDecision::InTemplate;
     }
-    let mut drafts = vec![PolicyManifest::new(PolicyType::Template, order, &blocks)];
-    if order.warn {
-        drafts.push(PolicyManifest::new(PolicyType::Warning, order, &blocks));
+    let mut drafts = vec![PolicyManifest::new(PolicyType::Template, request, &blocks)];
+    if request.warn {
+        drafts.push(PolicyManifest::new(PolicyType::Warning, request, &blocks));
     }
-    if let Some(pod) = new_pod.filter(|_| order.mode == Persist::Pods) {
+    if let Some(pod) = new_pod.filter(|_| request.mode == Persist::Pods) {
         let Some(blocks) =
-            PolicyBlocks::new(pod, &with_validated(&order.target, &order.validated, pod), before(PolicyType::Pods))
+            PolicyBlocks::new(pod, &with_validated(&request.target, &request.validated, pod), before(PolicyType::Pods))
         else {
             return missing();
         };
         if !blocks.want.is_empty() {
-            drafts.push(PolicyManifest::new(PolicyType::Pods, order, &blocks));
+            drafts.push(PolicyManifest::new(PolicyType::Pods, request, &blocks));
         }
     }
     PersistDecision::Write { drafts }
@@ -104,7 +104,7 @@ pub fn decide(
 /// has no persisted revision.
 pub fn holding_policy(waiting: &InstalledPolicy, template: &TemplateResources) -> Option<PolicyManifest> {
     let blocks = waiting.blocks.as_ref()?.holding_current(template)?;
-    let order = PersistRequest {
+    let request = PersistRequest {
         workload: waiting.workload.clone(),
         uid: waiting.uid.clone(),
         revision: template.revision.clone()?,
@@ -115,7 +115,7 @@ pub fn holding_policy(waiting: &InstalledPolicy, template: &TemplateResources) -
         validated: ContainerResources::new(),
         owners: BTreeSet::new(),
     };
-    Some(PolicyManifest::new(PolicyType::Template, &order, &blocks))
+    Some(PolicyManifest::new(PolicyType::Template, &request, &blocks))
 }
 
 /// The recommendation, plus the baseline values of its containers on which all validated pods agree.
@@ -155,15 +155,15 @@ pub fn with_earlier(
 /// The recommendation, plus the validated values of the other keys that the template sets.
 pub fn with_validated(
     target: &ContainerResources,
-    proven: &ContainerResources,
+    validated: &ContainerResources,
     template: &TemplateResources,
 ) -> ContainerResources {
     let mut out = target.clone();
     for (name, values) in &mut out {
-        let (Some(proven), Some(now)) = (proven.get(name), template.get(name)) else { continue };
+        let (Some(validated), Some(now)) = (validated.get(name), template.get(name)) else { continue };
         for key in ResourceKey::ALL {
             if values.get(key).is_none() && now.value(key).is_some() {
-                values.set(key, proven.get(key));
+                values.set(key, validated.get(key));
             }
         }
     }

@@ -143,7 +143,7 @@ mod tests {
     use crate::core::persist::{Persist, PersistDecision, PersistRequest, decide};
     use crate::core::testing::containers;
 
-    fn order() -> PersistRequest {
+    fn persist_request() -> PersistRequest {
         PersistRequest {
             workload: WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() },
             uid: "u".into(),
@@ -174,7 +174,7 @@ mod tests {
     /// The request's policies as read back from a cluster.
     fn installed() -> Vec<InstalledPolicy> {
         let base = template("100m", None, None);
-        let PersistDecision::Write { drafts } = decide(&order(), &base, Some(&base), &[]) else {
+        let PersistDecision::Write { drafts } = decide(&persist_request(), &base, Some(&base), &[]) else {
             panic!("nothing to write")
         };
         let read = |draft: &super::super::PolicyManifest| {
@@ -190,7 +190,7 @@ mod tests {
         assert_eq!(forms, [PolicyType::Template, PolicyType::Warning, PolicyType::Pods]);
         let policy = &installed()[0];
         assert_eq!((policy.by.as_str(), policy.revision.as_str()), ("ana\"@laptop", "aaaaaaaaaa"));
-        assert_eq!(policy.workload, order().workload);
+        assert_eq!(policy.workload, persist_request().workload);
         assert_eq!(policy.blocks.as_ref().unwrap().want["app"].requests["cpu"], "250m");
         assert_eq!(policy.blocks.as_ref().unwrap().from["app"].len(), 1);
     }

@@ -100,7 +100,7 @@ pub fn check_eligibility(
 ) -> Result<Eligible, IneligibleReason> {
     check_pod(pod, context)?;
     let touched =
-        target.iter().map(|(name, wanted)| container_change(pod, name, wanted)).collect::<Result<Vec<_>, _>>()?;
+        target.iter().map(|(name, desired)| container_change(pod, name, desired)).collect::<Result<Vec<_>, _>>()?;
     let touched = touched.into_iter().filter(|touched| !touched.changes.is_empty()).collect::<Vec<_>>();
     for one in &touched {
         check_values(one)?;
@@ -147,8 +147,8 @@ fn is_recoverable(pod: &PodView, touched: &[ContainerChange<'_>]) -> bool {
 
 /// Checks that do not depend on the target: pod state and conflicting controllers.
 fn check_pod(pod: &PodView, context: &EligibilityContext<'_>) -> Result<(), IneligibleReason> {
-    if let Some(oddity) = pod.unresizable {
-        return Err(match oddity {
+    if let Some(reason) = pod.unresizable {
+        return Err(match reason {
             UnresizablePod::Mirror => IneligibleReason::MirrorPod,
             UnresizablePod::Windows => IneligibleReason::Windows,
         });
@@ -179,7 +179,7 @@ fn check_pod(pod: &PodView, context: &EligibilityContext<'_>) -> Result<(), Inel
     if let Some(run) = context.held_by {
         return Err(IneligibleReason::SelectedByOtherRun { run: run.to_owned() });
     }
-    context.conflicting_controllers.iter().try_for_each(|rival| match rival {
+    context.conflicting_controllers.iter().try_for_each(|controller| match controller {
         ConflictingController::Vpa { name, mode } if vpa_acts_on_running_pods(mode) => {
             Err(IneligibleReason::ManagedByVpa { name: name.clone(), mode: mode.clone() })
         }
@@ -202,7 +202,7 @@ pub fn has_older_template(pod: &PodView, current: Option<&str>) -> bool {
 fn container_change<'a>(
     pod: &'a PodView,
     name: &'a str,
-    wanted: &Resources,
+    desired: &Resources,
 ) -> Result<ContainerChange<'a>, IneligibleReason> {
     let container = || name.to_owned();
     let Some(view) = pod.containers.get(name) else {
@@ -226,15 +226,15 @@ fn container_change<'a>(
         ContainerState::Terminated(end) => Some(format!("terminated: {}", end.reason)),
         ContainerState::Unknown => Some("no status yet".to_owned()),
     };
-    let recovers = health::is_oom_looping(view) && raises_memory_limit(&view.desired, wanted);
+    let recovers = health::is_oom_looping(view) && raises_memory_limit(&view.desired, desired);
     if let Some(state) = state.filter(|_| !recovers) {
         return Err(IneligibleReason::ContainerNotRunning { container: container(), state });
     }
     if view.is_boosted {
         return Err(IneligibleReason::StartupBoost { container: container() });
     }
-    let after = view.desired.overlaid(wanted).with_implied_requests();
-    Ok(ContainerChange { name, view, after, changes: wanted.changes_from(&view.desired), recovers })
+    let after = view.desired.overlaid(desired).with_implied_requests();
+    Ok(ContainerChange { name, view, after, changes: desired.changes_from(&view.desired), recovers })
 }
 
 /// Fractional bytes anywhere in the pod prevent any resize from completing.
@@ -357,8 +357,8 @@ fn pod_warnings(
     let after = |name: &str, view: &ContainerView| {
         touched.iter().find(|one| one.name == name).map_or(view.desired, |one| one.after)
     };
-    for rival in context.conflicting_controllers {
-        match rival {
+    for controller in context.conflicting_controllers {
+        match controller {
             ConflictingController::Hpa(scaler) => {
                 found.extend(
                     scaler.shifted_targets(pod, after).map(|(share, moved)| PodWarning::hpa(scaler, share, moved)),

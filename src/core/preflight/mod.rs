@@ -162,18 +162,20 @@ impl PreflightReport {
 
     /// Whether a run would do anything.
     pub fn has_work(&self, spec: &RunSpec) -> bool {
-        let is_kept = match spec.policy.persist {
+        let is_persisted = match spec.policy.persist {
             Persist::None => true,
             Persist::Adopt => self.workload.new_pods_have(spec.recommendation.containers()),
             Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => {
-                let kept = self.record.compacted.persistence.as_ref();
-                kept.is_some_and(|known| known.revision == spec.revision())
+                let persistence = self.record.compacted.persistence.as_ref();
+                persistence.is_some_and(|persisted| persisted.revision == spec.revision())
             }
         };
         match self.start_decision(spec) {
             StartDecision::Resume(_) | StartDecision::Supersede(_) => true,
             StartDecision::Start | StartDecision::Denied(_) => {
-                self.plan.to_change() + self.plan.waiting() > 0 || !is_kept || needs_startup_check(&self.record, spec)
+                self.plan.to_change() + self.plan.waiting() > 0
+                    || !is_persisted
+                    || needs_startup_check(&self.record, spec)
             }
         }
     }
@@ -181,39 +183,42 @@ impl PreflightReport {
     /// Why the run may not start, most relevant first.
     pub fn errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
         let reference = &self.workload.reference;
-        let mut all = self.conflict_errors(spec);
+        let mut errors = self.conflict_errors(spec);
         match self.start_decision(spec) {
             // A resumed run passed preflight when it started.
             StartDecision::Resume(run) => {
                 if spec.policy.verify_startup.is_some() && run.startup.is_none() && !run.is_rolling_back() {
-                    all.push(PreflightError::StartupCheckNotRecorded {
+                    errors.push(PreflightError::StartupCheckNotRecorded {
                         workload: reference.clone(),
                         run: run.started.run,
                     });
                 }
             }
             StartDecision::Denied(denial) => {
-                all.push(denied(denial, reference, &spec.revision(), spec.recommendation.containers()));
+                errors.push(denied(denial, reference, &spec.revision(), spec.recommendation.containers()));
             }
             StartDecision::Start | StartDecision::Supersede(_) => {
-                all.extend(self.safety.errors(&self.record, spec));
-                all.extend(plan_error(&self.plan, spec));
+                errors.extend(self.safety.errors(&self.record, spec));
+                errors.extend(plan_error(&self.plan, spec));
             }
         }
         if self.has_work(spec) {
-            all.extend(self.capacity_errors(spec));
-            all.extend(self.dry_run_rejections().next().map(|(dry_run, reason)| PreflightError::DryRunRejected {
+            errors.extend(self.capacity_errors(spec));
+            errors.extend(self.dry_run_rejections().next().map(|(dry_run, reason)| PreflightError::DryRunRejected {
                 workload: reference.clone(),
                 target: spec.recommendation.containers().clone(),
                 pod: dry_run.pod.clone(),
                 reason: Box::new(reason),
             }));
-            all.extend(self.missing_permissions.iter().cloned().map(Box::new).map(PreflightError::MissingPermissions));
-            all.extend(self.last_step_error(spec));
-            all.extend(self.persist.as_ref().and_then(|next| persist_error(reference, next)));
-            all.extend(self.metrics.as_ref().err().cloned());
+            errors
+                .extend(self.missing_permissions.iter().cloned().map(Box::new).map(PreflightError::MissingPermissions));
+            errors.extend(self.last_step_error(spec));
+            errors.extend(
+                self.persist.as_ref().and_then(|persist_preflight| persist_error(reference, persist_preflight)),
+            );
+            errors.extend(self.metrics.as_ref().err().cloned());
         }
-        all
+        errors
     }
 
     /// The errors of `--require-history`.
@@ -239,14 +244,14 @@ impl PreflightReport {
 
     /// Conflicts with operators, Argo Rollouts, runtimes and usage history. A resumed run is not checked again.
     pub fn conflict_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
-        let begins = !self.is_resumed(spec);
+        let is_new_run = !self.is_resumed(spec);
         let has_work = self.has_work(spec) || self.plan.pods.is_empty();
-        let of_runtimes = core_runtime::heap_errors(&self.runtimes, &self.workload.reference);
+        let heap_errors = core_runtime::heap_errors(&self.runtimes, &self.workload.reference);
         let reference = &self.workload.reference;
-        let of_canary = canary::update_in_progress(reference, &self.plan).into_iter();
-        let of_canary = of_canary.chain(canary::unsupported_persistence(reference, spec.policy.persist));
-        let all = owner::objection(&self.workload).into_iter().chain(of_canary).chain(of_runtimes);
-        all.chain(self.history_errors(spec)).filter(|_| begins && has_work).collect()
+        let argo_errors = canary::update_in_progress(reference, &self.plan).into_iter();
+        let argo_errors = argo_errors.chain(canary::unsupported_persistence(reference, spec.policy.persist));
+        let errors = owner::objection(&self.workload).into_iter().chain(argo_errors).chain(heap_errors);
+        errors.chain(self.history_errors(spec)).filter(|_| is_new_run && has_work).collect()
     }
 
     /// Quota, preemption and eviction errors, which a dry run of single pods does not reveal.
@@ -262,8 +267,8 @@ impl PreflightReport {
 
     /// The pods that the scheduler would preempt, if any.
     fn preemption(&self) -> Option<Preemption> {
-        let judged = self.can_preempt().then(|| preemption::predict_preemption(&self.plan.changes(), &self.nodes));
-        judged.filter(|victims| *victims != Preemption::NoVictims)
+        let prediction = self.can_preempt().then(|| preemption::predict_preemption(&self.plan.changes(), &self.nodes));
+        prediction.filter(|victims| *victims != Preemption::NoVictims)
     }
 
     /// Whether the scheduler preempts pods for a resize.
@@ -275,24 +280,27 @@ impl PreflightReport {
     pub fn notes(&self, spec: &RunSpec) -> Vec<String> {
         let preemption = self.preemption().filter(|_| spec.policy.allow_preemption);
         let preemption = preemption.and_then(|victims| victims.message(&self.workload.reference));
-        let full = quota_surge_warnings(&self.plan.changes(), &self.quotas, &self.workload.template);
-        let begins = self.starts_new_run(spec);
+        let quota_warnings = quota_surge_warnings(&self.plan.changes(), &self.quotas, &self.workload.template);
+        let is_new_run = self.starts_new_run(spec);
         let target = spec.recommendation.containers();
-        let kept = begins.then(|| notes::notes(&self.record, &self.workload, target, spec.policy.persist));
-        let owner = begins.then(|| owner::unknown_owner_warning(&self.workload)).flatten();
+        let persistence_notes =
+            is_new_run.then(|| notes::notes(&self.record, &self.workload, target, spec.policy.persist));
+        let owner = is_new_run.then(|| owner::unknown_owner_warning(&self.workload)).flatten();
         let runtimes = core_runtime::heap_warnings(&self.runtimes);
-        let scaler = self.nodes.iter().find_map(|node| node.autoscaler).or(self.node_autoscaler).filter(|_| begins);
-        let moves = scaler.and_then(|scaler| scaler.warning(&self.workload, target, spec.policy.persist));
+        let autoscaler =
+            self.nodes.iter().find_map(|node| node.autoscaler).or(self.node_autoscaler).filter(|_| is_new_run);
+        let autoscaler_warning =
+            autoscaler.and_then(|autoscaler| autoscaler.warning(&self.workload, target, spec.policy.persist));
         let others = preemption.into_iter().chain(owner).chain(runtimes);
-        let oom_kills = core_oom_denials::warnings(&self.record, target).into_iter().filter(|_| begins);
+        let oom_kills = core_oom_denials::warnings(&self.record, target).into_iter().filter(|_| is_new_run);
         others
             .chain(self.oversized_volumes.iter().map(ToString::to_string))
             .chain(oom_kills)
-            .chain(self.safety.notes(spec).filter(|_| begins))
-            .chain(full)
+            .chain(self.safety.notes(spec).filter(|_| is_new_run))
+            .chain(quota_warnings)
             .chain(self.surge_warning.clone())
-            .chain(kept.into_iter().flatten())
-            .chain(moves)
+            .chain(persistence_notes.into_iter().flatten())
+            .chain(autoscaler_warning)
             .collect()
     }
 
@@ -304,12 +312,12 @@ impl PreflightReport {
     /// The dry run's permanent rejections. A node that is too small is not one: the canary finds that, and the revision
     /// is denied.
     pub fn dry_run_rejections(&self) -> impl Iterator<Item = (&DryRunResult, IneligibleReason)> {
-        self.dry_runs.iter().filter_map(|asked| match &asked.response {
+        self.dry_runs.iter().filter_map(|dry_run| match &dry_run.response {
             ResizePatchResult::NamespaceLimit { message } | ResizePatchResult::Refused { message } => {
-                Some((asked, IneligibleReason::from_admission_message(message)))
+                Some((dry_run, IneligibleReason::from_admission_message(message)))
             }
             ResizePatchResult::Mutated { message } => {
-                Some((asked, IneligibleReason::Mutated { words: message.clone() }))
+                Some((dry_run, IneligibleReason::Mutated { words: message.clone() }))
             }
             ResizePatchResult::Accepted
             | ResizePatchResult::NodeCapacity { .. }
@@ -336,25 +344,25 @@ impl PreflightReport {
     pub fn prompt_warnings(&self, spec: &RunSpec) -> Vec<String> {
         let steps = spec.policy.steps.warnings(self.plan.eligible().count());
         let shortages = self.shortages().into_iter().map(|shortage| shortage.to_string());
-        let of_cluster = self.too_large_warning(spec).into_iter().chain(shortages).chain(self.notes(spec));
-        let past = self.usage_history.iter().flat_map(|found| {
+        let cluster_warnings = self.too_large_warning(spec).into_iter().chain(shortages).chain(self.notes(spec));
+        let history_warnings = self.usage_history.iter().flat_map(|found| {
             let warnings = found.findings().into_iter().filter(|(warns, _)| *warns);
             warnings.map(|(_, message)| format!("container {}: {message}", found.container))
         });
-        steps.into_iter().chain(self.pod_warnings()).chain(of_cluster).chain(past).collect()
+        steps.into_iter().chain(self.pod_warnings()).chain(cluster_warnings).chain(history_warnings).collect()
     }
 
     /// The side effects on pods, grouped by message.
     fn pod_warnings(&self) -> Vec<String> {
-        let mut alike = BTreeMap::<String, Vec<&str>>::new();
+        let mut pods_by_message = BTreeMap::<String, Vec<&str>>::new();
         for (pod, eligible) in self.plan.eligible().filter(|(pod, to)| pod.step.is_some() && !to.at_target) {
             let one_way = pod.one_way.iter().map(ToString::to_string);
             let concerns = eligible.warnings.iter().map(ToString::to_string);
             for message in eligible.restart_warning().into_iter().chain(one_way).chain(concerns) {
-                alike.entry(message).or_default().push(&pod.name);
+                pods_by_message.entry(message).or_default().push(&pod.name);
             }
         }
-        let reported = alike.into_iter().map(|(message, pods)| match pods.as_slice() {
+        let reported = pods_by_message.into_iter().map(|(message, pods)| match pods.as_slice() {
             [pod] => format!("pod {pod}: {message}"),
             pods => format!("{} pods: {message}", pods.len()),
         });
@@ -380,15 +388,15 @@ impl PreflightReport {
 
     /// The analysis settings. A resumed run keeps its own, but reaches Prometheus as this invocation specifies.
     pub fn analysis(&self, spec: &RunSpec) -> AnalysisPolicy {
-        let wanted = &spec.policy.analysis;
-        let StartDecision::Resume(run) = self.start_decision(spec) else { return wanted.clone() };
+        let requested = &spec.policy.analysis;
+        let StartDecision::Resume(run) = self.start_decision(spec) else { return requested.clone() };
         let mut analysis = run.started.policy.analysis.clone();
-        analysis.prometheus = analysis.prometheus.merged_for_resume(&wanted.prometheus);
+        analysis.prometheus = analysis.prometheus.merged_for_resume(&requested.prometheus);
         analysis
     }
 
     /// The run's first entry, without the fields that are only known under the lease.
-    pub fn start(&self, spec: &RunSpec, reason: Option<String>, program: &str) -> RunStarted {
+    pub fn start(&self, spec: &RunSpec, reason: Option<String>, version: &str) -> RunStarted {
         RunStarted {
             run: 0,
             revision: spec.revision(),
@@ -402,7 +410,7 @@ impl PreflightReport {
             metrics: self.metrics.as_ref().ok().copied().flatten(),
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
-            version: program.to_owned(),
+            version: version.to_owned(),
         }
     }
 }
@@ -441,14 +449,14 @@ fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {
 }
 
 /// Whether the workload supports persistence, and whether new pods would be admitted with the values.
-fn persist_error(workload: &WorkloadRef, next: &PersistPreflight) -> Option<PreflightError> {
-    if let Some(reason) = persist::unsupported_reason(workload.kind, &next.template) {
+fn persist_error(workload: &WorkloadRef, persist_preflight: &PersistPreflight) -> Option<PreflightError> {
+    if let Some(reason) = persist::unsupported_reason(workload.kind, &persist_preflight.template) {
         return Some(PreflightError::NotPersistable { workload: workload.clone(), reason });
     }
-    if let Some(unfit) = &next.adopt_error {
-        return Some(PreflightError::NotAdoptable(Box::new(unfit.clone())));
+    if let Some(error) = &persist_preflight.adopt_error {
+        return Some(PreflightError::NotAdoptable(Box::new(error.clone())));
     }
-    Some(PreflightError::NewPodsRejected { workload: workload.clone(), message: next.rejection.clone()? })
+    Some(PreflightError::NewPodsRejected { workload: workload.clone(), message: persist_preflight.rejection.clone()? })
 }
 
 /// The error if an evicted pod could be recreated from an older template.

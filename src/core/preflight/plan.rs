@@ -21,7 +21,7 @@ use crate::core::model::workload::WorkloadView;
 /// The plan for one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// Eligible pods in StableHash order, then ineligible ones by name.
+    /// Eligible pods in stable hash order, then ineligible ones by name.
     pub pods: Vec<PodPlan>,
     pub steps: Vec<PlannedStep>,
 }

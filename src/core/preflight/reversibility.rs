@@ -58,23 +58,23 @@ pub fn irreversible_changes(
     target: &ContainerResources,
     context: &ReversibilityContext,
 ) -> Vec<IrreversibleChange> {
-    let pairs = target.iter().filter_map(|(name, wanted)| Some((name, before.get(name)?, wanted)));
-    pairs.flat_map(|(name, before, wanted)| irreversible_container_changes(name, before, wanted, context)).collect()
+    let pairs = target.iter().filter_map(|(name, desired)| Some((name, before.get(name)?, desired)));
+    pairs.flat_map(|(name, before, desired)| irreversible_container_changes(name, before, desired, context)).collect()
 }
 
 fn irreversible_container_changes(
     name: &str,
     before: &Resources,
-    wanted: &Resources,
+    desired: &Resources,
     context: &ReversibilityContext,
 ) -> Vec<IrreversibleChange> {
     let container = || name.to_owned();
     let mut found = Vec::new();
-    let after = before.overlaid(wanted).with_implied_requests();
+    let after = before.overlaid(desired).with_implied_requests();
     // A limit of 0 means no limit, and the kubelet ignores a resize back to it.
     let has = |block: &Resources, key: ResourceKey| block.get(key).is_some_and(|value| value > 0 || !key.is_limit());
     for (key, value) in after.present().filter(|(key, _)| has(&after, *key) && !has(before, *key)) {
-        found.push(if wanted.get(key).is_some() {
+        found.push(if desired.get(key).is_some() {
             IrreversibleChange::AddsKey { container: container(), key, value }
         } else {
             IrreversibleChange::ServerAddsRequest { container: container(), key, value }

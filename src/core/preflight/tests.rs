@@ -18,34 +18,34 @@ fn known(kind: WorkloadKind, before: &str, target: &str, change: impl Fn(&mut Ru
     (testing::preflight_report(workload, &pods, &spec), spec)
 }
 
-fn first(facts: &PreflightReport, spec: &RunSpec) -> String {
-    facts.errors(spec).first().map(ToString::to_string).unwrap_or_default()
+fn first(preflight: &PreflightReport, spec: &RunSpec) -> String {
+    preflight.errors(spec).first().map(ToString::to_string).unwrap_or_default()
 }
 
 #[test]
 fn daemonset_eviction_is_refused() {
     let evicts = |spec: &mut RunSpec| spec.policy.on_infeasible = OnInfeasible::Evict;
-    let (facts, spec) = known(WorkloadKind::DaemonSet, "requests.cpu=50m", "requests.cpu=3", evicts);
+    let (preflight, spec) = known(WorkloadKind::DaemonSet, "requests.cpu=50m", "requests.cpu=3", evicts);
     let want = "an evicted pod of daemonset/api would be recreated on the same node, which still lacks capacity";
-    assert_eq!(first(&facts, &spec), want);
+    assert_eq!(first(&preflight, &spec), want);
 }
 
 #[test]
 fn a_resize_that_admission_mutates_is_refused() {
-    let (mut facts, spec) = known(WorkloadKind::Deployment, "requests.cpu=70m", "requests.cpu=30m", |_| {});
+    let (mut preflight, spec) = known(WorkloadKind::Deployment, "requests.cpu=70m", "requests.cpu=30m", |_| {});
     let message = "container app requests.cpu would become 50m, not 30m: the cluster's admission changes it".to_owned();
-    facts.dry_runs =
+    preflight.dry_runs =
         vec![DryRunResult { pod: "web-0".into(), pods: vec![0, 1], response: ResizePatchResult::Mutated { message } }];
     let want = "pod web-0: container app requests.cpu would become 50m, not 30m: the cluster's admission changes it";
-    assert_eq!(first(&facts, &spec), want);
+    assert_eq!(first(&preflight, &spec), want);
 }
 
 #[test]
 fn a_quota_must_fit_all_pods() {
-    let (mut facts, spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
+    let (mut preflight, spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     let (hard, used) = (block("requests.cpu=60m"), block("requests.cpu=40m"));
-    facts.quotas = vec![QuotaUsage { name: "team".into(), hard, used }];
-    assert!(first(&facts, &spec).starts_with("deployment/api: ResourceQuota team has capacity for 1 of 2 pods"));
+    preflight.quotas = vec![QuotaUsage { name: "team".into(), hard, used }];
+    assert!(first(&preflight, &spec).starts_with("deployment/api: ResourceQuota team has capacity for 1 of 2 pods"));
 }
 
 #[rstest]
@@ -60,8 +60,8 @@ fn a_pending_resize_needs_a_run(#[case] pending: Option<&str>, #[case] want: boo
         observed_generation: Some(1),
         since: None,
     });
-    let facts = testing::preflight_report(testing::workload(""), &[pod], &spec);
-    assert_eq!(facts.has_work(&spec), want);
+    let preflight = testing::preflight_report(testing::workload(""), &[pod], &spec);
+    assert_eq!(preflight.has_work(&spec), want);
 }
 
 #[rstest]
@@ -73,8 +73,8 @@ fn unpersisted_values_need_a_run(#[case] persist: Persist, #[case] template: &st
     let (_, mut spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=20m", |_| {});
     spec.policy.persist = persist;
     let pod = testing::pod(&[("app", "requests.cpu=20m")]);
-    let facts = testing::preflight_report(testing::workload(template), &[pod], &spec);
-    assert_eq!(facts.has_work(&spec), want);
+    let preflight = testing::preflight_report(testing::workload(template), &[pod], &spec);
+    assert_eq!(preflight.has_work(&spec), want);
 }
 
 /// Pods with a raised priority, on nodes that cannot be read.
@@ -86,21 +86,21 @@ fn preemption_requires_the_flag(#[case] minor: u32, #[case] allowed: bool, #[cas
     let (_, mut spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     spec.policy.allow_preemption = allowed;
     let pod = PodView { preempts_below: Some(10), ..testing::pod(&[("app", "requests.cpu=20m")]) };
-    let facts =
+    let preflight =
         PreflightReport { server_minor: minor, ..testing::preflight_report(testing::workload(""), &[pod], &spec) };
-    assert_eq!(facts.errors(&spec).len(), errors);
-    assert_eq!(facts.notes(&spec).len(), usize::from(allowed));
+    assert_eq!(preflight.errors(&spec).len(), errors);
+    assert_eq!(preflight.notes(&spec).len(), usize::from(allowed));
 }
 
 #[test]
 fn a_denied_revision_is_refused() {
-    let (mut facts, spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
+    let (mut preflight, spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     let target = spec.recommendation.containers().clone();
     let cause = Cause::Infeasible { pod: "web-0".into(), message: String::new() };
     let denial = Denial { run: 1, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target };
-    facts.record.compacted.denied.insert(spec.revision().full().to_owned(), denial.clone());
-    let (workload, revision) = (facts.workload.reference.clone(), spec.revision());
-    assert_eq!(facts.errors(&spec), [PreflightError::Denied { workload, revision, denial: Box::new(denial) }]);
+    preflight.record.compacted.denied.insert(spec.revision().full().to_owned(), denial.clone());
+    let (workload, revision) = (preflight.workload.reference.clone(), spec.revision());
+    assert_eq!(preflight.errors(&spec), [PreflightError::Denied { workload, revision, denial: Box::new(denial) }]);
 }
 
 #[test]
@@ -114,14 +114,14 @@ fn the_prompt_has_the_plans_warnings() {
     });
     let mut workload = testing::workload("");
     workload.conflicting_controllers = vec![testing::hpa_on("web", &[ResourceKey::RequestsCpu])];
-    let facts = testing::preflight_report(workload, &pods, &spec);
+    let preflight = testing::preflight_report(workload, &pods, &spec);
     let want = [
         "step 50 means 50 pods, and 3 are eligible; did you mean 50%?",
         "a one-pod step is added first",
         "3 pods: HorizontalPodAutoscaler \"web\" targets 80% of requests.cpu: 16m per pod now, 32m after the resize; the same load scales to fewer pods",
         "3 pods: container app restarts because of its resizePolicy",
     ];
-    assert_eq!(facts.prompt_warnings(&spec), want);
-    assert_eq!(facts.plan.steps.iter().map(|step| step.pods).collect::<Vec<_>>(), [1, 3]);
-    assert_eq!(facts.start(&spec, None, "test").policy.steps.to_string(), "1,50");
+    assert_eq!(preflight.prompt_warnings(&spec), want);
+    assert_eq!(preflight.plan.steps.iter().map(|step| step.pods).collect::<Vec<_>>(), [1, 3]);
+    assert_eq!(preflight.start(&spec, None, "test").policy.steps.to_string(), "1,50");
 }

@@ -44,9 +44,9 @@ pub enum UnknownEffect {
 }
 
 impl RunEffect {
-    pub fn of(chapter: &HistoryEntry) -> Self {
-        let run = &chapter.summary;
-        if chapter.ended.is_none() {
+    pub fn of(history_entry: &HistoryEntry) -> Self {
+        let run = &history_entry.summary;
+        if history_entry.ended.is_none() {
             return Self::Unknown(UnknownEffect::Unfinished);
         }
         match &run.outcome {
@@ -94,8 +94,8 @@ fn change_at_target(run: &RunSummary) -> RunEffect {
 impl RequestsChange {
     fn of(before: &ContainerResources, target: &ContainerResources, pods: usize) -> Self {
         let after = before.iter().map(|(name, block)| {
-            let wanted = target.get(name).map_or(*block, |wanted| block.overlaid(wanted));
-            (name.clone(), wanted)
+            let desired = target.get(name).map_or(*block, |desired| block.overlaid(desired));
+            (name.clone(), desired)
         });
         Self { pods, before: total_requests(before, pods), after: total_requests(&after.collect(), pods) }
     }

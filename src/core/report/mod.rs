@@ -56,15 +56,17 @@ pub struct Totals {
 impl Report {
     pub fn totals(&self) -> Totals {
         let start = Totals { unknown: self.unread.len(), ..Totals::default() };
-        self.runs.iter().fold(start, |all, account| match account.effect {
-            RunEffect::Changed(change) => Totals { change: all.change.plus(change), changed: all.changed + 1, ..all },
-            RunEffect::Unchanged => Totals { unchanged: all.unchanged + 1, ..all },
-            RunEffect::Unknown(_) => Totals { unknown: all.unknown + 1, ..all },
+        self.runs.iter().fold(start, |totals, run_report| match run_report.effect {
+            RunEffect::Changed(change) => {
+                Totals { change: totals.change.plus(change), changed: totals.changed + 1, ..totals }
+            }
+            RunEffect::Unchanged => Totals { unchanged: totals.unchanged + 1, ..totals },
+            RunEffect::Unknown(_) => Totals { unknown: totals.unknown + 1, ..totals },
         })
     }
 
     /// The number of runs in this state.
-    pub fn count(&self, standing: ReportStatus) -> usize {
-        self.runs.iter().filter(|account| account.status == standing).count()
+    pub fn count(&self, status: ReportStatus) -> usize {
+        self.runs.iter().filter(|run_report| run_report.status == status).count()
     }
 }

@@ -53,14 +53,14 @@ pub enum CurrentPod {
     Unread,
 }
 
-pub(super) fn pod_rows(run: &Run, wanted: &[TargetValue], live: &LiveWorkload) -> Vec<PodRow> {
+pub(super) fn pod_rows(run: &Run, targets: &[TargetValue], live: &LiveWorkload) -> Vec<PodRow> {
     let row = |(uid, intent): (&PodUid, &RecordedPod)| PodRow {
         name: intent.name.clone(),
         fate: intent.disposition,
-        before: wanted.iter().map(|one| intent.baseline.get(&one.container)?.get(one.key)).collect(),
+        before: targets.iter().map(|one| intent.baseline.get(&one.container)?.get(one.key)).collect(),
         now: match live {
             LiveWorkload::Seen { pods, .. } => {
-                pods.get(uid).map_or(CurrentPod::Gone, |pod| now(pod, &intent.restarts, wanted))
+                pods.get(uid).map_or(CurrentPod::Gone, |pod| now(pod, &intent.restarts, targets))
             }
             LiveWorkload::Gone => CurrentPod::Gone,
             LiveWorkload::Unread(_) => CurrentPod::Unread,
@@ -72,8 +72,8 @@ pub(super) fn pod_rows(run: &Run, wanted: &[TargetValue], live: &LiveWorkload) -
 }
 
 /// The zero-based step that selected the pod. Excluded pods sort last.
-const fn step(fate: PodDisposition) -> usize {
-    match fate {
+const fn step(disposition: PodDisposition) -> usize {
+    match disposition {
         PodDisposition::Selected { step } => step,
         PodDisposition::Superseded | PodDisposition::Skipped | PodDisposition::Evicted | PodDisposition::Foreign => {
             usize::MAX
@@ -81,18 +81,18 @@ const fn step(fate: PodDisposition) -> usize {
     }
 }
 
-fn now(pod: &PodView, before: &Restarts, wanted: &[TargetValue]) -> CurrentPod {
+fn now(pod: &PodView, before: &Restarts, targets: &[TargetValue]) -> CurrentPod {
     let count = |restarts: &Restarts| restarts.values().fold(0_u32, |all, count| all.saturating_add(*count));
-    CurrentPod::Seen { values: values(pod, wanted), restarts: count(&restarts(pod)).saturating_sub(count(before)) }
+    CurrentPod::Seen { values: values(pod, targets), restarts: count(&restarts(pod)).saturating_sub(count(before)) }
 }
 
-fn values(pod: &PodView, wanted: &[TargetValue]) -> Vec<Option<u64>> {
+fn values(pod: &PodView, targets: &[TargetValue]) -> Vec<Option<u64>> {
     let value = |one: &TargetValue| pod.containers.get(one.container.as_str())?.actual?.get(one.key);
-    wanted.iter().map(value).collect()
+    targets.iter().map(value).collect()
 }
 
 /// The number of current pods, and of those without the target values.
-pub(super) fn count_off_target(pods: &BTreeMap<PodUid, PodView>, wanted: &[TargetValue]) -> (usize, usize) {
-    let target = wanted.iter().map(|one| Some(one.value)).collect::<Vec<_>>();
-    (pods.len(), pods.values().filter(|pod| values(pod, wanted) != target).count())
+pub(super) fn count_off_target(pods: &BTreeMap<PodUid, PodView>, targets: &[TargetValue]) -> (usize, usize) {
+    let target = targets.iter().map(|one| Some(one.value)).collect::<Vec<_>>();
+    (pods.len(), pods.values().filter(|pod| values(pod, targets) != target).count())
 }

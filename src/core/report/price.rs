@@ -18,12 +18,12 @@ const GIB: i128 = 1 << 30;
 impl Prices {
     /// The monthly saving, negative for an increase. `None` if no priced resource is requested.
     pub fn saved(&self, change: &RequestsChange) -> Option<Decimal> {
-        let part = |price: Option<Decimal>, beyond: Option<i64>, unit: i128| {
-            let paid = i128::from(price?.get_millionths()) * i128::from(beyond?);
+        let saving = |price: Option<Decimal>, beyond: Option<i64>, unit: i128| {
+            let cost = i128::from(price?.get_millionths()) * i128::from(beyond?);
             // To the nearest millionth.
-            Some(-(paid + paid.signum() * unit / 2) / unit)
+            Some(-(cost + cost.signum() * unit / 2) / unit)
         };
-        let (cpu, memory) = (part(self.cpu, change.cpu(), 1000), part(self.memory, change.memory(), GIB));
+        let (cpu, memory) = (saving(self.cpu, change.cpu(), 1000), saving(self.memory, change.memory(), GIB));
         cpu.or(memory)?;
         let saved = cpu.unwrap_or(0) + memory.unwrap_or(0);
         Some(Decimal::millionths(i64::try_from(saved).unwrap_or(if saved < 0 { i64::MIN } else { i64::MAX })))

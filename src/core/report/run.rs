@@ -153,7 +153,7 @@ impl RunReport {
         let chapter = all.remove(at);
         let last = source.record.run.as_ref().filter(|last| last.started.run == number(&chapter));
         let targets = target_values(&chapter);
-        let standing = ReportStatus::of(&chapter, source.operator);
+        let status = ReportStatus::of(&chapter, source.operator);
         let pods = match last {
             Some(run) => ReportPods::Listed(pod_rows(run, &targets, source.live)),
             None => ReportPods::Counted(chapter.pods()),
@@ -161,7 +161,7 @@ impl RunReport {
         let signals = signals(&chapter.summary.steps);
         let later = source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number(&chapter));
         let unhealthy = match source.live {
-            LiveWorkload::Seen { pods, .. } if last.is_some() && standing == ReportStatus::Done => {
+            LiveWorkload::Seen { pods, .. } if last.is_some() && status == ReportStatus::Done => {
                 recheck::since_validation(source.record, pods.values(), now)
             }
             LiveWorkload::Seen { .. } | LiveWorkload::Gone | LiveWorkload::Unread(_) => Vec::new(),
@@ -172,19 +172,19 @@ impl RunReport {
             workload: source.workload.clone(),
             effect: RunEffect::of(&chapter),
             gaps: gaps(
-                &GapInputs { chapter: &chapter, standing, wanted: &targets, signals: &signals, pods: &pods },
+                &GapInputs { chapter: &chapter, status, targets: &targets, signals: &signals, pods: &pods },
                 source,
             ),
-            new_pods: last.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, standing, source)),
-            undo: undo(standing, later, source),
+            new_pods: last.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, status, source)),
+            undo: undo(status, later, source),
             until: chapter
                 .ended
-                .or(last.filter(|_| standing == ReportStatus::Stopped).map(|run| run.last_entry_at))
+                .or(last.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
                 .unwrap_or(now),
-            resume: (standing == ReportStatus::Stopped).then(|| command("resume", source.workload)),
+            resume: (status == ReportStatus::Stopped).then(|| command("resume", source.workload)),
             other_runs: all.into_iter().rev().map(|one| (one.clone(), RunEffect::of(&one))).collect(),
             chapter,
-            status: standing,
+            status,
             targets,
             signals,
             pods,
@@ -193,16 +193,16 @@ impl RunReport {
 
     /// The longest measurement window.
     pub fn lookback(&self) -> Option<Duration> {
-        self.signals.iter().flat_map(|signal| &signal.measurements).map(|(_, look)| look.lookback).max()
+        self.signals.iter().flat_map(|signal| &signal.measurements).map(|(_, measurement)| measurement.lookback).max()
     }
 }
 
 impl ReportStatus {
-    fn of(chapter: &HistoryEntry, operator: &LeaseHolder) -> Self {
-        if chapter.ended.is_none() {
+    fn of(history_entry: &HistoryEntry, operator: &LeaseHolder) -> Self {
+        if history_entry.ended.is_none() {
             return if operator.may_be_alive() { Self::InProgress } else { Self::Stopped };
         }
-        match &chapter.summary.outcome {
+        match &history_entry.summary.outcome {
             RunOutcome::ValidatedWithoutPersistence
             | RunOutcome::ValidatedAwaitingPersistence
             | RunOutcome::Persisted => Self::Done,
@@ -214,15 +214,15 @@ impl ReportStatus {
     }
 }
 
-fn target_values(chapter: &HistoryEntry) -> Vec<TargetValue> {
-    let run = &chapter.summary;
+fn target_values(history_entry: &HistoryEntry) -> Vec<TargetValue> {
+    let run = &history_entry.summary;
     let one = |container: &String, key: ResourceKey, value: u64| {
         let mut before = Vec::<(Option<u64>, usize)>::new();
         for (block, pods) in &run.baselines {
-            let had = block.get(container).and_then(|block| block.get(key));
-            match before.iter_mut().find(|(known, _)| *known == had) {
+            let baseline = block.get(container).and_then(|block| block.get(key));
+            match before.iter_mut().find(|(known, _)| *known == baseline) {
                 Some((_, all)) => *all = all.saturating_add(*pods),
-                None => before.push((had, *pods)),
+                None => before.push((baseline, *pods)),
             }
         }
         before.sort_by_key(|(_, pods)| std::cmp::Reverse(*pods));
@@ -234,11 +234,15 @@ fn target_values(chapter: &HistoryEntry) -> Vec<TargetValue> {
 
 fn signals(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements> {
     let mut signals = Vec::<EvaluatorMeasurements>::new();
-    for (step, look) in steps.iter().flat_map(|step| step.measurements.iter().map(|look| (step.step, look.clone()))) {
-        match signals.iter_mut().find(|signal| signal.evaluator == look.evaluator) {
-            Some(signal) => signal.measurements.push((step, look)),
-            None => signals
-                .push(EvaluatorMeasurements { evaluator: look.evaluator.clone(), measurements: vec![(step, look)] }),
+    for (step, measurement) in
+        steps.iter().flat_map(|step| step.measurements.iter().map(|measurement| (step.step, measurement.clone())))
+    {
+        match signals.iter_mut().find(|signal| signal.evaluator == measurement.evaluator) {
+            Some(signal) => signal.measurements.push((step, measurement)),
+            None => signals.push(EvaluatorMeasurements {
+                evaluator: measurement.evaluator.clone(),
+                measurements: vec![(step, measurement)],
+            }),
         }
     }
     signals
@@ -246,28 +250,28 @@ fn signals(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements> {
 
 struct GapInputs<'a> {
     chapter: &'a HistoryEntry,
-    standing: ReportStatus,
-    wanted: &'a [TargetValue],
+    status: ReportStatus,
+    targets: &'a [TargetValue],
     signals: &'a [EvaluatorMeasurements],
     pods: &'a ReportPods,
 }
 
-fn gaps(scene: &GapInputs<'_>, source: ReportInputs<'_>) -> Vec<ObservationGap> {
-    let run = &scene.chapter.summary;
+fn gaps(inputs: &GapInputs<'_>, source: ReportInputs<'_>) -> Vec<ObservationGap> {
+    let run = &inputs.chapter.summary;
     let mut gaps = Vec::new();
     if run.started.policy.analysis.evaluators.is_empty() {
         gaps.push(ObservationGap::NothingMeasured);
     } else {
-        let unseen = run.steps.iter().filter(|step| step.passed.is_some() && step.measurements.is_empty()).count();
-        gaps.extend((unseen > 0).then_some(ObservationGap::StepsNotMeasured(unseen)));
+        let unmeasured = run.steps.iter().filter(|step| step.passed.is_some() && step.measurements.is_empty()).count();
+        gaps.extend((unmeasured > 0).then_some(ObservationGap::StepsNotMeasured(unmeasured)));
     }
-    gaps.extend(scene.signals.iter().flat_map(measurement_gaps));
-    if let ReportPods::Listed(rows) = scene.pods {
-        let left = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
-        gaps.extend((!left.is_empty()).then_some(ObservationGap::Excluded(left)));
+    gaps.extend(inputs.signals.iter().flat_map(measurement_gaps));
+    if let ReportPods::Listed(rows) = inputs.pods {
+        let excluded = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
+        gaps.extend((!excluded.is_empty()).then_some(ObservationGap::Excluded(excluded)));
         match source.live {
-            LiveWorkload::Seen { pods, .. } if scene.standing == ReportStatus::Done => {
-                let (of, pods) = count_off_target(pods, scene.wanted);
+            LiveWorkload::Seen { pods, .. } if inputs.status == ReportStatus::Done => {
+                let (of, pods) = count_off_target(pods, inputs.targets);
                 gaps.extend((pods > 0).then_some(ObservationGap::WithoutValues { pods, of }));
             }
             LiveWorkload::Seen { .. } => {}
@@ -277,7 +281,7 @@ fn gaps(scene: &GapInputs<'_>, source: ReportInputs<'_>) -> Vec<ObservationGap> 
     } else {
         gaps.push(ObservationGap::PodsNotRecorded);
     }
-    gaps.extend(scene.chapter.ended.map(|_| ObservationGap::AfterTheEnd));
+    gaps.extend(inputs.chapter.ended.map(|_| ObservationGap::AfterTheEnd));
     gaps
 }
 
@@ -293,27 +297,29 @@ const USES_CONTROL_GROUP: [&str; 2] = [cpu_throttling::NAME, cpu_pressure::NAME]
 
 fn measurement_gaps(signal: &EvaluatorMeasurements) -> Vec<ObservationGap> {
     let of = signal.measurements.len();
-    let count = |is: fn(&Measurement) -> bool| signal.measurements.iter().filter(|(_, look)| is(look)).count();
+    let count = |predicate: fn(&Measurement) -> bool| {
+        signal.measurements.iter().filter(|(_, measurement)| predicate(measurement)).count()
+    };
     let mut gaps = Vec::new();
     let evaluator = || signal.evaluator.clone();
-    let looks = count(|look| match &look.outcome {
+    let inconclusive = count(|measurement| match &measurement.outcome {
         MeasurementOutcome::Judged(Verdict::Inconclusive { .. }) | MeasurementOutcome::Error { .. } => true,
         MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => false,
     });
-    if looks > 0 {
-        gaps.push(ObservationGap::Inconclusive { evaluator: evaluator(), count: looks, of });
+    if inconclusive > 0 {
+        gaps.push(ObservationGap::Inconclusive { evaluator: evaluator(), count: inconclusive, of });
     }
-    let alone = count(|look| look.control.is_empty() && !look.canary.is_empty());
-    if alone > 0 && USES_CONTROL_GROUP.contains(&signal.evaluator.as_str()) {
-        gaps.push(ObservationGap::NoControl { evaluator: evaluator(), count: alone, of });
+    let without_control = count(|measurement| measurement.control.is_empty() && !measurement.canary.is_empty());
+    if without_control > 0 && USES_CONTROL_GROUP.contains(&signal.evaluator.as_str()) {
+        gaps.push(ObservationGap::NoControl { evaluator: evaluator(), count: without_control, of });
     }
     gaps
 }
 
-fn new_pod_values(run: &Run, standing: ReportStatus, source: ReportInputs<'_>) -> NewPodValues {
-    match (standing, source.live) {
+fn new_pod_values(run: &Run, status: ReportStatus, source: ReportInputs<'_>) -> NewPodValues {
+    match (status, source.live) {
         (ReportStatus::Done, LiveWorkload::Seen { template, delivery, .. }) => {
-            let waits = source
+            let is_pending = source
                 .record
                 .compacted
                 .persistence
@@ -322,7 +328,7 @@ fn new_pod_values(run: &Run, standing: ReportStatus, source: ReportInputs<'_>) -
             let template_values = resources::template_differences(&run.started.target, template);
             if resources::contains_values(template, &run.started.target) {
                 NewPodValues::InTemplate
-            } else if waits {
+            } else if is_pending {
                 NewPodValues::WithNextDeploy
             } else {
                 let verb = next_verbs(source.workload, *delivery, run, source.operator).first().copied();
@@ -346,8 +352,8 @@ fn new_pod_values(run: &Run, standing: ReportStatus, source: ReportInputs<'_>) -
     }
 }
 
-fn undo(standing: ReportStatus, later: Option<u32>, source: ReportInputs<'_>) -> RollbackOption {
-    match (standing, later, source.live) {
+fn undo(status: ReportStatus, later: Option<u32>, source: ReportInputs<'_>) -> RollbackOption {
+    match (status, later, source.live) {
         (_, _, LiveWorkload::Gone) => RollbackOption::WorkloadGone,
         (ReportStatus::RolledBack, _, _) => RollbackOption::Nothing,
         (_, Some(later), _) => RollbackOption::LaterRun(later),

@@ -67,7 +67,7 @@ fn workload() -> WorkloadRef {
     WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() }
 }
 
-fn account(record: &Record, live: &LiveWorkload) -> RunReport {
+fn report_of(record: &Record, live: &LiveWorkload) -> RunReport {
     let source = ReportInputs { workload: &workload(), record, operator: &LeaseHolder::Vacant, live };
     RunReport::of(source, None, at(100)).unwrap()
 }
@@ -76,7 +76,7 @@ fn unread() -> LiveWorkload {
     LiveWorkload::Unread("forbidden".into())
 }
 
-fn seen(template: &str, pods: &[&str]) -> LiveWorkload {
+fn live_workload(template: &str, pods: &[&str]) -> LiveWorkload {
     let pod = |(n, block): (usize, &&str)| {
         let uid = PodUid::new(&format!("uid-{n}"));
         (uid.clone(), PodView { uid, ..testing::pod(&[("app", block)]) })
@@ -109,7 +109,7 @@ fn requests_are_summed_before_and_after(
 ) {
     let ending = ended(RunOutcome::ValidatedWithoutPersistence);
     let record = record(vec![started(target), taken(blocks), at_target(there), ending]);
-    let RunEffect::Changed(change) = account(&record, &unread()).effect else { panic!("it is known") };
+    let RunEffect::Changed(change) = report_of(&record, &unread()).effect else { panic!("it is known") };
     assert_eq!((change.pods, sums(&change)), (there, want));
 }
 
@@ -122,18 +122,18 @@ fn an_unknown_change_has_no_total(#[case] there: Option<usize>, #[case] ending: 
     let mut entries = vec![started("requests.cpu=100m"), taken(&[(OLD, 2), (OTHER, 1)])];
     entries.extend(there.map(at_target));
     entries.push(ended(ending));
-    assert_eq!(account(&record(entries), &unread()).effect, want);
+    assert_eq!(report_of(&record(entries), &unread()).effect, want);
 }
 
 #[test]
 fn an_unfinished_run_is_excluded_from_totals() {
     let record = record(vec![started("requests.cpu=100m"), taken(&[(OLD, 2)]), at_target(2)]);
-    let account = account(&record, &unread());
+    let run_report = report_of(&record, &unread());
     assert_eq!(
-        (account.status, account.effect),
+        (run_report.status, run_report.effect),
         (ReportStatus::Stopped, RunEffect::Unknown(UnknownEffect::Unfinished))
     );
-    let report = report(vec![account]);
+    let report = report(vec![run_report]);
     assert_eq!(report.totals(), Totals { unknown: 1, ..Totals::default() });
 }
 
@@ -171,15 +171,15 @@ fn money(#[case] cpu: Option<&str>, #[case] memory: Option<&str>, #[case] beyond
 #[case::the_template_has_it("requests.cpu=100m", "InTemplate")]
 #[case::it_does_not(OLD, "kubectl kapr adopt deployment/web -n shop")]
 fn the_report_says_whether_new_pods_get_the_values(#[case] template: &str, #[case] want: &str) {
-    let account = account(&done(), &seen(template, &["requests.cpu=100m", "requests.cpu=100m"]));
-    assert!(format!("{:?}", account.new_pods).contains(want), "{:?}", account.new_pods);
-    assert_eq!(account.undo, RollbackOption::Command("kubectl kapr rollback deployment/web -n shop".into()));
+    let run_report = report_of(&done(), &live_workload(template, &["requests.cpu=100m", "requests.cpu=100m"]));
+    assert!(format!("{:?}", run_report.new_pods).contains(want), "{:?}", run_report.new_pods);
+    assert_eq!(run_report.undo, RollbackOption::Command("kubectl kapr rollback deployment/web -n shop".into()));
 }
 
 #[test]
 fn gaps_in_observation_are_listed() {
-    let gaps = |record: &Record, live: &LiveWorkload| account(record, live).gaps;
-    let one_is_old = seen(OLD, &["requests.cpu=100m", OLD]);
+    let gaps = |record: &Record, live: &LiveWorkload| report_of(record, live).gaps;
+    let one_is_old = live_workload(OLD, &["requests.cpu=100m", OLD]);
     let want = [
         ObservationGap::NothingMeasured,
         ObservationGap::WithoutValues { pods: 1, of: 2 },
@@ -196,12 +196,12 @@ fn gaps_in_observation_are_listed() {
 
 #[test]
 fn pod_rows_have_previous_and_current_values() {
-    let mut live = seen(OLD, &["requests.cpu=100m"]);
+    let mut live = live_workload(OLD, &["requests.cpu=100m"]);
     let LiveWorkload::Seen { pods, .. } = &mut live else { panic!("it was seen") };
     for pod in pods.values_mut() {
         pod.containers.get_mut("app").unwrap().restart_count = 2;
     }
-    let ReportPods::Listed(rows) = account(&done(), &live).pods else { panic!("of the last run they are kept") };
+    let ReportPods::Listed(rows) = report_of(&done(), &live).pods else { panic!("of the last run they are kept") };
     let before = rows.iter().map(|row| row.before.clone()).collect::<Vec<_>>();
     assert_eq!(before, [vec![Some(400)], vec![Some(400)]]);
     assert_eq!(

@@ -86,22 +86,23 @@ pub struct ResponderTask {
 
 /// Whether `responder` is active in this Eviction and has not reported completion.
 pub fn is_active_responder(eviction: &EvictionView, responder: &str) -> bool {
-    !eviction.is_final() && active(eviction, responder).is_some_and(|mine| mine.completed_at.is_none())
+    !eviction.is_final()
+        && active(eviction, responder).is_some_and(|responder_status| responder_status.completed_at.is_none())
 }
 
 fn active<'a>(eviction: &'a EvictionView, responder: &str) -> Option<&'a ResponderView> {
-    eviction.responder(responder).filter(|mine| mine.state == ResponderState::Active)
+    eviction.responder(responder).filter(|responder_status| responder_status.state == ResponderState::Active)
 }
 
 impl ResponderTask {
     /// Creates the task. Work that an earlier process started is restarted.
     pub fn new(responder: &str, eviction: EvictionView) -> Self {
-        let mine = eviction.responder(responder);
-        let resumed = mine.is_some_and(|mine| mine.heartbeat_at.is_some());
+        let responder_status = eviction.responder(responder);
+        let resumed = responder_status.is_some_and(|responder_status| responder_status.heartbeat_at.is_some());
         let message = if resumed { "begun again after an interruption" } else { "begun" };
         Self {
             responder: responder.into(),
-            expected_at: mine.and_then(|mine| mine.expected_at),
+            expected_at: responder_status.and_then(|responder_status| responder_status.expected_at),
             eviction: Some(eviction),
             hook: HookState::NotStarted,
             attempt: 0,
@@ -114,21 +115,21 @@ impl ResponderTask {
     }
 
     pub fn next(&self, now: Timestamp) -> ResponderAction {
-        let (mine, why) = self.active_entry();
-        let Some(mine) = mine else {
+        let (responder_status, why) = self.active_entry();
+        let Some(responder_status) = responder_status else {
             return if self.hook == HookState::Running {
                 ResponderAction::Stop { why }
             } else {
                 ResponderAction::Exit { why }
             };
         };
-        if mine.completed_at.is_some() && self.hook != HookState::Running {
+        if responder_status.completed_at.is_some() && self.hook != HookState::Running {
             return ResponderAction::Wait { until: None };
         }
         if let Some(until) = self.backoff_until.filter(|until| now < *until) {
             return ResponderAction::Wait { until: Some(until) };
         }
-        let report = self.report(mine, now);
+        let report = self.report(responder_status, now);
         let Some(output) = &self.last_report else { return ResponderAction::Report(report) };
         match self.hook {
             HookState::Finished { .. } => return ResponderAction::Report(report),
@@ -153,7 +154,7 @@ impl ResponderTask {
     /// Our status entry while we are active, otherwise the reason we are not.
     fn active_entry(&self) -> (Option<&ResponderView>, String) {
         let Some(eviction) = &self.eviction else { return (None, "the Eviction was deleted".to_owned()) };
-        let turn = eviction.responder(&self.responder).map(|mine| mine.state);
+        let turn = eviction.responder(&self.responder).map(|responder_status| responder_status.state);
         let why = match turn {
             _ if eviction.conditions.evicted.as_ref().is_some_and(|evicted| evicted.is_true) => "the pod was evicted",
             Some(ResponderState::Canceled) => "the eviction was withdrawn",
@@ -167,12 +168,15 @@ impl ResponderTask {
     }
 
     /// Our complete status entry. Server-side apply removes omitted fields.
-    fn report(&self, mine: &ResponderView, now: Timestamp) -> ResponderReport {
+    fn report(&self, responder_status: &ResponderView, now: Timestamp) -> ResponderReport {
         // The heartbeat must not go backwards if our clock lags.
-        let now = [mine.started_at, mine.heartbeat_at].into_iter().flatten().fold(now, Timestamp::max);
+        let now = [responder_status.started_at, responder_status.heartbeat_at]
+            .into_iter()
+            .flatten()
+            .fold(now, Timestamp::max);
         let completed_at = match self.hook {
             HookState::Finished { at } if elapsed(at, now) < MAX_COMPLETION_AGE => {
-                Some(at.max(mine.started_at.unwrap_or(at)))
+                Some(at.max(responder_status.started_at.unwrap_or(at)))
             }
             HookState::Finished { .. } => Some(now),
             HookState::NotStarted | HookState::Running | HookState::BackingOff { .. } => None,
@@ -200,8 +204,9 @@ impl ResponderTask {
     /// Whether the hook has finished but its completion has not been stored.
     pub fn has_unreported_completion(&self) -> bool {
         let was_reported = self.last_report.as_ref().is_some_and(|output| output.completed_at.is_some());
-        let mine = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
-        let knows = was_reported || mine.is_some_and(|mine| mine.completed_at.is_some());
+        let responder_status = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
+        let knows =
+            was_reported || responder_status.is_some_and(|responder_status| responder_status.completed_at.is_some());
         matches!(self.hook, HookState::Finished { .. }) && !knows
     }
 

@@ -57,14 +57,14 @@ impl Rollout {
         }
         self.adopting.has_failed |=
             matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if adoption.is_undo);
-        let backs = self.adopting.has_failed;
-        let Some(answer) = self.poll_adoption_task(backs, observation, out) else { return false };
-        let ending = match answer {
+        let is_rollback = self.adopting.has_failed;
+        let Some(response) = self.poll_adoption_task(is_rollback, observation, out) else { return false };
+        let ending = match response {
             AdoptionOutcome::Planned(adoption) => {
                 self.record(out, Entry::Adopting(adoption), observation.now);
                 return true;
             }
-            AdoptionOutcome::Stuck(message) if backs => {
+            AdoptionOutcome::Stuck(message) if is_rollback => {
                 self.stop(StopReason::Refused { message }, observation);
                 return false;
             }
@@ -81,12 +81,14 @@ impl Rollout {
                 out.events.push(forced_release_warning(&self.workload, &why));
                 RunOutcome::ValidatedWithoutPersistence
             }
-            AdoptionOutcome::Done | AdoptionOutcome::NothingToUndo | AdoptionOutcome::NormalRollout { .. } if backs => {
+            AdoptionOutcome::Done | AdoptionOutcome::NothingToUndo | AdoptionOutcome::NormalRollout { .. }
+                if is_rollback =>
+            {
                 RunOutcome::ValidatedWithoutPersistence
             }
             AdoptionOutcome::NothingToUndo => RunOutcome::ValidatedWithoutPersistence,
             AdoptionOutcome::Done => {
-                self.note_written();
+                self.track_written_values();
                 self.announce_consequences(out);
                 self.adopting.adopted_at = Some(observation.connected_now);
                 return true;
@@ -193,8 +195,11 @@ impl Rollout {
             .manifest_deadline
             .is_none()
             .then_some("a server-side apply that changes these values needs --force-conflicts");
-        let adds_keys = adoption.desired.iter().any(|(name, want)| {
-            adoption.previous.get(name).is_some_and(|had| !want.values().added_to(&had.values()).is_empty())
+        let adds_keys = adoption.desired.iter().any(|(name, desired)| {
+            adoption
+                .previous
+                .get(name)
+                .is_some_and(|previous| !desired.values().added_to(&previous.values()).is_empty())
         });
         let added = (adds_keys && adoption.manifest_deadline.is_none())
             .then_some("the template has new resource fields, which applying the old manifest does not remove");
@@ -219,10 +224,10 @@ impl Rollout {
         }
         let name = |uid| observation.pods.get(uid).map(|view| view.name.clone());
         let lacking = self.pods.iter().filter(|(_, pod)| lacks_values(pod)).filter_map(|(uid, _)| name(uid));
-        let reported = lacking
+        let warnings = lacking
             .map(|pod| warning(format!("pod {pod} was created during the adoption and does not have the values")));
         let before = out.events.len();
-        out.events.extend(reported);
+        out.events.extend(warnings);
         self.adopting.has_outdated_pods = out.events.len() > before;
         self.finish_adoption(observation, out);
         true
@@ -242,15 +247,15 @@ impl Rollout {
             self.record(out, Entry::TemplateRestored, observation.now);
             return Some(true);
         };
-        let Some(answer) = self.poll_adoption_task(true, observation, out) else { return Some(false) };
-        match answer {
+        let Some(response) = self.poll_adoption_task(true, observation, out) else { return Some(false) };
+        match response {
             AdoptionOutcome::Planned(adoption) => self.record(out, Entry::Adopting(adoption), observation.now),
             AdoptionOutcome::Stuck(message) => {
                 self.stop(StopReason::Refused { message }, observation);
                 return Some(false);
             }
             AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { has_values: true, .. } => {
-                self.note_written();
+                self.track_written_values();
                 self.record(out, Entry::TemplateRestored, observation.now);
                 let workload = &self.workload;
                 let message = if adoption.manifest_deadline.is_some() {
@@ -270,9 +275,9 @@ impl Rollout {
             AdoptionOutcome::Released { why, has_values } => {
                 out.events.push(forced_release_warning(&self.workload, &why));
                 if has_values {
-                    self.note_written();
+                    self.track_written_values();
                 } else {
-                    self.note_not_restored(&adoption);
+                    self.track_unrestored_values(&adoption);
                 }
                 self.record(out, Entry::TemplateRestored, observation.now);
             }
@@ -282,14 +287,14 @@ impl Rollout {
             AdoptionOutcome::NormalRollout { why, .. } => {
                 self.record(out, Entry::TemplateRestored, observation.now);
                 out.events.push(warning(format!("the template was not restored: {why}")));
-                self.note_not_restored(&adoption);
+                self.track_unrestored_values(&adoption);
             }
             AdoptionOutcome::Refused(message) => {
                 self.record(out, Entry::TemplateRestored, observation.now);
                 out.events.push(warning(format!("the template is unchanged: {message}")));
                 if observation.workload.managed_by().is_none() {
                     self.adopting.unrestored =
-                        adoption.previous.iter().map(|(name, had)| (name.clone(), had.values())).collect();
+                        adoption.previous.iter().map(|(name, previous)| (name.clone(), previous.values())).collect();
                 }
             }
         }
@@ -299,14 +304,14 @@ impl Rollout {
         Some(true)
     }
 
-    fn note_not_restored(&mut self, adoption: &Adoption) {
+    fn track_unrestored_values(&mut self, adoption: &Adoption) {
         if adoption.manifest_deadline.is_none() {
             let old = if adoption.is_undo { &adoption.desired } else { &adoption.previous };
             self.adopting.unrestored = old.iter().map(|(name, old)| (name.clone(), old.values())).collect();
         }
     }
 
-    fn note_written(&mut self) {
+    fn track_written_values(&mut self) {
         if let Some(AdoptionState::InProgress(adoption)) = &self.run.adoption {
             self.adopting.written =
                 adoption.desired.iter().map(|(name, block)| (name.clone(), block.values())).collect();
@@ -316,13 +321,13 @@ impl Rollout {
     /// Requests the next task, and returns its result once there is one.
     fn poll_adoption_task(
         &mut self,
-        backs: bool,
+        is_rollback: bool,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> Option<AdoptionOutcome> {
-        if let Some(answer) = out.adopt_response.take() {
+        if let Some(response) = out.adopt_response.take() {
             self.process = ProcessState::Running;
-            return Some(answer);
+            return Some(response);
         }
         if self.process == ProcessState::Running {
             self.process = ProcessState::AwaitingPersistence;
@@ -330,18 +335,18 @@ impl Rollout {
                 None => AdoptionTask::Plan { until: None },
                 Some(AdoptionState::Requested { until }) => AdoptionTask::Plan { until },
                 Some(AdoptionState::Finished(adoption)) => AdoptionTask::PlanUndo(adoption),
-                Some(AdoptionState::InProgress(adoption)) if backs && !adoption.is_undo => {
+                Some(AdoptionState::InProgress(adoption)) if is_rollback && !adoption.is_undo => {
                     self.process = ProcessState::Running;
                     return Some(AdoptionOutcome::Planned(Box::new(adoption.reversed())));
                 }
                 Some(AdoptionState::InProgress(adoption)) => AdoptionTask::Perform(adoption),
             };
-            out.adopt_request = Some(self.template_order(task, observation));
+            out.adopt_request = Some(self.adoption_request(task, observation));
         }
         None
     }
 
-    fn template_order(&self, task: AdoptionTask, observation: &Observation<'_>) -> AdoptionOrder {
+    fn adoption_request(&self, task: AdoptionTask, observation: &Observation<'_>) -> AdoptionOrder {
         let started = &self.run.started;
         let values = with_earlier(&started.target, &self.run.distinct_baselines(), &self.earlier_values);
         AdoptionOrder {
@@ -361,18 +366,21 @@ impl Rollout {
         if !is_undone && superseding_step.is_none() {
             return;
         }
-        let adopted =
-            adoption.previous.iter().map(|(name, had)| (name.clone(), had.values())).collect::<ContainerResources>();
+        let adopted = adoption
+            .previous
+            .iter()
+            .map(|(name, previous)| (name.clone(), previous.values()))
+            .collect::<ContainerResources>();
         let values = if is_undone { &self.run.started.target } else { &adopted };
-        let born = observation.pods.values().filter(|pod| {
+        let new_pods = observation.pods.values().filter(|pod| {
             let is_new =
                 !self.run.pods.contains_key(&pod.uid) && workload.owns(pod) && resize::gone_reason(pod).is_none();
-            let is_down =
+            let is_unready =
                 !pod.is_ready() && values_without_adoption(pod, adoption) != pod.desired_of(adoption.desired.keys());
-            is_new && contains_values(&pod.desired_of(values.keys()), values) && (is_undone || is_down)
+            is_new && contains_values(&pod.desired_of(values.keys()), values) && (is_undone || is_unready)
         });
         let (mut baselines, mut pods) = (Vec::new(), Vec::new());
-        for pod in born {
+        for pod in new_pods {
             let before = values_without_adoption(pod, adoption);
             let baseline = baselines.iter().position(|block| *block == before).unwrap_or_else(|| {
                 baselines.push(before);
@@ -417,12 +425,12 @@ fn lacks_values(pod: &TrackedRunPod) -> bool {
     !is_reported && (pod.observed.spec != SpecMatches::Target || is_resize_pending(pod) || has_failed)
 }
 
-/// The values that the pod would have without the adoption that `back` undoes.
-fn values_without_adoption(pod: &PodView, back: &Adoption) -> ContainerResources {
-    let mut before = pod.desired_of(back.desired.keys());
+/// The values that the pod would have without the adoption that `undo` undoes.
+fn values_without_adoption(pod: &PodView, undo: &Adoption) -> ContainerResources {
+    let mut before = pod.desired_of(undo.desired.keys());
     for (name, block) in &mut before {
         let (old, new) =
-            (back.desired[name].values().with_implied_requests(), back.previous[name].values().with_implied_requests());
+            (undo.desired[name].values().with_implied_requests(), undo.previous[name].values().with_implied_requests());
         for key in ResourceKey::ALL.into_iter().filter(|key| old.get(*key) != new.get(*key)) {
             block.set(key, old.get(key));
         }

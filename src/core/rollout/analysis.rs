@@ -121,16 +121,18 @@ fn apply_results(
     }
     progress.in_flight = None;
     let measurements = measurements_from(rollout, measured, evaluators, observation);
-    let news = measurements
+    let to_record = measurements
         .iter()
-        .filter(|look| progress.state.should_record(look))
+        .filter(|measurement| progress.state.should_record(measurement))
         .map(Measurement::for_record)
         .collect::<Vec<_>>();
     progress.state.apply_round(&rollout.run.started.policy.analysis, evaluators, measurements.clone());
-    if !news.is_empty() {
-        rollout.record(out, Entry::Measured { step, measurements: news }, observation.now);
+    if !to_record.is_empty() {
+        rollout.record(out, Entry::Measured { step, measurements: to_record }, observation.now);
     }
-    out.events.extend(measurements.into_iter().map(|look| Event::Measured { step, measurement: Box::new(look) }));
+    out.events.extend(
+        measurements.into_iter().map(|measurement| Event::Measured { step, measurement: Box::new(measurement) }),
+    );
     rollout.analysis = Some(progress);
 }
 
@@ -143,7 +145,7 @@ fn measurements_from(
     let policy = &rollout.run.started.policy.analysis;
     let expected = expected(rollout, observation);
     let server = server(&rollout.run);
-    let look = |evaluator: &dyn Evaluator| {
+    let measure = |evaluator: &dyn Evaluator| {
         let name = evaluator.name();
         let of = |baseline: bool| {
             measured.iter().find(|one| one.query.evaluator == name && one.query.is_baseline == baseline)
@@ -151,19 +153,19 @@ fn measurements_from(
         let now = of(false)?;
         // A failed baseline query is an error, because judging without the baseline would change the comparison.
         let failed = [Some(now), of(true)].into_iter().flatten().find_map(|one| one.response.as_ref().err());
-        let look = match (&now.response, failed) {
-            (Ok(answer), None) => {
+        let measure = match (&now.response, failed) {
+            (Ok(result), None) => {
                 let baseline = of(true).and_then(|one| Some((one.query.at, one.response.as_ref().ok()?)));
-                let answers = EvaluatorResults { current: answer, baseline };
-                Measurement::new(policy, evaluator, &now.query, &expected, answers, &server)
+                let results = EvaluatorResults { current: result, baseline };
+                Measurement::new(policy, evaluator, &now.query, &expected, results, &server)
             }
             (Err(failed), _) | (Ok(_), Some(failed)) => {
                 Measurement::error(policy, evaluator, &now.query, failed.message.clone(), failed.is_permanent)
             }
         };
-        Some(look)
+        Some(measure)
     };
-    evaluators.iter().filter_map(|evaluator| look(&**evaluator)).collect()
+    evaluators.iter().filter_map(|evaluator| measure(&**evaluator)).collect()
 }
 
 fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut PendingOutput) -> AnalysisStep {

@@ -65,7 +65,7 @@ pub(super) fn current_wait(
         Stage::RollingBack { since, .. } => {
             let restores = || {
                 let reason = WaitReason::Persistence;
-                rollout.removed_policy.as_ref().filter(|displaced| displaced.is_due()).map(|_| WaitingOn {
+                rollout.removed_policy.as_ref().filter(|removed_policy| removed_policy.is_due()).map(|_| WaitingOn {
                     reason,
                     since: *since,
                     until: None,

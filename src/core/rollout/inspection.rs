@@ -237,15 +237,15 @@ mod tests {
     }
 
     fn inspect_once(run: &Run, pod: PodView) -> (PodState, Option<WaitingOn>, Option<RunResult>) {
-        let seen = inspect_at(run, pod, 100, &BTreeMap::new());
-        (seen.pods[&PodUid::new("pod-uid-0")].state, seen.waiting, seen.result)
+        let inspection = inspect_at(run, pod, 100, &BTreeMap::new());
+        (inspection.pods[&PodUid::new("pod-uid-0")].state, inspection.waiting, inspection.result)
     }
 
     fn inspect_at(run: &Run, pod: PodView, second: u64, ready_since: &BTreeMap<PodUid, Timestamp>) -> RunInspection {
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
         let pods = BTreeMap::from([(pod.uid.clone(), pod)]);
-        let seen = ObservedWorkload::Gone("not looked at".into());
-        let observation = Observation::new(after(START, Duration::from_secs(second)), &pods, &seen);
+        let observed = ObservedWorkload::Gone("not looked at".into());
+        let observation = Observation::new(after(START, Duration::from_secs(second)), &pods, &observed);
         inspect_run(workload, run, &Record::default(), 37, &observation, ready_since)
     }
 

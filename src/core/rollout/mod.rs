@@ -1,7 +1,7 @@
 //! The rollout state machine, from the first selected pod until every pod is at its target or back at its baseline.
 //!
-//! `step` takes the rollout and an observation, and returns the next rollout with its effects, events and current wait.
-//! `look.rs` reconciles a single pod; `stages.rs` makes the stage transitions.
+//! `reconcile` takes the rollout and an observation, and returns the next rollout with its effects, events and current
+//! wait. `pods/pod_reconciler` reconciles a single pod; `stages.rs` makes the stage transitions.
 
 mod adopt;
 mod analysis;

@@ -10,8 +10,11 @@ use crate::core::journal::{Entry, PodDisposition};
 use crate::core::persist::{PersistOutcome, PersistRequest};
 
 /// The run's ending, the journal entry and the user notice for a persistence result.
-pub(super) fn outcome(rollout: &Rollout, kept: &PersistOutcome) -> (RunOutcome, Option<Entry>, Option<Event>) {
-    match kept {
+pub(super) fn outcome(
+    rollout: &Rollout,
+    persist_outcome: &PersistOutcome,
+) -> (RunOutcome, Option<Entry>, Option<Event>) {
+    match persist_outcome {
         PersistOutcome::Pending => (RunOutcome::ValidatedAwaitingPersistence, None, None),
         PersistOutcome::InTemplate => {
             let revision = rollout.run.started.revision.clone();
@@ -61,16 +64,18 @@ impl Displaced {
 
 /// Restores the displaced policy during a rollback. Returns `true` once nothing is left to restore.
 pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-    let Some(displaced) = rollout.removed_policy.as_mut().filter(|displaced| displaced.is_due()) else { return true };
+    let Some(removed_policy) = rollout.removed_policy.as_mut().filter(|removed_policy| removed_policy.is_due()) else {
+        return true;
+    };
     if let ObservedWorkload::Gone(_) = observation.workload {
         return true;
     }
-    let revision = &displaced.order.revision;
-    let (stands, level, message) = match &observation.persist_outcome {
+    let revision = &removed_policy.order.revision;
+    let (state, level, message) = match &observation.persist_outcome {
         None | Some(PersistOutcome::Template(_)) => {
-            if std::mem::replace(&mut displaced.state, RestoreState::Requested) == RestoreState::Removed {
+            if std::mem::replace(&mut removed_policy.state, RestoreState::Requested) == RestoreState::Removed {
                 let owners = observation.pods.values().filter_map(|pod| pod.owner_uid.as_deref().map(str::to_owned));
-                out.persist_request = Some(PersistRequest { owners: owners.collect(), ..displaced.order.clone() });
+                out.persist_request = Some(PersistRequest { owners: owners.collect(), ..removed_policy.order.clone() });
             }
             return false;
         }
@@ -89,7 +94,7 @@ pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, 
         }
     };
     out.events.push(Event::Notice { level, message });
-    displaced.state = stands;
+    removed_policy.state = state;
     true
 }
 

@@ -69,7 +69,7 @@ impl FakeCluster {
             is_paused: false,
             managed_by: None,
         };
-        let mut world = Self {
+        let mut cluster = Self {
             pods: (0..pods).map(|n| (PodUid::new(&format!("uid-{n}")), new_pod(n))).collect(),
             workload: ObservedWorkload::Present(Box::new(view)),
             now: "2026-12-01T08:00:00Z".parse().unwrap(),
@@ -79,8 +79,8 @@ impl FakeCluster {
             pods_created: pods,
             conclusion: None,
         };
-        world.start(1, target, policy, None);
-        world
+        cluster.start(1, target, policy, None);
+        cluster
     }
 
     fn start(&mut self, run: u32, target: ContainerResources, policy: Policy, supersedes: Option<u32>) {
@@ -259,11 +259,11 @@ fn any_action() -> impl Strategy<Value = TestAction> {
 }
 
 impl FakeCluster {
-    fn apply_action(&mut self, happening: &TestAction) {
+    fn apply_action(&mut self, action: &TestAction) {
         if matches!(self.conclusion, Some(Conclusion::Ended(_))) {
             return;
         }
-        match happening {
+        match action {
             TestAction::Reconcile => self.reconcile(None),
             TestAction::Kubelet(n) => self.kubelet(*n),
             TestAction::Time(seconds) => self.advance(Duration::from_secs(*seconds)),
@@ -284,115 +284,115 @@ proptest! {
     fn any_action_sequence_ends_at_target_or_baseline(
         pods in 1usize..12,
         max_in_flight in 1usize..4,
-        happenings in proptest::collection::vec(any_action(), 0..60),
+        actions in proptest::collection::vec(any_action(), 0..60),
     ) {
-        let mut world = FakeCluster::new(pods, quick(max_in_flight));
-        for one in &happenings {
-            world.apply_action(one);
+        let mut cluster = FakeCluster::new(pods, quick(max_in_flight));
+        for one in &actions {
+            cluster.apply_action(one);
         }
-        world.finish();
+        cluster.finish();
         // A step that keeps losing pods validates nothing, so the run rolls back completely.
         let gave_up = matches!(
-            &world.conclusion,
+            &cluster.conclusion,
             Some(Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::NoPodsLeft { .. } }))
         );
-        let validated = world.conclusion == Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-        prop_assert!(validated || gave_up && world.pods_created > pods, "{:?}", world.conclusion);
+        let validated = cluster.conclusion == Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+        prop_assert!(validated || gave_up && cluster.pods_created > pods, "{:?}", cluster.conclusion);
         let wanted = if gave_up { "100m" } else { "200m" };
-        prop_assert!(world.all_have(wanted));
+        prop_assert!(cluster.all_have(wanted));
     }
 
     #[test]
     fn a_rollback_at_any_moment_restores_everything(
         pods in 1usize..12,
-        happenings in proptest::collection::vec(any_action(), 0..40),
+        actions in proptest::collection::vec(any_action(), 0..40),
         more in proptest::collection::vec(any_action(), 0..20),
     ) {
-        let mut world = FakeCluster::new(pods, quick(4));
-        for one in &happenings {
-            world.apply_action(one);
+        let mut cluster = FakeCluster::new(pods, quick(4));
+        for one in &actions {
+            cluster.apply_action(one);
         }
-        if world.conclusion.is_none() {
-            world.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
+        if cluster.conclusion.is_none() {
+            cluster.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
             for one in &more {
-                world.apply_action(one);
+                cluster.apply_action(one);
             }
-            world.finish();
-            let restored = matches!(world.conclusion, Some(Conclusion::Ended(RunOutcome::RolledBack { .. })));
-            prop_assert!(restored, "{:?}", world.conclusion);
-            prop_assert!(world.all_have("100m"));
+            cluster.finish();
+            let restored = matches!(cluster.conclusion, Some(Conclusion::Ended(RunOutcome::RolledBack { .. })));
+            prop_assert!(restored, "{:?}", cluster.conclusion);
+            prop_assert!(cluster.all_have("100m"));
         }
     }
 
     #[test]
     fn supersession_at_any_moment_keeps_the_first_baselines(
         pods in 1usize..12,
-        happenings in proptest::collection::vec(any_action(), 0..40),
+        actions in proptest::collection::vec(any_action(), 0..40),
         undo in any::<bool>(),
     ) {
-        let mut world = FakeCluster::new(pods, quick(4));
-        for one in &happenings {
-            world.apply_action(one);
+        let mut cluster = FakeCluster::new(pods, quick(4));
+        for one in &actions {
+            cluster.apply_action(one);
         }
-        if world.conclusion.is_none() {
-            world.process = None;
-            world.responses.clear();
+        if cluster.conclusion.is_none() {
+            cluster.process = None;
+            cluster.responses.clear();
             let target = containers(&[("app", "requests.cpu=300m")]);
-            world.start(2, target, quick(4), Some(1));
+            cluster.start(2, target, quick(4), Some(1));
             if undo {
-                world.reconcile(None);
-                world.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
+                cluster.reconcile(None);
+                cluster.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
             }
-            world.finish();
+            cluster.finish();
             let cpu = if undo { "100m" } else { "300m" };
-            prop_assert!(world.all_have(cpu));
+            prop_assert!(cluster.all_have(cpu));
         }
     }
 }
 
 #[test]
 fn an_interrupt_awaits_responses_and_sends_nothing_new() {
-    let mut world = FakeCluster::new(5, quick(4));
-    world.reconcile(None);
-    assert_eq!(world.responses.len(), 1, "the first step patches one pod");
-    let held = std::mem::take(&mut world.responses);
-    world.reconcile(Some(Command::Interrupt { signal: 2 }));
-    assert_eq!(world.conclusion, None, "a patch is still in flight");
-    world.responses = held;
-    world.reconcile(None);
-    assert_eq!(world.conclusion, Some(Conclusion::Stopped(StopReason::Interrupted { signal: 2 })));
-    assert_eq!(world.record().run.unwrap().stopped, Some(StopReason::Interrupted { signal: 2 }));
+    let mut cluster = FakeCluster::new(5, quick(4));
+    cluster.reconcile(None);
+    assert_eq!(cluster.responses.len(), 1, "the first step patches one pod");
+    let held = std::mem::take(&mut cluster.responses);
+    cluster.reconcile(Some(Command::Interrupt { signal: 2 }));
+    assert_eq!(cluster.conclusion, None, "a patch is still in flight");
+    cluster.responses = held;
+    cluster.reconcile(None);
+    assert_eq!(cluster.conclusion, Some(Conclusion::Stopped(StopReason::Interrupted { signal: 2 })));
+    assert_eq!(cluster.record().run.unwrap().stopped, Some(StopReason::Interrupted { signal: 2 }));
 }
 
 #[test]
 fn at_most_ten_resizes_per_node_are_in_flight() {
-    let mut world = FakeCluster::new(40, Policy { steps: "100%".parse().unwrap(), ..quick(1_000) });
-    for (n, pod) in world.pods.values_mut().enumerate() {
+    let mut cluster = FakeCluster::new(40, Policy { steps: "100%".parse().unwrap(), ..quick(1_000) });
+    for (n, pod) in cluster.pods.values_mut().enumerate() {
         pod.node = Some(if n < 25 { "full".into() } else { format!("wide-{}", n % 3).into() });
     }
-    let moving = |world: &FakeCluster, node: &str| {
-        let there = world.pods.values().filter(|pod| pod.node.as_deref().is_some_and(|name| name.starts_with(node)));
+    let moving = |cluster: &FakeCluster, node: &str| {
+        let there = cluster.pods.values().filter(|pod| pod.node.as_deref().is_some_and(|name| name.starts_with(node)));
         there.filter(|pod| pod.observed_generation != Some(pod.generation)).count()
     };
-    world.reconcile(None);
-    assert_eq!((moving(&world, "full"), moving(&world, "wide")), (10, 15));
-    let done = world.pods.values().position(|pod| pod.node.as_deref() == Some("full") && pod.generation > 1).unwrap();
-    world.kubelet(done);
-    assert_eq!(moving(&world, "full"), 9);
-    world.reconcile(None);
-    assert_eq!(moving(&world, "full"), 10, "a freed slot is reused");
+    cluster.reconcile(None);
+    assert_eq!((moving(&cluster, "full"), moving(&cluster, "wide")), (10, 15));
+    let done = cluster.pods.values().position(|pod| pod.node.as_deref() == Some("full") && pod.generation > 1).unwrap();
+    cluster.kubelet(done);
+    assert_eq!(moving(&cluster, "full"), 9);
+    cluster.reconcile(None);
+    assert_eq!(moving(&cluster, "full"), 10, "a freed slot is reused");
 }
 
 #[test]
 fn no_timeout_expires_while_disconnected() {
-    let mut world = FakeCluster::new(5, Policy { resize_timeout: Duration::from_secs(10), ..quick(4) });
-    world.reconcile(None);
-    world.advance(Duration::from_hours(1));
-    let rollout = world.process.take().unwrap();
+    let mut cluster = FakeCluster::new(5, Policy { resize_timeout: Duration::from_secs(10), ..quick(4) });
+    cluster.reconcile(None);
+    cluster.advance(Duration::from_hours(1));
+    let rollout = cluster.process.take().unwrap();
     let observation = Observation {
-        connected_now: ConnectedInstant::after_start(elapsed(Timestamp::UNIX_EPOCH, world.now)),
-        outage: Some((world.now, "connection refused".into())),
-        ..Observation::new(world.now, &world.pods, &world.workload)
+        connected_now: ConnectedInstant::after_start(elapsed(Timestamp::UNIX_EPOCH, cluster.now)),
+        outage: Some((cluster.now, "connection refused".into())),
+        ..Observation::new(cluster.now, &cluster.pods, &cluster.workload)
     };
     let outcome = reconcile(rollout, &observation);
     assert_eq!(outcome.effects, []);

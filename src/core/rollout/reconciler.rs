@@ -1,7 +1,7 @@
 //! One reconcile of a run.
 //!
 //! The order is fixed: API responses, commands, pods, stage, patches. Decisions are derived from the pod states
-//! (`pod.rs`, `sum.rs`) and returned as record entries, effects and events.
+//! (`pods/state.rs`, `pods/counts.rs`) and returned as record entries, effects and events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -107,8 +107,9 @@ pub(crate) struct PendingOutput {
     pub queries: Option<Vec<QuerySet>>,
     /// The persistence request, after validation.
     pub persist_request: Option<PersistRequest>,
-    /// The adoption request, followed by the response to the previous one.
+    /// The adoption request.
     pub adopt_request: Option<adopt::AdoptionOrder>,
+    /// The response to the previous adoption request.
     pub adopt_response: Option<adopt::AdoptionOutcome>,
     pub stop_awaiting_deploy: bool,
     pub startup: Option<trial::Request>,
@@ -127,7 +128,7 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
         persist_request: None,
         adopt_request: None,
         adopt_response: match &observation.persist_outcome {
-            Some(PersistOutcome::Template(answer)) => Some(answer.clone()),
+            Some(PersistOutcome::Template(response)) => Some(response.clone()),
             _ => None,
         },
         stop_awaiting_deploy: false,
@@ -163,8 +164,8 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     effects.extend(blockers.by_budget.then_some(Effect::ReadBudgets));
     effects.extend(out.evictions.into_iter().map(Effect::Evict));
     effects.extend(out.queries.map(Effect::QueryMetrics));
-    effects.extend(out.persist_request.map(|order| Effect::Persist(Box::new(order))));
-    effects.extend(out.adopt_request.map(|order| Effect::Adopt(Box::new(order))));
+    effects.extend(out.persist_request.map(|request| Effect::Persist(Box::new(request))));
+    effects.extend(out.adopt_request.map(|request| Effect::Adopt(Box::new(request))));
     effects.extend(out.startup.map(|request| Effect::Startup(Box::new(request))));
     effects.extend(out.stop_awaiting_deploy.then_some(Effect::StopAwaitingDeploy));
     let conclusion = match &rollout.process {
@@ -259,11 +260,11 @@ impl Rollout {
     /// Handles the resize responses and returns the affected pods.
     fn handle_responses(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> BTreeSet<PodUid> {
         let mut responded = BTreeSet::new();
-        for (uid, answer) in &observation.responses {
-            if let ResizePatchResult::Forbidden { message } = answer {
+        for (uid, response) in &observation.responses {
+            if let ResizePatchResult::Forbidden { message } = response {
                 self.stop(StopReason::Refused { message: message.clone() }, observation);
             }
-            if let ResizePatchResult::Throttled { wait, .. } = answer {
+            if let ResizePatchResult::Throttled { wait, .. } = response {
                 if self.throttle == PatchThrottle::Unthrottled {
                     let message = "the API server is throttling requests: sending patches more slowly".to_owned();
                     out.events.push(Event::Notice { level: Level::Info, message });
@@ -278,7 +279,7 @@ impl Rollout {
                 continue;
             };
             let before = pod.state_and_message();
-            pod.handle_response(&intent.name, answer, observation.connected_now);
+            pod.handle_response(&intent.name, response, observation.connected_now);
             pod.deadline = Some(observation.connected_now);
             out.events.extend(self.pod_event(uid, &pod, before.as_ref(), observation));
             self.pods.insert(uid.clone(), pod);
@@ -396,13 +397,13 @@ impl Rollout {
             }
             self.pods.insert(uid, pod);
         }
-        let mut again = BTreeSet::new();
+        let mut excluded_uids = BTreeSet::new();
         for (why, pods) in excluded.into_iter().filter(|(_, pods)| !pods.is_empty()) {
-            again.extend(pods.iter().cloned());
+            excluded_uids.extend(pods.iter().cloned());
             self.record(out, Entry::PodsExcluded { why, pods }, observation.now);
         }
         self.counts = PodCounts::of(&self.pods, &self.run);
-        self.reconcile_pods(again, observation, out);
+        self.reconcile_pods(excluded_uids, observation, out);
     }
 
     fn send(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> PatchBlockers {
@@ -411,12 +412,12 @@ impl Rollout {
         }
         let now = observation.connected_now;
         let concurrency = self.throttle.concurrency(now, &mut out.deadlines);
-        let sending = patches::next_patches(&self.run, &self.pods, &self.counts, concurrency, observation);
-        if let Some(why) = &sending.blockers.permanent {
+        let batch = patches::next_patches(&self.run, &self.pods, &self.counts, concurrency, observation);
+        if let Some(why) = &batch.blockers.permanent {
             let message = format!("a pod would restart, and {why}");
             self.stop(StopReason::Refused { message }, observation);
         }
-        for resize in &sending.resizes {
+        for resize in &batch.resizes {
             let Some(pod) = self.pods.get_mut(&resize.uid) else { continue };
             let tries = if let PodProgress::NeedsPatch { tries, .. } = pod.progress { tries } else { 0 };
             (pod.progress, pod.deadline) = (PodProgress::PatchSent { tries, goal_changed: false }, None);
@@ -445,19 +446,19 @@ impl Rollout {
                 pod.eviction_requested = Some(now);
             }
         }
-        if !sending.resizes.is_empty() || !to_evict.is_empty() {
+        if !batch.resizes.is_empty() || !to_evict.is_empty() {
             self.counts = PodCounts::of(&self.pods, &self.run);
         }
-        out.resizes.extend(sending.resizes);
+        out.resizes.extend(batch.resizes);
         out.evictions.extend(to_evict);
-        sending.blockers
+        batch.blockers
     }
 
     /// Records a requested stop once no request is in flight.
     fn stop_when_drained(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let ProcessState::Stopping { why, since } = self.process.clone() else { return };
-        let sending = self.pods.values().any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. }));
-        if self.delete_trial_on_stop(since, observation, out) && !sending {
+        let has_request_in_flight = self.pods.values().any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. }));
+        if self.delete_trial_on_stop(since, observation, out) && !has_request_in_flight {
             self.record(out, Entry::Stopped(why.clone()), observation.now);
             self.process = ProcessState::Finished(Conclusion::Stopped(why));
         }

@@ -48,8 +48,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     }
     let validated = matches!(conclusion, Conclusion::Ended(ending) if ending.is_validated());
     let (old_values, template) = old_values(rollout, conclusion, &pods, observation);
-    let restored_policy = rollout.removed_policy.as_ref().filter(|displaced| displaced.state == RestoreState::Restored);
-    let policy_sets_values = restored_policy.is_some_and(|displaced| displaced.order.mode == Persist::Pods);
+    let restored_policy =
+        rollout.removed_policy.as_ref().filter(|removed_policy| removed_policy.state == RestoreState::Restored);
+    let policy_sets_values = restored_policy.is_some_and(|removed_policy| removed_policy.order.mode == Persist::Pods);
     let new_pod_values = match conclusion {
         Conclusion::Ended(_) if policy_sets_values => ContainerResources::new(),
         Conclusion::Ended(RunOutcome::RolledBack { .. }) => template,
@@ -77,7 +78,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         old_values,
         template_restored: rollout.adopting.is_restored,
         revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
-        restored_persistence: restored_policy.map(|displaced| displaced.order.target.clone()).unwrap_or_default(),
+        restored_persistence: restored_policy
+            .map(|removed_policy| removed_policy.order.target.clone())
+            .unwrap_or_default(),
         preempted: rollout.run.preempted.clone(),
     }
 }

@@ -24,12 +24,12 @@ impl Rollout {
         // Pod failures no longer count once the run is validated, and a stopping process makes no decisions.
         let evaluates_pods = !self.run.is_rolling_back() && !matches!(self.run.stage, Stage::Persisting { .. });
         if self.is_running() && evaluates_pods {
-            let bad = self.counts.failed.as_ref().and_then(|uid| self.pods.get(uid));
+            let failed_pod = self.counts.failed.as_ref().and_then(|uid| self.pods.get(uid));
             if let ObservedWorkload::Gone(message) = observation.workload {
                 self.roll_back(Cause::WorkloadGone { message: message.clone() }, observation, out);
             } else if !observation.preempted.is_empty() && self.forbids_preemption() {
                 self.roll_back(Cause::Preempted { pods: observation.preempted.clone() }, observation, out);
-            } else if let Some(PodProgress::Failed(_, cause)) = bad.map(|pod| &pod.progress) {
+            } else if let Some(PodProgress::Failed(_, cause)) = failed_pod.map(|pod| &pod.progress) {
                 self.roll_back((**cause).clone(), observation, out);
             }
         }
@@ -140,12 +140,13 @@ impl Rollout {
 
     /// The generations that let a resumed run verify that these pods are unchanged.
     fn generations(&self, observation: &Observation<'_>) -> Generations {
-        let taken = self
+        let selected = self
             .pods
             .iter()
             .filter(|(_, pod)| matches!(pod.disposition, Some(PodDisposition::Selected { .. })) && !pod.is_gone());
-        let of = |(uid, _): (&PodUid, &TrackedRunPod)| Some((uid.clone(), observation.pods.get(uid)?.generation));
-        Generations::of(&taken.filter_map(of).collect::<Vec<_>>())
+        let generation_of =
+            |(uid, _): (&PodUid, &TrackedRunPod)| Some((uid.clone(), observation.pods.get(uid)?.generation));
+        Generations::of(&selected.filter_map(generation_of).collect::<Vec<_>>())
     }
 
     /// The pause ends when its time is up and every pod of the step is ready. A step has no pause if it added no pods,
@@ -190,8 +191,8 @@ impl Rollout {
         if let Some(changed) = self.await_replacements(observation, out) {
             return Some(changed);
         }
-        let had = self.run.steps.iter().find(|record| record.step == step).map_or(0, |record| record.pods);
-        if self.counts.selected < had && self.select_pods(step, observation, out).is_none() {
+        let recorded_pods = self.run.steps.iter().find(|record| record.step == step).map_or(0, |record| record.pods);
+        if self.counts.selected < recorded_pods && self.select_pods(step, observation, out).is_none() {
             return Some(true);
         }
         if matches!(self.run.stage, Stage::Stepping { .. }) {
@@ -246,9 +247,9 @@ impl Rollout {
         }
         let timeout = self.run.started.policy.resize_timeout;
         let starting = |pod: &&TrackedRunPod| matches!(pod.progress, PodProgress::Ineligible { temporary: true });
-        let mut waits =
+        let mut starting_pods =
             self.pods.values().filter(starting).filter(|_| selection::covers_all_pods(&self.run, &self.counts));
-        if self.counts.restoring > 0 || waits.any(|pod| !out.deadlines.has_elapsed(pod.since, timeout)) {
+        if self.counts.restoring > 0 || starting_pods.any(|pod| !out.deadlines.has_elapsed(pod.since, timeout)) {
             return false;
         }
         match self.run.started.policy.persist {
@@ -292,16 +293,16 @@ impl Rollout {
     pub(super) fn abort(&mut self, by: &str, observation: &Observation<'_>, out: &mut PendingOutput) {
         self.reconcile_new_goal(observation, out);
         let has_pending_resize = |pod: &TrackedRunPod| {
-            let is_moving = matches!(
+            let is_in_flight = matches!(
                 pod.progress,
                 PodProgress::PatchSent { .. } | PodProgress::Resizing(_) | PodProgress::Failed(..)
             );
-            is_moving || pod.disposition.is_some() && pod.observed.resize_outstanding
+            is_in_flight || pod.disposition.is_some() && pod.observed.resize_outstanding
         };
-        let has_to_restore = self.run.adoption.is_some()
+        let needs_restore = self.run.adoption.is_some()
             || self.run.has_trial_pod
             || self.removed_policy.as_ref().is_some_and(Displaced::is_due);
-        if observation.outage.is_none() && !has_to_restore && !self.pods.values().any(has_pending_resize) {
+        if observation.outage.is_none() && !needs_restore && !self.pods.values().any(has_pending_resize) {
             self.pods.values_mut().filter(|pod| pod.disposition.is_some()).for_each(TrackedRunPod::freeze);
             return self.end(RunOutcome::Aborted { by: by.to_owned() }, observation.now, out);
         }
@@ -313,7 +314,7 @@ impl Rollout {
     fn advance_rollback(
         &mut self,
         cause: Cause,
-        keeps: bool,
+        is_abort: bool,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> bool {
@@ -321,19 +322,19 @@ impl Rollout {
             return changed;
         }
         let is_policy_restored = persist::is_restored(self, observation, out);
-        if let Some(changed) = self.restore_replacement(&cause, keeps, observation, out) {
+        if let Some(changed) = self.restore_replacement(&cause, is_abort, observation, out) {
             return changed;
         }
         if !is_policy_restored
             || self.counts.restoring > 0
-            || !keeps && !self.is_replacement_wait_over(observation, out)
+            || !is_abort && !self.is_replacement_wait_over(observation, out)
         {
             return false;
         }
-        let kept = self.pods.iter().filter(|(_, pod)| matches!(pod.progress, PodProgress::NotRestored(_)));
-        let not_restored = kept.map(|(uid, _)| self.run.pods[uid].name.clone()).collect::<Vec<_>>();
+        let unrestored = self.pods.iter().filter(|(_, pod)| matches!(pod.progress, PodProgress::NotRestored(_)));
+        let not_restored = unrestored.map(|(uid, _)| self.run.pods[uid].name.clone()).collect::<Vec<_>>();
         let (ending, not_restored) = if let Cause::Requested { by } = &cause
-            && keeps
+            && is_abort
         {
             (RunOutcome::Aborted { by: by.clone() }, Vec::new())
         } else if not_restored.is_empty() {
@@ -349,9 +350,9 @@ impl Rollout {
     /// Whether the wait for replacements of evicted pods is over. On timeout, the last evicted pod is marked
     /// `NotRestored`.
     fn is_replacement_wait_over(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        let Some(waited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else { return true };
+        let Some(awaited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else { return true };
         let (uid, is_late) =
-            (waited.uid.clone(), out.deadlines.has_elapsed(waited.since, self.run.started.policy.deferred_timeout));
+            (awaited.uid.clone(), out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout));
         if let Some(pod) = self.pods.get_mut(&uid).filter(|_| is_late) {
             pod.progress = PodProgress::NotRestored("it was evicted, and no replacement is ready".into());
         }
@@ -375,14 +376,14 @@ impl Rollout {
             self.end(RunOutcome::ValidatedWithoutPersistence, observation.now, out);
             return true;
         }
-        let Some(kept) = &observation.persist_outcome else {
+        let Some(persist_outcome) = &observation.persist_outcome else {
             if self.process == ProcessState::Running {
                 self.process = ProcessState::AwaitingPersistence;
                 out.persist_request = Some(persist::order(self, observation));
             }
             return false;
         };
-        let (ending, entry, notices) = persist::outcome(self, kept);
+        let (ending, entry, notices) = persist::outcome(self, persist_outcome);
         self.end(ending, observation.now, out);
         out.entries.extend(entry);
         out.events.extend(notices);

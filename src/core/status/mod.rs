@@ -179,7 +179,7 @@ pub fn status(
     ready_since: &BTreeMap<PodUid, Timestamp>,
 ) -> Status {
     let run = record.run.as_ref();
-    let seen = run.map(|run| inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since));
+    let inspection = run.map(|run| inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since));
     let (template, gone) = match observation.workload {
         ObservedWorkload::Present(view) => (view.template.clone(), None),
         ObservedWorkload::Gone(message) => (ContainerResources::new(), Some(message.clone())),
@@ -187,13 +187,13 @@ pub fn status(
     let target = run.map(|run| run.started.target.clone()).unwrap_or_default();
     let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
     let values = values(&target, &template, observation.pods);
-    let in_run = |uid: &PodUid| seen.as_ref().and_then(|seen| seen.pods.get(uid).cloned());
+    let in_run = |uid: &PodUid| inspection.as_ref().and_then(|inspection| inspection.pods.get(uid).cloned());
     let mut pods =
         observation.pods.values().map(|pod| pod_status(pod, in_run(&pod.uid), &values, [&template, &overrides]));
     let mut pods = pods.by_ref().collect::<Vec<_>>();
     // Deleted pods are listed only while their run is unfinished.
-    if let Some(seen) = seen.as_ref().filter(|seen| seen.result.is_none()) {
-        let gone = seen.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
+    if let Some(inspection) = inspection.as_ref().filter(|inspection| inspection.result.is_none()) {
+        let gone = inspection.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
         pods.extend(gone.map(|(uid, event)| gone_pod(uid, event, values.len())));
     }
     pods.sort_by(|a, b| rank(a).cmp(&rank(b)));
@@ -219,7 +219,7 @@ pub fn status(
         holder,
         foreign_record: false,
         record,
-        inspection: seen,
+        inspection,
         values,
         pods,
         new_pod_values,

@@ -17,8 +17,8 @@ fn deployment_status(template: &str, pods: Vec<PodView>) -> Status {
 fn workload_status(workload: WorkloadRef, related: Vec<RelatedWorkload>, template: &str, pods: Vec<PodView>) -> Status {
     let view = WorkloadView { reference: workload.clone(), related, ..testing::workload(template) };
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
-    let seen = ObservedWorkload::Present(Box::new(view));
-    let observation = Observation::new(Timestamp::UNIX_EPOCH, &pods, &seen);
+    let observed = ObservedWorkload::Present(Box::new(view));
+    let observation = Observation::new(Timestamp::UNIX_EPOCH, &pods, &observed);
     status(workload, Arc::default(), LeaseHolder::Vacant, 37, &observation, &BTreeMap::new())
 }
 
@@ -65,8 +65,8 @@ fn a_holder_with_an_expired_lease_is_not_active() {
 #[test]
 fn only_a_replica_set_has_a_parent() {
     let web = RelatedWorkload { reference: reference(WorkloadKind::Deployment, "web"), uid: "w".into() };
-    let picture = workload_status(reference(WorkloadKind::ReplicaSet, "web-1"), vec![web.clone()], "", Vec::new());
-    assert_eq!(picture.parent, Some(web.reference));
+    let status = workload_status(reference(WorkloadKind::ReplicaSet, "web-1"), vec![web.clone()], "", Vec::new());
+    assert_eq!(status.parent, Some(web.reference));
     let old = RelatedWorkload { reference: reference(WorkloadKind::ReplicaSet, "web-1"), uid: "r".into() };
     assert_eq!(workload_status(reference(WorkloadKind::Deployment, "web"), vec![old], "", Vec::new()).parent, None);
 }

@@ -48,7 +48,7 @@ impl RunWatcher {
         &mut self,
         watched: &WatchedWorkload,
         run: &Run,
-        seen: &RunInspection,
+        inspection: &RunInspection,
         now: Timestamp,
     ) -> Vec<(Timestamp, Event)> {
         let mut events = Vec::new();
@@ -68,19 +68,19 @@ impl RunWatcher {
             let pods = run.pods.values().filter(|intent| intent.disposition != PodDisposition::Foreign).count();
             events.push((*since, Event::RollbackStarted { cause: cause.clone(), pods }));
         }
-        let rollback_ahead = self.report_pods(seen, now, &mut events);
+        let rollback_ahead = self.report_pods(inspection, now, &mut events);
         if run.stopped != self.stopped {
             self.stopped.clone_from(&run.stopped);
             if let (Some(stop), false) = (&run.stopped, run.is_ended()) {
                 events.push((now, notice(stop)));
             }
         }
-        let waiting = waiting(run, seen);
+        let waiting = waiting(run, inspection);
         if waiting != self.waiting && !rollback_ahead {
             self.waiting.clone_from(&waiting);
             events.push((now, Event::Waiting { on: waiting }));
         }
-        if let Some(result) = &seen.result
+        if let Some(result) = &inspection.result
             && !self.ended
         {
             self.ended = true;
@@ -98,9 +98,14 @@ impl RunWatcher {
 
     /// Reports changed pods, dating a new one from when it entered its state. Returns `true` if pods are rolling back
     /// but the record, which is polled less often, does not show it yet.
-    fn report_pods(&mut self, seen: &RunInspection, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) -> bool {
+    fn report_pods(
+        &mut self,
+        inspection: &RunInspection,
+        now: Timestamp,
+        events: &mut Vec<(Timestamp, Event)>,
+    ) -> bool {
         let mut rollback_ahead = false;
-        for (uid, pod) in &seen.pods {
+        for (uid, pod) in &inspection.pods {
             let reported = self.pods.get(uid);
             if reported == Some(pod) {
                 continue;
@@ -110,7 +115,7 @@ impl RunWatcher {
                 rollback_ahead = true;
                 continue;
             }
-            let since = seen.since.get(uid).copied().filter(|_| reported.is_none());
+            let since = inspection.since.get(uid).copied().filter(|_| reported.is_none());
             self.pods.insert(uid.clone(), pod.clone());
             events.push((since.unwrap_or(now), Event::Pod(pod.clone())));
         }
@@ -137,8 +142,11 @@ impl RunWatcher {
                 events.push((at, Event::StepAtTarget { step: record.step, pods: record.pods }));
             }
             let known = reported.as_ref().map_or(0, |reported| reported.measurements.len());
-            for look in record.measurements.iter().skip(known) {
-                events.push((look.at, Event::Measured { step: record.step, measurement: Box::new(look.clone()) }));
+            for measurement in record.measurements.iter().skip(known) {
+                events.push((
+                    measurement.at,
+                    Event::Measured { step: record.step, measurement: Box::new(measurement.clone()) },
+                ));
             }
             if let Some(at) = record.passed
                 && reported.as_ref().is_none_or(|reported| reported.passed.is_none())
@@ -151,11 +159,11 @@ impl RunWatcher {
 }
 
 /// The run's current wait. A stopped run waits to be resumed.
-fn waiting(run: &Run, seen: &RunInspection) -> Option<WaitingOn> {
+fn waiting(run: &Run, inspection: &RunInspection) -> Option<WaitingOn> {
     if run.stopped.is_some() && !run.is_ended() {
         return Some(WaitingOn { reason: WaitReason::Resume, since: run.last_entry_at, until: None });
     }
-    seen.waiting.clone()
+    inspection.waiting.clone()
 }
 
 fn share(run: &Run, step: usize) -> Share {
@@ -226,7 +234,7 @@ mod tests {
         record.append(Append { schema: SCHEMA, at: at(second), by: by.into(), entries }).unwrap()
     }
 
-    fn begun() -> Record {
+    fn started_record() -> Record {
         let started = RunStarted {
             run: 1,
             revision: Revision::try_from("a".repeat(64)).unwrap(),
@@ -254,7 +262,7 @@ mod tests {
         Entry::PodsSelected { step, wanted: 1, baselines, pods: vec![pod] }
     }
 
-    fn seen(states: &[PodState]) -> RunInspection {
+    fn inspection_of(states: &[PodState]) -> RunInspection {
         let one = |(step, state): (usize, &PodState)| {
             let (name, message) = (format!("web-{step}").into(), String::new());
             let event = PodEvent { name, node: None, step, state: *state, message, restoring: false };
@@ -270,8 +278,8 @@ mod tests {
     }
 
     /// The events as text, each with its second and its step or pod.
-    fn reported(follow: &mut RunWatcher, record: &Record, seen: &RunInspection, now: i64) -> Vec<String> {
-        let events = follow.events_since_last(&watched(), record.run.as_ref().unwrap(), seen, at(now));
+    fn reported(follow: &mut RunWatcher, record: &Record, inspection: &RunInspection, now: i64) -> Vec<String> {
+        let events = follow.events_since_last(&watched(), record.run.as_ref().unwrap(), inspection, at(now));
         let word = |(at, event): (Timestamp, Event)| {
             let what = match event {
                 Event::Started(started) => format!("run {} by {}", started.run, started.operator),
@@ -293,15 +301,15 @@ mod tests {
     #[test]
     fn replays_the_run_and_then_reports_only_changes() {
         let mut follow = RunWatcher::default();
-        let record = begun();
-        let first = reported(&mut follow, &record, &seen(&[PodState::InProgress]), 5);
+        let record = started_record();
+        let first = reported(&mut follow, &record, &inspection_of(&[PodState::InProgress]), 5);
         assert_eq!(first, ["0: run 1 by ana@laptop", "1: step 0 1 web-0", "5: web-0 InProgress"]);
-        assert_eq!(reported(&mut follow, &record, &seen(&[PodState::InProgress]), 6), [""; 0]);
+        assert_eq!(reported(&mut follow, &record, &inspection_of(&[PodState::InProgress]), 6), [""; 0]);
 
         let record = write(record, 7, vec![Entry::AtTarget { step: 0, pods: 1, generations: Generations::default() }]);
         let record = write(record, 8, vec![Entry::Passed { step: 0 }]);
         let record = write(record, 8, vec![taken(1)]);
-        let more = reported(&mut follow, &record, &seen(&[PodState::Ready, PodState::Chosen]), 9);
+        let more = reported(&mut follow, &record, &inspection_of(&[PodState::Ready, PodState::Chosen]), 9);
         let want = ["7: target 0", "8: passed 0", "8: step 1 2 web-1", "9: web-0 Ready", "9: web-1 Chosen"];
         assert_eq!(more, want);
         assert!(!follow.is_over());
@@ -327,16 +335,16 @@ mod tests {
             preempted: Vec::new(),
             next: Vec::new(),
         };
-        let seen = RunInspection { result: Some(result), ..seen(&[PodState::Ready, PodState::Ready]) };
-        assert_eq!(reported(&mut follow, &record, &seen, 11), ["11: web-1 Ready", "11: result"]);
+        let inspection = RunInspection { result: Some(result), ..inspection_of(&[PodState::Ready, PodState::Ready]) };
+        assert_eq!(reported(&mut follow, &record, &inspection, 11), ["11: web-1 Ready", "11: result"]);
         assert!(follow.is_over());
     }
 
     #[test]
     fn a_resumed_run_is_replayed_without_the_earlier_stop() {
-        let (mut follow, ready) = (RunWatcher::default(), seen(&[PodState::InProgress]));
-        let record = write(begun(), 3, vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
-        let _ = reported(&mut follow, &begun(), &ready, 2);
+        let (mut follow, ready) = (RunWatcher::default(), inspection_of(&[PodState::InProgress]));
+        let record = write(started_record(), 3, vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
+        let _ = reported(&mut follow, &started_record(), &ready, 2);
         let stopped = [
             "4: its process stopped by signal 2; the run can be resumed",
             "4: waits for the run to be resumed: no process is running it",
@@ -350,20 +358,26 @@ mod tests {
     #[test]
     fn a_rollback_ahead_of_the_record_is_not_reported_as_unpatched() {
         let mut follow = RunWatcher::default();
-        let first =
-            RunInspection { since: BTreeMap::from([(PodUid::new("uid-0"), at(2))]), ..seen(&[PodState::Ready]) };
-        assert_eq!(reported(&mut follow, &begun(), &first, 5)[2], "2: web-0 Ready", "dated from the state change");
-        assert_eq!(reported(&mut follow, &begun(), &seen(&[PodState::Chosen]), 6), [""; 0]);
+        let first = RunInspection {
+            since: BTreeMap::from([(PodUid::new("uid-0"), at(2))]),
+            ..inspection_of(&[PodState::Ready])
+        };
+        assert_eq!(
+            reported(&mut follow, &started_record(), &first, 5)[2],
+            "2: web-0 Ready",
+            "dated from the state change"
+        );
+        assert_eq!(reported(&mut follow, &started_record(), &inspection_of(&[PodState::Chosen]), 6), [""; 0]);
         let cause = crate::core::rollout::types::cause::Cause::Requested { by: "ana@laptop".into() };
-        let record = write(begun(), 6, vec![Entry::RollbackStarted { cause, is_abort: false }]);
-        let mut back = seen(&[PodState::Restored]);
+        let record = write(started_record(), 6, vec![Entry::RollbackStarted { cause, is_abort: false }]);
+        let mut back = inspection_of(&[PodState::Restored]);
         back.pods.values_mut().for_each(|pod| pod.restoring = true);
         assert_eq!(reported(&mut follow, &record, &back, 7), ["6: rollback", "7: web-0 Restored"]);
     }
 
     #[test]
     fn timestamps_are_clamped_when_the_record_clock_is_ahead() {
-        let first = reported(&mut RunWatcher::default(), &begun(), &seen(&[PodState::Ready]), 0);
+        let first = reported(&mut RunWatcher::default(), &started_record(), &inspection_of(&[PodState::Ready]), 0);
         assert_eq!(first, ["0: run 1 by ana@laptop", "0: step 0 1 web-0", "0: web-0 Ready"]);
     }
 }

@@ -133,23 +133,23 @@ impl UsageQueries<'_> {
     }
 
     /// Builds the history from the query results.
-    pub fn to_history(&self, answers: &[(UsageQuery, QueryResult)], now: Timestamp) -> UsageHistory {
+    pub fn to_history(&self, results: &[(UsageQuery, QueryResult)], now: Timestamp) -> UsageHistory {
         let line = |ask: UsageQuery, scale: f64| {
             let points =
-                answers.iter().find(|(asked, _)| *asked == ask).map_or(&[][..], |(_, answer)| &answer.raw_points);
+                results.iter().find(|(asked, _)| *asked == ask).map_or(&[][..], |(_, result_of)| &result_of.raw_points);
             PeakSeries::new(self.evaluation_time(ask, now), self.bucket_length(), self.selector.lookback, points, scale)
         };
-        let answer = |ask: UsageQuery| answers.iter().find(|(asked, _)| *asked == ask)?.1.series.first();
-        let number = |ask| Some(round_to_u64(answer(ask)?.trace.last.value));
+        let result_of = |ask: UsageQuery| results.iter().find(|(asked, _)| *asked == ask)?.1.series.first();
+        let number = |ask| Some(round_to_u64(result_of(ask)?.trace.last.value));
         let peak = |ask: UsageQuery, scale: f64| {
-            let series = answer(ask)?;
+            let series = result_of(ask)?;
             Some(Peak {
                 value: round_to_u64(series.trace.last.value * scale),
                 pod: series.labels.pod.clone(),
                 at: None,
             })
         };
-        let points = answer(UsageQuery::Coverage).map_or(0, |series| series.trace.samples);
+        let points = result_of(UsageQuery::Coverage).map_or(0, |series| series.trace.samples);
         UsageHistory {
             container: self.container.to_owned(),
             span: self.selector.lookback,

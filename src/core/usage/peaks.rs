@@ -28,9 +28,9 @@ impl PeakSeries {
         let mut highest = vec![None; count];
         for point in points.iter().filter(|point| point.value.is_finite()) {
             let before_end = until.duration_since(point.at).as_secs_f64() / every.as_secs_f64();
-            let place = usize::try_from(round_to_u64(before_end)).ok().and_then(|back| count.checked_sub(back + 1));
-            if let Some(place) = place {
-                highest[place] = Some(round_to_u64(point.value * scale));
+            let index = usize::try_from(round_to_u64(before_end)).ok().and_then(|back| count.checked_sub(back + 1));
+            if let Some(index) = index {
+                highest[index] = Some(round_to_u64(point.value * scale));
             }
         }
         Self { every, until, highest }

@@ -59,13 +59,13 @@ impl Default for DeployGate {
 impl DeployGate {
     /// Waits until it is known whether applying the manifest replaces no pod.
     pub async fn ready(&self) -> bool {
-        self.readiness.subscribe().wait_for(Option::is_some).await.is_ok_and(|shut| *shut == Some(true))
+        self.readiness.subscribe().wait_for(Option::is_some).await.is_ok_and(|ready| *ready == Some(true))
             && !self.is_cancelled()
     }
 
     /// Only the first call has an effect.
-    pub fn set_ready(&self, is_shut: bool) {
-        self.readiness.send_if_modified(|shut| shut.is_none() && shut.replace(is_shut).is_none());
+    pub fn set_ready(&self, is_ready: bool) {
+        self.readiness.send_if_modified(|ready| ready.is_none() && ready.replace(is_ready).is_none());
     }
 
     /// Cancels the wait for the manifest.
@@ -86,62 +86,64 @@ pub(super) struct AdoptionExecutor<'a, C> {
 }
 
 impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
-    pub async fn execute(&self, order: &AdoptionOrder) -> AdoptionOutcome {
-        match &order.task {
-            AdoptionTask::Plan { until } => self.plan(order, *until).await,
-            AdoptionTask::PlanUndo(earlier) => self.plan_undo(order, earlier).await,
+    pub async fn execute(&self, request: &AdoptionOrder) -> AdoptionOutcome {
+        match &request.task {
+            AdoptionTask::Plan { until } => self.plan(request, *until).await,
+            AdoptionTask::PlanUndo(earlier) => self.plan_undo(request, earlier).await,
             AdoptionTask::Perform(adoption) => {
-                let answer = match self.perform(order, adoption).await {
-                    AdoptionOutcome::Stuck(why) if adoption.is_undo => self.force_release(order, adoption, why).await,
-                    answer => answer,
+                let response = match self.perform(request, adoption).await {
+                    AdoptionOutcome::Stuck(why) if adoption.is_undo => self.force_release(request, adoption, why).await,
+                    response => response,
                 };
                 if !adoption.strategy.is_null()
-                    && !matches!(answer, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied)
+                    && !matches!(response, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied)
                 {
                     // Best effort: the only consequence of a failure is a conflict that names its own remedy.
                     let _ = self
-                        .write_until_done(order, |seen| disown_strategy(seen, self.cluster.workload_manager()))
+                        .write_until_done(request, |snapshot| {
+                            disown_strategy(snapshot, self.cluster.workload_manager())
+                        })
                         .await;
                 }
-                answer
+                response
             }
         }
     }
 
-    async fn plan(&self, order: &AdoptionOrder, until: Option<Timestamp>) -> AdoptionOutcome {
+    async fn plan(&self, request: &AdoptionOrder, until: Option<Timestamp>) -> AdoptionOutcome {
         // A persistence policy would mutate the template too. For a user who cannot list policies, the dry run detects
         // it.
-        if let Err(error @ ClusterError::Unknown { .. }) = remove_policies(self.cluster, &order.workload).await {
+        if let Err(error @ ClusterError::Unknown { .. }) = remove_policies(self.cluster, &request.workload).await {
             return AdoptionOutcome::Refused(error.to_string());
         }
-        self.plan_when_observed(order, |seen| Some(plan_adoption(seen, &order.values, until))).await
+        self.plan_when_observed(request, |snapshot| Some(plan_adoption(snapshot, &request.values, until))).await
     }
 
-    async fn plan_undo(&self, order: &AdoptionOrder, earlier: &Adoption) -> AdoptionOutcome {
-        self.plan_when_observed(order, |seen| plan_undo(earlier, seen)).await
+    async fn plan_undo(&self, request: &AdoptionOrder, earlier: &Adoption) -> AdoptionOutcome {
+        self.plan_when_observed(request, |snapshot| plan_undo(earlier, snapshot)).await
     }
 
     /// Plans once the controller has observed the current generation.
     async fn plan_when_observed(
         &self,
-        order: &AdoptionOrder,
-        of: impl Fn(&WorkloadSnapshot) -> Option<AdoptionPlan>,
+        request: &AdoptionOrder,
+        plan: impl Fn(&WorkloadSnapshot) -> Option<AdoptionPlan>,
     ) -> AdoptionOutcome {
         let mut until = Instant::now() + CONTROLLER_TIMEOUT;
         loop {
-            let seen = match self.snapshot(order, &mut until).await {
-                Ok(seen) => seen,
-                Err(answer) => return answer,
+            let snapshot = match self.snapshot(request, &mut until).await {
+                Ok(snapshot) => snapshot,
+                Err(response) => return response,
             };
-            match of(&seen) {
+            match plan(&snapshot) {
                 None => return AdoptionOutcome::NothingToUndo,
                 Some(AdoptionPlan::Refused(why)) => {
-                    return AdoptionOutcome::Refused(format!("{} {why}", order.workload));
+                    return AdoptionOutcome::Refused(format!("{} {why}", request.workload));
                 }
-                Some(AdoptionPlan::Adoption(adoption)) => return self.dry_run(order, *adoption, &seen).await,
+                Some(AdoptionPlan::Adoption(adoption)) => return self.dry_run(request, *adoption, &snapshot).await,
                 Some(AdoptionPlan::NotObserved) if Instant::now() < until => tokio::time::sleep(POLL_INTERVAL).await,
                 Some(AdoptionPlan::NotObserved) => {
-                    let why = format!("the controller of {} has not observed its current generation", order.workload);
+                    let why = format!("the controller of {} has not observed its current generation", request.workload);
                     return AdoptionOutcome::Refused(why);
                 }
             }
@@ -149,11 +151,16 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     }
 
     /// Tries the writes as a dry run. A template that admission mutates would replace every pod.
-    async fn dry_run(&self, order: &AdoptionOrder, adoption: Adoption, seen: &WorkloadSnapshot) -> AdoptionOutcome {
-        for write in &dry_run_writes(&adoption, seen) {
+    async fn dry_run(
+        &self,
+        request: &AdoptionOrder,
+        adoption: Adoption,
+        snapshot: &WorkloadSnapshot,
+    ) -> AdoptionOutcome {
+        for write in &dry_run_writes(&adoption, snapshot) {
             let started = Instant::now();
             let response = loop {
-                match self.cluster.write(&order.workload, write, true).await {
+                match self.cluster.write(&request.workload, write, true).await {
                     Err(ClusterError::Unknown { .. })
                         if started.elapsed() < CONTROLLER_TIMEOUT && !self.gate.is_cancelled() =>
                     {
@@ -169,9 +176,9 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                 }
                 Err(error) => return AdoptionOutcome::Refused(error.to_string()),
                 Ok(WriteOutcome::Refused(why)) => return AdoptionOutcome::Refused(why),
-                Ok(WriteOutcome::Done(answer)) if adoption.is_mutated_by_admission(seen, write, &answer) => {
+                Ok(WriteOutcome::Done(object)) if adoption.is_mutated_by_admission(snapshot, write, &object) => {
                     let why = "an admission webhook or policy mutates the template, which would replace every pod";
-                    return AdoptionOutcome::Refused(format!("{}: {why}", order.workload));
+                    return AdoptionOutcome::Refused(format!("{}: {why}", request.workload));
                 }
                 Ok(WriteOutcome::Done(_) | WriteOutcome::Retry) => {}
             }
@@ -179,50 +186,52 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         AdoptionOutcome::Planned(Box::new(adoption))
     }
 
-    async fn perform(&self, order: &AdoptionOrder, adoption: &Adoption) -> AdoptionOutcome {
+    async fn perform(&self, request: &AdoptionOrder, adoption: &Adoption) -> AdoptionOutcome {
         let (mut progress, mut rounds) = (Instant::now(), 0);
         loop {
-            let seen = match self.snapshot(order, &mut progress).await {
-                Ok(seen) => seen,
-                Err(answer) => return answer,
+            let snapshot = match self.snapshot(request, &mut progress).await {
+                Ok(snapshot) => snapshot,
+                Err(response) => return response,
             };
-            if adoption.manifest_deadline.is_some() && seen.is_held() {
+            if adoption.manifest_deadline.is_some() && snapshot.is_held() {
                 self.gate.set_ready(true);
             }
-            match next_step(adoption, &seen) {
-                AdoptionStep::Done if adoption.is_in_template(&seen) => return AdoptionOutcome::Done,
+            match next_step(adoption, &snapshot) {
+                AdoptionStep::Done if adoption.is_in_template(&snapshot) => return AdoptionOutcome::Done,
                 AdoptionStep::Done => {
-                    let why = format!("{} has new values from its manifest", order.workload);
+                    let why = format!("{} has new values from its manifest", request.workload);
                     return AdoptionOutcome::Refused(why);
                 }
                 AdoptionStep::NormalRollout(why) => {
-                    return AdoptionOutcome::NormalRollout { why, has_values: adoption.is_in_template(&seen) };
+                    return AdoptionOutcome::NormalRollout { why, has_values: adoption.is_in_template(&snapshot) };
                 }
                 AdoptionStep::Wait(AdoptionWait::Manifest) => {
                     let is_late = adoption.manifest_deadline.is_some_and(|until| self.clock.now() >= until);
                     if is_late || self.gate.is_cancelled() {
                         return AdoptionOutcome::ManifestNotApplied;
                     }
-                    self.wait_for_manifest(order, &seen, adoption.manifest_deadline).await;
+                    self.wait_for_manifest(request, &snapshot, adoption.manifest_deadline).await;
                     progress = Instant::now();
                 }
                 AdoptionStep::Wait(AdoptionWait::Controller) if progress.elapsed() >= CONTROLLER_TIMEOUT => {
                     return AdoptionOutcome::Stuck(format!(
                         "the controller of {} does not report its pods as updated",
-                        order.workload
+                        request.workload
                     ));
                 }
                 AdoptionStep::Wait(AdoptionWait::Controller) => tokio::time::sleep(POLL_INTERVAL).await,
                 AdoptionStep::Write(_) if rounds == MAX_ROUNDS => {
                     return AdoptionOutcome::Stuck(format!(
                         "a controller or webhook keeps reverting the changes to {}",
-                        order.workload
+                        request.workload
                     ));
                 }
-                AdoptionStep::Write(writes) => match self.write(order, writes).await {
+                AdoptionStep::Write(writes) => match self.write(request, writes).await {
                     Ok(true) => (progress, rounds) = (Instant::now(), rounds + 1),
                     Ok(false) if progress.elapsed() < CONTROLLER_TIMEOUT => tokio::time::sleep(POLL_INTERVAL).await,
-                    Ok(false) => return AdoptionOutcome::Stuck(format!("updates of {} keep failing", order.workload)),
+                    Ok(false) => {
+                        return AdoptionOutcome::Stuck(format!("updates of {} keep failing", request.workload));
+                    }
                     Err(why) => return AdoptionOutcome::Stuck(why),
                 },
             }
@@ -230,37 +239,37 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     }
 
     /// Releases a workload whose undo is stuck. A rollout is better than a workload that silently ignores every later deployment.
-    async fn force_release(&self, order: &AdoptionOrder, adoption: &Adoption, why: String) -> AdoptionOutcome {
-        match self.write_until_done(order, |seen| end_hold(adoption, seen)).await {
-            Ok(seen) => AdoptionOutcome::Released { why, has_values: adoption.is_in_template(&seen) },
-            Err(answer) => answer,
+    async fn force_release(&self, request: &AdoptionOrder, adoption: &Adoption, why: String) -> AdoptionOutcome {
+        match self.write_until_done(request, |snapshot| end_hold(adoption, snapshot)).await {
+            Ok(snapshot) => AdoptionOutcome::Released { why, has_values: adoption.is_in_template(&snapshot) },
+            Err(response) => response,
         }
     }
 
     /// Performs `write` until it returns `None`, and returns the state at that point.
     async fn write_until_done(
         &self,
-        order: &AdoptionOrder,
+        request: &AdoptionOrder,
         write: impl Fn(&WorkloadSnapshot) -> Option<AdoptionWrite>,
     ) -> Result<WorkloadSnapshot, AdoptionOutcome> {
         for _ in 0..MAX_ROUNDS {
-            let seen = self.snapshot(order, &mut Instant::now()).await?;
-            let Some(write) = write(&seen) else { return Ok(seen) };
-            if !self.write(order, vec![write]).await.map_err(AdoptionOutcome::Stuck)? {
+            let snapshot = self.snapshot(request, &mut Instant::now()).await?;
+            let Some(write) = write(&snapshot) else { return Ok(snapshot) };
+            if !self.write(request, vec![write]).await.map_err(AdoptionOutcome::Stuck)? {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
-        Err(AdoptionOutcome::Stuck(format!("cannot release {}: its updates keep failing", order.workload)))
+        Err(AdoptionOutcome::Stuck(format!("cannot release {}: its updates keep failing", request.workload)))
     }
 
     /// Returns when the workload's generation changes, at the deadline, or on cancellation.
-    async fn wait_for_manifest(&self, order: &AdoptionOrder, seen: &WorkloadSnapshot, until: Option<Timestamp>) {
+    async fn wait_for_manifest(&self, request: &AdoptionOrder, snapshot: &WorkloadSnapshot, until: Option<Timestamp>) {
         loop {
             tokio::time::sleep(MANIFEST_POLL_INTERVAL).await;
             let is_late = until.is_some_and(|until| self.clock.now() >= until);
             if is_late
                 || self.gate.is_cancelled()
-                || self.cluster.generation(&order.workload).await != seen.generation()
+                || self.cluster.generation(&request.workload).await != snapshot.generation()
             {
                 return;
             }
@@ -268,24 +277,24 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     }
 
     /// Returns `false` if a write has to be retried.
-    async fn write(&self, order: &AdoptionOrder, writes: Vec<AdoptionWrite>) -> Result<bool, String> {
-        let write = |write| async move { self.cluster.write(&order.workload, &write, false).await };
-        let mut answers = iter(writes).map(write).buffer_unordered(MAX_IN_FLIGHT);
-        let mut all = true;
-        while let Some(answer) = answers.next().await {
-            match answer {
+    async fn write(&self, request: &AdoptionOrder, writes: Vec<AdoptionWrite>) -> Result<bool, String> {
+        let write = |write| async move { self.cluster.write(&request.workload, &write, false).await };
+        let mut responses = iter(writes).map(write).buffer_unordered(MAX_IN_FLIGHT);
+        let mut all_done = true;
+        while let Some(response) = responses.next().await {
+            match response {
                 Ok(WriteOutcome::Done(_)) => {}
-                Ok(WriteOutcome::Retry) => all = false,
+                Ok(WriteOutcome::Retry) => all_done = false,
                 // The next read shows whether the write was applied.
                 Err(ClusterError::Unknown { .. }) => {
                     tokio::time::sleep(RETRY_DELAY).await;
-                    all = false;
+                    all_done = false;
                 }
                 Err(error) => return Err(error.to_string()),
                 Ok(WriteOutcome::Refused(why)) => return Err(why),
             }
         }
-        Ok(all)
+        Ok(all_done)
     }
 
     fn outage_timeout(&self) -> Duration {
@@ -294,16 +303,20 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
 
     /// Reads the state, retrying during an outage. Advances `since` by the time taken, which does not count against the
     /// controller.
-    async fn snapshot(&self, order: &AdoptionOrder, since: &mut Instant) -> Result<WorkloadSnapshot, AdoptionOutcome> {
-        let begun = Instant::now();
+    async fn snapshot(
+        &self,
+        request: &AdoptionOrder,
+        since: &mut Instant,
+    ) -> Result<WorkloadSnapshot, AdoptionOutcome> {
+        let started = Instant::now();
         loop {
-            match self.cluster.snapshot(&order.workload).await {
-                Ok(Some(seen)) if seen.uid() == order.uid => {
-                    *since += begun.elapsed();
-                    return Ok(seen);
+            match self.cluster.snapshot(&request.workload).await {
+                Ok(Some(snapshot)) if snapshot.uid() == request.uid => {
+                    *since += started.elapsed();
+                    return Ok(snapshot);
                 }
-                Ok(_) => return Err(AdoptionOutcome::Refused(format!("{} is gone", order.workload))),
-                Err(ClusterError::Unknown { .. }) if begun.elapsed() < self.outage_timeout() => {
+                Ok(_) => return Err(AdoptionOutcome::Refused(format!("{} is gone", request.workload))),
+                Err(ClusterError::Unknown { .. }) if started.elapsed() < self.outage_timeout() => {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(error) => return Err(AdoptionOutcome::Stuck(error.to_string())),

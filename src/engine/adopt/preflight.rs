@@ -83,8 +83,8 @@ impl PreflightRunner<'_> {
         target: &ContainerResources,
         until: Option<Timestamp>,
     ) -> Result<Option<PreflightError>, ClusterError> {
-        let seen = self.cluster.snapshot(reference).await?;
-        Ok(seen.and_then(|seen| fit::check_workload(&seen, reference, target, until)))
+        let snapshot = self.cluster.snapshot(reference).await?;
+        Ok(snapshot.and_then(|snapshot| fit::check_workload(&snapshot, reference, target, until)))
     }
 
     pub(crate) async fn expect_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {

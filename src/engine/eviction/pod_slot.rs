@@ -43,8 +43,12 @@ const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
 
 impl PodSlot {
     /// Tracks how long the controllers have left work pending.
-    pub fn track_stall(&mut self, neglected: bool, seen: &EvictionObservation<'_>) {
-        let from = if other_drivers(seen).is_empty() { seen.now } else { after(seen.now, SLOW_CONTROLLER_GRACE) };
+    pub fn track_stall(&mut self, neglected: bool, observation: &EvictionObservation<'_>) {
+        let from = if other_drivers(observation).is_empty() {
+            observation.now
+        } else {
+            after(observation.now, SLOW_CONTROLLER_GRACE)
+        };
         self.stalled_since = neglected.then(|| self.stalled_since.unwrap_or(from));
     }
 
@@ -77,7 +81,7 @@ impl PodSlot {
 
     /// Whether the pod's eviction has completed.
     pub(super) fn is_evicted(&self) -> bool {
-        matches!(&self.eviction.desired, DesiredEviction::Finished(fate) if fate.is_evicted())
+        matches!(&self.eviction.desired, DesiredEviction::Finished(outcome) if outcome.is_evicted())
     }
 
     /// The next requeue time.

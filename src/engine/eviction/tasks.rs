@@ -53,8 +53,8 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
                 deadline: None,
                 stops,
             };
-            let by = EvictionRunner { lifecycle: &lifecycle, clock: &*clock, namespace, operator, context: None };
-            by.evict(intention, &mut |at, event| tell(at, event)).await;
+            let runner = EvictionRunner { lifecycle: &lifecycle, clock: &*clock, namespace, operator, context: None };
+            runner.evict(intention, &mut |at, event| tell(at, event)).await;
         });
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((send, task));
     }

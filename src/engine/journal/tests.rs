@@ -110,8 +110,8 @@ async fn a_concurrent_allow_does_not_stop_a_run() {
     let mut other = Journal::open(&store, subject(), "bo@desk").await.unwrap();
     assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, AppendResult::Done);
 
-    let seen = store.read(&subject()).await.unwrap();
-    assert_eq!(working.clone().merge_read(seen), AppendResult::Done);
+    let stored = store.read(&subject()).await.unwrap();
+    assert_eq!(working.clone().merge_read(stored), AppendResult::Done);
     assert_eq!(write(&mut working, &store, vec![Entry::Passed { step: 0 }]).await, AppendResult::Done);
     assert!(working.record.denial(&revision('a')).is_none());
     assert_eq!(working.record, store.read(&subject()).await.unwrap().record);
@@ -132,8 +132,8 @@ async fn a_concurrent_run_is_a_takeover() {
     let (mut working, mut other) = two(&store).await;
     assert_eq!(write(&mut other, &store, vec![started(2, 'b')]).await, AppendResult::Done);
     assert_eq!(write(&mut working, &store, vec![started(2, 'c')]).await, AppendResult::Lost);
-    let seen = store.read(&subject()).await.unwrap();
-    assert_eq!(working.merge_read(seen), AppendResult::Lost);
+    let stored = store.read(&subject()).await.unwrap();
+    assert_eq!(working.merge_read(stored), AppendResult::Lost);
 }
 
 #[tokio::test]

@@ -45,19 +45,19 @@ impl FakePolicyClient {
 
     /// Applies a manifest that changes the template and has this CPU request.
     fn change(&self, cpu: &str) {
-        let answer = self.admit(cpu);
-        let mut world = self.0.lock().unwrap();
-        (world.cpu, world.carries) = (answer.get("app").unwrap().requests["cpu"].clone(), answer.revision);
+        let response = self.admit(cpu);
+        let mut state = self.0.lock().unwrap();
+        (state.cpu, state.carries) = (response.get("app").unwrap().requests["cpu"].clone(), response.revision);
     }
 
     fn admit(&self, cpu: &str) -> TemplateResources {
-        let mut world = self.0.lock().unwrap();
-        if world.requests_until_active == 0 {
-            world.active = world.policy.clone();
+        let mut state = self.0.lock().unwrap();
+        if state.requests_until_active == 0 {
+            state.active = state.policy.clone();
         }
-        world.requests_until_active = world.requests_until_active.saturating_sub(1);
-        let came = template(cpu, world.carries.as_deref());
-        match &world.active {
+        state.requests_until_active = state.requests_until_active.saturating_sub(1);
+        let came = template(cpu, state.carries.as_deref());
+        match &state.active {
             Some(draft) if draft.blocks.from["app"].contains(came.get("app").unwrap()) => {
                 template(&draft.blocks.want["app"].requests["cpu"], Some(&draft.revision))
             }
@@ -68,16 +68,16 @@ impl FakePolicyClient {
 
 impl PolicyClient for FakePolicyClient {
     fn template<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>> {
-        let world = self.0.lock().unwrap();
-        let seen = template(&world.cpu, world.carries.as_deref());
+        let state = self.0.lock().unwrap();
+        let seen = template(&state.cpu, state.carries.as_deref());
         async move { Ok(Some(seen)) }.boxed()
     }
 
     fn probe<'a>(&'a self, _: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources> {
         let live = self.0.lock().unwrap().cpu.clone();
         let sent = probe.0.as_array().unwrap().iter().find_map(|one| one["value"]["requests"]["cpu"].as_str());
-        let answer = self.admit(sent.unwrap_or(&live));
-        async move { Ok(Ok(answer)) }.boxed()
+        let response = self.admit(sent.unwrap_or(&live));
+        async move { Ok(Ok(response)) }.boxed()
     }
 
     fn dry_run_create_pod<'a>(
@@ -101,17 +101,17 @@ impl PolicyClient for FakePolicyClient {
     }
 
     fn put<'a>(&'a self, draft: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
-        let mut world = self.0.lock().unwrap();
-        let answer = if world.refuses { Err(AdmissionRejection("not here".into())) } else { Ok(()) };
-        if answer.is_ok() {
-            (world.policy, world.requests_until_active) = (Some(draft.clone()), 4);
+        let mut state = self.0.lock().unwrap();
+        let response = if state.refuses { Err(AdmissionRejection("not here".into())) } else { Ok(()) };
+        if response.is_ok() {
+            (state.policy, state.requests_until_active) = (Some(draft.clone()), 4);
         }
-        async move { Ok(answer) }.boxed()
+        async move { Ok(response) }.boxed()
     }
 
     fn remove<'a>(&'a self, _: PolicyType, _: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
-        let mut world = self.0.lock().unwrap();
-        (world.policy, world.requests_until_active) = (None, 4);
+        let mut state = self.0.lock().unwrap();
+        (state.policy, state.requests_until_active) = (None, 4);
         async { Ok(()) }.boxed()
     }
 }
@@ -120,7 +120,7 @@ fn web() -> WorkloadRef {
     WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() }
 }
 
-fn order(cpu: &str, revision: &str) -> PersistRequest {
+fn persist_request(cpu: &str, revision: &str) -> PersistRequest {
     let target = containers(&[("app", &format!("requests.cpu={cpu}"))]);
     PersistRequest {
         workload: web(),
@@ -138,19 +138,19 @@ fn order(cpu: &str, revision: &str) -> PersistRequest {
 #[tokio::test(start_paused = true)]
 async fn installation_waits_until_the_policy_is_active() {
     let memory = FakePolicyClient::with("100m", None);
-    assert_eq!(install_policies(&memory, &order("250m", "aaaa")).await, PersistOutcome::Pending);
+    assert_eq!(install_policies(&memory, &persist_request("250m", "aaaa")).await, PersistOutcome::Pending);
     assert!(memory.0.lock().unwrap().active.is_some());
     memory.change("100m");
     assert_eq!(memory.0.lock().unwrap().cpu, "250m");
     // The template now has the values.
-    assert_eq!(install_policies(&memory, &order("250m", "aaaa")).await, PersistOutcome::InTemplate);
+    assert_eq!(install_policies(&memory, &persist_request("250m", "aaaa")).await, PersistOutcome::InTemplate);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_policy_leaves_nothing() {
     let memory = FakePolicyClient::with("100m", None);
     memory.0.lock().unwrap().refuses = true;
-    let kept = install_policies(&memory, &order("250m", "aaaa")).await;
+    let kept = install_policies(&memory, &persist_request("250m", "aaaa")).await;
     assert_eq!(kept, PersistOutcome::Failed { message: "not here".into(), leftovers: false });
     assert!(memory.0.lock().unwrap().policy.is_none());
 }
@@ -158,7 +158,7 @@ async fn a_refused_policy_leaves_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_pending_policy_is_removed_and_verified_gone() {
     let memory = FakePolicyClient::with("100m", None);
-    install_policies(&memory, &order("250m", "aaaa")).await;
+    install_policies(&memory, &persist_request("250m", "aaaa")).await;
     assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), Some("aaaa".to_owned()));
     assert!(memory.0.lock().unwrap().active.is_none());
     assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), None);
@@ -167,13 +167,13 @@ async fn a_pending_policy_is_removed_and_verified_gone() {
 #[tokio::test(start_paused = true)]
 async fn removing_a_pending_revision_keeps_the_persisted_one() {
     let memory = FakePolicyClient::with("100m", None);
-    install_policies(&memory, &order("250m", "aaaa")).await;
+    install_policies(&memory, &persist_request("250m", "aaaa")).await;
     memory.change("100m");
     // The revision is in the template, so nothing is pending.
     assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), None);
-    assert_eq!(install_policies(&memory, &order("300m", "bbbb")).await, PersistOutcome::Pending);
+    assert_eq!(install_policies(&memory, &persist_request("300m", "bbbb")).await, PersistOutcome::Pending);
     assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), Some("bbbb".to_owned()));
     memory.change("100m");
-    let world = memory.0.lock().unwrap();
-    assert_eq!((world.cpu.as_str(), world.carries.as_deref()), ("250m", Some("aaaa")));
+    let state = memory.0.lock().unwrap();
+    assert_eq!((state.cpu.as_str(), state.carries.as_deref()), ("250m", Some("aaaa")));
 }

@@ -28,7 +28,7 @@ impl PreflightRunner<'_> {
     /// Rejects an analysis that cannot reach a verdict, and measures Prometheus's scrape interval and clock skew.
     pub(super) async fn check_analysis(
         &self,
-        facts: &mut PreflightReport,
+        preflight_report: &mut PreflightReport,
         spec: &RunSpec,
         pods: Vec<PodView>,
     ) -> Result<Option<ServerTiming>, PreflightError> {
@@ -36,7 +36,7 @@ impl PreflightRunner<'_> {
         if !policy.is_enabled() {
             return Ok(None);
         }
-        let workload = &facts.workload.reference;
+        let workload = &preflight_report.workload.reference;
         let evaluators = evaluators(policy);
         let selector = SeriesSelector {
             scope: SelectorScope::Workload(workload),
@@ -51,12 +51,12 @@ impl PreflightRunner<'_> {
         let Some(metrics) = metrics else { return Err(self.prometheus_not_configured("the analysis").await) };
         let refused = PreflightError::AnalysisUnusable;
         check_lookback(policy, Duration::ZERO).map_err(refused)?;
-        let before = self.clock.now();
+        let sent_at = self.clock.now();
         let reported = metrics.time().await.map_err(|error| refused(error.to_string()))?;
         let now = self.clock.now();
-        let mut server = ServerTiming { interval: Duration::ZERO, skew: skew(reported, before, now) };
+        let mut server = ServerTiming { interval: Duration::ZERO, skew: skew(reported, sent_at, now) };
         // Every eligible pod will be a canary or a control, so all need metrics.
-        let eligible = facts.plan.eligible().map(|(pod, _)| &pod.uid).collect::<BTreeSet<_>>();
+        let eligible = preflight_report.plan.eligible().map(|(pod, _)| &pod.uid).collect::<BTreeSet<_>>();
         let targeted = spec.recommendation.containers().keys().map(|name| name.as_str().into()).collect();
         let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect::<BTreeMap<_, _>>();
         let expected = ExpectedPods::new(workload, &targeted, &BTreeMap::new(), &eligible, &pods);
@@ -65,10 +65,10 @@ impl PreflightRunner<'_> {
             if queries.is_empty() {
                 continue;
             }
-            let answer = metrics.query_all(&queries, now).await.map_err(|error| refused(error.to_string()))?;
-            let found = preflight(policy, &**evaluator, &expected, &answer, server.skew).map_err(refused)?;
+            let response = metrics.query_all(&queries, now).await.map_err(|error| refused(error.to_string()))?;
+            let found = preflight(policy, &**evaluator, &expected, &response, server.skew).map_err(refused)?;
             server.interval = server.interval.max(found.server.interval);
-            facts.warnings.extend(found.warnings);
+            preflight_report.warnings.extend(found.warnings);
         }
         Ok(Some(server))
     }
@@ -83,7 +83,7 @@ impl PreflightRunner<'_> {
 }
 
 /// The offset of the server's clock from the midpoint of the request.
-pub fn skew(reported: Timestamp, before: Timestamp, now: Timestamp) -> Duration {
-    let middle = after(before, elapsed(before, now) / 2);
+pub fn skew(reported: Timestamp, sent_at: Timestamp, now: Timestamp) -> Duration {
+    let middle = after(sent_at, elapsed(sent_at, now) / 2);
     elapsed(reported, middle).max(elapsed(middle, reported))
 }

@@ -119,12 +119,12 @@ impl PreflightRunner<'_> {
             self.require_run_permissions(spec).await?;
         }
         let mut workload = self.workload(reference).await?;
-        let (rivals, pods, record) = tokio::join!(
+        let (controllers, pods, record) = tokio::join!(
             self.cluster.conflicting_controllers(reference),
             self.cluster.cached_pods(&workload),
             self.record(&workload, depth)
         );
-        workload.conflicting_controllers.extend(rivals);
+        workload.conflicting_controllers.extend(controllers);
         let (pods, (StoredRecord { record, version }, mut warnings)) = (pods?, record?);
         let owned = pods.iter().filter(|pod| workload.owns(pod));
         let plan = plan(&workload, owned, spec.recommendation.containers(), &spec.policy, self.version.minor);
@@ -140,7 +140,7 @@ impl PreflightRunner<'_> {
             self.runtimes(&workload, &plan, &pods, &record, &mut warnings)
         );
         let dry_runs = dry_runs?;
-        let mut facts = PreflightReport {
+        let mut preflight = PreflightReport {
             safety: self.safety(&workload, &record, &pods, spec).await?,
             workload,
             plan,
@@ -159,16 +159,16 @@ impl PreflightRunner<'_> {
             metrics: Ok(None),
             warnings,
         };
-        facts.surge_warning = self.surge_warning(&facts).await;
+        preflight.surge_warning = self.surge_warning(&preflight).await;
         if let Some(span) =
-            spec.policy.require_history.filter(|_| depth == PreflightDepth::Run && facts.starts_new_run(spec))
+            spec.policy.require_history.filter(|_| depth == PreflightDepth::Run && preflight.starts_new_run(spec))
         {
-            facts.usage_history = self.load_usage_history(spec, span).await?;
+            preflight.usage_history = self.load_usage_history(spec, span).await?;
         }
-        if depth == PreflightDepth::Run && facts.has_work(spec) && facts.errors(spec).is_empty() {
-            self.check_run_requirements(&mut facts, spec, pods).await?;
+        if depth == PreflightDepth::Run && preflight.has_work(spec) && preflight.errors(spec).is_empty() {
+            self.check_run_requirements(&mut preflight, spec, pods).await?;
         }
-        Ok((facts, version))
+        Ok((preflight, version))
     }
 
     async fn nodes(&self, namespace: &str, plan: &Plan) -> Vec<NodeCapacity> {
@@ -178,17 +178,17 @@ impl PreflightRunner<'_> {
     }
 
     /// Best effort: `None` if the pod or any candidate node cannot be read.
-    async fn surge_warning(&self, facts: &PreflightReport) -> Option<String> {
-        let (read, namespace) = (&self.connection.read, &facts.workload.reference.namespace);
-        let pod = facts.surge_candidate()?;
-        let name = &facts.plan.pods.iter().find(|planned| planned.uid == pod.uid)?.name;
+    async fn surge_warning(&self, preflight: &PreflightReport) -> Option<String> {
+        let (read, namespace) = (&self.connection.read, &preflight.workload.reference.namespace);
+        let pod = preflight.surge_candidate()?;
+        let name = &preflight.plan.pods.iter().find(|planned| planned.uid == pod.uid)?.name;
         let nodes = self.cluster.capacity.list(read, surge::MAX_NODES).await?;
         let manifest = pod_config::pod(read, namespace, name).await.ok()??;
         let nodes = nodes.iter().filter(|node| surge::is_schedulable(&manifest, node));
         let names = nodes.filter_map(|node| node["metadata"]["name"].as_str().map(Into::into)).collect::<Vec<_>>();
         let count = names.len();
         let nodes = self.cluster.capacity.read(read, namespace, names, NodeDetail::Pods).await;
-        surge::warning(&pod, &facts.plan.changes(), &nodes).filter(|_| nodes.len() == count)
+        surge::warning(&pod, &preflight.plan.changes(), &nodes).filter(|_| nodes.len() == count)
     }
 
     /// Checks node capacity for a rollback of the run.
@@ -271,14 +271,14 @@ impl PreflightRunner<'_> {
         pods: &[PodView],
     ) -> Result<Vec<DryRunResult>, PreflightFailure> {
         let shapes = plan.shapes();
-        let asks = shapes.iter().take(MAX_SHAPES).filter_map(|shape| {
+        let resizes = shapes.iter().take(MAX_SHAPES).filter_map(|shape| {
             let first = &plan.pods[*shape.pods.first()?];
             let view = pods.iter().find(|pod| pod.uid == first.uid)?;
             let eligible = first.eligibility.as_ref().ok()?;
             Some((shape.pods.clone(), Resize::new(view, (*eligible.changes).clone(), &workload.pod_level)))
         });
         let namespace = &workload.reference.namespace;
-        let answers = join_all(asks.map(|(pods, resize)| async move {
+        let responses = join_all(resizes.map(|(pods, resize)| async move {
             match self.dry_run(namespace, &resize).await {
                 ResizePatchResult::Forbidden { message } => {
                     Err(PreflightFailure::Refused(PreflightError::ResizeForbidden(message)))
@@ -292,19 +292,19 @@ impl PreflightRunner<'_> {
                 response => Ok(DryRunResult { pod: resize.name, pods, response }),
             }
         }));
-        answers.await.into_iter().collect()
+        responses.await.into_iter().collect()
     }
 
     /// Retries after a 429, which is safe because a dry run stores nothing.
     async fn dry_run(&self, namespace: &str, resize: &Resize) -> ResizePatchResult {
-        let mut left = DRY_RUN_RETRY_BUDGET;
+        let mut remaining = DRY_RUN_RETRY_BUDGET;
         loop {
             match self.cluster.resize(namespace, resize, WriteMode::DryRun).await.answer {
-                ResizePatchResult::Throttled { wait, .. } if wait <= left => {
-                    left -= wait;
+                ResizePatchResult::Throttled { wait, .. } if wait <= remaining => {
+                    remaining -= wait;
                     tokio::time::sleep(wait).await;
                 }
-                answer => return answer,
+                response => return response,
             }
         }
     }
@@ -312,32 +312,32 @@ impl PreflightRunner<'_> {
     /// The checks that only matter if the run can otherwise start.
     async fn check_run_requirements(
         &self,
-        facts: &mut PreflightReport,
+        preflight: &mut PreflightReport,
         spec: &RunSpec,
         pods: Vec<PodView>,
     ) -> Result<(), PreflightFailure> {
-        let namespace = &facts.workload.reference.namespace;
+        let namespace = &preflight.workload.reference.namespace;
         if spec.policy.evicts() {
             let is_served = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
             let mode = if is_served { Mode::Request } else { Mode::Api };
-            facts
+            preflight
                 .missing_permissions
                 .extend(self.check_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?);
-            let drives = if is_served { permissions_to_evict(Mode::Drive) } else { Vec::new() };
+            let drive_permissions = if is_served { permissions_to_evict(Mode::Drive) } else { Vec::new() };
             // Whether the cluster has eviction controllers only shows at the first eviction.
-            if let Some(first) = self.missing(namespace, &drives).await?.first() {
-                facts
+            if let Some(first) = self.missing(namespace, &drive_permissions).await?.first() {
+                preflight
                     .warnings
                     .push(format!("evictions require the cluster's eviction controllers: no permission to {first}"));
             }
         }
-        if let Some(pod) = facts.restarting_pod() {
-            let budget = self.cluster.budget(&facts.workload).await?;
+        if let Some(pod) = preflight.restarting_pod() {
+            let budget = self.cluster.budget(&preflight.workload).await?;
             if let DisruptionBudget::Unreadable { message } = budget {
-                let of_budgets = |right: &Permission| right.resource == "poddisruptionbudgets";
+                let is_pdb_permission = |permission: &Permission| permission.resource == "poddisruptionbudgets";
                 let permissions =
-                    permissions_for(RbacFeature::Rollout).into_iter().filter(of_budgets).collect::<Vec<_>>();
-                facts.missing_permissions.push(
+                    permissions_for(RbacFeature::Rollout).into_iter().filter(is_pdb_permission).collect::<Vec<_>>();
+                preflight.missing_permissions.push(
                     self.describe_missing(namespace, &permissions, PermissionPurpose::Budgets { pod, message }).await,
                 );
             } else if let Some(error) = restart_blocked(pod, &budget) {
@@ -345,11 +345,11 @@ impl PreflightRunner<'_> {
             }
         }
         if !spec.policy.persist.is_none() {
-            facts.persist = self.check_persistence(facts, spec).await?;
+            preflight.persist = self.check_persistence(preflight, spec).await?;
         }
         // A resumed run keeps its original measurements.
-        if !facts.is_resumed(spec) {
-            facts.metrics = self.check_analysis(facts, spec, pods).await;
+        if !preflight.is_resumed(spec) {
+            preflight.metrics = self.check_analysis(preflight, spec, pods).await;
         }
         Ok(())
     }
@@ -357,12 +357,12 @@ impl PreflightRunner<'_> {
     /// Checks that new pods would be admitted with the values: a `LimitRange` or `ResourceQuota` could reject them.
     async fn check_persistence(
         &self,
-        facts: &PreflightReport,
+        preflight: &PreflightReport,
         spec: &RunSpec,
     ) -> Result<Option<PersistPreflight>, ClusterError> {
-        let (workload, reference) = (&facts.workload, &facts.workload.reference);
+        let (workload, reference) = (&preflight.workload, &preflight.workload.reference);
         let Some(template) = self.cluster.template(reference).await? else { return Ok(None) };
-        let adopt_error = if facts.needs_adopt_check(spec) {
+        let adopt_error = if preflight.needs_adopt_check(spec) {
             self.adoption_refusal(reference, spec.recommendation.containers(), None).await?
         } else {
             None
@@ -370,9 +370,9 @@ impl PreflightRunner<'_> {
         let Some(owner) = workload.pod_owners.first() else {
             return Ok(Some(PersistPreflight { template, rejection: None, adopt_error }));
         };
-        let wanted = template.with(spec.recommendation.containers());
+        let desired = template.with(spec.recommendation.containers());
         let (with, without) = tokio::join!(
-            self.cluster.dry_run_create_pod(reference, owner, Some(&wanted)),
+            self.cluster.dry_run_create_pod(reference, owner, Some(&desired)),
             self.cluster.dry_run_create_pod(reference, owner, None)
         );
         // Skipped if creating pods is forbidden. The resize's dry run has already checked the LimitRange.

@@ -71,7 +71,8 @@ impl PreflightRunner<'_> {
     ) -> MissingPermissions {
         // RBAC needs the authenticated user name, not the kubeconfig's.
         let user = user_name(&self.connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
-        let permissions = missing.iter().map(|right| format!("{} {}", right.verb, right.resource_path())).collect();
+        let permissions =
+            missing.iter().map(|permission| format!("{} {}", permission.verb, permission.resource_path())).collect();
         MissingPermissions {
             needed_for,
             namespace: namespace.to_owned(),

@@ -1,5 +1,5 @@
 //! The engine of `kapr respond`: watches Evictions and runs a task for each one in which this responder is active.
-//! `core::eviction::duty` decides, and `hook` does the work.
+//! `core::respond::task` decides, and `hook` does the work.
 
 mod task;
 

@@ -20,13 +20,13 @@ impl ConnectedClock {
         Self { last: Instant::now(), elapsed: Duration::ZERO, overcounted: Duration::ZERO, disconnected: false }
     }
 
-    /// Advances the clock, once per reconcile. `disconnected` is set during an outage, which began at `heard`. A gap of
+    /// Advances the clock, once per reconcile. `disconnected` is set during an outage, which began at `last_contact`. A gap of
     /// `longest_gap` or more means that the process was suspended, and does not count.
-    pub(crate) fn advance(&mut self, blind: bool, heard: Instant, longest_gap: Duration) {
+    pub(crate) fn advance(&mut self, blind: bool, last_contact: Instant, longest_gap: Duration) {
         let now = Instant::now();
         let gap = now.duration_since(std::mem::replace(&mut self.last, now));
         if blind && !self.disconnected {
-            self.overcounted += now.saturating_duration_since(heard).min(longest_gap);
+            self.overcounted += now.saturating_duration_since(last_contact).min(longest_gap);
         }
         if !blind && !self.disconnected && gap < longest_gap {
             let paid = self.overcounted.min(gap);
@@ -47,9 +47,9 @@ mod tests {
 
     const GAP: Duration = Duration::from_secs(5);
 
-    async fn later(time: &mut ConnectedClock, seconds: u64, blind: bool, heard: Instant) -> u64 {
+    async fn later(time: &mut ConnectedClock, seconds: u64, blind: bool, last_contact: Instant) -> u64 {
         tokio::time::advance(Duration::from_secs(seconds)).await;
-        time.advance(blind, heard, GAP);
+        time.advance(blind, last_contact, GAP);
         time.now().since(ConnectedInstant::default()).as_secs()
     }
 
@@ -57,14 +57,14 @@ mod tests {
     async fn time_advances_only_while_connected() {
         let (mut time, start) = (ConnectedClock::new(), Instant::now());
         assert_eq!(later(&mut time, 2, false, start).await, 2);
-        let heard = Instant::now();
-        assert_eq!(later(&mut time, 3, false, heard).await, 5);
+        let last_contact = Instant::now();
+        assert_eq!(later(&mut time, 3, false, last_contact).await, 5);
         // The outage is detected 4 s after the last response, and 3 s of that were already counted.
-        assert_eq!(later(&mut time, 1, true, heard).await, 5);
-        assert_eq!(later(&mut time, 4, true, heard).await, 5);
-        assert_eq!(later(&mut time, 1, false, heard).await, 5);
-        assert_eq!(later(&mut time, 4, false, heard).await, 5);
-        assert_eq!(later(&mut time, 1, false, heard).await, 6);
-        assert_eq!(later(&mut time, 60, false, heard).await, 6, "the process was suspended");
+        assert_eq!(later(&mut time, 1, true, last_contact).await, 5);
+        assert_eq!(later(&mut time, 4, true, last_contact).await, 5);
+        assert_eq!(later(&mut time, 1, false, last_contact).await, 5);
+        assert_eq!(later(&mut time, 4, false, last_contact).await, 5);
+        assert_eq!(later(&mut time, 1, false, last_contact).await, 6);
+        assert_eq!(later(&mut time, 60, false, last_contact).await, 6, "the process was suspended");
     }
 }

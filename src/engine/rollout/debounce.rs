@@ -20,9 +20,9 @@ impl Debounce {
     }
 
     /// Uses the shorter of the last two durations, because CPU contention inflates single samples.
-    pub fn begin(&mut self, now: Instant, look: Duration) {
-        let before = std::mem::replace(&mut self.last_duration, look);
-        self.until = now + (look.min(before) * DELAY_FACTOR).min(MAX_DELAY);
+    pub fn begin(&mut self, now: Instant, reconcile_time: Duration) {
+        let previous = std::mem::replace(&mut self.last_duration, reconcile_time);
+        self.until = now + (reconcile_time.min(previous) * DELAY_FACTOR).min(MAX_DELAY);
     }
 }
 
@@ -38,11 +38,11 @@ mod tests {
     #[case::capped(&[50_000, 50_000], 100)]
     #[case::one_slow_reconcile(&[100, 9_000], 4)]
     #[case::after_a_slow_reconcile(&[100, 9_000, 100], 4)]
-    fn the_delay_scales_with_reconcile_time(#[case] looks_in_micros: &[u64], #[case] millis: u64) {
+    fn the_delay_scales_with_reconcile_time(#[case] reconcile_micros: &[u64], #[case] millis: u64) {
         let now = Instant::now();
         let mut rest = Debounce::new(now);
-        for look in looks_in_micros {
-            rest.begin(now, Duration::from_micros(*look));
+        for reconcile_time in reconcile_micros {
+            rest.begin(now, Duration::from_micros(*reconcile_time));
         }
         assert_eq!(rest.until - now, Duration::from_millis(millis));
     }

@@ -53,10 +53,10 @@ impl ApiHealthProbe {
     }
 
     /// Handles the probe's result.
-    pub(crate) fn handle_result<T>(&mut self, answer: &Result<T, StoreError>, now: Timestamp) {
+    pub(crate) fn handle_result<T>(&mut self, response: &Result<T, StoreError>, now: Timestamp) {
         self.sent_at = None;
         self.next = Instant::now() + PROBE_INTERVAL;
-        match answer {
+        match response {
             // The error may not have come from the API server.
             Err(error @ StoreError::Unknown { .. }) => {
                 self.outage.get_or_insert_with(|| (now, error.to_string()));
@@ -87,10 +87,10 @@ impl ApiHealthProbe {
 
 /// Sends one probe.
 pub(crate) async fn send_probe(store: &impl Store, subject: &RecordOwner) -> Result<(), StoreError> {
-    let answer = tokio::time::timeout(PROBE_TIMEOUT, store.probe(subject)).await;
+    let response = tokio::time::timeout(PROBE_TIMEOUT, store.probe(subject)).await;
     let timed_out =
         |_| StoreError::Unknown { operation: "cannot read the lease".to_owned(), reason: NO_RESPONSE.to_owned() };
-    answer.map_err(timed_out)?
+    response.map_err(timed_out)?
 }
 
 /// Appends entries. The loop is blocked meanwhile, so an outage is reported from here, once.

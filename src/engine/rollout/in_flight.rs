@@ -16,7 +16,7 @@ impl InFlightByNode {
     /// The resizes in flight for other workloads.
     pub fn others(&self, workload: &WorkloadRef) -> ResizesPerNode {
         let all = self.lock();
-        let others = all.iter().filter(|(run, _)| *run != workload).flat_map(|(_, flying)| flying);
+        let others = all.iter().filter(|(run, _)| *run != workload).flat_map(|(_, in_flight)| in_flight);
         others.fold(ResizesPerNode::new(), |mut sum, (node, count)| {
             *sum.entry(Arc::clone(node)).or_default() += count;
             sum
@@ -24,11 +24,11 @@ impl InFlightByNode {
     }
 
     /// Sets a workload's resizes in flight. An empty map removes its entry.
-    pub fn set(&self, workload: &WorkloadRef, flying: ResizesPerNode) {
-        if flying.is_empty() {
+    pub fn set(&self, workload: &WorkloadRef, in_flight: ResizesPerNode) {
+        if in_flight.is_empty() {
             self.lock().remove(workload);
         } else {
-            self.lock().insert(workload.clone(), flying);
+            self.lock().insert(workload.clone(), in_flight);
         }
     }
 
@@ -46,11 +46,11 @@ mod tests {
     fn a_run_sees_only_the_resizes_of_other_runs() {
         let workload =
             |name: &str| WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: name.into() };
-        let flying = |count| ResizesPerNode::from([(Arc::from("node-a"), count)]);
+        let in_flight = |count| ResizesPerNode::from([(Arc::from("node-a"), count)]);
         let traffic = InFlightByNode::default();
-        traffic.set(&workload("a"), flying(2));
-        traffic.set(&workload("b"), flying(3));
-        assert_eq!((traffic.others(&workload("a")), traffic.others(&workload("c"))), (flying(3), flying(5)));
+        traffic.set(&workload("a"), in_flight(2));
+        traffic.set(&workload("b"), in_flight(3));
+        assert_eq!((traffic.others(&workload("a")), traffic.others(&workload("c"))), (in_flight(3), in_flight(5)));
         traffic.set(&workload("b"), ResizesPerNode::new());
         assert_eq!(traffic.others(&workload("a")), ResizesPerNode::new());
     }

@@ -27,19 +27,19 @@ impl PreemptionTracker {
     /// If preemption is allowed, pods preempted for an earlier process of the same run are counted too.
     pub(crate) async fn begin(cluster: &impl Cluster, rollout: &Rollout, all: &[PodUid]) -> Self {
         let resized = rollout.run.pods.keys().cloned().collect();
-        let begun = Timestamp::from_second(rollout.run.at.as_second()).unwrap_or(rollout.run.at);
+        let started = Timestamp::from_second(rollout.run.at.as_second()).unwrap_or(rollout.run.at);
         let (since, before) = if rollout.forbids_preemption() {
             let before = cluster.preempted(&rollout.workload.namespace, all, Timestamp::MIN).await;
             (Timestamp::MIN, before.ok().map(|pods| pods.into_keys().collect()))
         } else {
-            (begun, Some(BTreeSet::new()))
+            (started, Some(BTreeSet::new()))
         };
         Self { before, since, resized, preempted: BTreeMap::new() }
     }
 
-    pub(crate) fn update(&mut self, seen: BTreeMap<PodUid, String>) {
-        let before = self.before.get_or_insert_with(|| seen.keys().cloned().collect());
-        self.preempted.extend(seen.into_iter().filter(|(uid, _)| !before.contains(uid)));
+    pub(crate) fn update(&mut self, preempted: BTreeMap<PodUid, String>) {
+        let before = self.before.get_or_insert_with(|| preempted.keys().cloned().collect());
+        self.preempted.extend(preempted.into_iter().filter(|(uid, _)| !before.contains(uid)));
     }
 
     /// As `namespace/name`.
@@ -53,9 +53,9 @@ impl PreemptionTracker {
     pub(crate) async fn refresh(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
         let asked = cluster.preempted(namespace, &self.resized, self.since);
         if !self.resized.is_empty()
-            && let Ok(Ok(seen)) = tokio::time::timeout(FINAL_COUNT_TIMEOUT, asked).await
+            && let Ok(Ok(preempted)) = tokio::time::timeout(FINAL_COUNT_TIMEOUT, asked).await
         {
-            self.update(seen);
+            self.update(preempted);
         }
         self.pods()
     }

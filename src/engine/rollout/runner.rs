@@ -132,21 +132,21 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let subject = RecordOwner::of(&request.workload);
         // Without a record there is usually no lease; with one, the lease is usually released.
         let is_first = |stored: &StoredRecord| stored.version == Version::Absent;
-        let guess = request
+        let expected_claim = request
             .cached_record
             .as_ref()
             .map(|known| if is_first(known) { LeaseClaim::New } else { LeaseClaim::Free });
-        let hold = tokio::select! {
+        let lease = tokio::select! {
             biased;
-            failed = cancelled(&mut request.commands, request.deadline) => return Err(failed),
-            hold = self.acquire_lease(&subject, guess, request.supersede.as_ref(), &request.decide, report) => hold?,
+            error = cancelled(&mut request.commands, request.deadline) => return Err(error),
+            lease = self.acquire_lease(&subject, expected_claim, request.supersede.as_ref(), &request.decide, report) => lease?,
         };
-        let last = hold.clone();
-        let (outcome, hold) = match self.run_with_lease(subject, request, hold, report).await {
-            Ok((result, hold)) => (Ok(result), hold),
-            Err(failed) => (Err(failed), last),
+        let last = lease.clone();
+        let (outcome, lease) = match self.run_with_lease(subject, request, lease, report).await {
+            Ok((result, lease)) => (Ok(result), lease),
+            Err(error) => (Err(error), last),
         };
-        hold.release(self.store).await;
+        lease.release(self.store).await;
         outcome
     }
 
@@ -154,7 +154,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         &self,
         subject: RecordOwner,
         mut request: RunRequest<'_, E>,
-        hold: HeldLease,
+        lease: HeldLease,
         report: RunEventSink<'_>,
     ) -> Result<(RunResult, HeldLease), RunError<E>> {
         let by = &self.holder.operator;
@@ -162,18 +162,18 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             Some(stored) => Journal::from_stored(subject.clone(), stored, by),
             None => Journal::open(self.store, subject.clone(), by).await?,
         };
-        let begun = match self.begin(journal, &mut request, report).await? {
+        let opened = match self.begin(journal, &mut request, report).await? {
             None => {
                 let journal = Journal::open(self.store, subject.clone(), by).await?;
                 self.begin(journal, &mut request, report).await?
             }
-            begun => begun,
+            opened => opened,
         };
-        let (mut journal, resumed) = begun.ok_or(RunError::ConcurrentWrite { workload: subject.workload })?;
+        let (mut journal, resumed) = opened.ok_or(RunError::ConcurrentWrite { workload: subject.workload })?;
         let RunRequest { workload, initial_command, .. } = &mut request;
         // The run may have ended while this process waited for the lease.
         let Some(run) = journal.record.active().cloned() else { return Err(RunError::NoRun) };
-        let undoes = matches!(run.stage, Stage::RollingBack { is_abort: false, .. })
+        let is_rollback = matches!(run.stage, Stage::RollingBack { is_abort: false, .. })
             || matches!(initial_command, Some(Command::RollBack { .. }));
         // Preflight loads conflicting controllers for a new run; a resumed run loads them here.
         if resumed {
@@ -182,12 +182,12 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let listing = self.cluster.pods(workload).await?;
         let owned = listing.pods.iter().filter(|pod| workload.owns(pod));
         let plan = plan(workload, owned, &run.started.target, &run.started.policy, self.server_minor);
-        let started = self.started(&run, workload, &plan, resumed, undoes);
+        let started = self.started(&run, workload, &plan, resumed, is_rollback);
         // The plan has an entry per pod, so free it before the long reconcile loop.
         drop(plan);
         report(self.clock.now(), &Event::Started(Box::new(started)));
         let rollout = Rollout::new(workload.reference.clone(), run, self.server_minor).with_history(&journal.record);
-        Ok(run_reconcile_loop(self, request, listing, rollout, &mut journal, hold, report).await?)
+        Ok(run_reconcile_loop(self, request, listing, rollout, &mut journal, lease, report).await?)
     }
 
     /// Records the start or resume of the run. Returns the journal and whether the run was resumed, or `None` if the
@@ -208,7 +208,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             guard = tokio::select! {
                 biased;
                 guard = self.ensure_no_related_run(workload) => guard?,
-                failed = cancelled(commands, *deadline) => return Err(failed),
+                error = cancelled(commands, *deadline) => return Err(error),
             };
         }
         let resumed = !entries.iter().any(|entry| matches!(entry, Entry::RunStarted(_)));
@@ -226,7 +226,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 biased;
                 written = self.write(&mut journal, entries, report) => written.map_err(RunError::from),
                 // The write's outcome is unknown, but no pod was patched.
-                failed = cancelled(commands, *deadline) => Err(failed),
+                error = cancelled(commands, *deadline) => Err(error),
             };
             if let Some(guard) = guard {
                 guard.release(self.store).await;
@@ -268,8 +268,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     /// recorded while also holding the Deployment's lease, which serializes concurrent starts.
     async fn ensure_no_related_run<E>(&self, workload: &WorkloadView) -> Result<Option<HeldLease>, RunError<E>> {
         let mut guard = None;
-        for relative in &workload.related {
-            let subject = RecordOwner { workload: relative.reference.clone(), uid: relative.uid.clone() };
+        for related in &workload.related {
+            let subject = RecordOwner { workload: related.reference.clone(), uid: related.uid.clone() };
             if workload.reference.kind == WorkloadKind::ReplicaSet {
                 guard = Some(acquire(self.store, &subject, self.holder, None, |_| {}).await.map_err(RunError::Lease)?);
             }
@@ -367,7 +367,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     async fn acquire_lease<E>(
         &self,
         subject: &RecordOwner,
-        mut guess: Option<LeaseClaim<'static>>,
+        mut expected_claim: Option<LeaseClaim<'static>>,
         supersede: Option<&Revision>,
         decide: &FirstEntriesFn<'_, E>,
         report: RunEventSink<'_>,
@@ -395,12 +395,12 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                     report(now, &Event::Waiting { on: Some(on) });
                 }
             };
-            match acquire(self.store, subject, self.holder, guess.take(), waiting).await {
-                Ok(hold) => {
+            match acquire(self.store, subject, self.holder, expected_claim.take(), waiting).await {
+                Ok(acquired) => {
                     if reported.is_some() {
                         report(self.clock.now(), &Event::Waiting { on: None });
                     }
-                    return Ok(hold);
+                    return Ok(acquired);
                 }
                 Err(error @ LeaseError::Held { .. }) => {
                     let Some(revision) = supersede else { return Err(RunError::Lease(error)) };
@@ -459,8 +459,8 @@ fn api_server_wait(error: &StoreError, since: Timestamp) -> WaitingOn {
 
 fn resumed_step(run: &Run, step: &StepRecord) -> ResumedStep {
     // A step that lost pods after reaching its target is in progress again.
-    let again = matches!(run.stage, Stage::Stepping { step: now } if now == step.step);
-    let pods = if again { 0 } else { step.at_target.map_or(0, |_| step.pods) };
+    let is_restarted = matches!(run.stage, Stage::Stepping { step: now } if now == step.step);
+    let pods = if is_restarted { 0 } else { step.at_target.map_or(0, |_| step.pods) };
     ResumedStep { pods, passed: step.passed.is_some() }
 }
 
@@ -470,7 +470,7 @@ fn planned_baselines(run: &Run, plan: &Plan) -> Vec<ContainerResources> {
     for (pod, _) in plan.eligible() {
         let mut block = (*pod.before).clone();
         if let Some(intent) = run.pods.get(&pod.uid) {
-            block.extend(intent.baseline.iter().map(|(name, had)| (name.clone(), *had)));
+            block.extend(intent.baseline.iter().map(|(name, baseline)| (name.clone(), *baseline)));
         }
         *counts.entry(block).or_default() += 1;
     }

@@ -30,17 +30,19 @@ fn rollout() -> WorkloadSnapshot {
     WorkloadSnapshot { kind: WorkloadKind::Rollout, workload, replica_sets, update_revision: None, pods: Vec::new() }
 }
 
-fn begun(seen: &WorkloadSnapshot) -> Result<Adoption, String> {
-    match plan_adoption(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
+fn planned_adoption(snapshot: &WorkloadSnapshot) -> Result<Adoption, String> {
+    match plan_adoption(snapshot, &containers(&[("app", "requests.cpu=30m")]), None) {
         AdoptionPlan::Adoption(adoption) => Ok(*adoption),
         AdoptionPlan::Refused(why) => Err(why),
         AdoptionPlan::NotObserved => panic!("not observed"),
     }
 }
 
-/// Applies the single next write to `seen`, and returns its target.
-fn apply_next(adoption: &Adoption, seen: &mut WorkloadSnapshot) -> String {
-    let AdoptionStep::Write(writes) = next_step(adoption, seen) else { panic!("{:?}", next_step(adoption, seen)) };
+/// Applies the single next write to `snapshot`, and returns its target.
+fn apply_next(adoption: &Adoption, snapshot: &mut WorkloadSnapshot) -> String {
+    let AdoptionStep::Write(writes) = next_step(adoption, snapshot) else {
+        panic!("{:?}", next_step(adoption, snapshot))
+    };
     let apply = |object: &mut Value, patch: &Value| {
         for operation in patch.as_array().unwrap() {
             let (parent, key) = operation["path"].as_str().unwrap().rsplit_once('/').unwrap();
@@ -49,15 +51,15 @@ fn apply_next(adoption: &Adoption, seen: &mut WorkloadSnapshot) -> String {
     };
     match &writes[..] {
         [write @ (AdoptionWrite::Workload(patch) | AdoptionWrite::Status(patch))] => {
-            apply(&mut seen.workload, patch);
+            apply(&mut snapshot.workload, patch);
             if matches!(write, AdoptionWrite::Status(_)) { "status" } else { "rollout" }.to_owned()
         }
         [AdoptionWrite::ReplicaSet { name, patch }] => {
-            apply(&mut seen.replica_sets.iter_mut().find(|set| set.name() == name).unwrap().0, patch);
+            apply(&mut snapshot.replica_sets.iter_mut().find(|set| set.name() == name).unwrap().0, patch);
             format!("patch {name}")
         }
         [AdoptionWrite::DeleteReplicaSet { name, .. }] => {
-            seen.replica_sets.retain(|set| set.name() != name);
+            snapshot.replica_sets.retain(|set| set.name() != name);
             format!("delete {name}")
         }
         other => panic!("{other:?}"),
@@ -66,58 +68,58 @@ fn apply_next(adoption: &Adoption, seen: &mut WorkloadSnapshot) -> String {
 
 /// The template and the stable ReplicaSet have the values; the controller's empty ReplicaSet still exists.
 fn edited() -> (Adoption, WorkloadSnapshot) {
-    let mut seen = rollout();
-    let adoption = begun(&seen).unwrap();
-    assert_eq!(apply_next(&adoption, &mut seen), "rollout");
-    seen.workload["metadata"]["generation"] = 3.into();
-    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Wait(AdoptionWait::Controller));
-    seen.workload["status"]["observedGeneration"] = "3".into();
-    seen.workload["status"]["currentPodHash"] = "two".into();
-    seen.replica_sets.push(replica_set("two", "30m", 0));
-    assert_eq!(apply_next(&adoption, &mut seen), "patch one");
-    (adoption, seen)
+    let mut snapshot = rollout();
+    let adoption = planned_adoption(&snapshot).unwrap();
+    assert_eq!(apply_next(&adoption, &mut snapshot), "rollout");
+    snapshot.workload["metadata"]["generation"] = 3.into();
+    assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Wait(AdoptionWait::Controller));
+    snapshot.workload["status"]["observedGeneration"] = "3".into();
+    snapshot.workload["status"]["currentPodHash"] = "two".into();
+    snapshot.replica_sets.push(replica_set("two", "30m", 0));
+    assert_eq!(apply_next(&adoption, &mut snapshot), "patch one");
+    (adoption, snapshot)
 }
 
 #[test]
 fn the_old_hash_is_retired_before_the_rollout_resumes() {
-    let (adoption, mut seen) = edited();
-    assert_eq!(apply_next(&adoption, &mut seen), "delete two");
+    let (adoption, mut snapshot) = edited();
+    assert_eq!(apply_next(&adoption, &mut snapshot), "delete two");
     assert_eq!(
-        next_step(&adoption, &seen),
+        next_step(&adoption, &snapshot),
         AdoptionStep::Wait(AdoptionWait::Controller),
         "resuming now would replace every pod"
     );
-    seen.workload["status"]["currentPodHash"] = "one".into();
-    assert_eq!(apply_next(&adoption, &mut seen), "status");
-    assert_eq!((collision_count(&seen), seen.is_held()), (1, true));
-    assert_eq!(apply_next(&adoption, &mut seen), "rollout");
-    assert_eq!((next_step(&adoption, &seen), seen.is_held()), (AdoptionStep::Done, false));
+    snapshot.workload["status"]["currentPodHash"] = "one".into();
+    assert_eq!(apply_next(&adoption, &mut snapshot), "status");
+    assert_eq!((collision_count(&snapshot), snapshot.is_held()), (1, true));
+    assert_eq!(apply_next(&adoption, &mut snapshot), "rollout");
+    assert_eq!((next_step(&adoption, &snapshot), snapshot.is_held()), (AdoptionStep::Done, false));
 }
 
 #[test]
 fn undoing_an_unfinished_edit_keeps_the_hash() {
-    let (adoption, mut seen) = edited();
+    let (adoption, mut snapshot) = edited();
     let back = adoption.reversed();
-    assert_eq!(apply_next(&back, &mut seen), "rollout");
-    seen.workload["status"]["currentPodHash"] = "one".into();
-    assert_eq!([apply_next(&back, &mut seen), apply_next(&back, &mut seen)], ["patch one", "rollout"]);
-    assert_eq!((next_step(&back, &seen), collision_count(&seen)), (AdoptionStep::Done, 0));
+    assert_eq!(apply_next(&back, &mut snapshot), "rollout");
+    snapshot.workload["status"]["currentPodHash"] = "one".into();
+    assert_eq!([apply_next(&back, &mut snapshot), apply_next(&back, &mut snapshot)], ["patch one", "rollout"]);
+    assert_eq!((next_step(&back, &snapshot), collision_count(&snapshot)), (AdoptionStep::Done, 0));
 }
 
 #[test]
 fn the_old_hash_is_also_retired_before_a_normal_update() {
-    let (adoption, mut seen) = edited();
-    seen.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
-    assert_eq!([apply_next(&adoption, &mut seen), apply_next(&adoption, &mut seen)], ["status", "rollout"]);
-    assert!(matches!(next_step(&adoption, &seen), AdoptionStep::NormalRollout(_)));
+    let (adoption, mut snapshot) = edited();
+    snapshot.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
+    assert_eq!([apply_next(&adoption, &mut snapshot), apply_next(&adoption, &mut snapshot)], ["status", "rollout"]);
+    assert!(matches!(next_step(&adoption, &snapshot), AdoptionStep::NormalRollout(_)));
 }
 
 #[test]
 fn a_template_that_the_controller_rewrites_is_unchanged() {
-    let (adoption, mut seen) = edited();
-    let app = &mut seen.workload["spec"]["template"]["spec"]["containers"][0];
+    let (adoption, mut snapshot) = edited();
+    let app = &mut snapshot.workload["spec"]["template"]["spec"]["containers"][0];
     (app["tty"], app["resources"]["limits"]["cpu"]) = (false.into(), "1".into());
-    assert_eq!(apply_next(&adoption, &mut seen), "delete two");
+    assert_eq!(apply_next(&adoption, &mut snapshot), "delete two");
 }
 
 #[rstest]
@@ -128,17 +130,18 @@ fn a_template_that_the_controller_rewrites_is_unchanged() {
 #[case("/status/currentPodHash", json!("two"), "is in the middle of an update")]
 #[case("/spec", json!({"workloadRef": {"kind": "Deployment"}}), "(workloadRef)")]
 fn unsafe_configurations_are_refused(#[case] path: &str, #[case] value: Value, #[case] why: &str) {
-    let mut seen = rollout();
-    *seen.workload.pointer_mut(path).unwrap() = value;
-    let refusal = begun(&seen).unwrap_err();
+    let mut snapshot = rollout();
+    *snapshot.workload.pointer_mut(path).unwrap() = value;
+    let refusal = planned_adoption(&snapshot).unwrap_err();
     assert!(refusal.contains(why), "{refusal}");
 }
 
 #[test]
 fn stable_metadata_is_not_a_difference() {
-    let mut seen = rollout();
-    seen.replica_sets[0].0["spec"]["template"]["metadata"]["labels"]["role"] = "stable".into();
-    assert!(begun(&seen).unwrap_err().contains(".metadata.labels.role"));
-    seen.replica_sets[0].0["metadata"]["annotations"] = json!({EPHEMERAL_METADATA: r#"{"labels":{"role":"stable"}}"#});
-    assert!(begun(&seen).is_ok());
+    let mut snapshot = rollout();
+    snapshot.replica_sets[0].0["spec"]["template"]["metadata"]["labels"]["role"] = "stable".into();
+    assert!(planned_adoption(&snapshot).unwrap_err().contains(".metadata.labels.role"));
+    snapshot.replica_sets[0].0["metadata"]["annotations"] =
+        json!({EPHEMERAL_METADATA: r#"{"labels":{"role":"stable"}}"#});
+    assert!(planned_adoption(&snapshot).is_ok());
 }

@@ -26,8 +26,8 @@ fn deployment(cpu: &str, of_set: &str) -> WorkloadSnapshot {
     }
 }
 
-fn begun(seen: &WorkloadSnapshot) -> Result<Adoption, String> {
-    match plan_adoption(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
+fn planned_adoption(snapshot: &WorkloadSnapshot) -> Result<Adoption, String> {
+    match plan_adoption(snapshot, &containers(&[("app", "requests.cpu=30m")]), None) {
         AdoptionPlan::Adoption(adoption) => Ok(*adoption),
         AdoptionPlan::Refused(why) => Err(why),
         AdoptionPlan::NotObserved => Err("not yet".to_owned()),
@@ -36,18 +36,18 @@ fn begun(seen: &WorkloadSnapshot) -> Result<Adoption, String> {
 
 #[test]
 fn a_paused_or_updating_deployment_is_refused() {
-    let mut seen = deployment("20m", "20m");
-    assert!(begun(&seen).is_ok());
-    seen.workload["spec"]["paused"] = true.into();
-    assert_eq!(begun(&seen).unwrap_err(), "is paused: `kubectl rollout resume` first");
+    let mut snapshot = deployment("20m", "20m");
+    assert!(planned_adoption(&snapshot).is_ok());
+    snapshot.workload["spec"]["paused"] = true.into();
+    assert_eq!(planned_adoption(&snapshot).unwrap_err(), "is paused: `kubectl rollout resume` first");
     let rolls = "has a rollout in progress: `kubectl rollout status` waits for it";
-    assert_eq!(begun(&deployment("25m", "20m")).unwrap_err(), rolls);
+    assert_eq!(planned_adoption(&deployment("25m", "20m")).unwrap_err(), rolls);
     let mut two = deployment("20m", "20m");
     two.replica_sets.extend(deployment("20m", "25m").replica_sets);
-    assert_eq!(begun(&two).unwrap_err(), rolls);
+    assert_eq!(planned_adoption(&two).unwrap_err(), rolls);
     let mut unseen = deployment("20m", "20m");
     unseen.workload["metadata"]["generation"] = 2.into();
-    assert_eq!(begun(&unseen).unwrap_err(), "not yet");
+    assert_eq!(planned_adoption(&unseen).unwrap_err(), "not yet");
 }
 
 #[rstest]
@@ -55,19 +55,19 @@ fn a_paused_or_updating_deployment_is_refused() {
 #[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}), "its partition excludes them")]
 #[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}), "`kubectl rollout status` waits for the rollout")]
 fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] why: &str) {
-    let mut seen = deployment("20m", "20m");
+    let mut snapshot = deployment("20m", "20m");
     let mut old = pod(&[("app", "requests.cpu=20m")]);
     (old.name, old.template_hash) = ("db-0".into(), Some("old".into()));
-    seen.workload["spec"]["updateStrategy"] = strategy;
-    let mut seen = WorkloadSnapshot {
+    snapshot.workload["spec"]["updateStrategy"] = strategy;
+    let mut snapshot = WorkloadSnapshot {
         kind: WorkloadKind::StatefulSet,
         update_revision: Some("new".into()),
         pods: vec![old],
-        ..seen
+        ..snapshot
     };
-    assert_eq!(begun(&seen).unwrap_err(), format!("has pods of an older template (db-0): {why}"));
-    seen.update_revision = Some("old".into());
-    assert!(begun(&seen).is_ok(), "a partition or OnDelete alone is allowed");
+    assert_eq!(planned_adoption(&snapshot).unwrap_err(), format!("has pods of an older template (db-0): {why}"));
+    snapshot.update_revision = Some("old".into());
+    assert!(planned_adoption(&snapshot).is_ok(), "a partition or OnDelete alone is allowed");
 }
 
 #[rstest]
@@ -80,24 +80,24 @@ fn only_known_strategies_are_allowed(
     #[case] kind: WorkloadKind,
     #[case] field: &str,
     #[case] strategy: Value,
-    #[case] want: Option<&str>,
+    #[case] desired: Option<&str>,
 ) {
-    let mut seen = WorkloadSnapshot { kind, ..deployment("20m", "20m") };
-    seen.workload["spec"][field] = strategy;
-    let refusal = begun(&seen).err();
-    assert_eq!(refusal.is_some(), want.is_some(), "{refusal:?}");
-    assert!(refusal.unwrap_or_default().starts_with(want.unwrap_or_default()));
+    let mut snapshot = WorkloadSnapshot { kind, ..deployment("20m", "20m") };
+    snapshot.workload["spec"][field] = strategy;
+    let refusal = planned_adoption(&snapshot).err();
+    assert_eq!(refusal.is_some(), desired.is_some(), "{refusal:?}");
+    assert!(refusal.unwrap_or_default().starts_with(desired.unwrap_or_default()));
 }
 
 #[test]
 fn undo_requires_the_adopted_values_in_the_template() {
-    let seen = deployment("20m", "20m");
-    let adoption = begun(&seen).unwrap();
-    assert_eq!(plan_undo(&adoption, &seen), None, "already restored");
+    let snapshot = deployment("20m", "20m");
+    let adoption = planned_adoption(&snapshot).unwrap();
+    assert_eq!(plan_undo(&adoption, &snapshot), None, "already restored");
     assert_eq!(plan_undo(&adoption, &deployment("99m", "99m")), None, "the template has changed since");
     let mut adopted = deployment("30m", "30m");
-    let Some(AdoptionPlan::Adoption(back)) = plan_undo(&adoption, &adopted) else { panic!("not undone") };
-    assert_eq!((&back.desired, &back.previous, back.is_undo), (&adoption.previous, &adoption.desired, true));
+    let Some(AdoptionPlan::Adoption(undo)) = plan_undo(&adoption, &adopted) else { panic!("not undone") };
+    assert_eq!((&undo.desired, &undo.previous, undo.is_undo), (&adoption.previous, &adoption.desired, true));
     adopted.workload["spec"]["paused"] = true.into();
     let paused = "is paused: `kubectl rollout resume` first".to_owned();
     assert_eq!(
@@ -114,26 +114,26 @@ fn undo_requires_the_adopted_values_in_the_template() {
 
 #[test]
 fn an_unfinished_adoption_is_undone_from_any_point() {
-    let seen = deployment("20m", "20m");
-    let back = begun(&seen).unwrap().reversed();
-    assert_eq!(next_step(&back, &seen), AdoptionStep::Done, "nothing was written");
+    let snapshot = deployment("20m", "20m");
+    let undo = planned_adoption(&snapshot).unwrap().reversed();
+    assert_eq!(next_step(&undo, &snapshot), AdoptionStep::Done, "nothing was written");
     let held = |cpu, of_set| {
         let mut held = deployment(cpu, of_set);
         held.workload["spec"]["paused"] = true.into();
         held
     };
     let writes = |next: AdoptionStep| format!("{next:?}");
-    assert!(writes(next_step(&back, &held("30m", "20m"))).contains("20m"), "the old values");
-    assert!(writes(next_step(&back, &held("20m", "20m"))).contains("remove"), "released");
+    assert!(writes(next_step(&undo, &held("30m", "20m"))).contains("20m"), "the old values");
+    assert!(writes(next_step(&undo, &held("20m", "20m"))).contains("remove"), "released");
     let mut image = held("30m", "20m");
     image.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
     assert!(
-        writes(next_step(&back, &image)).contains("remove"),
+        writes(next_step(&undo, &image)).contains("remove"),
         "a manifest with more than the values was applied: released"
     );
 
     // A template that another tool applied stays, and the ReplicaSet follows it.
-    let brought = Adoption { manifest_deadline: Some(Timestamp::MAX), ..back };
+    let brought = Adoption { manifest_deadline: Some(Timestamp::MAX), ..undo };
     let first = writes(next_step(&brought, &held("30m", "20m")));
     assert!(first.contains("ReplicaSet") && first.contains("30m"), "{first}");
     assert!(writes(next_step(&brought, &held("30m", "30m"))).contains("remove"), "released");
@@ -144,16 +144,18 @@ fn an_unfinished_adoption_is_undone_from_any_point() {
 #[test]
 fn release_restores_only_the_hold_field() {
     let with = |kind, strategy: Value| {
-        let mut seen = WorkloadSnapshot { kind, update_revision: Some("new".into()), ..deployment("30m", "30m") };
-        seen.workload["spec"]["updateStrategy"] = strategy;
-        seen
+        let mut snapshot = WorkloadSnapshot { kind, update_revision: Some("new".into()), ..deployment("30m", "30m") };
+        snapshot.workload["spec"]["updateStrategy"] = strategy;
+        snapshot
     };
-    let daemon_set =
-        begun(&with(WorkloadKind::DaemonSet, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1}})));
+    let daemon_set = planned_adoption(&with(
+        WorkloadKind::DaemonSet,
+        json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1}}),
+    ));
     let held = with(WorkloadKind::DaemonSet, json!({"type": "OnDelete", "rollingUpdate": {"maxUnavailable": "50%"}}));
     let freed = held.strategy_without_hold(&daemon_set.unwrap());
     assert_eq!(freed, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "50%"}}));
-    let stateful_set = begun(&with(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"}))).unwrap();
+    let stateful_set = planned_adoption(&with(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"}))).unwrap();
     let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": i32::MAX, "maxUnavailable": 2}});
     let freed = with(WorkloadKind::StatefulSet, strategy).strategy_without_hold(&stateful_set);
     assert_eq!(freed, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2}}));
@@ -174,15 +176,15 @@ fn a_strategy_changed_by_the_user_is_kept() {
     let strategy =
         |unavailable: u32| json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": unavailable}});
     let at = |cpu, unavailable| {
-        let mut seen = WorkloadSnapshot { kind: WorkloadKind::DaemonSet, ..deployment(cpu, cpu) };
-        seen.update_revision = Some("new".into());
-        seen.workload["spec"]["updateStrategy"] = strategy(unavailable);
-        seen
+        let mut snapshot = WorkloadSnapshot { kind: WorkloadKind::DaemonSet, ..deployment(cpu, cpu) };
+        snapshot.update_revision = Some("new".into());
+        snapshot.workload["spec"]["updateStrategy"] = strategy(unavailable);
+        snapshot
     };
-    let adoption = begun(&at("20m", 1)).unwrap();
+    let adoption = planned_adoption(&at("20m", 1)).unwrap();
     assert_eq!(next_step(&adoption, &at("30m", 2)), AdoptionStep::Done, "not written back");
-    let Some(AdoptionPlan::Adoption(back)) = plan_undo(&adoption, &at("30m", 2)) else { panic!("not undone") };
-    assert_eq!(back.strategy, strategy(2));
+    let Some(AdoptionPlan::Adoption(undo)) = plan_undo(&adoption, &at("30m", 2)) else { panic!("not undone") };
+    assert_eq!(undo.strategy, strategy(2));
 }
 
 #[rstest]
@@ -200,8 +202,8 @@ fn a_strategy_changed_by_the_user_is_kept() {
     json!({"managedFields": [{"operation": "Update", "fieldsV1": {"f:spec": {"f:updateStrategy": {"f:type": {}}}}}]}),
     None
 )]
-fn a_manifest_that_sets_the_hold_field_is_detected(#[case] meta: Value, #[case] want: Option<&str>) {
-    let seen = WorkloadSnapshot { kind: WorkloadKind::DaemonSet, ..deployment("20m", "20m") };
-    let seen = WorkloadSnapshot { workload: json!({"metadata": meta}), ..seen };
-    assert_eq!(seen.hold_field_in_manifest(), want);
+fn a_manifest_that_sets_the_hold_field_is_detected(#[case] meta: Value, #[case] desired: Option<&str>) {
+    let snapshot = WorkloadSnapshot { kind: WorkloadKind::DaemonSet, ..deployment("20m", "20m") };
+    let snapshot = WorkloadSnapshot { workload: json!({"metadata": meta}), ..snapshot };
+    assert_eq!(snapshot.hold_field_in_manifest(), desired);
 }

@@ -42,8 +42,8 @@ fn deployment(cpu: &str) -> WorkloadSnapshot {
     }
 }
 
-fn adoption(seen: &WorkloadSnapshot) -> Adoption {
-    match plan_adoption(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
+fn adoption(snapshot: &WorkloadSnapshot) -> Adoption {
+    match plan_adoption(snapshot, &containers(&[("app", "requests.cpu=30m")]), None) {
         AdoptionPlan::Adoption(adoption) => *adoption,
         other @ (AdoptionPlan::NotObserved | AdoptionPlan::Refused(_)) => panic!("{other:?}"),
     }
@@ -57,8 +57,8 @@ fn operations(write: &AdoptionWrite) -> Vec<(String, Value)> {
         return Vec::new();
     };
     let all = patch.as_array().unwrap().iter();
-    let all = all.filter(|one| one["path"] != "/metadata/resourceVersion" && one["op"] != "test");
-    all.map(|one| (one["path"].as_str().unwrap().to_owned(), one["value"].clone())).collect()
+    let all = all.filter(|container| container["path"] != "/metadata/resourceVersion" && container["op"] != "test");
+    all.map(|container| (container["path"].as_str().unwrap().to_owned(), container["value"].clone())).collect()
 }
 
 fn written(next: AdoptionStep) -> Vec<(String, Value)> {
@@ -68,69 +68,79 @@ fn written(next: AdoptionStep) -> Vec<(String, Value)> {
 
 #[test]
 fn a_deployment_is_paused_and_patched_before_its_replica_set() {
-    let mut seen = deployment(OLD);
-    let adoption = adoption(&seen);
+    let mut snapshot = deployment(OLD);
+    let adoption = adoption(&snapshot);
     let block = json!({"requests": {"cpu": NEW}});
     let path = "/spec/template/spec/containers/1/resources".to_owned();
     assert_eq!(
-        written(next_step(&adoption, &seen)),
+        written(next_step(&adoption, &snapshot)),
         [("/spec/paused".to_owned(), true.into()), (path.clone(), block.clone())],
         "in one write"
     );
-    seen.workload["spec"]["paused"] = true.into();
-    seen.workload["spec"]["template"] = template(NEW, "web:1");
-    seen.workload["status"]["updatedReplicas"] = 0.into();
+    snapshot.workload["spec"]["paused"] = true.into();
+    snapshot.workload["spec"]["template"] = template(NEW, "web:1");
+    snapshot.workload["status"]["updatedReplicas"] = 0.into();
     // The controller would prefer an older ReplicaSet with the same template.
-    seen.replica_sets.push(replica_set("web-0", NEW, 0));
-    let AdoptionStep::Write(writes) = next_step(&adoption, &seen) else { panic!("nothing to write") };
+    snapshot.replica_sets.push(replica_set("web-0", NEW, 0));
+    let AdoptionStep::Write(writes) = next_step(&adoption, &snapshot) else { panic!("nothing to write") };
     let forgotten = AdoptionWrite::DeleteReplicaSet { name: "web-0".into(), uid: "web-0".into(), version: "5".into() };
     assert_eq!(writes[0], forgotten);
     assert_eq!(operations(&writes[1]), [(path, block)]);
-    seen.replica_sets = vec![replica_set("web-1", NEW, 3)];
+    snapshot.replica_sets = vec![replica_set("web-1", NEW, 3)];
     assert_eq!(
-        next_step(&adoption, &seen),
+        next_step(&adoption, &snapshot),
         AdoptionStep::Wait(AdoptionWait::Controller),
         "resuming now would replace every pod"
     );
-    seen.workload["status"]["updatedReplicas"] = 3.into();
-    assert_eq!(written(next_step(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)]);
-    seen.workload["spec"]["paused"] = Value::Null;
-    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Done);
+    snapshot.workload["status"]["updatedReplicas"] = 3.into();
+    assert_eq!(written(next_step(&adoption, &snapshot)), [("/spec/paused".to_owned(), Value::Null)]);
+    snapshot.workload["spec"]["paused"] = Value::Null;
+    assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Done);
 }
 
 #[test]
 fn a_manifest_that_changes_more_is_a_normal_rollout() {
-    let mut seen = deployment(OLD);
-    let adoption = Adoption { manifest_deadline: Some(Timestamp::MAX), ..adoption(&seen) };
-    assert_eq!(written(next_step(&adoption, &seen)), [("/spec/paused".to_owned(), true.into())]);
-    seen.workload["spec"]["paused"] = true.into();
-    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Wait(AdoptionWait::Manifest));
+    let mut snapshot = deployment(OLD);
+    let adoption = Adoption { manifest_deadline: Some(Timestamp::MAX), ..adoption(&snapshot) };
+    assert_eq!(written(next_step(&adoption, &snapshot)), [("/spec/paused".to_owned(), true.into())]);
+    snapshot.workload["spec"]["paused"] = true.into();
+    assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Wait(AdoptionWait::Manifest));
     for (cpu, image) in [(NEW, "web:2"), ("40m", "web:1")] {
-        let mut seen = seen.clone();
-        seen.workload["spec"]["template"] = template(cpu, image);
-        assert_eq!(written(next_step(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)], "{cpu} {image}");
-        seen.workload["spec"]["paused"] = Value::Null;
-        assert!(matches!(next_step(&adoption, &seen), AdoptionStep::NormalRollout(_)), "{cpu} {image}");
+        let mut snapshot = snapshot.clone();
+        snapshot.workload["spec"]["template"] = template(cpu, image);
+        assert_eq!(
+            written(next_step(&adoption, &snapshot)),
+            [("/spec/paused".to_owned(), Value::Null)],
+            "{cpu} {image}"
+        );
+        snapshot.workload["spec"]["paused"] = Value::Null;
+        assert!(matches!(next_step(&adoption, &snapshot), AdoptionStep::NormalRollout(_)), "{cpu} {image}");
     }
 }
 
 #[test]
 fn quantities_are_compared_by_value() {
-    let mut seen = deployment(OLD);
-    let adoption = adoption(&seen);
-    seen.workload["spec"]["template"] = template("0.03", "web:1");
-    seen.replica_sets = vec![replica_set("web-1", NEW, 3)];
-    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Done);
+    let mut snapshot = deployment(OLD);
+    let adoption = adoption(&snapshot);
+    snapshot.workload["spec"]["template"] = template("0.03", "web:1");
+    snapshot.replica_sets = vec![replica_set("web-1", NEW, 3)];
+    assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Done);
 }
 
 fn set(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
-    let mut one = pod(&[("app", "requests.cpu=30m")]);
-    one.template_hash = Some("old".into());
-    let mut seen = deployment(OLD);
-    seen.workload["spec"]["updateStrategy"] = strategy;
-    seen.workload["status"] = json!({"observedGeneration": 2, "replicas": 1, "updatedReplicas": 1,
+    let mut container = pod(&[("app", "requests.cpu=30m")]);
+    container.template_hash = Some("old".into());
+    let mut snapshot = deployment(OLD);
+    snapshot.workload["spec"]["updateStrategy"] = strategy;
+    snapshot.workload["status"] = json!({"observedGeneration": 2, "replicas": 1, "updatedReplicas": 1,
         "currentNumberScheduled": 1, "updatedNumberScheduled": 1, "currentRevision": "old", "updateRevision": "old"});
-    WorkloadSnapshot { kind, replica_sets: Vec::new(), update_revision: Some("old".into()), pods: vec![one], ..seen }
+    WorkloadSnapshot {
+        kind,
+        replica_sets: Vec::new(),
+        update_revision: Some("old".into()),
+        pods: vec![container],
+        ..snapshot
+    }
 }
 
 #[rstest::rstest]
@@ -145,74 +155,74 @@ fn set(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
     json!({"type": "OnDelete"})
 )]
 fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] was: Value, #[case] held: Value) {
-    let mut seen = set(kind, was.clone());
-    let adoption = adoption(&seen);
+    let mut snapshot = set(kind, was.clone());
+    let adoption = adoption(&snapshot);
     let strategy = "/spec/updateStrategy".to_owned();
-    assert_eq!(written(next_step(&adoption, &seen))[0], (strategy.clone(), held.clone()));
-    seen.workload["spec"]["updateStrategy"] = held;
-    seen.workload["spec"]["template"] = template(NEW, "web:1");
-    seen.workload["metadata"]["generation"] = 3.into();
+    assert_eq!(written(next_step(&adoption, &snapshot))[0], (strategy.clone(), held.clone()));
+    snapshot.workload["spec"]["updateStrategy"] = held;
+    snapshot.workload["spec"]["template"] = template(NEW, "web:1");
+    snapshot.workload["metadata"]["generation"] = 3.into();
     assert_eq!(
-        next_step(&adoption, &seen),
+        next_step(&adoption, &snapshot),
         AdoptionStep::Wait(AdoptionWait::Controller),
         "its new hash is not known yet"
     );
-    seen.workload["status"]["observedGeneration"] = 3.into();
-    seen.update_revision = Some("new".into());
+    snapshot.workload["status"]["observedGeneration"] = 3.into();
+    snapshot.update_revision = Some("new".into());
     let label = "/metadata/labels/controller-revision-hash".to_owned();
-    assert_eq!(written(next_step(&adoption, &seen)), [(label, "new".into())]);
-    seen.pods[0].template_hash = Some("new".into());
-    assert_eq!(written(next_step(&adoption, &seen)), [(strategy, was.clone())]);
-    seen.workload["spec"]["updateStrategy"] = was;
-    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Done);
+    assert_eq!(written(next_step(&adoption, &snapshot)), [(label, "new".into())]);
+    snapshot.pods[0].template_hash = Some("new".into());
+    assert_eq!(written(next_step(&adoption, &snapshot)), [(strategy, was.clone())]);
+    snapshot.workload["spec"]["updateStrategy"] = was;
+    assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Done);
 }
 
 #[rstest::rstest]
 #[case(deployment(OLD))]
 #[case(set(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"})))]
-fn an_added_empty_struct_is_a_normal_rollout(#[case] mut seen: WorkloadSnapshot) {
-    let adoption = adoption(&seen);
-    seen.workload["spec"]["template"] = template(NEW, "web:1");
-    seen.workload["spec"]["template"]["spec"]["containers"][1]["securityContext"] = json!({});
-    let AdoptionStep::NormalRollout(why) = next_step(&adoption, &seen) else { panic!("adopted") };
+fn an_added_empty_struct_is_a_normal_rollout(#[case] mut snapshot: WorkloadSnapshot) {
+    let adoption = adoption(&snapshot);
+    snapshot.workload["spec"]["template"] = template(NEW, "web:1");
+    snapshot.workload["spec"]["template"]["spec"]["containers"][1]["securityContext"] = json!({});
+    let AdoptionStep::NormalRollout(why) = next_step(&adoption, &snapshot) else { panic!("adopted") };
     assert!(why.contains("more than the"), "{why}");
 }
 
 #[test]
 fn a_record_without_the_exact_digest_can_be_resumed() {
-    let seen = deployment(OLD);
-    let adoption = Adoption { exact_template_digest: None, ..adoption(&seen) };
-    assert_eq!(written(next_step(&adoption, &seen))[0], ("/spec/paused".to_owned(), true.into()));
+    let snapshot = deployment(OLD);
+    let adoption = Adoption { exact_template_digest: None, ..adoption(&snapshot) };
+    assert_eq!(written(next_step(&adoption, &snapshot))[0], ("/spec/paused".to_owned(), true.into()));
 }
 
 #[rstest::rstest]
 #[case(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate", "rollingUpdate": {"partition": HOLD_PARTITION}}))]
 #[case(WorkloadKind::DaemonSet, json!({"type": "OnDelete"}))]
 fn a_terminating_pod_does_not_block_the_release(#[case] kind: WorkloadKind, #[case] held: Value) {
-    let mut seen = set(kind, json!({"type": "RollingUpdate"}));
-    let adoption = adoption(&seen);
-    seen.workload["spec"] = json!({"replicas": 1, "updateStrategy": held, "template": template(NEW, "web:1")});
-    (seen.update_revision, seen.pods[0].template_hash) = (Some("new".into()), Some("new".into()));
-    seen.workload["status"] = json!({"observedGeneration": 2, "replicas": 2, "currentNumberScheduled": 2, "currentRevision": "old", "updateRevision": "new"});
-    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Wait(AdoptionWait::Controller));
-    seen.workload["status"]["updatedReplicas"] = 1.into();
-    seen.workload["status"]["updatedNumberScheduled"] = 1.into();
+    let mut snapshot = set(kind, json!({"type": "RollingUpdate"}));
+    let adoption = adoption(&snapshot);
+    snapshot.workload["spec"] = json!({"replicas": 1, "updateStrategy": held, "template": template(NEW, "web:1")});
+    (snapshot.update_revision, snapshot.pods[0].template_hash) = (Some("new".into()), Some("new".into()));
+    snapshot.workload["status"] = json!({"observedGeneration": 2, "replicas": 2, "currentNumberScheduled": 2, "currentRevision": "old", "updateRevision": "new"});
+    assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Wait(AdoptionWait::Controller));
+    snapshot.workload["status"]["updatedReplicas"] = 1.into();
+    snapshot.workload["status"]["updatedNumberScheduled"] = 1.into();
     assert_eq!(
-        written(next_step(&adoption, &seen)),
+        written(next_step(&adoption, &snapshot)),
         [("/spec/updateStrategy".to_owned(), json!({"type": "RollingUpdate"}))]
     );
 }
 
 #[test]
 fn the_dry_run_detects_a_mutated_replica_set() {
-    let seen = deployment(OLD);
-    let adoption = adoption(&seen);
-    let writes = dry_run_writes(&adoption, &seen);
+    let snapshot = deployment(OLD);
+    let adoption = adoption(&snapshot);
+    let writes = dry_run_writes(&adoption, &snapshot);
     let [AdoptionWrite::Workload(_), write @ AdoptionWrite::ReplicaSet { .. }] = &writes[..] else {
         panic!("{writes:?}")
     };
-    let mut answer = replica_set("web-1", NEW, 3).0;
-    assert!(!adoption.is_mutated_by_admission(&seen, write, &answer));
-    answer["spec"]["template"]["spec"]["enableServiceLinks"] = false.into();
-    assert!(adoption.is_mutated_by_admission(&seen, write, &answer));
+    let mut response = replica_set("web-1", NEW, 3).0;
+    assert!(!adoption.is_mutated_by_admission(&snapshot, write, &response));
+    response["spec"]["template"]["spec"]["enableServiceLinks"] = false.into();
+    assert!(adoption.is_mutated_by_admission(&snapshot, write, &response));
 }

@@ -19,12 +19,12 @@ struct CpuPressure {
     rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let rules = EvaluatorRules {
         margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
         lower_bound: Some(Decimal::ZERO),
         upper_bound: Some(Decimal::ONE),
-        ..EvaluatorRules::absolute(chosen.threshold.unwrap_or(Decimal::percent(25)), policy)
+        ..EvaluatorRules::absolute(spec.threshold.unwrap_or(Decimal::percent(25)), policy)
     };
     vec![Box::new(CpuPressure { rules })]
 }
@@ -46,8 +46,8 @@ impl Evaluator for CpuPressure {
         &[WAITING]
     }
 
-    fn sample(&self, container: &ExpectedContainer, readings: &ContainerSeries<'_>, window: &Window) -> SampleState {
-        let waiting = match readings.primary(WAITING, container, window, true) {
+    fn sample(&self, container: &ExpectedContainer, series: &ContainerSeries<'_>, window: &Window) -> SampleState {
+        let waiting = match series.primary(WAITING, container, window, true) {
             Ok(waiting) => waiting,
             Err(state) => return state,
         };

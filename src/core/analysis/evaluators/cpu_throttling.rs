@@ -27,8 +27,8 @@ struct CpuThrottling {
     rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
-    let threshold = chosen.threshold.unwrap_or(policy.threshold);
+pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+    let threshold = spec.threshold.unwrap_or(policy.threshold);
     let rules = EvaluatorRules {
         margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
         lower_bound: Some(Decimal::ZERO),
@@ -57,18 +57,18 @@ impl Evaluator for CpuThrottling {
         &[PERIODS, THROTTLED]
     }
 
-    fn sample(&self, container: &ExpectedContainer, readings: &ContainerSeries<'_>, window: &Window) -> SampleState {
+    fn sample(&self, container: &ExpectedContainer, series: &ContainerSeries<'_>, window: &Window) -> SampleState {
         let limit = match container.cpu_limit {
             CpuLimit::None => return SampleState::NotApplicable,
             CpuLimit::Millicores(limit) => Some(limit),
             CpuLimit::PodLevel => None,
         };
-        let periods = match readings.primary(PERIODS, container, window, true) {
+        let periods = match series.primary(PERIODS, container, window, true) {
             Ok(periods) => periods,
             Err(state) => return state,
         };
-        let Some(throttled) = readings.metric(THROTTLED, Some(&periods)) else { return SampleState::NoNumerator };
-        let usage = readings.metric(USAGE, Some(&periods));
+        let Some(throttled) = series.metric(THROTTLED, Some(&periods)) else { return SampleState::NoNumerator };
+        let usage = series.metric(USAGE, Some(&periods));
         let usage = usage.and_then(|usage| (usage.trace.thousandths() * 1000).checked_div(usage.trace.span_ms()));
         let (whole, part) = (periods.trace.count(), throttled.trace.count());
         if whole < MIN_PERIODS {

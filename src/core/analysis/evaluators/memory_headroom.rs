@@ -24,11 +24,11 @@ struct MemoryHeadroom {
     rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let rules = EvaluatorRules {
         lower_bound: Some(Decimal::ZERO),
         upper_bound: Some(Decimal::ONE),
-        ..EvaluatorRules::absolute(chosen.threshold.unwrap_or(THRESHOLD), policy)
+        ..EvaluatorRules::absolute(spec.threshold.unwrap_or(THRESHOLD), policy)
     };
     vec![Box::new(MemoryHeadroom { rules })]
 }
@@ -50,9 +50,9 @@ impl Evaluator for MemoryHeadroom {
         &[WORKING_SET]
     }
 
-    fn sample(&self, container: &ExpectedContainer, readings: &ContainerSeries<'_>, window: &Window) -> SampleState {
+    fn sample(&self, container: &ExpectedContainer, series: &ContainerSeries<'_>, window: &Window) -> SampleState {
         let Some(limit) = container.memory_limit else { return SampleState::NotApplicable };
-        let working_set = match readings.primary(WORKING_SET, container, window, false) {
+        let working_set = match series.primary(WORKING_SET, container, window, false) {
             Ok(working_set) => working_set,
             Err(state) => return state,
         };

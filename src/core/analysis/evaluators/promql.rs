@@ -19,10 +19,10 @@ struct Promql {
 }
 
 /// One evaluator per bound: a query with both `above` and `below` yields two.
-pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let mut all: Vec<Box<dyn Evaluator>> = Vec::new();
     for check in &policy.promql {
-        let above = check.above.or(chosen.threshold.filter(|_| check.below.is_none()));
+        let above = check.above.or(spec.threshold.filter(|_| check.below.is_none()));
         let lines = above.map(|line| (line, false)).into_iter().chain(check.below.map(|line| (line, true)));
         for (threshold, below) in lines {
             let rules = EvaluatorRules { below, ..EvaluatorRules::absolute(threshold, policy) };
@@ -47,7 +47,7 @@ impl Evaluator for Promql {
         self.rules.clone()
     }
 
-    fn sample(&self, _container: &ExpectedContainer, _readings: &ContainerSeries<'_>, _window: &Window) -> SampleState {
+    fn sample(&self, _container: &ExpectedContainer, _series: &ContainerSeries<'_>, _window: &Window) -> SampleState {
         SampleState::NoSeries
     }
 

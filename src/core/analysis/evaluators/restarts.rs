@@ -14,8 +14,8 @@ struct Restarts {
     rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
-    let threshold = chosen.threshold.unwrap_or(Decimal::ZERO);
+pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+    let threshold = spec.threshold.unwrap_or(Decimal::ZERO);
     // Restart counts have no noise, so one measurement is enough.
     let rules = EvaluatorRules {
         lower_bound: Some(Decimal::ZERO),
@@ -38,7 +38,7 @@ impl Evaluator for Restarts {
         self.rules.clone()
     }
 
-    fn sample(&self, container: &ExpectedContainer, _readings: &ContainerSeries<'_>, _window: &Window) -> SampleState {
+    fn sample(&self, container: &ExpectedContainer, _series: &ContainerSeries<'_>, _window: &Window) -> SampleState {
         SampleState::Measured(SampleValue::plain(Decimal::from_integer(u64::from(container.restarts)), 1))
     }
 }

@@ -103,10 +103,10 @@ fn answer(series: impl IntoIterator<Item = Vec<Series>>) -> QueryResult {
 }
 
 /// The state of the one pod `web-0`.
-fn state_of(answer: &QueryResult, change: impl Fn(&mut ExpectedPod)) -> SampleState {
+fn state_of(result: &QueryResult, change: impl Fn(&mut ExpectedPod)) -> SampleState {
     let mut pod = pod("web-0", AnalysisGroup::Canary);
     change(&mut pod);
-    read_samples(&*throttling(), &expected(vec![pod]), answer, &window()).remove(0).state
+    read_samples(&*throttling(), &expected(vec![pod]), result, &window()).remove(0).state
 }
 
 fn sample(name: &str, group: AnalysisGroup, state: SampleState) -> PodSample {

@@ -5,9 +5,9 @@ use rstest::rstest;
 use super::*;
 use crate::core::analysis::preflight::{check_lookback, preflight};
 
-fn checked(answer: &QueryResult, skew: u64) -> Result<crate::core::analysis::preflight::MetricsPreflight, String> {
+fn checked(result: &QueryResult, skew: u64) -> Result<crate::core::analysis::preflight::MetricsPreflight, String> {
     let expected = expected(vec![pod("web-0", AnalysisGroup::Canary), pod("web-1", AnalysisGroup::Canary)]);
-    preflight(&policy(&["cpu-throttling"]), &*throttling(), &expected, answer, Duration::from_secs(skew))
+    preflight(&policy(&["cpu-throttling"]), &*throttling(), &expected, result, Duration::from_secs(skew))
 }
 
 #[test]

@@ -36,7 +36,7 @@ impl AnalysisHarness {
     /// Runs one round at this second in which every queried evaluator has the same outcome.
     fn round(&mut self, second: i64, outcome: &MeasurementOutcome) {
         let AnalysisAction::Query(asked) = self.next(second) else { panic!("{:?}", self.next(second)) };
-        let measurements = asked.iter().map(|place| look(&*self.evaluators[*place], second, outcome.clone()));
+        let measurements = asked.iter().map(|index| measurement_at(&*self.evaluators[*index], second, outcome.clone()));
         self.state.apply_round(&self.policy, &self.evaluators, measurements.collect());
     }
 
@@ -53,7 +53,7 @@ impl AnalysisHarness {
     }
 }
 
-fn look(evaluator: &dyn Evaluator, second: i64, outcome: MeasurementOutcome) -> Measurement {
+fn measurement_at(evaluator: &dyn Evaluator, second: i64, outcome: MeasurementOutcome) -> Measurement {
     Measurement {
         evaluator: evaluator.name(),
         at: at(second),
@@ -207,7 +207,7 @@ fn evaluators_are_settled_one_by_one() {
     assert_eq!(asked, [0, 1, 2]);
     let outcomes = [judged(Verdict::Fail), judged(Verdict::Skipped), judged(Verdict::Pass)];
     let measurements =
-        stage.evaluators.iter().zip(outcomes).map(|(evaluator, outcome)| look(&**evaluator, OPENS, outcome));
+        stage.evaluators.iter().zip(outcomes).map(|(evaluator, outcome)| measurement_at(&**evaluator, OPENS, outcome));
     let measurements = measurements.collect();
     stage.state.apply_round(&stage.policy, &stage.evaluators, measurements);
     assert_eq!(stage.waits_until(OPENS + 1).0, OPENS + W);

@@ -7,7 +7,7 @@ use crate::core::analysis::compare::ComparisonSamples;
 use crate::core::analysis::policy::Aggregation;
 use crate::core::analysis::verdict::{AggregationRule, InconclusiveReason, Verdict, verdict};
 
-fn judged(rule: AggregationRule, rules: &EvaluatorRules, current: &[PodSample]) -> Verdict {
+fn verdict_of(rule: AggregationRule, rules: &EvaluatorRules, current: &[PodSample]) -> Verdict {
     verdict(rule, rules, ComparisonSamples { current, baseline: &[] }, false)
 }
 
@@ -45,7 +45,7 @@ proptest! {
     ) {
         let states = known.iter().map(|v| value(*v)).chain((0..unknown).map(|_| SampleState::NoSeries)).collect::<Vec<_>>();
         prop_assume!(!states.is_empty());
-        let got = judged(rule, &absolute(), &canary(&states));
+        let got = verdict_of(rule, &absolute(), &canary(&states));
         let threshold = Decimal::percent(25);
         let mut worlds = guesses.iter().map(|guess| guess[..unknown].to_vec()).collect::<Vec<_>>();
         worlds.extend([vec![0; unknown], vec![100; unknown]]);
@@ -72,21 +72,21 @@ proptest! {
 #[test]
 fn a_value_equal_to_the_threshold_passes() {
     for rule in [ANY, AVERAGE, percentage(1)] {
-        assert_eq!(judged(rule, &absolute(), &canary(&[value(25)])), Verdict::Pass);
-        assert_eq!(judged(rule, &absolute(), &canary(&[value(26)])), Verdict::Fail);
+        assert_eq!(verdict_of(rule, &absolute(), &canary(&[value(25)])), Verdict::Pass);
+        assert_eq!(verdict_of(rule, &absolute(), &canary(&[value(26)])), Verdict::Fail);
     }
 }
 
 #[test]
 fn percentages_are_not_rounded() {
     let one_of_three = canary(&[value(90), value(0), value(0)]);
-    assert_eq!(judged(percentage(33), &absolute(), &one_of_three), Verdict::Fail);
-    assert_eq!(judged(percentage(34), &absolute(), &one_of_three), Verdict::Pass);
+    assert_eq!(verdict_of(percentage(33), &absolute(), &one_of_three), Verdict::Fail);
+    assert_eq!(verdict_of(percentage(34), &absolute(), &one_of_three), Verdict::Pass);
 }
 
 #[test]
 fn a_percentage_of_one_pod_equals_any_pod() {
-    assert_eq!(judged(percentage(20), &absolute(), &canary(&[value(90)])), Verdict::Fail);
+    assert_eq!(verdict_of(percentage(20), &absolute(), &canary(&[value(90)])), Verdict::Fail);
 }
 
 #[test]
@@ -96,60 +96,63 @@ fn verdicts_for_mixed_pod_states() {
         Verdict::Pass | Verdict::Fail | Verdict::Skipped => panic!("{verdict:?}"),
     };
     let mixed = canary(&[value(51), value(0), value(0), SampleState::Idle]);
-    assert_eq!(judged(ANY, &absolute(), &mixed), Verdict::Fail);
-    assert_eq!(judged(percentage(50), &absolute(), &mixed), Verdict::Pass);
-    assert_eq!(judged(AVERAGE, &absolute(), &mixed), Verdict::Pass);
+    assert_eq!(verdict_of(ANY, &absolute(), &mixed), Verdict::Fail);
+    assert_eq!(verdict_of(percentage(50), &absolute(), &mixed), Verdict::Pass);
+    assert_eq!(verdict_of(AVERAGE, &absolute(), &mixed), Verdict::Pass);
     // Counting the idle pods would bring the mean below the threshold.
     let idle = canary(&[value(51), value(0), SampleState::Idle, SampleState::Idle]);
-    assert_eq!(judged(AVERAGE, &absolute(), &idle), Verdict::Fail);
+    assert_eq!(verdict_of(AVERAGE, &absolute(), &idle), Verdict::Fail);
 
     let restarted = canary(&[value(0), SampleState::Restarted]);
-    assert_eq!(why(judged(ANY, &absolute(), &restarted)), InconclusiveReason::Unknown { unknown: 1, expected: 2 });
+    assert_eq!(why(verdict_of(ANY, &absolute(), &restarted)), InconclusiveReason::Unknown { unknown: 1, expected: 2 });
     assert_eq!(
-        why(judged(percentage(50), &absolute(), &restarted)),
+        why(verdict_of(percentage(50), &absolute(), &restarted)),
         InconclusiveReason::TooFewKnown { known: 1, expected: 2 }
     );
     let numerator = canary(&[value(0), SampleState::NoNumerator]);
     assert_eq!(
-        why(judged(percentage(50), &absolute(), &numerator)),
+        why(verdict_of(percentage(50), &absolute(), &numerator)),
         InconclusiveReason::TooFewKnown { known: 1, expected: 2 }
     );
 
     let three = canary(&[value(0), value(51), SampleState::NoSeries]);
-    assert_eq!(judged(ANY, &absolute(), &three), Verdict::Fail);
-    assert!(matches!(judged(percentage(50), &absolute(), &three), Verdict::Inconclusive { .. }));
-    assert!(matches!(judged(AVERAGE, &absolute(), &three), Verdict::Inconclusive { .. }));
+    assert_eq!(verdict_of(ANY, &absolute(), &three), Verdict::Fail);
+    assert!(matches!(verdict_of(percentage(50), &absolute(), &three), Verdict::Inconclusive { .. }));
+    assert!(matches!(verdict_of(AVERAGE, &absolute(), &three), Verdict::Inconclusive { .. }));
 }
 
 #[test]
 fn idle_gone_and_inapplicable_pods_do_not_pass() {
     assert_eq!(
-        judged(ANY, &absolute(), &canary(&[SampleState::Idle])),
+        verdict_of(ANY, &absolute(), &canary(&[SampleState::Idle])),
         Verdict::Inconclusive { why: InconclusiveReason::NoLoad { idle: 1, expected: 1 } }
     );
     assert_eq!(
-        judged(ANY, &absolute(), &canary(&[SampleState::Gone])),
+        verdict_of(ANY, &absolute(), &canary(&[SampleState::Gone])),
         Verdict::Inconclusive { why: InconclusiveReason::NothingLeft }
     );
-    assert_eq!(judged(ANY, &absolute(), &[]), Verdict::Inconclusive { why: InconclusiveReason::NothingLeft });
-    assert_eq!(judged(ANY, &absolute(), &canary(&[SampleState::NotApplicable, SampleState::Gone])), Verdict::Skipped);
+    assert_eq!(verdict_of(ANY, &absolute(), &[]), Verdict::Inconclusive { why: InconclusiveReason::NothingLeft });
+    assert_eq!(
+        verdict_of(ANY, &absolute(), &canary(&[SampleState::NotApplicable, SampleState::Gone])),
+        Verdict::Skipped
+    );
     // `PercentageOfPods` requires load on half of the pods.
     let lazy = canary(&[value(0), SampleState::Idle, SampleState::Idle]);
     assert_eq!(
-        judged(percentage(50), &absolute(), &lazy),
+        verdict_of(percentage(50), &absolute(), &lazy),
         Verdict::Inconclusive { why: InconclusiveReason::NoLoad { idle: 2, expected: 3 } }
     );
-    assert_eq!(judged(ANY, &absolute(), &lazy), Verdict::Pass);
+    assert_eq!(verdict_of(ANY, &absolute(), &lazy), Verdict::Pass);
 }
 
 #[test]
 fn one_measured_container_can_fail_an_unknown_pod() {
     let mut samples = canary(&[SampleState::NoSeries]);
     samples[0].at_least = Some(Decimal::percent(40));
-    assert_eq!(judged(ANY, &absolute(), &samples), Verdict::Fail);
+    assert_eq!(verdict_of(ANY, &absolute(), &samples), Verdict::Fail);
     samples[0].at_least = Some(Decimal::percent(20));
     assert_eq!(
-        judged(ANY, &absolute(), &samples),
+        verdict_of(ANY, &absolute(), &samples),
         Verdict::Inconclusive { why: InconclusiveReason::Unknown { unknown: 1, expected: 1 } }
     );
 }
@@ -166,6 +169,6 @@ fn a_partial_result_can_fail_but_not_pass() {
 fn a_value_without_bounds_is_never_guessed() {
     let rules = EvaluatorRules { lower_bound: None, upper_bound: None, ..absolute() };
     let samples = canary(&[value(100), value(100), value(100), value(100), SampleState::NoSeries]);
-    assert!(matches!(judged(AVERAGE, &rules, &samples), Verdict::Inconclusive { .. }));
-    assert_eq!(judged(ANY, &rules, &samples), Verdict::Fail);
+    assert!(matches!(verdict_of(AVERAGE, &rules, &samples), Verdict::Inconclusive { .. }));
+    assert_eq!(verdict_of(ANY, &rules, &samples), Verdict::Fail);
 }

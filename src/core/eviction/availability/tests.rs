@@ -61,9 +61,9 @@ fn desired_replicas_override_the_peak_ready_count() {
 #[test]
 fn pods_of_other_workloads_are_ignored() {
     let mut availability = Availability::default();
-    let stranger = TargetPod { controller: Some(keeper("other")), ..pod(9, true) };
-    availability.replace(&[pod(0, true), stranger.clone()], |chosen| *chosen == uid(0));
-    availability.update(&stranger);
+    let unrelated = TargetPod { controller: Some(keeper("other")), ..pod(9, true) };
+    availability.replace(&[pod(0, true), unrelated.clone()], |chosen| *chosen == uid(0));
+    availability.update(&unrelated);
     assert_eq!((availability.ready_and_expected(), availability.controllers().count()), ((1, 1), 1));
 }
 
@@ -129,15 +129,16 @@ impl AvailabilityModel {
                 }
             }
             AvailabilityEvent::Deleted(index) => {
-                if let Some(place) = self.evicting_index(index) {
-                    self.pods[place].deleting_at = Some(jiff::Timestamp::UNIX_EPOCH);
-                    self.crowd.update(&self.pods[place]);
+                if let Some(position) = self.evicting_index(index) {
+                    self.pods[position].deleting_at = Some(jiff::Timestamp::UNIX_EPOCH);
+                    self.crowd.update(&self.pods[position]);
                 }
             }
             AvailabilityEvent::Gone(index) => {
-                if let Some(place) = self.evicting_index(index).filter(|place| self.pods[*place].deleting_at.is_some())
+                if let Some(position) =
+                    self.evicting_index(index).filter(|position| self.pods[*position].deleting_at.is_some())
                 {
-                    let pod = self.pods.remove(place);
+                    let pod = self.pods.remove(position);
                     self.crowd.remove(&pod.target.uid);
                     self.leaving.remove(&pod.target.uid);
                 }

@@ -52,8 +52,8 @@ fn undone() -> RunOutcome {
     vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None), ended(undone())],
     Some(1)
 )]
-fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] want: Option<u32>) {
-    assert_eq!(effective_run(&record(entries)).map(|run| run.run), want);
+fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] expected: Option<u32>) {
+    assert_eq!(effective_run(&record(entries)).map(|run| run.run), expected);
 }
 
 #[rstest]
@@ -89,8 +89,8 @@ fn warning_text(
     #[case] template: &str,
     #[case] persist: Persist,
     #[case] is_over: bool,
-    #[case] operator: LeaseHolder,
-    #[case] want: &str,
+    #[case] lease_holder: LeaseHolder,
+    #[case] expected: &str,
 ) {
     let mut entries = vec![started(1, "requests.memory=64Mi,limits.cpu=1", persist)];
     if is_over {
@@ -98,14 +98,14 @@ fn warning_text(
         entries.push(ended(if waits { RunOutcome::ValidatedAwaitingPersistence } else { VALIDATED }));
     }
     let pods = [pod(&[("app", "requests.memory=64Mi,limits.cpu=1")])];
-    assert_eq!(warnings(&workload(template), &record(entries), &operator, &pods).join(" "), want);
+    assert_eq!(warnings(&workload(template), &record(entries), &lease_holder, &pods).join(" "), expected);
 }
 
 #[test]
 fn pods_without_the_values_of_the_run_lose_nothing() {
     let record = record(vec![started(1, "requests.memory=80Mi", Persist::None), ended(VALIDATED)]);
-    let [newer, proven] = ["requests.memory=96Mi", "requests.memory=80Mi"].map(|values| pod(&[("app", values)]));
+    let [newer, validated] = ["requests.memory=96Mi", "requests.memory=80Mi"].map(|values| pod(&[("app", values)]));
     let output =
         |pods: &[PodView]| warnings(&workload("requests.memory=96Mi"), &record, &LeaseHolder::Vacant, pods).len();
-    assert_eq!([output(&[]), output(std::slice::from_ref(&newer)), output(&[newer, proven])], [0, 0, 1]);
+    assert_eq!([output(&[]), output(std::slice::from_ref(&newer)), output(&[newer, validated])], [0, 0, 1]);
 }

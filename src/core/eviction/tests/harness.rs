@@ -65,7 +65,7 @@ impl EvictionHarness {
         let now = "2026-12-01T10:00:00Z".parse().unwrap();
         let mut cache = EvictionCache::default();
         cache.update_pod(pod(responders), now);
-        let mut play = Self {
+        let mut harness = Self {
             cache,
             pod_eviction: PodEviction::new(target(), "me@here"),
             other_driver: None,
@@ -74,9 +74,9 @@ impl EvictionHarness {
             tries: Vec::new(),
             version: 1,
         };
-        play.restart();
-        play.settle();
-        play
+        harness.restart();
+        harness.settle();
+        harness
     }
 
     /// Simulates a crash and restart.
@@ -93,9 +93,9 @@ impl EvictionHarness {
 
     /// Runs one step. Returns `false` if nothing was written.
     pub(super) fn step(&mut self) -> bool {
-        let Some(rival) = self.other_driver.take() else { return self.step_one() };
+        let Some(controller) = self.other_driver.take() else { return self.step_one() };
         let has_written = self.step_one();
-        let own = std::mem::replace(&mut self.pod_eviction, rival);
+        let own = std::mem::replace(&mut self.pod_eviction, controller);
         let has_rival_written = self.step_one();
         self.other_driver = Some(std::mem::replace(&mut self.pod_eviction, own));
         has_written || has_rival_written
@@ -115,7 +115,7 @@ impl EvictionHarness {
 
     fn try_to_evict(&mut self) {
         self.tries.push(self.now);
-        let answer = if self.blocked {
+        let response = if self.blocked {
             let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
             EvictResponse::Refused { message, retry_after: None }
         } else if self.cache.observe(&self.pod_eviction.target, self.now).pod.pod().is_none() {
@@ -128,7 +128,7 @@ impl EvictionHarness {
         self.pod_eviction = self
             .pod_eviction
             .clone()
-            .on_evict_response(&answer, &self.cache.observe(&self.pod_eviction.target, self.now));
+            .on_evict_response(&response, &self.cache.observe(&self.pod_eviction.target, self.now));
     }
 
     /// Steps until there are no more writes.

@@ -21,7 +21,7 @@ enum EvictionScenarioEvent {
     SecondDriver,
 }
 
-fn happens() -> impl Strategy<Value = EvictionScenarioEvent> {
+fn any_event() -> impl Strategy<Value = EvictionScenarioEvent> {
     prop_oneof![
         4 => (0..3usize).prop_map(EvictionScenarioEvent::Completes),
         4 => (0..3usize).prop_map(EvictionScenarioEvent::Heartbeats),
@@ -37,34 +37,34 @@ fn happens() -> impl Strategy<Value = EvictionScenarioEvent> {
 
 proptest! {
     #[test]
-    fn every_write_is_valid_and_every_eviction_finishes(story in proptest::collection::vec(happens(), 0..25)) {
-        let mut play = EvictionHarness::begin(&[(A, 5000), (B, 4000)]);
-        let who = |index: usize| [A, B, EVICTOR][index];
-        for event in story {
+    fn every_write_is_valid_and_every_eviction_finishes(events in proptest::collection::vec(any_event(), 0..25)) {
+        let mut harness = EvictionHarness::begin(&[(A, 5000), (B, 4000)]);
+        let responder = |index: usize| [A, B, EVICTOR][index];
+        for event in events {
             match event {
-                EvictionScenarioEvent::Completes(index) => play.report(who(index), true),
-                EvictionScenarioEvent::Heartbeats(index) => play.report(who(index), false),
-                EvictionScenarioEvent::PodEnds => play.end_pod(),
-                EvictionScenarioEvent::PodVanishes => play.remove_pod(),
-                EvictionScenarioEvent::Blocked(blocked) => play.blocked = blocked,
-                EvictionScenarioEvent::Wait(seconds) => play.jump(seconds),
-                EvictionScenarioEvent::Withdrawn => play.pod_eviction = play.pod_eviction.clone().withdraw("no", play.now),
-                EvictionScenarioEvent::SecondDriver => play.add_other_driver(),
+                EvictionScenarioEvent::Completes(index) => harness.report(responder(index), true),
+                EvictionScenarioEvent::Heartbeats(index) => harness.report(responder(index), false),
+                EvictionScenarioEvent::PodEnds => harness.end_pod(),
+                EvictionScenarioEvent::PodVanishes => harness.remove_pod(),
+                EvictionScenarioEvent::Blocked(blocked) => harness.blocked = blocked,
+                EvictionScenarioEvent::Wait(seconds) => harness.jump(seconds),
+                EvictionScenarioEvent::Withdrawn => harness.pod_eviction = harness.pod_eviction.clone().withdraw("no", harness.now),
+                EvictionScenarioEvent::SecondDriver => harness.add_other_driver(),
                 EvictionScenarioEvent::Crashes(writes) => {
                     for _ in 0..writes {
-                        play.step();
+                        harness.step();
                     }
-                    play.restart();
+                    harness.restart();
                 }
             }
             if !matches!(event, EvictionScenarioEvent::Crashes(_)) {
-                play.settle();
+                harness.settle();
             }
         }
-        play.remove_pod();
-        play.settle();
-        play.wait(40);
-        prop_assert!(matches!(play.pod_eviction.desired, DesiredEviction::Finished(_)), "{:?}", play.pod_eviction.desired);
-        prop_assert_eq!((play.cache.requests().count(), play.cache.evictions().count()), (0, 0));
+        harness.remove_pod();
+        harness.settle();
+        harness.wait(40);
+        prop_assert!(matches!(harness.pod_eviction.desired, DesiredEviction::Finished(_)), "{:?}", harness.pod_eviction.desired);
+        prop_assert_eq!((harness.cache.requests().count(), harness.cache.evictions().count()), (0, 0));
     }
 }

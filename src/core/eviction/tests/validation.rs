@@ -12,8 +12,8 @@ use crate::core::time::elapsed;
 
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(30);
 
-pub(super) fn check(world: &EvictionCache, write: &Write, now: Timestamp) {
-    let find = |uid: &str| world.evictions().find(|eviction| &*eviction.uid == uid).expect("it is there");
+pub(super) fn check(cache: &EvictionCache, write: &Write, now: Timestamp) {
+    let find = |uid: &str| cache.evictions().find(|eviction| &*eviction.uid == uid).expect("it is there");
     match write {
         Write::UpdateStatus { eviction, progress } => progress_rules(find(&eviction.uid), progress, now),
         Write::Report { eviction, report } => {
@@ -37,27 +37,35 @@ fn is_present(at: Option<Timestamp>, now: Timestamp) -> bool {
 fn progress_rules(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp) {
     assert!(!old.is_final(), "condition status cannot be reverted");
     let is_final = new.conditions.is_final();
-    let active = new.responders.iter().filter(|turn| turn.state == ResponderState::Active).collect::<Vec<_>>();
+    let active =
+        new.responders.iter().filter(|responder| responder.state == ResponderState::Active).collect::<Vec<_>>();
     assert!(active.len() <= 1, "only one may be Active");
     assert!(!is_final || active.is_empty(), "the eviction request has finished processing");
-    assert!(active.iter().all(|turn| turn.started_at.is_some()), "startTime is required for an active responder");
+    assert!(
+        active.iter().all(|responder| responder.started_at.is_some()),
+        "startTime is required for an active responder"
+    );
     if old.responders.is_empty() {
-        let begins = |(index, turn): (usize, &TargetResponderPatch)| {
+        let has_initial_state = |(index, responder): (usize, &TargetResponderPatch)| {
             let expected = if index == 0 && !is_final { ResponderState::Active } else { ResponderState::Inactive };
-            turn.state == expected
+            responder.state == expected
         };
-        assert!(new.responders.iter().enumerate().all(begins), "this responder is next in line");
+        assert!(new.responders.iter().enumerate().all(has_initial_state), "this responder is next in line");
         return;
     }
     let keys = |name: &str, priority: i32| (name.to_owned(), priority);
-    let had = old.responders.iter().map(|entry| keys(&entry.name, entry.priority)).collect::<Vec<_>>();
-    assert_eq!(had, new.responders.iter().map(|turn| keys(&turn.name, turn.priority)).collect::<Vec<_>>());
-    for (entry, turn) in old.responders.iter().zip(&new.responders) {
-        turn_rules(entry, turn, is_final, now);
+    let existing = old.responders.iter().map(|entry| keys(&entry.name, entry.priority)).collect::<Vec<_>>();
+    assert_eq!(
+        existing,
+        new.responders.iter().map(|responder| keys(&responder.name, responder.priority)).collect::<Vec<_>>()
+    );
+    for (entry, responder) in old.responders.iter().zip(&new.responders) {
+        turn_rules(entry, responder, is_final, now);
     }
     let next = old.responders.iter().position(|entry| entry.state == ResponderState::Inactive);
-    let left = old.active().is_some() && !old.active().is_some_and(|was| active.iter().any(|is| is.name == was.name));
-    if left
+    let is_handover = old.active().is_some()
+        && !old.active().is_some_and(|before| active.iter().any(|after| after.name == before.name));
+    if is_handover
         && !is_final
         && let Some(next) = next
     {
@@ -80,7 +88,7 @@ fn turn_rules(old: &ResponderView, new: &TargetResponderPatch, is_final: bool, n
             assert!(is_final || is_silent || old.completed_at.is_some(), "must stay Active");
         }
         (ResponderState::Inactive, ResponderState::Active) => {}
-        (was, is) => assert_eq!(was, is, "field is immutable"),
+        (old_state, new_state) => assert_eq!(old_state, new_state, "field is immutable"),
     }
 }
 

@@ -54,9 +54,9 @@ fn a_template_with_the_values_is_recorded_once() {
     // Both the annotation and the values are required.
     assert_eq!(waiting.persisted_entry(&workload(Some('a'), "100m")), None);
     assert_eq!(waiting.persisted_entry(&workload(None, "250m")), None);
-    let news = waiting.persisted_entry(&workload(Some('a'), "0.25")).unwrap();
-    assert_eq!(news, Entry::Persisted { revision: revision('a') });
-    let persisted = record([awaiting(), vec![news]].concat());
+    let entry = waiting.persisted_entry(&workload(Some('a'), "0.25")).unwrap();
+    assert_eq!(entry, Entry::Persisted { revision: revision('a') });
+    let persisted = record([awaiting(), vec![entry]].concat());
     assert_eq!(outcome(&persisted), RunOutcome::Persisted);
     assert!(!persisted.compacted.persistence.as_ref().unwrap().is_pending());
     assert_eq!(persisted.persisted_entry(&workload(Some('a'), "250m")), None);
@@ -65,8 +65,8 @@ fn a_template_with_the_values_is_recorded_once() {
 #[test]
 fn a_policy_that_an_administrator_applied_counts_too() {
     let entries = vec![started(1, 'a', Persist::None), ended(RunOutcome::ValidatedWithoutPersistence)];
-    let news = record(entries.clone()).persisted_entry(&workload(Some('a'), "250m")).unwrap();
-    assert_eq!(outcome(&record([entries, vec![news]].concat())), RunOutcome::Persisted);
+    let entry = record(entries.clone()).persisted_entry(&workload(Some('a'), "250m")).unwrap();
+    assert_eq!(outcome(&record([entries, vec![entry]].concat())), RunOutcome::Persisted);
 }
 
 #[test]
@@ -106,6 +106,6 @@ fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
     assert_eq!(left(&[aborted("100m")], "250m"), Some(1));
     assert_eq!(left(&[aborted("100m")], "100m"), None);
     assert_eq!(left(&[aborted("250m")], "250m"), None, "it was there before");
-    let proven = run(2, "250m", RunOutcome::ValidatedWithoutPersistence);
-    assert_eq!(left(&[aborted("100m"), proven], "250m"), None);
+    let validated = run(2, "250m", RunOutcome::ValidatedWithoutPersistence);
+    assert_eq!(left(&[aborted("100m"), validated], "250m"), None);
 }

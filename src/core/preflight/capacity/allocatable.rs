@@ -9,30 +9,30 @@ use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
 use crate::core::rollout::types::observation::ResizePatchResult;
 
 impl PreflightReport {
-    /// Their indices in the plan. If a node cannot be read, the dry run of a pod with the same shape decides.
+    /// The plan indices of the pods that exceed allocatable. If a node cannot be read, the dry run of a pod with the same shape decides.
     pub fn too_large(&self) -> BTreeSet<usize> {
         let nodes = self.nodes.iter().map(|node| (&node.name, node)).collect::<BTreeMap<_, _>>();
-        let refused = self.node_capacity_rejections().flat_map(|(asked, _)| &asked.pods).collect::<BTreeSet<_>>();
-        let is_larger = |(at, pod): &(usize, &PodPlan)| {
+        let refused = self.node_capacity_rejections().flat_map(|(dry_run, _)| &dry_run.pods).collect::<BTreeSet<_>>();
+        let is_larger = |(index, pod): &(usize, &PodPlan)| {
             let changes = pod.step.is_some() && pod.eligibility.as_ref().is_ok_and(|eligible| !eligible.at_target);
             let node = pod.node.as_ref().and_then(|name| nodes.get(name));
             changes
                 && node.map_or_else(
-                    || refused.contains(at),
+                    || refused.contains(index),
                     |node| node.exceeds_allocatable(&pod.effective.after).is_some(),
                 )
         };
-        self.plan.pods.iter().enumerate().filter(is_larger).map(|(at, _)| at).collect()
+        self.plan.pods.iter().enumerate().filter(is_larger).map(|(index, _)| index).collect()
     }
 
-    /// A warning about these pods.
+    /// The warning for pods that exceed allocatable.
     pub fn too_large_warning(&self, spec: &RunSpec) -> Option<String> {
         let all = self.too_large();
         let first = *all.first()?;
         let pod = &self.plan.pods[first];
         let reported = || {
             self.node_capacity_rejections()
-                .find(|(asked, _)| asked.pods.contains(&first))
+                .find(|(dry_run, _)| dry_run.pods.contains(&first))
                 .map(|(_, why)| shorten_capacity_error(why))
         };
         let node = self.nodes.iter().find(|node| pod.node.as_ref() == Some(&node.name));
@@ -46,9 +46,9 @@ impl PreflightReport {
     }
 
     fn node_capacity_rejections(&self) -> impl Iterator<Item = (&DryRunResult, &str)> {
-        self.dry_runs.iter().filter_map(|asked| {
-            let ResizePatchResult::NodeCapacity { message } = &asked.response else { return None };
-            Some((asked, &**message))
+        self.dry_runs.iter().filter_map(|dry_run| {
+            let ResizePatchResult::NodeCapacity { message } = &dry_run.response else { return None };
+            Some((dry_run, &**message))
         })
     }
 }

@@ -192,7 +192,7 @@ fn in_one_unit(key: ResourceKey, wanted: u64, left: u64) -> (String, String) {
 pub fn shortages(changes: &[PodResize], nodes: &[NodeCapacity]) -> Vec<Shortage> {
     let one = |node: &NodeCapacity| {
         let here = changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)).collect::<Vec<_>>();
-        let there = node.pods.iter().filter(|tenant| !tenant.is_nominated);
+        let there = node.pods.iter().filter(|node_pod| !node_pod.is_nominated);
         let asked = there.fold(Amounts::default(), |sum, one| sum.combine(one.requests, u64::saturating_add));
         let of = |requests: Amounts| Resources { requests, limits: Amounts::default() };
         scarcest(&ShortageScope::Node(node.name.clone()), &here, of(node.allocatable), of(asked))
@@ -398,7 +398,7 @@ mod tests {
 
     fn node(gives: &str, asked: &str) -> NodeCapacity {
         let requests = block(asked).requests;
-        let tenant = NodePod {
+        let node_pod = NodePod {
             uid: PodUid::new("all"),
             name: "shop/all".into(),
             priority: 0,
@@ -410,7 +410,7 @@ mod tests {
         NodeCapacity {
             name: "n1".into(),
             allocatable: block(gives).requests,
-            pods: vec![tenant],
+            pods: vec![node_pod],
             ..NodeCapacity::default()
         }
     }

@@ -45,13 +45,14 @@ impl Preemption {
 }
 
 pub fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) -> Preemption {
-    let leave = nodes.iter().flat_map(|node| victims_on_node(changes, node)).collect::<Vec<_>>();
-    if !leave.is_empty() {
-        return Preemption::Victims(leave);
+    let victims = nodes.iter().flat_map(|node| victims_on_node(changes, node)).collect::<Vec<_>>();
+    if !victims.is_empty() {
+        return Preemption::Victims(victims);
     }
     // Pods below the default priority are meant to be preempted.
-    let is_seen = |pod: &PodResize| nodes.iter().any(|node| node.has_all_pods && pod.node.as_ref() == Some(&node.name));
-    match changes.iter().filter(|pod| may_preempt(pod) && !is_seen(pod)).count() {
+    let is_node_known =
+        |pod: &PodResize| nodes.iter().any(|node| node.has_all_pods && pod.node.as_ref() == Some(&node.name));
+    match changes.iter().filter(|pod| may_preempt(pod) && !is_node_known(pod)).count() {
         0 => Preemption::NoVictims,
         pods => Preemption::Unknown(pods),
     }
@@ -100,7 +101,7 @@ impl RollbackCapacity {
         Self {
             preemption: can_preempt
                 .then(|| predict_preemption(changes, nodes))
-                .and_then(|judged| judged.message(workload)),
+                .and_then(|prediction| prediction.message(workload)),
             shortages: unresolved_shortages(changes, nodes, can_preempt).iter().map(ToString::to_string).collect(),
         }
     }
@@ -108,85 +109,86 @@ impl RollbackCapacity {
 
 /// Simulates the resizes on this node in order, and returns the victims.
 fn victims_on_node(changes: &[PodResize], node: &NodeCapacity) -> Vec<Box<str>> {
-    let mut tenants = node.pods.clone();
-    let mut gone = Vec::new();
+    let mut node_pods = node.pods.clone();
+    let mut victims = Vec::new();
     for pod in changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)) {
-        let Some(at) = tenants.iter().position(|tenant| tenant.uid == pod.uid) else { continue };
-        let mut own = tenants.remove(at);
+        let Some(at) = node_pods.iter().position(|node_pod| node_pod.uid == pod.uid) else { continue };
+        let mut own = node_pods.remove(at);
         let of = |block: &Resources| block.requests;
         // The pod overhead is unchanged.
-        let beside = own.requests.combine(of(&pod.effective.before), u64::saturating_sub);
-        let wants = beside.combine(of(&pod.effective.after), u64::saturating_add);
-        if let Some(left) = select_victims(node, &mut tenants, pod.preempts_below, wants) {
-            own.requests = wants;
-            gone.extend(left);
+        let overhead = own.requests.combine(of(&pod.effective.before), u64::saturating_sub);
+        let requested = overhead.combine(of(&pod.effective.after), u64::saturating_add);
+        if let Some(left) = select_victims(node, &mut node_pods, pod.preempts_below, requested) {
+            own.requests = requested;
+            victims.extend(left);
         }
-        tenants.push(own);
+        node_pods.push(own);
     }
-    gone
+    victims
 }
 
-/// The victims that let `wants` fit. `None` if it cannot fit, in which case no pod is preempted.
+/// The victims that let `requested` fit. `None` if it cannot fit, in which case no pod is preempted.
 fn select_victims(
     node: &NodeCapacity,
-    tenants: &mut Vec<NodePod>,
+    node_pods: &mut Vec<NodePod>,
     preempts_below: Option<i32>,
-    wants: Amounts,
+    requested: Amounts,
 ) -> Option<Vec<Box<str>>> {
     let fits = |sum: Amounts| {
-        let within = |asked: Option<u64>, most: Option<u64>| asked.unwrap_or(0) <= most.unwrap_or(u64::MAX);
+        let within = |request: Option<u64>, most: Option<u64>| request.unwrap_or(0) <= most.unwrap_or(u64::MAX);
         let get = |amounts: Amounts, key| Resources { requests: amounts, limits: Amounts::default() }.get(key);
         [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
             .into_iter()
             .all(|key| within(get(sum, key), get(node.allocatable, key)))
     };
-    let add = |sum: Amounts, tenant: &NodePod| sum.combine(tenant.requests, u64::saturating_add);
+    let add = |sum: Amounts, node_pod: &NodePod| sum.combine(node_pod.requests, u64::saturating_add);
     // Nominated pods count if their priority is at least as high.
-    let counts = |tenant: &&NodePod| !tenant.is_nominated || preempts_below.is_none_or(|own| tenant.priority >= own);
-    if fits(tenants.iter().filter(counts).fold(wants, add)) {
+    let counts =
+        |node_pod: &&NodePod| !node_pod.is_nominated || preempts_below.is_none_or(|own| node_pod.priority >= own);
+    if fits(node_pods.iter().filter(counts).fold(requested, add)) {
         return Some(Vec::new());
     }
     let below = preempts_below.filter(|_| !node.disables_preemption)?;
-    let is_lower = |tenant: &NodePod| tenant.priority < below && !tenant.is_nominated;
-    let (lower, stay): (Vec<_>, Vec<_>) = tenants.iter().cloned().partition(is_lower);
-    let mut sum = stay.iter().filter(counts).fold(wants, add);
+    let is_lower = |node_pod: &NodePod| node_pod.priority < below && !node_pod.is_nominated;
+    let (lower, remaining): (Vec<_>, Vec<_>) = node_pods.iter().cloned().partition(is_lower);
+    let mut sum = remaining.iter().filter(counts).fold(requested, add);
     if !fits(sum) {
         return None;
     }
     // Like the scheduler: remove all lower-priority pods, then add back those that fit.
-    *tenants = stay;
-    let (mut back, mut gone) = (Vec::new(), Vec::new());
-    for tenant in reprieve_order(node, lower) {
-        if fits(add(sum, &tenant)) {
-            sum = add(sum, &tenant);
-            back.push(tenant);
+    *node_pods = remaining;
+    let (mut reprieved, mut victims) = (Vec::new(), Vec::new());
+    for node_pod in reprieve_order(node, lower) {
+        if fits(add(sum, &node_pod)) {
+            sum = add(sum, &node_pod);
+            reprieved.push(node_pod);
         } else {
-            gone.push(tenant);
+            victims.push(node_pod);
         }
     }
     // The scheduler's order is undefined for such ties.
-    let is_like = |one: &NodePod, other: &NodePod| (one.priority, one.started_at) == (other.priority, other.started_at);
-    let named = gone.into_iter().map(|tenant| {
-        let is_open = back.iter().any(|other| is_like(other, &tenant) && other.budgets == tenant.budgets);
-        if is_open { format!("{} (or another pod of the same age)", tenant.name).into() } else { tenant.name }
+    let is_tied = |one: &NodePod, other: &NodePod| (one.priority, one.started_at) == (other.priority, other.started_at);
+    let named = victims.into_iter().map(|node_pod| {
+        let is_ambiguous = reprieved.iter().any(|other| is_tied(other, &node_pod) && other.budgets == node_pod.budgets);
+        if is_ambiguous { format!("{} (or another pod of the same age)", node_pod.name).into() } else { node_pod.name }
     });
     let named = named.collect();
-    tenants.extend(back);
+    node_pods.extend(reprieved);
     Some(named)
 }
 
 /// The order of reprieve: pods whose PodDisruptionBudget would be violated first, each group by priority and then age.
-fn reprieve_order(node: &NodeCapacity, mut tenants: Vec<NodePod>) -> Vec<NodePod> {
-    tenants.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.started_at.cmp(&b.started_at)));
+fn reprieve_order(node: &NodeCapacity, mut node_pods: Vec<NodePod>) -> Vec<NodePod> {
+    node_pods.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.started_at.cmp(&b.started_at)));
     let mut left = node.budgets.clone();
-    let (mut first, rest): (Vec<_>, Vec<_>) = tenants.into_iter().partition(|tenant| {
-        let mut is_guarded = false;
-        for budget in &tenant.budgets {
+    let (mut first, rest): (Vec<_>, Vec<_>) = node_pods.into_iter().partition(|node_pod| {
+        let mut violates_pdb = false;
+        for budget in &node_pod.budgets {
             let Some(left) = left.get_mut(*budget) else { continue };
             *left -= 1;
-            is_guarded |= *left < 0;
+            violates_pdb |= *left < 0;
         }
-        is_guarded
+        violates_pdb
     });
     first.extend(rest);
     first
@@ -203,13 +205,13 @@ mod tests {
     use crate::core::preflight::plan::plan;
     use crate::core::testing::{self, block};
 
-    fn tenant(name: &str, priority: i32, asks: &str, age: i64) -> NodePod {
+    fn node_pod(name: &str, priority: i32, requests: &str, age: i64) -> NodePod {
         let started_at = Some(jiff::Timestamp::from_second(1000 - age).unwrap());
         NodePod {
             uid: PodUid::new(name),
             name: format!("pay/{name}").into(),
             priority,
-            requests: block(asks).requests,
+            requests: block(requests).requests,
             started_at,
             budgets: Vec::new(),
             is_nominated: false,
@@ -217,7 +219,7 @@ mod tests {
     }
 
     /// `high-0` and `high-1` grow from 150m to `cpu` on a node with 2 CPU.
-    fn judged(cpu: &str, priority: Option<i32>, others: &[NodePod], change: impl Fn(&mut NodeCapacity)) -> Preemption {
+    fn predict(cpu: &str, priority: Option<i32>, others: &[NodePod], change: impl Fn(&mut NodeCapacity)) -> Preemption {
         let pods = ["high-0", "high-1"].map(|name| PodView {
             uid: PodUid::new(name),
             preempts_below: priority,
@@ -225,13 +227,13 @@ mod tests {
         });
         let target = testing::containers(&[("app", &format!("requests.cpu={cpu}"))]);
         let plan = plan(&testing::workload(""), &pods, &target, &Policy::default(), 38);
-        let own = ["high-0", "high-1"].map(|name| tenant(name, priority.unwrap_or(0), "requests.cpu=150m", 0));
-        let tenants = own.into_iter().chain(others.iter().cloned()).collect();
+        let own = ["high-0", "high-1"].map(|name| node_pod(name, priority.unwrap_or(0), "requests.cpu=150m", 0));
+        let node_pods = own.into_iter().chain(others.iter().cloned()).collect();
         let allocatable = block("requests.cpu=2,requests.memory=1Gi").requests;
         let mut node = NodeCapacity {
             name: "n1".into(),
             allocatable,
-            pods: tenants,
+            pods: node_pods,
             has_all_pods: true,
             ..NodeCapacity::default()
         };
@@ -250,8 +252,8 @@ mod tests {
     #[case::not_even_then("1900m", Some(10), &[20, 0], "")]
     fn victim_selection(#[case] cpu: &str, #[case] priority: Option<i32>, #[case] others: &[i32], #[case] want: &str) {
         let others = others.iter().zip(["low-0", "low-1"]).zip([9, 1]);
-        let others = others.map(|((priority, name), age)| tenant(name, *priority, "requests.cpu=700m", age));
-        let mut left = match judged(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
+        let others = others.map(|((priority, name), age)| node_pod(name, *priority, "requests.cpu=700m", age));
+        let mut left = match predict(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
             Preemption::NoVictims => Vec::new(),
             Preemption::Victims(names) => names,
             Preemption::Unknown(pods) => panic!("{pods} pods are on nodes that are known"),
@@ -265,13 +267,13 @@ mod tests {
     #[case::a_raised_one(Some(10), Preemption::Unknown(2))]
     #[case::preemption_policy_never(None, Preemption::NoVictims)]
     fn unreadable_nodes(#[case] priority: Option<i32>, #[case] want: Preemption) {
-        assert_eq!(judged("600m", priority, &[], |node| node.has_all_pods = false), want);
+        assert_eq!(predict("600m", priority, &[], |node| node.has_all_pods = false), want);
     }
 
     #[test]
     fn a_node_can_disable_preemption() {
-        let others = [tenant("low", 0, "requests.cpu=1400m", 0)];
-        assert_eq!(judged("600m", Some(10), &others, |node| node.disables_preemption = true), Preemption::NoVictims);
+        let others = [node_pod("low", 0, "requests.cpu=1400m", 0)];
+        assert_eq!(predict("600m", Some(10), &others, |node| node.disables_preemption = true), Preemption::NoVictims);
     }
 
     /// Two pods of equal priority. The younger one has a PodDisruptionBudget.
@@ -279,17 +281,17 @@ mod tests {
     #[case::no_disruption_allowed(0, "pay/low-0")]
     #[case::one_disruption_allowed(1, "pay/low-1")]
     fn pods_with_a_disruption_budget_are_preempted_last(#[case] allowed: i64, #[case] want: &str) {
-        let mut others = [("low-0", 9), ("low-1", 1)].map(|(name, age)| tenant(name, 0, "requests.cpu=700m", age));
+        let mut others = [("low-0", 9), ("low-1", 1)].map(|(name, age)| node_pod(name, 0, "requests.cpu=700m", age));
         others[1].budgets = vec![0];
-        let left = judged("600m", Some(10), &others, |node| node.budgets = vec![allowed]);
+        let left = predict("600m", Some(10), &others, |node| node.budgets = vec![allowed]);
         assert_eq!(left, Preemption::Victims(vec![want.into()]));
     }
 
     #[test]
     fn a_tie_is_reported() {
-        let others = ["low-0", "low-1"].map(|name| tenant(name, 0, "requests.cpu=700m", 0));
+        let others = ["low-0", "low-1"].map(|name| node_pod(name, 0, "requests.cpu=700m", 0));
         assert_eq!(
-            judged("600m", Some(10), &others, |_| {}),
+            predict("600m", Some(10), &others, |_| {}),
             Preemption::Victims(vec!["pay/low-1 (or another pod of the same age)".into()])
         );
     }
@@ -299,9 +301,9 @@ mod tests {
     #[case::as_important(10, "pay/low")]
     #[case::less_important(9, "")]
     fn nominated_pods_count(#[case] priority: i32, #[case] want: &str) {
-        let coming = NodePod { is_nominated: true, ..tenant("next", priority, "requests.cpu=700m", 0) };
-        let others = [tenant("low", 0, "requests.cpu=700m", 0), coming];
-        let left = judged("600m", Some(10), &others, |_| {});
+        let coming = NodePod { is_nominated: true, ..node_pod("next", priority, "requests.cpu=700m", 0) };
+        let others = [node_pod("low", 0, "requests.cpu=700m", 0), coming];
+        let left = predict("600m", Some(10), &others, |_| {});
         assert_eq!(left, if want.is_empty() { Preemption::NoVictims } else { Preemption::Victims(vec![want.into()]) });
     }
 
@@ -318,8 +320,8 @@ mod tests {
         let entries = vec![started, Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![taken] }];
         let append = Append { schema: SCHEMA, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };
         let run = Record::replay(CompactedHistory::default(), [append]).unwrap().run.unwrap();
-        let stranger = PodView { uid: PodUid::new("other"), ..pod.clone() };
-        let changes = rollback_changes(&run, &[pod, stranger], &Resources::default());
+        let unrelated = PodView { uid: PodUid::new("other"), ..pod.clone() };
+        let changes = rollback_changes(&run, &[pod, unrelated], &Resources::default());
         let sums = changes.iter().map(|change| (change.effective.before, change.effective.after)).collect::<Vec<_>>();
         assert_eq!(sums, [(block("requests.cpu=55m"), block("requests.cpu=405m"))]);
         assert!(may_preempt(&changes[0]));

@@ -12,8 +12,8 @@ use crate::core::preflight::PreflightReport;
 pub const MAX_NODES: u32 = 50;
 
 impl PreflightReport {
-    /// A resized pod that the workload's own nodes cannot hold a copy of, so that the other nodes have to be read. `None` if the plan
-    /// already reports a shortage, or if the cluster can add or free capacity.
+    /// Returns a resized pod whose surge copy fits on none of the workload's nodes; the caller must then check the
+    /// other nodes. `None` if the plan already reports a shortage, or if the cluster can add or free capacity.
     pub fn surge_candidate(&self) -> Option<PodResize> {
         let changes = self.plan.changes();
         let pod = changes.iter().find(|pod| pod.grows() && !may_preempt(pod))?;

@@ -70,7 +70,7 @@ fn a_pod_with_the_target_in_its_spec(#[case] has: &str, #[case] waits: bool) {
 
 #[test]
 fn a_pod_that_cannot_be_resized_says_why() {
-    let of = |oddity| with_pod(|pod| pod.unresizable = Some(oddity));
+    let of = |reason| with_pod(|pod| pod.unresizable = Some(reason));
     assert_snapshot!(of(UnresizablePod::Mirror), @"mirror-pod: is a static pod: its node's manifest decides its resources");
     assert_snapshot!(of(UnresizablePod::Windows), @"windows: runs Windows, where in-place resize does not exist");
     assert_snapshot!(with_pod(|pod| pod.ready_since = None), @"not-ready: is not ready, so it cannot validate the change");
@@ -105,15 +105,15 @@ fn a_pod_that_cannot_be_resized_says_why() {
     "eligible changes=[\"app=requests.cpu=50m\"] \
     restarts=[] at_target=false pod-counts: the scheduler still counts the pod-level requests.cpu=200m (spec.resources), so the decrease frees no capacity"
 )]
-fn pod_level_resources(#[case] own: &str, #[case] wanted: &str, #[case] want: &str) {
+fn pod_level_resources(#[case] own: &str, #[case] desired: &str, #[case] want: &str) {
     let named = block(own).combine(&block("requests.cpu=0"), u64::max);
     let pod = PodView { pod_level: block(own), ..pod(&WEB) };
     // The template sets every value except a request that equals the containers' sum.
     let template = if own.starts_with("requests.cpu=110m") { block("limits.cpu=150m") } else { named };
     let output =
-        show(check_eligibility(&pod, &target(wanted), &EligibilityContext { pod_level: template, ..context() }));
+        show(check_eligibility(&pod, &target(desired), &EligibilityContext { pod_level: template, ..context() }));
     assert!(output.starts_with(want), "{output}");
-    let old = show(check_eligibility(&pod, &target(wanted), &EligibilityContext { server_minor: 34, ..context() }));
+    let old = show(check_eligibility(&pod, &target(desired), &EligibilityContext { server_minor: 34, ..context() }));
     assert_eq!(
         old,
         "pod-level-resources: has pod-level resources (spec.resources): resizing it requires Kubernetes 1.36 or newer"
@@ -241,10 +241,10 @@ fn an_init_container_counts_for_the_qos_class() {
 #[case::it_is_now("requests.cpu=300m", "requests.cpu=20m", "so the decrease frees less capacity than expected")]
 #[case::it_is_smaller("requests.cpu=400m", "requests.cpu=300m", "")]
 #[case::the_request_grows("requests.cpu=100m", "requests.cpu=120m", "")]
-fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] wanted: &str, #[case] want: &str) {
+fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] desired: &str, #[case] want: &str) {
     let mut pod = pod(&[("app", app), ("migrate", "requests.cpu=200m")]);
     pod.containers.get_mut("migrate").unwrap().role = ContainerRole::Init;
-    let output = check_eligibility(&pod, &target(wanted), &context()).unwrap().warnings;
+    let output = check_eligibility(&pod, &target(desired), &context()).unwrap().warnings;
     let output = output.iter().map(ToString::to_string).collect::<Vec<_>>();
     let message = "the scheduler still counts requests.cpu=200m for its init containers, ";
     let want = if want.is_empty() { Vec::new() } else { vec![format!("{message}{want}")] };
@@ -255,10 +255,10 @@ fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] wanted: &str
 #[case::all_are_named("requests.cpu=12m", Some("app=requests.memory=33554433,limits.memory=67108865"))]
 #[case::but_those_that_change("requests.memory=40Mi", Some("app=limits.memory=67108865"))]
 #[case::none_is_left("requests.memory=40Mi,limits.memory=80Mi", None)]
-fn fractions_of_a_byte(#[case] wanted: &str, #[case] want: Option<&str>) {
+fn fractions_of_a_byte(#[case] desired: &str, #[case] want: Option<&str>) {
     let mut pod = pod(&[("app", "requests.cpu=10m,requests.memory=32Mi,limits.memory=64Mi"), ("log", "")]);
     pod.containers.get_mut("app").unwrap().fractions = FractionalBytes { requests: true, limits: true };
-    let output = check_eligibility(&pod, &target(wanted), &context()).err().map(|refusal| refusal.to_string());
+    let output = check_eligibility(&pod, &target(desired), &context()).err().map(|refusal| refusal.to_string());
     let message = "has fractional bytes of memory, so no resize can complete: also set ";
     assert_eq!(output, want.map(|values| format!("{message}{values}")));
 }

@@ -14,8 +14,8 @@ fn at(seconds: i64) -> Timestamp {
 
 /// An Eviction whose first responder is `ME`, started at second 0.
 fn eviction(turn: ResponderState) -> EvictionView {
-    let mut mine = ResponderView::new(Responder { name: ME.into(), priority: 10_000 });
-    (mine.state, mine.started_at) = (turn, Some(at(0)));
+    let mut responder_status = ResponderView::new(Responder { name: ME.into(), priority: 10_000 });
+    (responder_status.state, responder_status.started_at) = (turn, Some(at(0)));
     EvictionView {
         name: "pod-1-web".into(),
         uid: "e".into(),
@@ -27,7 +27,7 @@ fn eviction(turn: ResponderState) -> EvictionView {
         observed_generation: Some(1),
         conditions: Conditions::default(),
         requesters: Vec::new(),
-        responders: vec![mine],
+        responders: vec![responder_status],
         drivers: std::collections::BTreeSet::new(),
     }
 }
@@ -36,8 +36,8 @@ fn eviction(turn: ResponderState) -> EvictionView {
 fn store_report(task: &mut ResponderTask, second: i64) -> Option<ResponderReport> {
     let ResponderAction::Report(report) = task.next(at(second)) else { return None };
     let mut eviction = task.eviction.clone()?;
-    let mine = &mut eviction.responders[0];
-    (mine.heartbeat_at, mine.completed_at) = (report.heartbeat_at, report.completed_at);
+    let responder_status = &mut eviction.responders[0];
+    (responder_status.heartbeat_at, responder_status.completed_at) = (report.heartbeat_at, report.completed_at);
     task.set_eviction(Some(eviction));
     task.on_report_stored(report.clone(), at(second));
     Some(report)
@@ -132,14 +132,14 @@ fn the_hook_stops_when_the_responder_is_no_longer_active() {
         eviction.conditions.evicted = Some(condition);
         eviction
     };
-    for (seen, words) in [
+    for (observed, words) in [
         (Some(eviction(ResponderState::Canceled)), "was withdrawn"),
         (Some(eviction(ResponderState::Interrupted)), "heartbeat deadline"),
         (Some(evicted()), "was evicted"),
         (None, "was deleted"),
     ] {
         let mut task = working();
-        task.set_eviction(seen);
+        task.set_eviction(observed);
         let ResponderAction::Stop { why } = task.next(at(5)) else { panic!("the hook was not stopped: {words}") };
         assert!(why.contains(words), "{why}");
         task.on_hook_stopped();
@@ -149,15 +149,15 @@ fn the_hook_stops_when_the_responder_is_no_longer_active() {
 
 #[test]
 fn a_new_process_restarts_without_decreasing_the_heartbeat() {
-    let mut seen = eviction(ResponderState::Active);
-    seen.responders[0].heartbeat_at = Some(at(100));
-    assert!(is_active_responder(&seen, ME));
-    let mut task = ResponderTask::new(ME, seen.clone());
+    let mut observed = eviction(ResponderState::Active);
+    observed.responders[0].heartbeat_at = Some(at(100));
+    assert!(is_active_responder(&observed, ME));
+    let mut task = ResponderTask::new(ME, observed.clone());
     let first = store_report(&mut task, 90).unwrap();
     assert_eq!((first.heartbeat_at, first.message.as_str()), (Some(at(100)), "begun again after an interruption"));
     assert_eq!(task.next(at(90)), ResponderAction::Start { attempt: 1 });
-    seen.responders[0].completed_at = Some(at(101));
-    assert!(!is_active_responder(&seen, ME), "the work was done");
+    observed.responders[0].completed_at = Some(at(101));
+    assert!(!is_active_responder(&observed, ME), "the work was done");
     assert!(!is_active_responder(&eviction(ResponderState::Inactive), ME));
     assert!(!is_active_responder(&eviction(ResponderState::Active), "acme.io/y"));
 }

@@ -58,13 +58,13 @@ const FATAL_WAITING_REASONS: [&str; 4] =
 /// for a resize.
 pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
     for (name, container) in &view.containers {
-        let had = before.get(&**name).copied().unwrap_or(0);
+        let previous = before.get(&**name).copied().unwrap_or(0);
         let allowed = expected.get(&**name).copied().unwrap_or(0);
-        let more = container.restart_count.saturating_sub(had);
+        let more = container.restart_count.saturating_sub(previous);
         let bad = |message: String| Some(Unhealthy { container: name.to_string(), message });
         let ended = match &container.state {
             // It was already stopped before the resize and has not started since.
-            _ if container.restart_count < had => None,
+            _ if container.restart_count < previous => None,
             ContainerState::Terminated(end) => Some(end),
             ContainerState::Waiting { reason } if &**reason == "CrashLoopBackOff" => {
                 container.previous_termination.as_ref()
@@ -86,7 +86,7 @@ pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Opti
         }
         if let ContainerState::Waiting { reason } = &container.state
             && FATAL_WAITING_REASONS.contains(&&**reason)
-            && container.restart_count >= had
+            && container.restart_count >= previous
         {
             return bad(format!("does not start: {reason}"));
         }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
     use crate::core::testing::pod;
 
-    fn seen(change: impl Fn(&mut crate::core::model::pod::ContainerView)) -> PodView {
+    fn pod_with(change: impl Fn(&mut crate::core::model::pod::ContainerView)) -> PodView {
         let mut view = pod(&[("app", "requests.cpu=100m")]);
         change(view.containers.get_mut("app").unwrap());
         view
@@ -131,33 +131,33 @@ mod tests {
     #[case(3, 0, Some("restarted once, none expected (last termination: Error, exit code 1)"))]
     #[case(5, 1, Some("restarted 3 times, 1 expected (last termination: Error, exit code 1)"))]
     fn restarts_beyond_the_expected(#[case] is: u32, #[case] expected: u32, #[case] want: Option<&str>) {
-        let view = seen(|c| (c.restart_count, c.previous_termination) = (is, Some(end("Error", 1))));
+        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (is, Some(end("Error", 1))));
         let found = check_pod(&view, &counts(2.min(is)), &counts(expected));
         assert_eq!(found.map(|unhealthy| unhealthy.message).as_deref(), want);
     }
 
     #[test]
     fn out_of_memory_counts_even_when_a_restart_is_expected() {
-        let view = seen(|c| (c.restart_count, c.previous_termination) = (1, Some(end("OOMKilled", 137))));
+        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (1, Some(end("OOMKilled", 137))));
         let found = check_pod(&view, &Restarts::new(), &counts(1)).unwrap();
         assert!(found.message.contains("OOMKilled"));
     }
 
     #[test]
     fn exit_code_137_alone_is_no_evidence() {
-        let view = seen(|c| (c.restart_count, c.previous_termination) = (1, Some(end("Error", 137))));
+        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (1, Some(end("Error", 137))));
         assert_eq!(check_pod(&view, &Restarts::new(), &counts(1)), None);
     }
 
     #[test]
     fn an_earlier_oom_kill_is_ignored() {
-        let view = seen(|c| (c.restart_count, c.previous_termination) = (4, Some(end("OOMKilled", 137))));
+        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (4, Some(end("OOMKilled", 137))));
         assert_eq!(check_pod(&view, &counts(4), &Restarts::new()), None);
     }
 
     #[test]
     fn a_crash_loop_is_unhealthy() {
-        let view = seen(|c| c.state = ContainerState::Waiting { reason: "CrashLoopBackOff".into() });
+        let view = pod_with(|c| c.state = ContainerState::Waiting { reason: "CrashLoopBackOff".into() });
         assert_eq!(check_pod(&view, &Restarts::new(), &counts(1)).unwrap().message, "does not start: CrashLoopBackOff");
     }
 }

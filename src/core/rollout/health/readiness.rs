@@ -25,11 +25,11 @@ pub(crate) fn unready_container(view: &PodView) -> Option<&str> {
 
 /// Why the step fails, if a resized pod is flapping.
 pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Option<Cause> {
-    let sum = &rollout.counts;
-    let (losses, uid) = sum.least_stable.as_ref()?;
+    let counts = &rollout.counts;
+    let (losses, uid) = counts.least_stable.as_ref()?;
     // A shared outage may reach the canary first, so a weak comparison requires one more loss.
-    let is_control_stable = sum.control_losses == 0 && sum.selectable > 0;
-    if sum.control_losses >= REPEATED || *losses < REPEATED + u8::from(!is_control_stable) {
+    let is_control_stable = counts.control_losses == 0 && counts.selectable > 0;
+    if counts.control_losses >= REPEATED || *losses < REPEATED + u8::from(!is_control_stable) {
         return None;
     }
     let view = observation.pods.get(uid)?;

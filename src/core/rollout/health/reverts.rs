@@ -11,10 +11,10 @@ const TOLERATED: usize = 1;
 
 /// Why the run stops, if its resizes are being reverted.
 pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Option<Cause> {
-    let sum = &rollout.counts;
+    let counts = &rollout.counts;
     // Once every pod is selected, stopping spares none: a reverted minority is only reported in the result.
-    let is_systematic = sum.reverted > TOLERATED && (sum.beyond_step > 0 || sum.reverted > sum.selected);
-    let has_no_substitute = sum.reverted > 0 && sum.eligible() + sum.temporarily_ineligible == 0;
+    let is_systematic = counts.reverted > TOLERATED && (counts.beyond_step > 0 || counts.reverted > counts.selected);
+    let has_no_substitute = counts.reverted > 0 && counts.eligible() + counts.temporarily_ineligible == 0;
     if !is_systematic && !has_no_substitute {
         return None;
     }
@@ -22,7 +22,7 @@ pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Optio
     let managers = reverted.filter_map(|(uid, _)| observation.pods.get(uid)?.resized_by.as_deref());
     let managers = managers.collect::<BTreeSet<_>>().into_iter().map(|name| writer(Some(name))).collect::<Vec<_>>();
     let writers = if managers.is_empty() { writer(None) } else { managers.join(" and ") };
-    let pods = if sum.reverted == 1 { "1 pod".to_owned() } else { format!("{} pods", sum.reverted) };
+    let pods = if counts.reverted == 1 { "1 pod".to_owned() } else { format!("{} pods", counts.reverted) };
     let message =
         format!("{writers} reverted the resize of {pods}: exclude this workload from that controller, then retry");
     Some(Cause::NoPodsLeft { message })

@@ -67,24 +67,24 @@ pub(crate) struct PodCounts {
 
 impl PodCounts {
     pub(crate) fn of(pods: &BTreeMap<PodUid, TrackedRunPod>, run: &Run) -> Self {
-        let mut sum = Self::default();
+        let mut counts = Self::default();
         let step = match &run.stage {
             Stage::Stepping { step } | Stage::Pausing { step, .. } | Stage::Analyzing { step, .. } => Some(*step),
             Stage::Persisting { .. } | Stage::RollingBack { .. } | Stage::Ended { .. } => None,
         };
         for (uid, pod) in pods {
-            sum.add(uid, pod, step);
-            sum.add_stability(uid, pod);
+            counts.add(uid, pod, step);
+            counts.add_stability(uid, pod);
         }
         if let Some(step) = step {
-            let wanted = selection::share(run, step).of(sum.eligible());
-            sum.beyond_step = sum.eligible().saturating_sub(wanted);
-            sum.surplus = sum.touched().saturating_sub(wanted).min(sum.unpatched);
-            sum.selected -= sum.surplus;
-            sum.selectable += sum.surplus;
-            sum.awaited -= sum.surplus;
+            let wanted = selection::share(run, step).of(counts.eligible());
+            counts.beyond_step = counts.eligible().saturating_sub(wanted);
+            counts.surplus = counts.touched().saturating_sub(wanted).min(counts.unpatched);
+            counts.selected -= counts.surplus;
+            counts.selectable += counts.surplus;
+            counts.awaited -= counts.surplus;
         }
-        sum
+        counts
     }
 
     /// Existing pods that this run has touched. A step's share limits this number.

@@ -1,5 +1,5 @@
 //! Eviction of pods that do not fit on their node, within `--max-unavailable`, and the wait for their replacements.
-//! `look.rs` decides which pods to evict.
+//! `pod_reconciler` decides which pods to evict.
 
 use std::collections::BTreeMap;
 

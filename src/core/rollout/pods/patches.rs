@@ -87,7 +87,7 @@ pub(crate) fn next_patches(
     let mut node_slots = NodeSlots::of(run, pods, observation);
     let template = observation.workload.pod_level();
     let mut unpatched = counts.unpatched - counts.surplus;
-    for (uid, pod, again) in patch_queue(run, pods) {
+    for (uid, pod, retry_at) in patch_queue(run, pods) {
         if out.resizes.len() == request_slots || slots == 0 && resends == 0 {
             break;
         }
@@ -97,7 +97,7 @@ pub(crate) fn next_patches(
         }
         resends -= usize::from(is_resend);
         if !is_resend && (slots == 0 || !node_slots.has_slot(pod))
-            || again.is_some_and(|at| at > observation.connected_now)
+            || retry_at.is_some_and(|at| at > observation.connected_now)
         {
             continue;
         }
@@ -145,8 +145,8 @@ fn restart_slots(
         // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
         let missing =
             evictions::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
-        let rest = restart_slots.saturating_sub(missing);
-        restart_slots = restart_slots.min(rest.max(usize::from(counts.unavailable == 0)));
+        let remaining = restart_slots.saturating_sub(missing);
+        restart_slots = restart_slots.min(remaining.max(usize::from(counts.unavailable == 0)));
     }
     restart_slots
 }
@@ -157,8 +157,8 @@ pub(crate) fn in_flight_by_node(
     others: BTreeMap<Arc<str>, usize>,
 ) -> BTreeMap<Arc<str>, usize> {
     let is_deferred = |pod: &TrackedRunPod| matches!(pod.progress, PodProgress::Resizing(ResizeState::Deferred(_)));
-    let flying = pods.values().filter(|pod| pod.is_in_flight() && !is_deferred(pod));
-    flying.filter_map(|pod| pod.node.clone()).fold(others, |mut nodes, node| {
+    let in_flight = pods.values().filter(|pod| pod.is_in_flight() && !is_deferred(pod));
+    in_flight.filter_map(|pod| pod.node.clone()).fold(others, |mut nodes, node| {
         *nodes.entry(node).or_default() += 1;
         nodes
     })
@@ -206,9 +206,9 @@ fn patch_priority(run: &Run, uid: &PodUid, pod: &TrackedRunPod) -> usize {
 fn restarts(view: &PodView, changes: &ContainerResources) -> bool {
     changes.iter().filter_map(|(name, block)| Some((view.containers.get(name.as_str())?, block))).any(
         |(container, block)| {
-            let has =
+            let current =
                 if view.resize_pending.is_some() { resize::applied_resources(container) } else { container.desired };
-            container.restarts_for(&block.changes_from(&has))
+            container.restarts_for(&block.changes_from(&current))
         },
     )
 }

@@ -28,13 +28,13 @@ pub(crate) struct StepSlots {
 }
 
 impl StepSlots {
-    pub(crate) fn of(run: &Run, step: usize, sum: &PodCounts) -> Self {
-        let eligible = sum.eligible();
+    pub(crate) fn of(run: &Run, step: usize, counts: &PodCounts) -> Self {
+        let eligible = counts.eligible();
         let wanted = share(run, step).of(eligible);
         // If the step covers all pods, stopping would spare none. Pods removed by a scale-down do not count as lost.
-        let covers_all = wanted == eligible || eligible + sum.reverted < run.started.eligible;
-        let too_many_lost = !covers_all && sum.lost > wanted;
-        Self { wanted, missing: wanted.saturating_sub(sum.touched()), too_many_lost }
+        let covers_all = wanted == eligible || eligible + counts.reverted < run.started.eligible;
+        let too_many_lost = !covers_all && counts.lost > wanted;
+        Self { wanted, missing: wanted.saturating_sub(counts.touched()), too_many_lost }
     }
 }
 
@@ -44,15 +44,15 @@ pub(crate) fn share(run: &Run, step: usize) -> Share {
 }
 
 /// Whether the last step covers every pod, including pods created later.
-pub(crate) fn covers_all_pods(run: &Run, sum: &PodCounts) -> bool {
-    share(run, usize::MAX).of(sum.eligible() + 1) > sum.eligible()
+pub(crate) fn covers_all_pods(run: &Run, counts: &PodCounts) -> bool {
+    share(run, usize::MAX).of(counts.eligible() + 1) > counts.eligible()
 }
 
 /// The next pods to select: replacements of evicted pods, then pods touched by a superseded run, then pods of the
-/// newest template, each in StableHash order. This disrupts the fewest pods and is the same on every machine.
+/// newest template, each in stable hash order. This disrupts the fewest pods and is the same on every machine.
 pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, count: usize) -> Vec<PodUid> {
-    let free = pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Eligible).map(|(uid, _)| uid);
-    let mut order = stable_order(&run.started.workload_uid, free);
+    let eligible = pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Eligible).map(|(uid, _)| uid);
+    let mut order = stable_order(&run.started.workload_uid, eligible);
     let evicted = run.pods.values().any(|intent| intent.disposition == PodDisposition::Evicted);
     order.sort_by_key(|uid| {
         let pod = &pods[uid];
@@ -79,12 +79,12 @@ pub(crate) fn selection_entry(
     let mut pods = Vec::with_capacity(uids.len());
     for view in uids.iter().filter_map(|uid| views.get(uid)) {
         let baseline = Arc::new(baseline(run, view));
-        let at = *index.entry(baseline).or_insert_with_key(|block| {
+        let baseline_index = *index.entry(baseline).or_insert_with_key(|block| {
             baselines.push((**block).clone());
             baselines.len() - 1
         });
         let restarts = health::restarts(view);
-        pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: at, restarts });
+        pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: baseline_index, restarts });
     }
     let names = pods.iter().map(|pod| pod.name.clone()).collect();
     (Entry::PodsSelected { step, wanted, baselines, pods }, names)
@@ -93,14 +93,14 @@ pub(crate) fn selection_entry(
 /// The container's effective resources. A CPU decrease always succeeds unless the whole resize is pending, so a startup
 /// boost that was just reverted is not part of the baseline.
 fn effective_resources(view: &PodView, container: &ContainerView) -> Resources {
-    let mut had = resize::applied_resources(container);
+    let mut applied = resize::applied_resources(container);
     for key in [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu] {
         let requested = container.desired.get(key);
-        if view.resize_pending.is_none() && requested.is_some() && requested < had.get(key) {
-            had.set(key, requested);
+        if view.resize_pending.is_none() && requested.is_some() && requested < applied.get(key) {
+            applied.set(key, requested);
         }
     }
-    had.without_empty_limits()
+    applied.without_empty_limits()
 }
 
 /// The pod's resources before this run, excluding values that were requested but never applied. A pod of a superseded
@@ -122,25 +122,25 @@ mod tests {
     use crate::core::model::pod::ResizeCondition;
     use crate::core::testing::{block, pod};
 
-    /// `has` is the CPU request in the status, and `spec` the one in the spec.
+    /// `effective` is the CPU request in the status, and `spec` the one in the spec.
     #[rstest]
     #[case::startup_boost_reverted("500m", "100m", false, "100m")]
     #[case::whole_resize_pending("500m", "100m", true, "500m")]
     #[case::increase_not_applied("100m", "500m", false, "100m")]
     fn baseline_is_the_effective_cpu(
-        #[case] has: &str,
+        #[case] effective: &str,
         #[case] spec: &str,
         #[case] is_pending: bool,
-        #[case] want: &str,
+        #[case] expected: &str,
     ) {
-        let [has, spec, want] = [has, spec, want].map(|cpu| block(&format!("requests.cpu={cpu}")));
+        let [effective, spec, expected] = [effective, spec, expected].map(|cpu| block(&format!("requests.cpu={cpu}")));
         let mut pod = pod(&[("app", "")]);
         let reason =
             ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None };
         pod.resize_pending = is_pending.then_some(reason);
         let container = pod.containers.get_mut("app").unwrap();
-        (container.desired, container.allocated, container.actual) = (spec, Some(has.requests), Some(has));
+        (container.desired, container.allocated, container.actual) = (spec, Some(effective.requests), Some(effective));
         let container = &pod.containers["app"];
-        assert_eq!(effective_resources(&pod, container), want);
+        assert_eq!(effective_resources(&pod, container), expected);
     }
 }

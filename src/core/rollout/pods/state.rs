@@ -1,5 +1,5 @@
-//! The state of one pod in a run: its goal, progress and timers. `look.rs` computes the next state, and run-level
-//! decisions are derived from the states of all pods.
+//! The state of one pod in a run: its goal, progress and timers. `pod_reconciler` computes the next state, and
+//! run-level decisions are derived from the states of all pods.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -260,17 +260,17 @@ impl TrackedRunPod {
     }
 
     /// Handles the response to its patch. The next reconcile evaluates the result.
-    pub(crate) fn handle_response(&mut self, name: &str, answer: &ResizePatchResult, now: ConnectedInstant) {
+    pub(crate) fn handle_response(&mut self, name: &str, response: &ResizePatchResult, now: ConnectedInstant) {
         let PodProgress::PatchSent { tries, goal_changed } = self.progress else { return };
-        if matches!(answer, ResizePatchResult::Lost { .. }) {
+        if matches!(response, ResizePatchResult::Lost { .. }) {
             self.lost_patch_until = Some(now + SERVER_REQUEST_TIMEOUT);
         }
-        self.mutated |= matches!(answer, ResizePatchResult::Mutated { .. });
+        self.mutated |= matches!(response, ResizePatchResult::Mutated { .. });
         let again = |wait: Duration| PodProgress::NeedsPatch { tries: tries + 1, retry_at: Some(now + wait) };
         let refused = |message: &str, cause: fn(Box<str>, String) -> Cause, state: PodState| {
             PodProgress::Failed(state, Box::new(cause(name.into(), message.to_owned())))
         };
-        self.progress = match answer {
+        self.progress = match response {
             // The response is about a previous goal.
             _ if goal_changed => PodProgress::NeedsPatch { tries: 0, retry_at: None },
             ResizePatchResult::Accepted => PodProgress::Resizing(ResizeState::Pending),

@@ -5,13 +5,13 @@ use rstest::rstest;
 use super::*;
 use crate::core::model::pod::{ContainerState, ContainerTermination, ContainerView};
 
-fn world(pods: usize, steps: &str, target: &str, minor: u32) -> FakeCluster {
+fn fake_cluster(pods: usize, steps: &str, target: &str, minor: u32) -> FakeCluster {
     let policy = Policy { steps: steps.parse().unwrap(), min_ready: Duration::ZERO, ..Policy::default() };
-    let mut world = FakeCluster::new(pods, policy.clone());
-    world.appends.clear();
-    world.start(1, containers(&[("app", target)]), policy, None);
-    world.process = Some(Rollout::new(workload(), world.record().run.unwrap(), minor));
-    world
+    let mut cluster = FakeCluster::new(pods, policy.clone());
+    cluster.appends.clear();
+    cluster.start(1, containers(&[("app", target)]), policy, None);
+    cluster.process = Some(Rollout::new(workload(), cluster.record().run.unwrap(), minor));
+    cluster
 }
 
 impl FakeCluster {
@@ -88,26 +88,26 @@ fn start_slowly(container: &mut ContainerView) {
 }
 
 fn crash_looping(target: &str, minor: u32) -> FakeCluster {
-    let mut world = world(2, "100%", target, minor);
+    let mut cluster = fake_cluster(2, "100%", target, minor);
     for change in [oom_kill, restart, oom_kill] {
-        world.update(|_| true, change);
+        cluster.update(|_| true, change);
     }
-    world
+    cluster
 }
 
 #[rstest]
 fn a_higher_limit_recovers_pods_in_any_phase_of_an_oom_loop(
     #[values(oom_kill, back_off, restart, start_slowly)] phase: fn(&mut ContainerView),
 ) {
-    let mut world = crash_looping("limits.memory=2Gi", 37);
-    world.update(|_| true, phase);
-    world.run_for(1);
-    assert_eq!(world.patched(), 2);
+    let mut cluster = crash_looping("limits.memory=2Gi", 37);
+    cluster.update(|_| true, phase);
+    cluster.run_for(1);
+    assert_eq!(cluster.patched(), 2);
     // The status that acknowledges the resize reports a kill at the old limit.
-    world.update(is_patched, oom_kill);
-    world.run_for(20);
-    world.update(is_patched, restart);
-    assert_eq!(world.failure(), None);
+    cluster.update(is_patched, oom_kill);
+    cluster.run_for(20);
+    cluster.update(is_patched, restart);
+    assert_eq!(cluster.failure(), None);
 }
 
 #[rstest]
@@ -115,11 +115,11 @@ fn a_higher_limit_recovers_pods_in_any_phase_of_an_oom_loop(
 #[case("requests.memory=512Mi,limits.memory=512Mi", "OOMKilled")]
 #[case("limits.memory=2Gi", "Error")]
 fn other_crash_loops_stay_ineligible(#[case] target: &str, #[case] reason: &str) {
-    let mut world = crash_looping(target, 37);
-    world.update(|_| true, back_off);
-    world.update(|_| true, |container| container.previous_termination.as_mut().unwrap().reason = reason.into());
-    world.run_for(30);
-    assert_eq!(world.patched(), 0);
+    let mut cluster = crash_looping(target, 37);
+    cluster.update(|_| true, back_off);
+    cluster.update(|_| true, |container| container.previous_termination.as_mut().unwrap().reason = reason.into());
+    cluster.run_for(30);
+    assert_eq!(cluster.patched(), 0);
 }
 
 #[rstest]
@@ -130,14 +130,14 @@ fn a_failed_recovery_rolls_back_without_waiting_for_a_start(
     #[case] denied: bool,
     #[case] text: &str,
 ) {
-    let mut world = crash_looping("limits.memory=2Gi", minor);
-    world.run_for(2);
-    world.update(is_patched, restart);
-    world.run_for(8);
-    assert_eq!(world.record().run.unwrap().steps[0].at_target, None, "a brief start is not a recovery");
-    world.update(is_patched, oom_kill);
-    world.update(is_patched, back_off);
-    let cause = world.failure().unwrap();
+    let mut cluster = crash_looping("limits.memory=2Gi", minor);
+    cluster.run_for(2);
+    cluster.update(is_patched, restart);
+    cluster.run_for(8);
+    assert_eq!(cluster.record().run.unwrap().steps[0].at_target, None, "a brief start is not a recovery");
+    cluster.update(is_patched, oom_kill);
+    cluster.update(is_patched, back_off);
+    let cause = cluster.failure().unwrap();
     assert!(cause.to_string().contains(text), "{cause}");
     assert_eq!(cause.denies_revision(), denied);
 }
@@ -156,12 +156,12 @@ fn flapping_is_compared_with_untouched_pods(
     #[case] canary_only: usize,
     #[case] want: Option<&str>,
 ) {
-    let mut world = world(3, steps, "requests.cpu=50m", 37);
-    world.run_for(3);
-    (0..shared).for_each(|_| world.lose_readiness(|_| true));
-    (0..canary_only).for_each(|_| world.lose_readiness(is_patched));
+    let mut cluster = fake_cluster(3, steps, "requests.cpu=50m", 37);
+    cluster.run_for(3);
+    (0..shared).for_each(|_| cluster.lose_readiness(|_| true));
+    (0..canary_only).for_each(|_| cluster.lose_readiness(is_patched));
     let want = want.map(|text| (format!("container app lost readiness {text}"), true));
-    assert_eq!(world.failure().map(|cause| (cause.message(), cause.denies_revision())), want);
+    assert_eq!(cluster.failure().map(|cause| (cause.message(), cause.denies_revision())), want);
 }
 
 #[rstest]
@@ -176,22 +176,22 @@ fn a_reverting_controller_stops_the_first_step(
     #[case] patched: usize,
     #[values(1, 20)] period: u64,
 ) {
-    let mut world = world(pods, steps, "requests.cpu=50m", 37);
+    let mut cluster = fake_cluster(pods, steps, "requests.cpu=50m", 37);
     for _ in 0..pods {
-        world.run_for(period);
-        world.revert(1);
+        cluster.run_for(period);
+        cluster.revert(1);
     }
-    let cause = world.failure().unwrap();
+    let cause = cluster.failure().unwrap();
     assert!(cause.to_string().starts_with("field manager \"rightsizer\" reverted the resize of"), "{cause}");
-    assert_eq!((world.patched(), cause.denies_revision()), (patched, false));
+    assert_eq!((cluster.patched(), cause.denies_revision()), (patched, false));
 }
 
 #[rstest]
 #[case("1,100%", 1)]
 #[case("100%", 2)]
 fn isolated_reverts_do_not_stop_the_run(#[case] steps: &str, #[case] reverts: usize) {
-    let mut world = world(6, steps, "requests.cpu=50m", 37);
-    world.run_for(3);
-    world.revert(reverts);
-    assert_eq!(world.failure(), None);
+    let mut cluster = fake_cluster(6, steps, "requests.cpu=50m", 37);
+    cluster.run_for(3);
+    cluster.revert(reverts);
+    assert_eq!(cluster.failure(), None);
 }

@@ -106,7 +106,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 biased;
                 Some(stop) = self.spec.stops.recv(), if self.stopped.is_none() => self.stop(stop),
                 () = until(self.spec.deadline), if self.stopped.is_none() => self.stop(EvictStopReason::TimedOut),
-                Some(answer) = self.in_flight.next() => self.on_response(answer),
+                Some(response) = self.in_flight.next() => self.on_response(response),
                 Some(change) = watches.pods.next() => {
                     watches.unsynced[0] &= !matches!(change, LifecycleWatchEvent::Listed(_));
                     self.on_pod_event(change);
@@ -142,15 +142,15 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// The delay until the next timer fires.
     fn requeue_after(&self, now: Timestamp) -> Option<Duration> {
-        let lanes = self.pods.values().filter_map(PodSlot::next_reconcile);
+        let slots = self.pods.values().filter_map(PodSlot::next_reconcile);
         let stopped = self.stopped.as_ref().map(|(_, since)| after(*since, WITHDRAWAL_TIMEOUT));
         // After a stop, only the withdrawal's timers matter.
         let is_running = self.stopped.is_none();
         let forbidden = self.forbidden_since.filter(|_| is_running).map(|since| after(since, FORBIDDEN_GRACE));
-        let neglected = self.pods.values().filter(|_| is_running).filter_map(|lane| lane.stalled_since);
+        let neglected = self.pods.values().filter(|_| is_running).filter_map(|slot| slot.stalled_since);
         let neglected = neglected.map(|since| after(since, CONTROLLER_TIMEOUT));
         let next = neglected
-            .chain(lanes)
+            .chain(slots)
             .chain(self.budgets_due)
             .chain(self.workloads.requeue_at())
             .chain(forbidden)
@@ -199,7 +199,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn reconcile_due(&mut self, now: Timestamp) {
-        let due = self.order().filter(|uid| self.pods.get(uid).is_some_and(|lane| lane.is_due(now))).cloned();
+        let due = self.order().filter(|uid| self.pods.get(uid).is_some_and(|slot| slot.is_due(now))).cloned();
         for uid in due.collect::<Vec<_>>() {
             self.reconcile_pod(&uid, now);
         }
@@ -224,9 +224,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         queued.sort_by_key(|(was_asked, _)| !was_asked);
         for (was_asked, uid) in queued {
             let Some(slot) = self.pods.get_mut(&uid) else { continue };
-            let seen = self.cache.observe(&slot.eviction.target, now);
+            let observation = self.cache.observe(&slot.eviction.target, now);
             // A terminated pod needs no slot, nor does one that the controllers are already evicting.
-            let is_placed = seen.pod.is_terminated() || was_asked && self.spec.mode == Mode::Request;
+            let is_placed = observation.pod.is_terminated() || was_asked && self.spec.mode == Mode::Request;
             let takes_place = self.availability.reduces_availability(&uid);
             if !is_placed && !self.spec.max_unavailable.is_none_or(|most| away.allows(takes_place, most)) {
                 continue;
@@ -234,7 +234,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             away.add(takes_place);
             let mut case = slot.eviction.clone().start();
             if self.spec.mode != Mode::Request {
-                case = case.drive(&seen);
+                case = case.drive(&observation);
             }
             (slot.eviction, slot.dirty, has_begun) = (case, true, true);
         }
@@ -251,18 +251,18 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     /// Reconciles one pod and emits its status.
     fn reconcile_pod(&mut self, uid: &PodUid, now: Timestamp) {
         loop {
-            let Some(lane) = self.pods.get_mut(uid) else { return };
-            let seen = self.cache.observe(&lane.eviction.target, now);
-            let step = lane.eviction.clone().reconcile(&seen);
-            lane.eviction = step.eviction;
-            (lane.dirty, lane.requeue_at) = (false, step.next.requeue_at);
+            let Some(slot) = self.pods.get_mut(uid) else { return };
+            let observation = self.cache.observe(&slot.eviction.target, now);
+            let step = slot.eviction.clone().reconcile(&observation);
+            slot.eviction = step.eviction;
+            (slot.dirty, slot.requeue_at) = (false, step.next.requeue_at);
             let neglected =
-                self.spec.mode == Mode::Request && lane.eviction.is_in_flight() && controller::is_stalled(&seen);
-            lane.track_stall(neglected, &seen);
-            let picture = pod_event(&lane.eviction, &seen, &lane.budgets, lane.last.as_ref());
-            if lane.last.as_ref() != Some(&picture) {
-                lane.last = Some(picture.clone());
-                (self.report)(now, &Event::Pod(Box::new(picture)));
+                self.spec.mode == Mode::Request && slot.eviction.is_in_flight() && controller::is_stalled(&observation);
+            slot.track_stall(neglected, &observation);
+            let event = pod_event(&slot.eviction, &observation, &slot.budgets, slot.last.as_ref());
+            if slot.last.as_ref() != Some(&event) {
+                slot.last = Some(event.clone());
+                (self.report)(now, &Event::Pod(Box::new(event)));
             }
             if let Some(other) = step.yielded_to {
                 self.yield_to(&other);
@@ -278,8 +278,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn send(&mut self, uid: &PodUid, write: Write) {
-        if let Some(lane) = self.pods.get_mut(uid) {
-            lane.busy = true;
+        if let Some(slot) = self.pods.get_mut(uid) {
+            slot.busy = true;
         }
         let (by, uid) = (self.runner, uid.clone());
         self.in_flight.push(Box::pin(async move {
@@ -290,47 +290,47 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     fn on_write_response(&mut self, uid: &PodUid, write: &Write, written: LifecycleWriteResult) {
         let now = self.runner.clock.now();
-        let Some(lane) = self.pods.get_mut(uid) else { return };
-        (lane.busy, lane.dirty) = (false, true);
+        let Some(slot) = self.pods.get_mut(uid) else { return };
+        (slot.busy, slot.dirty) = (false, true);
         let same = |version: &str| object(write).is_some_and(|base| base.version.as_deref() == Some(version));
         match written {
             // Back off after a no-op write, which would otherwise repeat at once.
-            LifecycleWriteResult::Request(request) if same(&request.version) => lane.back_off(now),
-            LifecycleWriteResult::Eviction(eviction) if same(&eviction.version) => lane.back_off(now),
+            LifecycleWriteResult::Request(request) if same(&request.version) => slot.back_off(now),
+            LifecycleWriteResult::Eviction(eviction) if same(&eviction.version) => slot.back_off(now),
             LifecycleWriteResult::Request(request) => {
-                lane.reset_backoff();
+                slot.reset_backoff();
                 self.cache.store_written_request(request);
             }
             LifecycleWriteResult::Eviction(eviction) => {
-                lane.reset_backoff();
+                slot.reset_backoff();
                 self.cache.store_written_eviction(eviction);
             }
             LifecycleWriteResult::Gone => {
-                lane.reset_backoff();
+                slot.reset_backoff();
                 if let Some(object) = object(write) {
                     self.cache.mark_deleted(&object.uid);
                 }
             }
             // The watch will deliver the conflicting write.
-            LifecycleWriteResult::Stale { .. } | LifecycleWriteResult::FieldConflict { .. } => lane.back_off(now),
-            LifecycleWriteResult::Evicted(answer) => {
-                let seen = self.cache.observe(&lane.eviction.target, now);
-                lane.eviction = lane.eviction.clone().on_evict_response(&answer, &seen);
+            LifecycleWriteResult::Stale { .. } | LifecycleWriteResult::FieldConflict { .. } => slot.back_off(now),
+            LifecycleWriteResult::Evicted(response) => {
+                let observation = self.cache.observe(&slot.eviction.target, now);
+                slot.eviction = slot.eviction.clone().on_evict_response(&response, &observation);
             }
             LifecycleWriteResult::Refused { message, meaning: ApiErrorClass::Denied } => {
-                lane.eviction = lane.eviction.clone().on_denied(&message, now);
+                slot.eviction = slot.eviction.clone().on_denied(&message, now);
             }
             LifecycleWriteResult::Refused { message, meaning: ApiErrorClass::Unauthorized } => {
-                lane.back_off(now);
+                slot.back_off(now);
                 // A freshly started API server rejects every request.
-                let lasts = elapsed(*lane.forbidden_since.get_or_insert(now), now) >= FORBIDDEN_GRACE;
+                let lasts = elapsed(*slot.forbidden_since.get_or_insert(now), now) >= FORBIDDEN_GRACE;
                 if lasts && self.stopped.is_none() {
                     self.stop(EvictStopReason::Refused { message });
                 }
             }
             // With two concurrent drivers, the slower one's write is rejected as invalid.
             LifecycleWriteResult::Unknown { message } | LifecycleWriteResult::Refused { message, .. } => {
-                lane.back_off(now);
+                slot.back_off(now);
                 self.notice(Level::Warning, message);
             }
         }
@@ -347,7 +347,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 for pod in pods {
                     self.update_pod(pod, now);
                 }
-                self.pods.values_mut().for_each(|lane| lane.dirty = true);
+                self.pods.values_mut().for_each(|slot| slot.dirty = true);
             }
             LifecycleWatchEvent::Applied(pod) => {
                 self.availability.update(&pod);
@@ -356,9 +356,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             LifecycleWatchEvent::Deleted(uid) => {
                 let uid = PodUid::new(&uid);
                 self.availability.remove(&uid);
-                if let Some(lane) = self.pods.get_mut(&uid) {
+                if let Some(slot) = self.pods.get_mut(&uid) {
                     self.cache.remove_pod(&uid, now);
-                    lane.dirty = true;
+                    slot.dirty = true;
                 }
             }
             LifecycleWatchEvent::Disconnected { reason, is_forbidden } => self.on_disconnected(&reason, is_forbidden),
@@ -366,13 +366,13 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn update_pod(&mut self, mut pod: TargetPod, now: Timestamp) {
-        let Some(lane) = self.pods.get_mut(&pod.target.uid) else { return };
+        let Some(slot) = self.pods.get_mut(&pod.target.uid) else { return };
         if self.spec.mode == Mode::Api {
             // Responders are not invoked in this mode.
             pod.responders.clear();
         }
         self.cache.update_pod(pod, now);
-        lane.dirty = true;
+        slot.dirty = true;
     }
 
     fn on_object_event<T>(
@@ -386,16 +386,16 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             LifecycleWatchEvent::Listed(all) => {
                 self.on_reconnected();
                 list(&mut self.cache, all);
-                self.pods.values_mut().for_each(|lane| lane.dirty = true);
+                self.pods.values_mut().for_each(|slot| slot.dirty = true);
             }
             LifecycleWatchEvent::Applied(object) => {
                 let uid = about(&object).clone();
                 see(&mut self.cache, object);
-                self.pods.get_mut(&uid).into_iter().for_each(|lane| lane.dirty = true);
+                self.pods.get_mut(&uid).into_iter().for_each(|slot| slot.dirty = true);
             }
             LifecycleWatchEvent::Deleted(uid) => {
                 let pod = self.cache.mark_deleted(&uid);
-                pod.and_then(|pod| self.pods.get_mut(&pod)).into_iter().for_each(|lane| lane.dirty = true);
+                pod.and_then(|pod| self.pods.get_mut(&pod)).into_iter().for_each(|slot| slot.dirty = true);
             }
             LifecycleWatchEvent::Disconnected { reason, is_forbidden } => self.on_disconnected(&reason, is_forbidden),
         }
@@ -436,9 +436,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             Ok(()) => {
                 self.spec.mode = Mode::Drive;
                 for slot in self.pods.values_mut() {
-                    let seen = self.cache.observe(&slot.eviction.target, now);
+                    let observation = self.cache.observe(&slot.eviction.target, now);
                     // No controller started these evictions, so requeue them under `--max-unavailable`.
-                    slot.eviction = slot.eviction.clone().requeue(&seen).drive(&seen);
+                    slot.eviction = slot.eviction.clone().requeue(&observation).drive(&observation);
                     (slot.dirty, slot.stalled_since) = (true, None);
                 }
                 let message = format!("{silence}: switching to drive mode");
@@ -452,8 +452,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn conclude(mut self) -> EvictResult {
-        let lanes = self.order().filter_map(|uid| self.pods.get(uid));
-        let pods = lanes.map(|lane| lane.result(&self.runner.namespace, self.spec.mode)).collect::<Vec<_>>();
+        let slots = self.order().filter_map(|uid| self.pods.get(uid));
+        let pods = slots.map(|slot| slot.result(&self.runner.namespace, self.spec.mode)).collect::<Vec<_>>();
         let stopped = self.stopped.take().map(|(stop, _)| stop);
         let (outcome, exit) = conclude(&pods, stopped.as_ref());
         let namespace = self.runner.namespace.clone();

@@ -61,15 +61,15 @@ impl ReplicaPoll {
 }
 
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
-    pub(super) fn on_response(&mut self, answer: EvictionResponse) {
+    pub(super) fn on_response(&mut self, response: EvictionResponse) {
         let now = self.runner.clock.now();
-        match answer {
+        match response {
             EvictionResponse::Written(uid, answered) => self.on_write_response(&uid, &answered.0, answered.1),
             EvictionResponse::Budgets(uid, budgets) => {
                 self.budgets_due = Some(after(now, POLL_INTERVAL));
                 // If PDBs cannot be read, only the API server's message is shown.
-                if let (Some(lane), Ok(budgets)) = (self.pods.get_mut(&uid), budgets) {
-                    (lane.budgets, lane.dirty) = (budgets, true);
+                if let (Some(slot), Ok(budgets)) = (self.pods.get_mut(&uid), budgets) {
+                    (slot.budgets, slot.dirty) = (budgets, true);
                 }
             }
             EvictionResponse::DesiredReplicas(wanted) => self.on_desired_replicas(now, wanted),
@@ -105,8 +105,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
         let blocked = |slot: &&mut PodSlot| slot.last.as_ref().is_some_and(|last| last.state == PodState::Blocked);
         let slot = self.pods.values_mut().filter(blocked).min_by_key(|slot| slot.budgets_polled_at);
-        let seen = slot.as_ref().map(|slot| self.cache.observe(&slot.eviction.target, now));
-        let labels = seen.and_then(|seen| seen.pod.pod()).map(|pod| pod.labels.clone());
+        let observation = slot.as_ref().map(|slot| self.cache.observe(&slot.eviction.target, now));
+        let labels = observation.and_then(|observation| observation.pod.pod()).map(|pod| pod.labels.clone());
         let (Some(slot), Some(labels)) = (slot, labels) else {
             self.budgets_due = None;
             return;
@@ -133,7 +133,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Polls the workloads' desired replicas while pods are queued.
     pub(super) fn poll_desired_replicas(&mut self, now: Timestamp) {
-        let is_queued = self.pods.values().any(|lane| lane.eviction.desired == DesiredEviction::Queued);
+        let is_queued = self.pods.values().any(|slot| slot.eviction.desired == DesiredEviction::Queued);
         if !is_queued || self.stopped.is_some() || !self.tracks_availability() {
             (self.workloads.due, self.workloads.notify_at) = (None, None);
             return;
@@ -165,11 +165,11 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     fn on_desired_replicas(
         &mut self,
         now: Timestamp,
-        answer: Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>,
+        response: Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>,
     ) {
         let is_short = self.workloads.notify_at.is_some();
         let mut again = if is_short { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
-        match answer {
+        match response {
             Ok(wanted) => {
                 for (controller, wanted) in wanted {
                     self.availability.set_desired(&controller, wanted);
@@ -190,7 +190,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Reports once that evictions are waiting only for unready pods.
     fn report_shortage(&mut self, now: Timestamp) {
-        let is_leaving = self.pods.values().any(|lane| lane.eviction.is_in_flight());
+        let is_leaving = self.pods.values().any(|slot| slot.eviction.is_in_flight());
         if is_leaving || self.availability.missing() == 0 {
             (self.workloads.notify_at, self.workloads.is_notified) = (None, false);
             return;

@@ -58,27 +58,29 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 Effect::Resize(resize) => self.send(resize),
                 Effect::ReadBudgets => self.read_budgets(),
                 Effect::Evict(target) => {
-                    self.runner.evictor.into_iter().for_each(|evicts| evicts.begin(target.clone()));
+                    self.runner.evictor.into_iter().for_each(|evictor| evictor.begin(target.clone()));
                 }
-                Effect::Persist(order) => {
+                Effect::Persist(request) => {
                     let cluster = self.runner.cluster;
-                    self.inputs.push(async move { Input::Persisted(install_policies(cluster, &order).await) }.boxed());
+                    self.inputs
+                        .push(async move { Input::Persisted(install_policies(cluster, &request).await) }.boxed());
                 }
-                Effect::Adopt(order) => {
-                    let hands = AdoptionExecutor {
+                Effect::Adopt(request) => {
+                    let executor = AdoptionExecutor {
                         cluster: self.runner.cluster,
                         clock: self.runner.clock,
                         gate: self.runner.deploy_gate,
                     };
                     self.inputs.push(
-                        async move { Input::Persisted(PersistOutcome::Template(hands.execute(&order).await)) }.boxed(),
+                        async move { Input::Persisted(PersistOutcome::Template(executor.execute(&request).await)) }
+                            .boxed(),
                     );
                 }
                 Effect::Startup(request) => self.send_startup_request(*request),
                 Effect::StopAwaitingDeploy => self.runner.deploy_gate.cancel(),
-                Effect::QueryMetrics(questions) => {
+                Effect::QueryMetrics(query_sets) => {
                     let metrics = self.runner.metrics;
-                    self.inputs.push(async move { Input::Measured(measure(metrics, questions).await) }.boxed());
+                    self.inputs.push(async move { Input::Measured(measure(metrics, query_sets).await) }.boxed());
                 }
             }
         }
@@ -130,7 +132,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                         requested.get_or_insert((Instant::now(), command));
                     }
                     Some(input) = self.inputs.next(), if !self.inputs.is_empty() => match input {
-                        Input::Renewed(hold, renewed) => self.handle_renewal(hold, renewed),
+                        Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
                         other => others.push(other),
                     },
                     () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
@@ -165,15 +167,15 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         entries: Vec<Entry>,
         report: RunEventSink<'_>,
     ) -> Result<(), EngineError> {
-        let seen = loop {
+        let current = loop {
             match self.runner.cluster.workload(&self.reference).await {
                 Err(ClusterError::Unknown { .. }) if self.lease.is_valid() => {
                     tokio::time::sleep(RECONCILE_INTERVAL).await;
                 }
-                seen => break seen.ok().flatten(),
+                current => break current.ok().flatten(),
             }
         };
-        let exists = seen.is_some_and(|workload| workload.uid == journal.subject.uid && !workload.terminating);
+        let exists = current.is_some_and(|workload| workload.uid == journal.subject.uid && !workload.terminating);
         if !exists {
             self.handle_record_deleted();
             return Ok(());
@@ -201,19 +203,19 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
 
     pub(super) fn renew_when_due(&mut self) {
         if self.renewal.try_start(Instant::now()) {
-            let (store, mut hold) = (self.runner.store, self.lease.clone());
+            let (store, mut lease) = (self.runner.store, self.lease.clone());
             let renew = async move {
-                let renewed = hold.renew(store).await;
-                Input::Renewed(hold, renewed)
+                let renewed = lease.renew(store).await;
+                Input::Renewed(lease, renewed)
             };
             self.inputs.push(renew.boxed());
         }
     }
 
     fn send_startup_request(&mut self, request: trial::Request) {
-        let (cluster, hold) = (self.runner.cluster, self.lease.clone());
+        let (cluster, lease) = (self.runner.cluster, self.lease.clone());
         let send = async move {
-            if hold.is_valid() {
+            if lease.is_valid() {
                 cluster.startup_request(&request).await
             } else {
                 trial::Response::Retry(LEASE_NOT_RENEWED.to_owned())
@@ -235,14 +237,14 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         if resize.restarts {
             self.pdb_cache.record_disruptions(1);
         }
-        if let Some(displaced) = &mut self.preemptions {
-            displaced.resized.push(resize.uid.clone());
+        if let Some(preemptions) = &mut self.preemptions {
+            preemptions.resized.push(resize.uid.clone());
         }
-        let (cluster, namespace, hold) = (self.runner.cluster, self.reference.namespace.clone(), self.lease.clone());
+        let (cluster, namespace, lease) = (self.runner.cluster, self.reference.namespace.clone(), self.lease.clone());
         self.inputs.push(
             async move {
                 // Check again, since the process may have been suspended after the reconcile.
-                if !hold.is_valid() {
+                if !lease.is_valid() {
                     let message = LEASE_NOT_RENEWED.to_owned();
                     return Input::Resized(resize.uid, ResizePatchResult::Retryable { message }, None);
                 }

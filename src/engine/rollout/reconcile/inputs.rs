@@ -32,7 +32,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 }
                 self.responses.push((uid, ResizePatchResult::Lost { message }));
             }
-            Input::Renewed(hold, renewed) => self.handle_renewal(hold, renewed),
+            Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
             Input::Measured(measured) => self.measured = Some(measured),
             Input::Persisted(kept) => self.persist_outcome = Some(kept),
             Input::Startup(response) => self.startup = Some(response),
@@ -120,8 +120,8 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         }
     }
 
-    pub(super) fn handle_renewal(&mut self, hold: HeldLease, renewed: RenewResult) {
-        self.lease = hold;
+    pub(super) fn handle_renewal(&mut self, lease: HeldLease, renewed: RenewResult) {
+        self.lease = lease;
         let mut next = Instant::now() + RECONCILE_INTERVAL;
         match renewed {
             RenewResult::Renewed => {

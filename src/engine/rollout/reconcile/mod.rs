@@ -146,21 +146,21 @@ struct ReconcileLoop<'a, C, S> {
 /// Reconciles a run until it ends or this process must stop. Returns the lease for the caller to release. `listing` is
 /// a fresh pod list.
 pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
-    by: &Runner<'_, C, S>,
+    runner: &Runner<'_, C, S>,
     request: RunRequest<'_, E>,
     listing: PodListing,
     mut rollout: Rollout,
     journal: &mut Journal,
-    hold: HeldLease,
+    lease: HeldLease,
     report: RunEventSink<'_>,
 ) -> Result<(RunResult, HeldLease), EngineError> {
-    let mut state = ReconcileLoop::new(by, request, listing, hold);
+    let mut state = ReconcileLoop::new(runner, request, listing, lease);
     loop {
         state.wait(journal).await;
         if let Some(stop) = state.stop.take() {
-            let stop = with_takeover_details(stop, by.store, journal).await;
+            let stop = with_takeover_details(stop, runner.store, journal).await;
             let result = stopped_result(&rollout, stop, &state.observation(None, Vec::new()));
-            report(by.clock.now(), &Event::Result(Box::new(result.clone())));
+            report(runner.clock.now(), &Event::Result(Box::new(result.clone())));
             return Ok((result, state.lease));
         }
         if !state.cache.listed {
@@ -169,41 +169,41 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
         }
         if rollout.can_preempt() && state.preemptions.is_none() {
             let all = state.cache.pods.keys().cloned().collect::<Vec<_>>();
-            state.preemptions = Some(PreemptionTracker::begin(by.cluster, &rollout, &all).await);
+            state.preemptions = Some(PreemptionTracker::begin(runner.cluster, &rollout, &all).await);
         }
         if std::mem::take(&mut state.record_missing) {
             state.restore_record(journal, Vec::new(), report).await?;
         }
-        let (command, answers) = (state.command.take(), std::mem::take(&mut state.responses));
+        let (command, responses) = (state.command.take(), std::mem::take(&mut state.responses));
         // While disconnected, changes and results stay queued.
         let connected = state.outage().is_none();
         let changed = if connected { state.cache.take_changed() } else { None };
         let (measured, persist_outcome) =
             if connected { (state.measured.take(), state.persist_outcome.take()) } else { (None, None) };
         let (changed, startup) = (changed.as_ref(), state.startup.take());
-        let begun = Instant::now();
+        let started = Instant::now();
         let observed =
-            Observation { changed, measured, persist_outcome, startup, ..state.observation(command, answers) };
+            Observation { changed, measured, persist_outcome, startup, ..state.observation(command, responses) };
         let outcome = reconcile(rollout, &observed);
-        state.debounce.begin(Instant::now(), begun.elapsed());
+        state.debounce.begin(Instant::now(), started.elapsed());
         let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = outcome;
         rollout = next;
-        if let Some(traffic) = by.in_flight {
-            traffic.set(&state.reference, rollout.in_flight());
+        if let Some(in_flight) = runner.in_flight {
+            in_flight.set(&state.reference, rollout.in_flight());
         }
         // A pending eviction would delete a restored pod.
-        if let Some(evicts) = by.evictor.filter(|_| rollout.run.is_rolling_back()) {
-            evicts.cancel_all();
+        if let Some(evictor) = runner.evictor.filter(|_| rollout.run.is_rolling_back()) {
+            evictor.cancel_all();
         }
         if let Some(preemptions) = state.preemptions.as_mut().filter(|_| conclusion.is_some() && connected) {
-            let pods = preemptions.refresh(by.cluster, &state.reference.namespace).await;
+            let pods = preemptions.refresh(runner.cluster, &state.reference.namespace).await;
             add_preempted(&mut effects, &mut events, &pods);
         }
         if !state.perform(effects, journal, report).await? {
             continue;
         }
         for event in &events {
-            report(by.clock.now(), event);
+            report(runner.clock.now(), event);
         }
         if conclusion.is_some()
             && let Some(Event::Result(result)) = events.into_iter().next_back()
@@ -296,8 +296,8 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
     }
 
     fn next_reconcile(&self) -> Instant {
-        let look = Instant::now() + RECONCILE_INTERVAL;
-        [self.wake_at, self.deadline, self.probe.overdue_at()].into_iter().flatten().fold(look, Instant::min)
+        let periodic = Instant::now() + RECONCILE_INTERVAL;
+        [self.wake_at, self.deadline, self.probe.overdue_at()].into_iter().flatten().fold(periodic, Instant::min)
     }
 
     /// Starts the reads and renewals that are due.
@@ -316,20 +316,20 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             let reference = self.reference.clone();
             // The shared cache may lag behind what this run has already observed.
             let bypass_cache = self.cache.has_new_unowned || self.record_gone;
-            let resized = self.preemptions.as_ref().filter(|displaced| !displaced.resized.is_empty());
-            let resized = resized.map(|displaced| (displaced.resized.clone(), displaced.since));
+            let resized = self.preemptions.as_ref().filter(|preempted| !preempted.resized.is_empty());
+            let resized = resized.map(|preempted| (preempted.resized.clone(), preempted.since));
             self.inputs.push(
                 async move {
-                    let seen = if bypass_cache {
+                    let workload = if bypass_cache {
                         cluster.workload(&reference).await
                     } else {
                         cluster.get_cached(&reference).await
                     };
-                    let displaced = match resized {
+                    let preempted = match resized {
                         Some((by, since)) => cluster.preempted(&reference.namespace, &by, since).await.ok(),
                         None => None,
                     };
-                    Input::Workload(Box::new(seen), displaced)
+                    Input::Workload(Box::new(workload), preempted)
                 }
                 .boxed(),
             );
@@ -362,16 +362,16 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             other_runs_in_flight: self
                 .runner
                 .in_flight
-                .map(|traffic| traffic.others(&self.reference))
+                .map(|in_flight| in_flight.others(&self.reference))
                 .unwrap_or_default(),
             command,
         }
     }
 
     fn outage(&self) -> Option<&ApiOutage> {
-        let heard = self.cache.outage.as_ref().or(self.probe.outage.as_ref());
+        let api_outage = self.cache.outage.as_ref().or(self.probe.outage.as_ref());
         // Once the record is deleted with its workload, the lease no longer matters.
-        heard.or(self.renewal_outage.as_ref().or(self.lease_expired.as_ref()).filter(|_| !self.record_gone))
+        api_outage.or(self.renewal_outage.as_ref().or(self.lease_expired.as_ref()).filter(|_| !self.record_gone))
     }
 
     fn outage_wait(&self) -> Option<WaitingOn> {
@@ -397,9 +397,10 @@ fn lost_to_unknown_holder() -> StopReason {
 }
 
 /// Whether two waits are equal for reporting. Disconnected time shifts their wall-clock times slightly.
-fn is_same_wait(one: Option<&WaitingOn>, two: Option<&WaitingOn>) -> bool {
-    let (Some(one), Some(two)) = (one, two) else { return one == two };
-    let near = |one: Timestamp, two: Timestamp| elapsed(one, two).max(elapsed(two, one)) < WAIT_TIME_TOLERANCE;
-    let ends_alike = one.until.zip(two.until).map_or(one.until == two.until, |(one, two)| near(one, two));
-    one.reason == two.reason && near(one.since, two.since) && ends_alike
+fn is_same_wait(left: Option<&WaitingOn>, right: Option<&WaitingOn>) -> bool {
+    let (Some(left), Some(right)) = (left, right) else { return left == right };
+    let near = |left: Timestamp, right: Timestamp| elapsed(left, right).max(elapsed(right, left)) < WAIT_TIME_TOLERANCE;
+    let same_deadline =
+        left.until.zip(right.until).map_or(left.until == right.until, |(left, right)| near(left, right));
+    left.reason == right.reason && near(left.since, right.since) && same_deadline
 }

@@ -15,7 +15,7 @@ fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, rest
         WorkloadView { template_hash: pod.template_hash.as_deref().map(str::to_owned), ..testing::workload(template) };
     let spec = testing::run_spec(&workload.reference, &containers(&[("app", to)]));
     let pods = [pod];
-    let facts = testing::preflight_report(workload, &pods, &spec);
+    let preflight = testing::preflight_report(workload, &pods, &spec);
     let resize = resized.map(|time| json!({"manager": "vpa", "subresource": "resize", "time": time}));
     let manifest = json!({
         "metadata": {"managedFields": [{"manager": "kubelet", "subresource": "status", "time": "2026-12-01T23:00:00Z"}, resize]},
@@ -28,14 +28,14 @@ fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, rest
             {"name": "app", "restartCount": 0, "state": {"running": {"startedAt": "2026-12-01T12:00:00Z"}}},
         ]},
     });
-    let kinds = pod_groups(&facts.plan, &pods);
-    let found = kinds
+    let groups = pod_groups(&preflight.plan, &pods);
+    let heaps = groups
         .iter()
-        .flat_map(|kind| detect_heaps(kind, &manifest, &ConfigMaps::new(), &facts.workload, &[]))
+        .flat_map(|group| detect_heaps(group, &manifest, &ConfigMaps::new(), &preflight.workload, &[]))
         .collect::<Vec<_>>();
-    let errors = heap_errors(&found, &facts.workload.reference).into_iter();
+    let errors = heap_errors(&heaps, &preflight.workload.reference).into_iter();
     let errors = errors.map(|one| format!("refused: {one}"));
-    errors.chain(heap_warnings(&found)).collect::<Vec<_>>().join("\n")
+    errors.chain(heap_warnings(&heaps)).collect::<Vec<_>>().join("\n")
 }
 
 const SHARE: &str = "-XX:MaxRAMPercentage=50";
@@ -81,6 +81,6 @@ fn pods_that_were_started_alike_are_read_once() {
         ..testing::pod(&[("app", "limits.memory=1Gi,requests.memory=64Mi")])
     };
     let pods = [pod("a", 1), pod("b", 1), pod("resized", 2)];
-    let facts = testing::preflight_report(workload, &pods, &spec);
-    assert_eq!(pod_groups(&facts.plan, &pods).iter().map(|kind| kind.pods).collect::<Vec<_>>(), [2, 1]);
+    let preflight = testing::preflight_report(workload, &pods, &spec);
+    assert_eq!(pod_groups(&preflight.plan, &pods).iter().map(|group| group.pods).collect::<Vec<_>>(), [2, 1]);
 }

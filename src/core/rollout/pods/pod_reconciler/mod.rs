@@ -159,7 +159,7 @@ impl PodReconciler<'_> {
     }
 
     fn observe(&self, intent: Option<&RecordedPod>, view: &PodView) -> PodFacts {
-        let resize_outstanding = view.observed_generation.is_some_and(|seen| seen < view.generation)
+        let resize_outstanding = view.observed_generation.is_some_and(|observed| observed < view.generation)
             || view.resize_in_progress.is_some()
             || view.resize_pending.is_some();
         let spec = |block: &ContainerResources| {
@@ -221,9 +221,9 @@ impl PodReconciler<'_> {
         let attempt_started = ready.filter(|ready| !limits.has_elapsed(*ready, required));
         let progress = if attempt_started.is_some() { PodProgress::Ineligible { temporary: true } } else { progress };
         let since = before.filter(|pod| pod.progress == progress).map_or(self.now, |pod| pod.since);
-        let fate = intent.map(|intent| intent.disposition);
+        let disposition = intent.map(|intent| intent.disposition);
         let restarts = intent.is_some_and(|intent| causes_restart(self.run, intent, view));
-        let mut pod = TrackedRunPod::new(fate, PodGoal::Unchanged, progress, self.now);
+        let mut pod = TrackedRunPod::new(disposition, PodGoal::Unchanged, progress, self.now);
         if let Some(before) = before.filter(|_| is_new) {
             let lost = before.observed.ready && !observed.ready;
             pod.losses.before_resize = before.losses.before_resize.saturating_add(lost.into());
