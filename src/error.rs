@@ -115,8 +115,8 @@ impl From<ClusterError> for CommandError {
     fn from(error: ClusterError) -> Self {
         let forbidden = matches!(error, ClusterError::Forbidden { .. });
         let exit = if forbidden { Exit::Refused } else { Exit::Unexpected };
-        let made = Self::new(exit, error);
-        if forbidden { made.hint(CHECK_HINT) } else { made }
+        let base = Self::new(exit, error);
+        if forbidden { base.hint(CHECK_HINT) } else { base }
     }
 }
 
@@ -222,8 +222,8 @@ impl From<ConnectError> for CommandError {
                 | ConnectError::BadEntry { .. }
                 | ConnectError::NoCurrentContext { .. }
         );
-        let made = Self::new(exit, error);
-        if about_file { made.hint("specify another file with --kubeconfig or $KUBECONFIG") } else { made }
+        let base = Self::new(exit, error);
+        if about_file { base.hint("specify another file with --kubeconfig or $KUBECONFIG") } else { base }
     }
 }
 

@@ -68,10 +68,10 @@ impl fmt::Display for ServerVersion {
 
 /// Gets the server version.
 pub async fn server_version(client: &kube::Client) -> Result<ServerVersion, OperationError> {
-    const ASK: &str = "read the server version";
-    let info = client.apiserver_version().await.map_err(|error| OperationError::new(ASK, &error))?;
+    const OPERATION: &str = "read the server version";
+    let info = client.apiserver_version().await.map_err(|error| OperationError::new(OPERATION, &error))?;
     ServerVersion::parse(&info.major, &info.minor, &info.git_version).ok_or_else(|| OperationError {
-        operation: ASK.to_owned(),
+        operation: OPERATION.to_owned(),
         reason: "the response is not a Kubernetes version: is this the address of an API server?".to_owned(),
     })
 }

@@ -241,7 +241,7 @@ impl Cluster for KubeCluster {
             if let Some(message) = messages.find(|words| words.ends_with("does not implement the scale subresource")) {
                 return (0, DisruptionBudget::NeverAllows { name, message });
             }
-            // A budget whose controller has not spoken yet allows nothing.
+            // A PDB without a status allows no disruption.
             let allowed = usize::try_from(status.disruptions_allowed.unwrap_or_default()).unwrap_or_default();
             (allowed, DisruptionBudget::Limited { name, allowed })
         });

@@ -95,8 +95,11 @@ pub(super) async fn get(client: &Client, request: BuiltRequest) -> kube::Result<
 }
 
 /// Separates rejections from other errors, such as missing permissions.
-fn split_rejection<T>(operation: &str, answer: kube::Result<T>) -> Result<Result<T, AdmissionRejection>, ClusterError> {
-    match answer {
+fn split_rejection<T>(
+    operation: &str,
+    response: kube::Result<T>,
+) -> Result<Result<T, AdmissionRejection>, ClusterError> {
+    match response {
         Ok(value) => Ok(Ok(value)),
         Err(kube::Error::Api(status))
             if matches!(
@@ -137,8 +140,8 @@ impl PolicyClient for KubeCluster {
                 // kube's JSON patch needs its own types, so build a merge patch and change the content type.
                 request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
             }
-            let answer = split_rejection(&operation, send_json(&self.read, request).await)?;
-            Ok(answer.and_then(|object| template_of(&object)))
+            let response = split_rejection(&operation, send_json(&self.read, request).await)?;
+            Ok(response.and_then(|object| template_of(&object)))
         }
         .boxed()
     }
@@ -157,8 +160,8 @@ impl PolicyClient for KubeCluster {
             let body = serde_json::to_vec(&pod(&found, workload, owner, instead)).expect("JSON values serialize");
             let calls = Calls::new(Pod::url_path(&(), Some(&workload.namespace)));
             let request = calls.create(&PostParams { dry_run: true, ..PostParams::default() }, body);
-            let answer = split_rejection(&operation, send_json(&self.read, request).await)?;
-            Ok(answer.and_then(|pod| template_of(&json!({"metadata": {"uid": ""}, "spec": {"template": pod}}))))
+            let response = split_rejection(&operation, send_json(&self.read, request).await)?;
+            Ok(response.and_then(|pod| template_of(&json!({"metadata": {"uid": ""}, "spec": {"template": pod}}))))
         }
         .boxed()
     }

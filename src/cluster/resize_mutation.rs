@@ -80,11 +80,11 @@ mod tests {
         3,
         Some("container app requests.cpu became 50m, not 30m: the policy changed it")
     )]
-    fn detects_admission_mutations(#[case] answer: &str, #[case] generation: i64, #[case] want: Option<&str>) {
+    fn detects_admission_mutations(#[case] response: &str, #[case] generation: i64, #[case] want: Option<&str>) {
         let before = pod(&[("app", "requests.cpu=70m,requests.memory=8Mi")]);
         let resize = Resize::new(&before, containers(&[("app", "requests.cpu=30m")]), &Resources::default());
-        let answered = PodView { generation, ..pod(&[("app", answer)]) };
-        let found = find_mutation(&answered, &resize).map(|found| found.message(WriteMode::Real, "the policy"));
+        let mutated = PodView { generation, ..pod(&[("app", response)]) };
+        let found = find_mutation(&mutated, &resize).map(|found| found.message(WriteMode::Real, "the policy"));
         assert_eq!(found.as_deref(), want);
     }
 }

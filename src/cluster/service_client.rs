@@ -112,11 +112,11 @@ impl ServiceClient {
         let spec = service.and_then(|service| service.spec);
         let spec = spec.ok_or_else(|| not_there(format!("there is no service {namespace}/{name}")))?;
         let ports = spec.ports.unwrap_or_default();
-        let wanted = |candidate: &&ServicePort| match port {
+        let is_requested_port = |candidate: &&ServicePort| match port {
             None => ports.len() == 1,
             Some(port) => candidate.name.as_deref() == Some(port) || candidate.port.to_string() == port,
         };
-        let found = ports.iter().find(wanted);
+        let found = ports.iter().find(is_requested_port);
         let found = found.ok_or_else(|| not_there(format!("service {namespace}/{name} has no such port")))?;
         let selector = spec.selector.unwrap_or_default();
         let labels = selector.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");

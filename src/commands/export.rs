@@ -112,8 +112,8 @@ async fn from_sources(
     here: &SourceScope,
     session: Option<&Session>,
 ) -> CommandResult<Vec<ExportItem>> {
-    let wanted = args.source.read(here, session).await?;
-    let chosen = wanted.into_iter().map(|one| {
+    let recommendations = args.source.read(here, session).await?;
+    let chosen = recommendations.into_iter().map(|one| {
         let revision = Revision::of(&one.recommendation);
         let header_lines = vec![format!("{}: revision {revision} from {}", one.recommendation.workload, one.origin)];
         ExportItem { recommendation: one.recommendation, advice: one.advice, header_lines, template: None }
@@ -139,13 +139,13 @@ async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<Export
 
 fn from_file(file: &str, one: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
     let text = super::inject::read(file)?;
-    let wish = Injection { recommendation: &one.recommendation, any_namespace, advice: one.advice.as_ref() };
-    if let Some(fitted) = fit_to_manifest(&text, &wish).map_err(|fault| diagnostic(fault, file, &text))? {
+    let injection = Injection { recommendation: &one.recommendation, any_namespace, advice: one.advice.as_ref() };
+    if let Some(fitted) = fit_to_manifest(&text, &injection).map_err(|error| diagnostic(error, file, &text))? {
         one.recommendation = fitted;
     }
     let recommendation = &one.recommendation;
     let found =
-        TemplateLayout::find(&text, recommendation, any_namespace).map_err(|fault| diagnostic(fault, file, &text))?;
+        TemplateLayout::find(&text, recommendation, any_namespace).map_err(|error| diagnostic(error, file, &text))?;
     found.ok_or_else(|| CommandError::usage(format!("{file} has no manifest of {}", recommendation.workload)))
 }
 
@@ -158,14 +158,14 @@ async fn from_cluster(session: &Session, recommendation: &Recommendation) -> Com
     })?;
     // A position in a single line of JSON is not useful.
     let found =
-        TemplateLayout::find(&text, recommendation, false).map_err(|fault| CommandError::refused(fault.text))?;
+        TemplateLayout::find(&text, recommendation, false).map_err(|error| CommandError::refused(error.text))?;
     found.ok_or_else(|| {
         CommandError::from_message(Exit::Unexpected, format!("the API server did not return {workload}"))
     })
 }
 
-pub fn diagnostic(fault: InputError, name: &str, text: &str) -> CommandError {
-    crate::source::SourceError::from(Box::new(fault.in_source(name, text))).into()
+pub fn diagnostic(error: InputError, name: &str, text: &str) -> CommandError {
+    crate::source::SourceError::from(Box::new(error.in_source(name, text))).into()
 }
 
 pub fn values_paths(given: &[String]) -> CommandResult<BTreeMap<String, String>> {

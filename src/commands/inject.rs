@@ -66,7 +66,7 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
     };
     let given = if source.is_empty() { Vec::new() } else { source.read(&here, None).await? };
     let texts = args.filename.iter().map(|file| Ok((file.as_str(), read(file)?))).collect::<CommandResult<Vec<_>>>()?;
-    let wanted = match texts.first() {
+    let recommendations = match texts.first() {
         _ if args.proven => {
             let session = Session::open(kube, output, "inject").await?;
             validated_for(texts.iter().map(|(_, text)| text.as_str()), &session).await?
@@ -74,7 +74,7 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         Some((name, text)) if given.is_empty() => from_function_config(name, text, &here.namespace)?,
         _ => given,
     };
-    let injections = wanted.iter().map(|one| Injection {
+    let injections = recommendations.iter().map(|one| Injection {
         recommendation: &one.recommendation,
         any_namespace: !one.namespaced && !here.is_explicit,
         advice: one.advice.as_ref(),
@@ -82,11 +82,11 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
     let injections = injections.collect::<Vec<_>>();
     let (mut out, mut notes, mut found) = (String::new(), String::new(), vec![false; injections.len()]);
     let inject =
-        |(name, text): &(&str, String)| inject(text, &injections).map_err(|fault| diagnostic(fault, name, text));
+        |(name, text): &(&str, String)| inject(text, &injections).map_err(|error| diagnostic(error, name, text));
     let all = texts.iter().map(inject).collect::<CommandResult<Vec<_>>>()?;
     // A recommender's output may not apply at all; explicit values that apply nowhere are an error.
     let is_refused =
-        args.strict || all.iter().all(|one| one.applied == 0) && wanted.iter().any(|one| one.advice.is_none());
+        args.strict || all.iter().all(|one| one.applied == 0) && recommendations.iter().any(|one| one.advice.is_none());
     for ((name, text), injected) in texts.iter().zip(all) {
         if let Some(first) = injected.skipped.first().filter(|_| is_refused) {
             return Err(diagnostic(first.reason.clone(), name, text));
@@ -102,7 +102,7 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
             if injection.any_namespace { String::new() } else { format!(" in namespace {}", workload.namespace) };
         let _ = writeln!(notes, "Warning: there is no manifest of {workload}{place}");
     }
-    let is_known = !wanted.is_empty() && notes.is_empty();
+    let is_known = !recommendations.is_empty() && notes.is_empty();
     write_stderr(if is_known { "nothing to change: the manifests already have these values\n" } else { &notes });
     Ok(Exit::Done)
 }
@@ -115,20 +115,20 @@ async fn validated_for(
     let ours = &session.connection.namespace;
     // Invalid YAML is reported later, by the injection.
     let workloads = texts.flat_map(|text| workload_refs(text, ours).unwrap_or_default()).collect::<BTreeSet<_>>();
-    let mut wanted = Vec::new();
+    let mut recommendations = Vec::new();
     for namespace in workloads.iter().map(|workload| &workload.namespace).collect::<BTreeSet<_>>() {
-        for (subject, stored) in session.store.list(Some(namespace)).await? {
-            if !workloads.contains(&subject.workload) {
+        for (owner, stored) in session.store.list(Some(namespace)).await? {
+            if !workloads.contains(&owner.workload) {
                 continue;
             }
             let record = stored?.record;
             if record.validated().is_none() {
                 continue;
             }
-            let (recommendation, run) = validated_values(&subject.workload, &record)?;
-            warn_if_unhealthy(session, &subject.workload, &record).await;
-            let source = format!("run {} of {}", run.started.run, subject.workload);
-            wanted.push(LoadedRecommendation {
+            let (recommendation, run) = validated_values(&owner.workload, &record)?;
+            warn_if_unhealthy(session, &owner.workload, &record).await;
+            let source = format!("run {} of {}", run.started.run, owner.workload);
+            recommendations.push(LoadedRecommendation {
                 recommendation,
                 policy: PolicyPatch::default(),
                 origin: Origin { source, document: None, line: None },
@@ -138,10 +138,10 @@ async fn validated_for(
             });
         }
     }
-    if wanted.is_empty() {
+    if recommendations.is_empty() {
         write_stderr("no workload of these manifests has a validated run\n");
     }
-    Ok(wanted)
+    Ok(recommendations)
 }
 
 /// Concatenates two streams into one that `kubectl apply` accepts.

@@ -123,21 +123,22 @@ fn rbac_yaml(all: &[RunSpec], account: &str) -> String {
         });
         purposes
     };
-    let rights = |purposes: BTreeSet<RbacFeature>, namespaced: bool| {
-        let rights = purposes.into_iter().flat_map(permissions_for).filter(|right| right.namespaced == namespaced);
-        rights.collect::<Vec<Permission>>()
+    let permissions = |purposes: BTreeSet<RbacFeature>, namespaced: bool| {
+        let permissions =
+            purposes.into_iter().flat_map(permissions_for).filter(|permission| permission.namespaced == namespaced);
+        permissions.collect::<Vec<Permission>>()
     };
     let mut documents = Vec::new();
     let namespaces = all.iter().map(|one| one.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
     for namespace in namespaces {
         let here = all.iter().filter(|one| one.recommendation.workload.namespace == namespace);
-        documents.push(grant_yaml(&rights(here.flat_map(purposes_of).collect(), true), namespace, account));
+        documents.push(grant_yaml(&permissions(here.flat_map(purposes_of).collect(), true), namespace, account));
     }
     let services = all.iter().filter(|one| one.policy.queries_prometheus());
     let services = services.filter_map(|one| Some(one.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
     for namespace in services.collect::<BTreeSet<_>>() {
         documents.push(grant_yaml(&permissions_for(RbacFeature::Analyze), namespace, account));
     }
-    documents.push(grant_yaml(&rights(all.iter().flat_map(purposes_of).collect(), false), "", account));
+    documents.push(grant_yaml(&permissions(all.iter().flat_map(purposes_of).collect(), false), "", account));
     documents.join("---\n")
 }

@@ -241,8 +241,8 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     for policy in &removed {
         print(&format!("{}/{} removed\n", policy.form.kind().to_lowercase(), policy.name))?;
     }
-    let kept = template.and_then(|template| template.revision);
-    if let (Some(revision), false) = (kept, removed.is_empty()) {
+    let template_revision = template.and_then(|template| template.revision);
+    if let (Some(revision), false) = (template_revision, removed.is_empty()) {
         let until = delivery.map_or("a manifest with other values is applied", ManagedBy::next_sync);
         write_stderr(&format!("the template keeps the values of revision {revision} until {until}\n"));
     }

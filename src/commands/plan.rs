@@ -74,18 +74,18 @@ pub async fn inspect(
 ) -> Result<PreflightReport, PreflightFailure> {
     let (preflight, mode) = (session.preflight(), session.mode());
     let depth = if args.dry_run == DryRun::Server { PreflightDepth::Plan } else { PreflightDepth::Client };
-    let mut facts = progress::during(mode, "planning", None, preflight.check(spec, depth)).await?;
+    let mut report = progress::during(mode, "planning", None, preflight.check(spec, depth)).await?;
     if args.dry_run != DryRun::None {
         progress::during(
             mode,
             "querying usage history",
             None,
-            preflight.add_usage_history(&mut facts, spec, args.history),
+            preflight.add_usage_history(&mut report, spec, args.history),
         )
         .await?;
-        warn(&facts.warnings);
+        warn(&report.warnings);
     }
-    Ok(facts)
+    Ok(report)
 }
 
 /// Prints the full plan of each rollout.
@@ -93,13 +93,13 @@ pub async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
     for (index, Target { session, operation }) in targets.iter().enumerate() {
         let Operation::Rollout(args, spec) = operation else { continue };
-        let facts = inspect(session, args, spec).await?;
-        summary.is_refused |= !facts.errors(spec).is_empty();
-        summary.has_changes |= facts.plan.to_change() + facts.plan.waiting() > 0;
+        let report = inspect(session, args, spec).await?;
+        summary.is_refused |= !report.errors(spec).is_empty();
+        summary.has_changes |= report.plan.to_change() + report.plan.waiting() > 0;
         if index > 0 && session.output.output.name() == "yaml" {
             print("---\n")?;
         }
-        let view = plan::PlanView { context: session.connection.context.as_deref(), decided: spec, facts: &facts };
+        let view = plan::PlanView { context: session.connection.context.as_deref(), decided: spec, facts: &report };
         show(session, || plan::json(&view), |wide, columns| plan::table(&view, wide, columns))?;
     }
     Ok(summary)

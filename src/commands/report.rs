@@ -95,9 +95,9 @@ async fn one(args: &ReportArgs, session: &Session, reference: &WorkloadRef) -> C
     let WorkloadRecord { record, holder } = read_workload_record(session, reference).await?;
     let live = live(session, reference, &record).await;
     let source = ReportInputs { workload: reference, record: &record, operator: &holder, live: &live };
-    let account =
+    let run_report =
         RunReport::of(source, args.run, session.clock.now()).map_err(|known| no_run(reference, args.run, &known))?;
-    Ok(report(args, session, ReportScope::Workload, vec![account], Vec::new()))
+    Ok(report(args, session, ReportScope::Workload, vec![run_report], Vec::new()))
 }
 
 fn no_run(reference: &WorkloadRef, run: Option<u32>, known: &[u32]) -> CommandError {

@@ -107,11 +107,11 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
         context: session.connection.context.clone(),
     };
     let tell = |at: Timestamp, event: &Event| screen.event(at, event);
-    let mut tally = Box::pin(responder.respond(closing, &tell)).await;
+    let mut totals = Box::pin(responder.respond(closing, &tell)).await;
     let signal = signals.await.unwrap_or(2);
     let exit = if signal == 2 { Exit::Interrupted } else { Exit::Terminated };
-    tally.exit_code = exit.code();
-    screen.report_now(&Event::Result(tally));
+    totals.exit_code = exit.code();
+    screen.report_now(&Event::Result(totals));
     screen.finish()?;
     Ok(exit)
 }

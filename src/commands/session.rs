@@ -220,9 +220,9 @@ fn hooks(level: u8, terminal: Terminal) -> Hooks {
         Arc::new(|text| write_stderr(&format!("Warning: {}\n", crate::render::term::text::sanitize(text))));
     let request: Option<Hook<RequestTrace>> =
         if level >= TRACE_VERBOSITY { Some(Arc::new(|trace| write_stderr(&format!("{trace}\n")))) } else { None };
-    let plugin: Hook<bool> = Arc::new(move |talks| {
+    let plugin: Hook<bool> = Arc::new(move |is_interactive| {
         progress::clear();
-        terminal.set_suspended(*talks);
+        terminal.set_suspended(*is_interactive);
     });
     Hooks { warning: Some(warning), request, plugin: Some(plugin) }
 }

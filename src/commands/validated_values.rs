@@ -30,8 +30,8 @@ pub fn validated_values<'a>(
         .hint(command("denied", workload)));
     }
     let values = with_earlier(&run.started.target, &run.baselines, &record.left_on_pods());
-    let made = Recommendation::new(workload.clone(), values);
-    Ok((made.map_err(|error| CommandError::new(Exit::Unexpected, error))?, run))
+    let recommendation = Recommendation::new(workload.clone(), values);
+    Ok((recommendation.map_err(|error| CommandError::new(Exit::Unexpected, error))?, run))
 }
 
 /// Drops injected sidecars, which are not in the workload's manifest. Returns the workload if it exists.

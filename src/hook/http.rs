@@ -37,14 +37,14 @@ impl Endpoint {
 
     async fn post(&self, job: &HookInput, output: &mpsc::UnboundedSender<HookLine>) -> HookResult {
         let later = |message: String| HookResult { outcome: HookOutcome::Retry, message };
-        let mut answer = match self.client.post(self.url.clone()).json(&job.json()).send().await {
-            Ok(answer) => answer,
+        let mut response = match self.client.post(self.url.clone()).json(&job.json()).send().await {
+            Ok(response) => response,
             Err(error) => return later(format!("request failed: {}", error.without_url())),
         };
-        let status = answer.status();
+        let status = response.status();
         let (mut lines, mut last) = (Lines::default(), None);
         loop {
-            let (whole, is_end) = match answer.chunk().await {
+            let (whole, is_end) = match response.chunk().await {
                 Ok(Some(bytes)) => (lines.push(&bytes), false),
                 Ok(None) => (lines.flush().into_iter().collect(), true),
                 Err(error) => return later(format!("the response was interrupted: {}", error.without_url())),

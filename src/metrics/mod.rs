@@ -35,8 +35,8 @@ pub trait Metrics: Send + Sync {
         queries: &'a [String],
         at: Timestamp,
     ) -> BoxFuture<'a, Result<QueryResult, MetricsError>> {
-        let answers = try_join_all(queries.iter().map(move |query| self.instant_query(query, at)));
-        Box::pin(answers.map_ok(|answers| answers.into_iter().fold(QueryResult::default(), QueryResult::merge)))
+        let results = try_join_all(queries.iter().map(move |query| self.instant_query(query, at)));
+        Box::pin(results.map_ok(|results| results.into_iter().fold(QueryResult::default(), QueryResult::merge)))
     }
 
     /// The server's clock.

@@ -99,16 +99,16 @@ impl Prometheus {
     }
 
     async fn query(&self, query: &str, at: Option<Timestamp>) -> Result<QueryResult, MetricsError> {
-        let asked = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form(query, at)));
-        let answer = asked.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT)));
-        let mut answer =
-            answer.map_err(|problem| MetricsError::new(&self.name, problem.redacted(&self.transport.secrets())))?;
+        let request = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form(query, at)));
+        let response = request.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT)));
+        let mut response =
+            response.map_err(|problem| MetricsError::new(&self.name, problem.redacted(&self.transport.secrets())))?;
         // Read the secret files only if there are messages to redact.
-        if !(answer.warnings.is_empty() && answer.infos.is_empty()) {
+        if !(response.warnings.is_empty() && response.infos.is_empty()) {
             let secrets = self.transport.secrets();
-            answer.warnings.iter_mut().chain(&mut answer.infos).for_each(|text| redact(text, &secrets));
+            response.warnings.iter_mut().chain(&mut response.infos).for_each(|text| redact(text, &secrets));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn exchange(&self, form: String) -> Result<QueryResult, MetricsErrorKind> {
@@ -147,8 +147,8 @@ impl Metrics for Prometheus {
 
     fn time(&self) -> BoxFuture<'_, Result<Timestamp, MetricsError>> {
         async move {
-            let answer = self.query("time()", None).await?;
-            let reported = answer.series.first().map(|series| series.trace.last.at);
+            let response = self.query("time()", None).await?;
+            let reported = response.series.first().map(|series| series.trace.last.at);
             reported.ok_or_else(|| {
                 MetricsError::new(&self.name, MetricsErrorKind::Malformed("time() returned no result".to_owned()))
             })

@@ -1,6 +1,6 @@
-//! Which local credentials this user has agreed to send to which Prometheus.
+//! Which local credentials this user has approved for sending to which Prometheus.
 //!
-//! A record or a downloaded recommendation can name any file and any server, so neither is enough to send the file. Each agreed
+//! A record or a downloaded recommendation can name any file and any server, so neither is enough to send the file. Each approved
 //! pair is an empty file named after its digest, which needs no locking and reveals no address or path.
 
 use std::collections::BTreeSet;
@@ -108,7 +108,7 @@ pub fn flags(source: &PrometheusSource) -> Vec<String> {
     flags
 }
 
-/// The agreed uses, on disk and for the life of this process.
+/// The approved uses, on disk and for the life of this process.
 pub struct TrustStore {
     directory: Option<PathBuf>,
     in_memory: Mutex<BTreeSet<String>>,
@@ -128,7 +128,7 @@ impl TrustStore {
             || self.directory.as_ref().is_some_and(|directory| directory.join(&usage.digest).exists())
     }
 
-    /// After an error, the use is still agreed for this process.
+    /// After an error, the use is still approved for this process.
     pub fn insert(&self, usage: &CredentialUse) -> io::Result<()> {
         if self.contains(usage) {
             return Ok(());

@@ -91,14 +91,14 @@ mod tests {
 
     #[test]
     fn a_message_has_the_change_and_its_evidence() {
-        let (mut scribe, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
-        scribe.start('3', record_fixtures::TWO, 11, Some("an internal note"));
+        let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
+        builder.start('3', record_fixtures::TWO, 11, Some("an internal note"));
         for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
-            scribe.step(step, &pods[from..to], to);
+            builder.step(step, &pods[from..to], to);
         }
-        scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
-        let run = scribe.record.validated().unwrap();
-        let proof = CommitEvidence::new(&record_fixtures::reference(), &run, &scribe.record, &[]);
+        builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+        let run = builder.record.validated().unwrap();
+        let proof = CommitEvidence::new(&record_fixtures::reference(), &run, &builder.record, &[]);
         insta::assert_snapshot!(proof.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod"), None), @"
         Set resources of deployment/payments in shop
 
@@ -121,13 +121,13 @@ mod tests {
 
     #[test]
     fn a_subject_fits_in_72_columns() {
-        let (mut scribe, pods) = (RecordBuilder::new(), record_fixtures::pods(1));
-        scribe.start('3', record_fixtures::TWO, 1, None);
-        scribe.step(0, &pods, 1);
-        scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+        let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(1));
+        builder.start('3', record_fixtures::TWO, 1, None);
+        builder.step(0, &pods, 1);
+        builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let subject = |name: &str| {
             let workload = WorkloadRef { name: name.to_owned(), ..record_fixtures::reference() };
-            CommitEvidence::new(&workload, &scribe.record.validated().unwrap(), &scribe.record, &[]).subject()
+            CommitEvidence::new(&workload, &builder.record.validated().unwrap(), &builder.record, &[]).subject()
         };
         assert_eq!(subject("web"), "Set resources of deployment/web in shop");
         assert_eq!(subject(&"w".repeat(43)), format!("Set resources of deployment/{}", "w".repeat(43)));

@@ -294,21 +294,21 @@ fn pages(builder: &RecordBuilder, mut pods: Vec<PodView>, bad: &str, now: Timest
     status.workload.namespace = bad.into();
     status.gone = Some(bad.into());
     let view = workload::StatusView { context: Some(bad), status: &status, now };
-    let chapters = history_entries(&record, &operator, now);
+    let entries = history_entries(&record, &operator, now);
     let mut reference = record_fixtures::reference();
     reference.name = bad.into();
     let mut workload = record_fixtures::workload();
     workload.reference = reference.clone();
     let target = record_fixtures::containers(&[(bad, "requests.cpu=25m")]);
     let spec = testing::run_spec(&reference, &target);
-    let mut facts = testing::preflight_report(workload, &pods, &spec);
+    let mut report = testing::preflight_report(workload, &pods, &spec);
     let (node, refused) =
         (ResizePatchResult::NodeCapacity { message: bad.into() }, ResizePatchResult::Refused { message: bad.into() });
-    facts.dry_runs =
+    report.dry_runs =
         [node, refused].map(|response| DryRunResult { pod: bad.into(), pods: vec![0, 1], response }).into();
     let denial = record.compacted.denied.values().next().cloned();
-    facts.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
-    let planned = plan::PlanView { context: Some(bad), decided: &spec, facts: &facts };
+    report.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
+    let planned = plan::PlanView { context: Some(bad), decided: &spec, facts: &report };
     let listed = [Ok(record.clone()), Err(bad.to_owned())].map(|record| list::StatusRow {
         context: Some(bad.to_owned()),
         workload: reference.clone(),
@@ -321,9 +321,9 @@ fn pages(builder: &RecordBuilder, mut pods: Vec<PodView>, bad: &str, now: Timest
     ];
     for (wide, columns) in [(false, 80), (true, 80), (false, usize::MAX)] {
         pages.push(("status", workload::table(&view, wide, columns)));
-        pages.push(("history", history::table(&chapters, wide, columns, now)));
+        pages.push(("history", history::table(&entries, wide, columns, now)));
         pages.push(("plan", plan::table(&planned, wide, columns)));
-        pages.extend(chapters.iter().map(|one| ("detail", history::detail(&reference, one, &record, columns, now))));
+        pages.extend(entries.iter().map(|one| ("detail", history::detail(&reference, one, &record, columns, now))));
     }
     pages
 }

@@ -75,13 +75,13 @@ pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
 }
 
 fn state(view: &PersistView<'_>) -> String {
-    if let Some(known) = &view.record.compacted.persistence {
-        let (revision, run) = (&known.revision, known.run);
-        if let Some(at) = known.persisted {
+    if let Some(persistence) = &view.record.compacted.persistence {
+        let (revision, run) = (&persistence.revision, persistence.run);
+        if let Some(at) = persistence.persisted {
             let age = text::age_at(at, view.now);
             return format!("Persisted: revision {revision} of run {run}, seen {age} ago");
         }
-        let age = text::age_at(known.since, view.now);
+        let age = text::age_at(persistence.since, view.now);
         return format!("ValidatedAwaitingPersistence for {age}: revision {revision} of run {run}");
     }
     match view.record.run.as_ref().map(|run| &run.stage) {
@@ -160,8 +160,8 @@ pub fn json(view: &PersistView<'_>) -> Value {
     json!({
         "kind": "Persist",
         "workload": view.workload,
-        "state": view.record.compacted.persistence.as_ref().map(|known| {
-            if known.is_pending() { "ValidatedAwaitingPersistence" } else { "Persisted" }
+        "state": view.record.compacted.persistence.as_ref().map(|persistence| {
+            if persistence.is_pending() { "ValidatedAwaitingPersistence" } else { "Persisted" }
         }),
         "persistence": view.record.compacted.persistence,
         "target": target,

@@ -37,20 +37,20 @@ struct Plain {
 
 impl Reporter<Event> for Plain {
     fn event(&mut self, at: Timestamp, event: &Event) {
-        let (word, sentence) = match event {
+        let (word, line) = match event {
             Event::Listening { responder, context, namespace, selector } => {
                 let place = namespace.as_ref().map_or("all namespaces".to_owned(), |name| format!("namespace {name}"));
                 let context = context.as_ref().map_or(String::new(), |context| format!(", context {context}"));
                 let which = if selector.is_empty() { String::new() } else { format!(", pods {selector}") };
                 ("respond", format!("as {responder} in {place}{context}{which}"))
             }
-            Event::Turn(turn) => ("pod", task_message(turn)),
+            Event::Turn(task) => ("pod", task_message(task)),
             Event::Notice { level: Level::Info, message } => ("info", message.clone()),
             Event::Notice { level: Level::Warning, message } => ("warning", message.clone()),
-            Event::Result(tally) => ("result", totals_message(tally)),
+            Event::Result(totals) => ("result", totals_message(totals)),
         };
-        let sentence = text::sanitize(&sentence);
-        self.to.write(&text::log_line(at, word, &sentence));
+        let line = text::sanitize(&line);
+        self.to.write(&text::log_line(at, word, &line));
     }
 
     fn finish(&mut self) -> io::Result<()> {
@@ -58,8 +58,8 @@ impl Reporter<Event> for Plain {
     }
 }
 
-fn task_message(turn: &ResponderTaskEvent) -> String {
-    let word = match turn.state {
+fn task_message(event: &ResponderTaskEvent) -> String {
+    let word = match event.state {
         ResponderTaskState::Started => "started",
         ResponderTaskState::Working => "",
         ResponderTaskState::Retrying => "retrying",
@@ -68,13 +68,13 @@ fn task_message(turn: &ResponderTaskEvent) -> String {
         ResponderTaskState::Stopped => "stopped",
     };
     // The message may already start with this word.
-    let word = if turn.message.starts_with(word) { "" } else { word };
-    let parts = [word, &turn.message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
-    format!("{}/{}: {parts}", turn.namespace, turn.target.name)
+    let word = if event.message.starts_with(word) { "" } else { word };
+    let parts = [word, &event.message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
+    format!("{}/{}: {parts}", event.namespace, event.target.name)
 }
 
-fn totals_message(tally: &ResponderTotals) -> String {
-    let ResponderTotals { done, declined, stopped, unfinished, .. } = tally;
+fn totals_message(totals: &ResponderTotals) -> String {
+    let ResponderTotals { done, declined, stopped, unfinished, .. } = totals;
     let unfinished = match unfinished.as_slice() {
         [] => String::new(),
         unfinished => format!("; still active for: {}", text::list(unfinished.iter().map(String::as_str), 10)),

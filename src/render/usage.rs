@@ -45,13 +45,13 @@ pub fn charts(found: &UsageHistory) -> Vec<String> {
 /// A bar chart with the new value as a line and usage above it in the top row. `?` marks missing data. `None` if there
 /// is no data at all.
 fn chart(line: &PeakSeries, key: ResourceKey, new: u64) -> Option<[String; ROWS]> {
-    let most = line.highest.iter().flatten().copied().max()?;
+    let peak = line.highest.iter().flatten().copied().max()?;
     let part = |value: u64, of: u64, steps: usize| {
         let steps = (u128::from(value) * steps as u128).div_ceil(u128::from(of.max(1)));
         usize::try_from(steps).unwrap_or(usize::MAX)
     };
     let level = |value: u64| match value.checked_sub(new) {
-        Some(above @ 1..) => (ROWS - 1) * STEPS + part(above, most - new, STEPS),
+        Some(above @ 1..) => (ROWS - 1) * STEPS + part(above, peak - new, STEPS),
         _ => part(value, new, (ROWS - 1) * STEPS),
     };
     let word = if key.is_limit() { "new limit" } else { "new request" };
@@ -62,8 +62,8 @@ fn chart(line: &PeakSeries, key: ResourceKey, new: u64) -> Option<[String; ROWS]
             None | Some(0) if row == 0 => '─',
             filled => BLOCKS[filled.unwrap_or(0)],
         };
-        let is_highest = (below + 1..=below + STEPS).contains(&level(most).max(1));
-        let labels = [(row == 0, word, new), (is_highest, "at most", most)];
+        let is_highest = (below + 1..=below + STEPS).contains(&level(peak).max(1));
+        let labels = [(row == 0, word, new), (is_highest, "at most", peak)];
         let labels =
             labels.iter().filter(|(here, ..)| *here).map(|(_, name, value)| format!("{name} {}", key.display(*value)));
         format!("│{}│ {}", line.highest.iter().map(cell).collect::<String>(), labels.collect::<Vec<_>>().join(", "))

@@ -103,7 +103,7 @@ pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<Sour
     let mut found = SourceContents::default();
     for document in documents(content) {
         let read = read_one(source, &document, default_namespace, &mut found);
-        read.map_err(|fault| fault.in_source(source, content))?;
+        read.map_err(|error| error.in_source(source, content))?;
     }
     Ok(found)
 }
@@ -130,7 +130,7 @@ pub fn read_function_config(
         let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(place.line) };
         file.value.into_recommendation(&document, default_namespace, origin).map(Some)
     };
-    read().map_err(|fault: InputError| fault.in_source(source, content))
+    read().map_err(|error: InputError| error.in_source(source, content))
 }
 
 fn read_one(
@@ -166,7 +166,7 @@ fn read_one(
                 found.recommendations.push(file.into_recommendation(document, namespace, origin)?);
             }
             Object::Autoscaler(object) => match object.into_recommendation(document, namespace, origin) {
-                Ok(wanted) => found.recommendations.push(wanted),
+                Ok(loaded) => found.recommendations.push(loaded),
                 Err(unusable) => found.unusable.push(unusable),
             },
         }
@@ -288,10 +288,10 @@ impl Workload {
         let names = [&WorkloadKind::RECOMMENDED[..], &[WorkloadKind::Job]].concat();
         let names = names.into_iter().map(WorkloadKind::name).collect::<Vec<_>>();
         let known = WorkloadKind::from_kind(given);
-        // Another version is told first: what else is wrong may follow from it.
-        let wanted = known.unwrap_or(WorkloadKind::Deployment).api_version();
-        if let Some(version) = self.api_version.as_ref().filter(|version| version.value != wanted) {
-            let text = format!("spec.workload.apiVersion is {}; expected {wanted}", quote(&version.value));
+        // Report a wrong version first, because it may cause the other errors.
+        let expected = known.unwrap_or(WorkloadKind::Deployment).api_version();
+        if let Some(version) = self.api_version.as_ref().filter(|version| version.value != expected) {
+            let text = format!("spec.workload.apiVersion is {}; expected {expected}", quote(&version.value));
             return Err(InputError::at(document.place(version.referenced), text));
         }
         known.ok_or_else(|| {
@@ -327,8 +327,8 @@ fn resources(
         let mut block = Resources::default();
         for (key, given) in given.into_iter().filter_map(|(key, given)| Some((key, given?))) {
             let value = quantity::parse(key, &given.value);
-            let fault = |why| InputError::at(document.place(given.referenced), format!("{key}: {why}"));
-            block.set(key, Some(value.map_err(fault)?));
+            let error = |why| InputError::at(document.place(given.referenced), format!("{key}: {why}"));
+            block.set(key, Some(value.map_err(error)?));
         }
         let place = document.place(name.referenced);
         if let Some(first) = places.insert(name.value.clone(), place) {

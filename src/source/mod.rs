@@ -184,9 +184,9 @@ pub async fn load(
             }
         }
     }
-    let wanted = select_in_scope(all, &names.join(", "), sources)?;
-    reject_duplicates(&wanted)?;
-    Ok(wanted)
+    let loaded = select_in_scope(all, &names.join(", "), sources)?;
+    reject_duplicates(&loaded)?;
+    Ok(loaded)
 }
 
 /// Builds a recommendation from `--set` values.
@@ -244,28 +244,29 @@ fn select_in_scope(
 
 /// Summarizes skipped entries in one line, grouped by reason.
 fn summary(unusable: &[UnusableEntry]) -> String {
-    const SHOWN: usize = 3;
+    const MAX_LISTED: usize = 3;
     let mut reasons = BTreeMap::<&str, Vec<&str>>::new();
     for one in unusable {
         reasons.entry(&one.error.text).or_default().push(&one.workload);
     }
-    let more =
-        |all: usize, word: &str| if all > SHOWN { format!(" and {} more{word}", all - SHOWN) } else { String::new() };
+    let more = |all: usize, word: &str| {
+        if all > MAX_LISTED { format!(" and {} more{word}", all - MAX_LISTED) } else { String::new() }
+    };
     let mut reasons = reasons.into_iter().collect::<Vec<_>>();
     reasons.sort_by_key(|(_, who)| std::cmp::Reverse(who.len()));
     let one = |(why, who): &(&str, Vec<&str>)| {
-        let names = who.iter().take(SHOWN).copied().collect::<Vec<_>>().join(", ");
+        let names = who.iter().take(MAX_LISTED).copied().collect::<Vec<_>>().join(", ");
         format!("{names}{} ({why})", more(who.len(), ""))
     };
-    let shown = reasons.iter().take(SHOWN).map(one).collect::<Vec<_>>().join("; ");
+    let shown = reasons.iter().take(MAX_LISTED).map(one).collect::<Vec<_>>().join("; ");
     let entries = if unusable.len() == 1 { "entry" } else { "entries" };
     format!("{} {entries}: {shown}{}", unusable.len(), more(reasons.len(), " reasons"))
 }
 
 /// Rejects duplicates, which would make the result depend on file order.
-fn reject_duplicates(wanted: &[LoadedRecommendation]) -> Result<(), SourceError> {
+fn reject_duplicates(loaded: &[LoadedRecommendation]) -> Result<(), SourceError> {
     let mut seen = BTreeMap::new();
-    for one in wanted {
+    for one in loaded {
         let workload = &one.recommendation.workload;
         if let Some(first) = seen.insert(workload, &one.origin) {
             return Err(SourceError::Duplicate(Box::new(DuplicateRecommendation {

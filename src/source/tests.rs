@@ -66,9 +66,9 @@ async fn files_are_sorted_and_recursion_is_opt_in() {
 
 #[tokio::test]
 async fn the_namespace_is_the_default() {
-    let wanted = load_with(&["-"], false, file("web").as_bytes()).await.unwrap().remove(0);
-    assert_eq!(wanted.recommendation.workload.namespace, "shop");
-    assert_eq!(wanted.origin.to_string(), "standard input:1");
+    let loaded = load_with(&["-"], false, file("web").as_bytes()).await.unwrap().remove(0);
+    assert_eq!(loaded.recommendation.workload.namespace, "shop");
+    assert_eq!(loaded.origin.to_string(), "standard input:1");
 }
 
 #[tokio::test]

@@ -139,15 +139,15 @@ impl Document<'_> {
     /// Like [`Self::read`], but also reports YAML syntax errors as such. Use it for the first parse.
     pub fn read_first<T: DeserializeOwned>(&self) -> Result<T, InputError> {
         from_str_with_options(self.text, options()).map_err(|error| {
-            let fault = self.fault(&error);
+            let input_error = self.fault(&error);
             let is_syntax =
                 matches!(error, Error::ExternalMessage { .. } | Error::Eof { .. } | Error::UnknownAnchor { .. });
             match error {
-                _ if is_syntax => InputError { text: format!("not valid YAML: {}", fault.text), ..fault },
+                _ if is_syntax => InputError { text: format!("not valid YAML: {}", input_error.text), ..input_error },
                 Error::Unexpected { expected: "mapping start", .. } => {
-                    InputError { text: NO_OBJECT.to_owned(), ..fault }
+                    InputError { text: NO_OBJECT.to_owned(), ..input_error }
                 }
-                _ => fault,
+                _ => input_error,
             }
         })
     }
@@ -182,9 +182,9 @@ impl Document<'_> {
 
 /// File size is already limited, so only nesting depth and alias expansion need a budget.
 fn options() -> Options {
-    let most = usize::MAX;
+    let unlimited = usize::MAX;
     let budget = serde_saphyr::budget! {
-        max_depth: MAX_DEPTH, max_events: most, max_nodes: most, max_documents: most, max_total_scalar_bytes: most,
+        max_depth: MAX_DEPTH, max_events: unlimited, max_nodes: unlimited, max_documents: unlimited, max_total_scalar_bytes: unlimited,
         enforce_alias_anchor_ratio: false,
     };
     serde_saphyr::options! { budget: budget, with_snippet: false }

@@ -9,12 +9,12 @@ use rstest::rstest;
 use super::*;
 
 thread_local! {
-    static SAID: RefCell<String> = const { RefCell::new(String::new()) };
+    static NOTICE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 /// Formats the recommendations and notices from loading `text` in the scope `scope`.
 fn show_in(scope: &SourceScope, text: &str, validates_containers: bool) -> String {
-    let notice = |text: &str| SAID.with_borrow_mut(|output| *output = format!("{text}\n"));
+    let notice = |text: &str| NOTICE.with_borrow_mut(|output| *output = format!("{text}\n"));
     let sources =
         Sources { files: &[], recursive: false, notice, scope, validates_containers, strict: false, named: None };
     let read = read_text("in", text, &sources).and_then(|found| select_in_scope(found, "in", &sources));
@@ -22,7 +22,7 @@ fn show_in(scope: &SourceScope, text: &str, validates_containers: bool) -> Strin
         Err(error) => error.to_string(),
         Ok(all) => all.iter().map(|one| show_one(one) + "\n").collect(),
     };
-    read + &SAID.take()
+    read + &NOTICE.take()
 }
 
 fn show(text: &str) -> String {
@@ -30,11 +30,12 @@ fn show(text: &str) -> String {
 }
 
 fn show_one(one: &LoadedRecommendation) -> String {
-    let made = &one.recommendation;
+    let recommendation = &one.recommendation;
     let follow =
         one.advice.as_ref().map(|advice| advice.proportional_limits.iter().cloned().collect::<Vec<_>>().join(","));
-    let containers = made.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
-    let (origin, namespace, workload) = (&one.origin, &made.workload.namespace, &made.workload);
+    let containers =
+        recommendation.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
+    let (origin, namespace, workload) = (&one.origin, &recommendation.workload.namespace, &recommendation.workload);
     format!("{origin} {namespace}/{workload} {} [limits follow: {}]", containers.join(" "), follow.unwrap_or_default())
 }
 
@@ -51,8 +52,12 @@ const AUTOSCALER: &str = r#"{"apiVersion": "autoscaling.k8s.io/v1", "kind": "Ver
 #[test]
 fn a_vertical_pod_autoscaler() {
     assert_snapshot!(show(AUTOSCALER), @"in:1 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [limits follow: app]");
-    let young = AUTOSCALER.split_once(" \"status\"").unwrap().0.trim_end().trim_end_matches(',').to_owned() + "}";
-    assert!(show(&young).contains("deployment/web (its VerticalPodAutoscaler has no recommendation in its status yet"));
+    let without_status =
+        AUTOSCALER.split_once(" \"status\"").unwrap().0.trim_end().trim_end_matches(',').to_owned() + "}";
+    assert!(
+        show(&without_status)
+            .contains("deployment/web (its VerticalPodAutoscaler has no recommendation in its status yet")
+    );
     assert!(
         show(&AUTOSCALER.replace("\"Deployment\"", "\"CronJob\""))
             .contains("a \"CronJob\" of \"apps/v1\" cannot be resized")
@@ -102,10 +107,10 @@ fn one_invalid_entry_of_a_report_is_named_and_the_others_are_taken() {
 
 #[test]
 fn the_tables_of_krr() {
-    let people = "Namespace,Name,Pods,Old Pods,Type,Container,Severity,CPU Diff,CPU Requests,CPU Limits,Memory Diff,Memory Requests,Memory Limits\r\n\
+    let formatted_csv = "Namespace,Name,Pods,Old Pods,Type,Container,Severity,CPU Diff,CPU Requests,CPU Limits,Memory Diff,Memory Requests,Memory Limits\r\n\
                   shop,web,2,1,Deployment,app,CRITICAL,-87m,(-43m) 50m -> 6m,2.0 -> unset,-4096Mi,(-2048Mi) 2048Mi -> 100Mi,2Gi -> 100Mi\r\n\
                   ,,,,,log,GOOD,,\"unset -> 10m\",unset,,? -> ?,unset\r\n";
-    assert_snapshot!(show(people), @"in:2 shop/deployment/web app=requests.cpu=6m,requests.memory=100Mi,limits.memory=100Mi log=requests.cpu=10m [limits follow: ]");
+    assert_snapshot!(show(formatted_csv), @"in:2 shop/deployment/web app=requests.cpu=6m,requests.memory=100Mi,limits.memory=100Mi log=requests.cpu=10m [limits follow: ]");
     let raw = "Cluster,Namespace,Name,Pods,Old Pods,Type,Container,CPU Requests Current,CPU Requests Recommended,CPU Limits Current,CPU Limits Recommended,Memory Requests Current,Memory Requests Recommended,Memory Limits Current,Memory Limits Recommended\n\
                c,shop,web,2,1,StatefulSet,app,0.05,0.0065,2,unset,2147483648,104857600,unset,104857600\n";
     assert_snapshot!(show(raw), @"in:2 shop/statefulset/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [limits follow: ]");
@@ -199,9 +204,9 @@ fn a_continuation_row_requires_container_validation() {
 #[test]
 fn an_unusable_vpa_does_not_block_others() {
     let list = |items: &str| format!("apiVersion: v1\nkind: List\nitems:\n{items}");
-    let young = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps/v1, kind: Deployment, name: new}}\n";
+    let without_status = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps/v1, kind: Deployment, name: new}}\n";
     let kruise = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, name: db}}\n";
-    assert_snapshot!(show(&list(&format!("{young}- {}\n{kruise}", AUTOSCALER.replace('\n', " ")))), @r#"
+    assert_snapshot!(show(&list(&format!("{without_status}- {}\n{kruise}", AUTOSCALER.replace('\n', " ")))), @r#"
     in:7 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [limits follow: app]
     skipped from in: 2 entries: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized); deployment/new (its VerticalPodAutoscaler has no recommendation in its status yet)
     "#);

@@ -105,13 +105,13 @@ impl VpaObject {
         let namespace = self.metadata.and_then(|metadata| metadata.namespace);
         let namespaced = namespace.is_some();
         let workload = WorkloadRef { kind, namespace: namespace.unwrap_or_else(|| default_namespace.to_owned()), name };
-        let advised = self.status.and_then(|status| status.recommendation?.container_recommendations);
-        let advised = advised.ok_or_else(|| {
+        let recommended = self.status.and_then(|status| status.recommendation?.container_recommendations);
+        let recommended = recommended.ok_or_else(|| {
             unusable(InputError::at(place, format!("its {KIND} has no recommendation in its status yet")))
         })?;
         let policies = self.spec.resource_policy.and_then(|policy| policy.container_policies).unwrap_or_default();
         let (mut containers, mut proportional_limits) = (ContainerResources::new(), BTreeSet::new());
-        for VpaContainerRecommendation { container_name: name, target } in advised {
+        for VpaContainerRecommendation { container_name: name, target } in recommended {
             let of =
                 |name: &str| policies.iter().find(|policy| policy.container_name.as_deref().unwrap_or("*") == name);
             let policy = of(&name).or_else(|| of("*"));
@@ -139,8 +139,8 @@ impl Amounts {
         {
             let Some(given) = given else { continue };
             let value = quantity::parse(key, &given.value);
-            let fault = |why| InputError::at(document.place(given.referenced), format!("target.{name}: {why}"));
-            out.set(key, Some(value.map_err(fault)?));
+            let error = |why| InputError::at(document.place(given.referenced), format!("target.{name}: {why}"));
+            out.set(key, Some(value.map_err(error)?));
         }
         Ok(out)
     }

@@ -70,28 +70,28 @@ impl KubeStore {
     }
 
     /// Reads the record from the cache if there is one. A stale read is safe, because a write based on it conflicts.
-    pub async fn get_cached(&self, subject: &RecordOwner) -> Result<StoredRecord, StoreError> {
-        match self.cached(subject).await {
-            Some(mut maps) => stored_or_none(subject, maps.pop()),
-            None => self.read(subject).await,
+    pub async fn get_cached(&self, owner: &RecordOwner) -> Result<StoredRecord, StoreError> {
+        match self.cached(owner).await {
+            Some(mut maps) => stored_or_none(owner, maps.pop()),
+            None => self.read(owner).await,
         }
     }
 
     /// The cached record, as a list of zero or one. `None` if there is no synced cache.
-    async fn cached(&self, subject: &RecordOwner) -> Option<Vec<ConfigMap>> {
+    async fn cached(&self, owner: &RecordOwner) -> Option<Vec<ConfigMap>> {
         let watched =
-            self.caches.lock().unwrap_or_else(PoisonError::into_inner).get(&subject.workload.namespace).cloned()?;
-        let name = Some(object_name(&subject.workload));
+            self.caches.lock().unwrap_or_else(PoisonError::into_inner).get(&owner.workload.namespace).cloned()?;
+        let name = Some(object_name(&owner.workload));
         watched.list(|map| map.metadata.name == name).await
     }
 
-    fn api(&self, subject: &RecordOwner) -> Api<ConfigMap> {
-        Api::namespaced(self.write.clone(), &subject.workload.namespace)
+    fn api(&self, owner: &RecordOwner) -> Api<ConfigMap> {
+        Api::namespaced(self.write.clone(), &owner.workload.namespace)
     }
 
     /// Uses the read client, which retries transient errors.
-    fn read_api(&self, subject: &RecordOwner) -> Api<ConfigMap> {
-        Api::namespaced(self.read.clone(), &subject.workload.namespace)
+    fn read_api(&self, owner: &RecordOwner) -> Api<ConfigMap> {
+        Api::namespaced(self.read.clone(), &owner.workload.namespace)
     }
 }
 
@@ -102,24 +102,24 @@ fn record_selector() -> String {
 
 /// The name of the record and lease, such as `kapr-deployment-web`. A long name is truncated and gets a hash suffix.
 pub(super) fn object_name(workload: &WorkloadRef) -> String {
-    const MOST: usize = 253;
+    const MAX_NAME_LEN: usize = 253;
     let name = format!("kapr-{}-{}", workload.kind.singular(), workload.name);
-    if name.len() <= MOST {
+    if name.len() <= MAX_NAME_LEN {
         return name;
     }
     let digest = Sha256::digest(name.as_bytes());
     let tail = format!("-{:02x}{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2], digest[3]);
-    format!("{}{tail}", name[..MOST - tail.len()].trim_end_matches(['-', '.']))
+    format!("{}{tail}", name[..MAX_NAME_LEN - tail.len()].trim_end_matches(['-', '.']))
 }
 
 /// The metadata of the record and the lease.
-pub(super) fn metadata(subject: &RecordOwner) -> ObjectMeta {
-    let workload = &subject.workload;
+pub(super) fn metadata(record_owner: &RecordOwner) -> ObjectMeta {
+    let workload = &record_owner.workload;
     let owner = OwnerReference {
         api_version: workload.kind.api_version().to_owned(),
         kind: workload.kind.name().to_owned(),
         name: workload.name.clone(),
-        uid: subject.uid.clone(),
+        uid: record_owner.uid.clone(),
         ..OwnerReference::default()
     };
     let label = |key: &str, value: &str| (key.to_owned(), value.to_owned());
@@ -127,18 +127,18 @@ pub(super) fn metadata(subject: &RecordOwner) -> ObjectMeta {
         name: Some(object_name(workload)),
         namespace: Some(workload.namespace.clone()),
         labels: Some(BTreeMap::from([label(MANAGED_BY.0, MANAGED_BY.1), label(KIND, workload.kind.singular())])),
-        annotations: Some(BTreeMap::from([label(NAME, &workload.name), label(UID, &subject.uid)])),
+        annotations: Some(BTreeMap::from([label(NAME, &workload.name), label(UID, &record_owner.uid)])),
         owner_references: Some(vec![owner]),
         ..ObjectMeta::default()
     }
 }
 
 impl Store for KubeStore {
-    async fn read(&self, subject: &RecordOwner) -> Result<StoredRecord, StoreError> {
-        stored_or_none(subject, self.find(subject).await?)
+    async fn read(&self, owner: &RecordOwner) -> Result<StoredRecord, StoreError> {
+        stored_or_none(owner, self.find(owner).await?)
     }
 
-    async fn read_changed(&self, subject: &RecordOwner, known: &Version) -> Result<Option<StoredRecord>, StoreError> {
+    async fn read_changed(&self, owner: &RecordOwner, known: &Version) -> Result<Option<StoredRecord>, StoreError> {
         let is_known = |found: Option<&ConfigMap>| match known {
             Version::Absent => found.is_none(),
             Version::Foreign { .. } => false,
@@ -147,22 +147,22 @@ impl Store for KubeStore {
             }
         };
         // The cache may lag behind `known`, so only the server can confirm a change.
-        if self.cached(subject).await.is_some_and(|maps| is_known(maps.first())) {
+        if self.cached(owner).await.is_some_and(|maps| is_known(maps.first())) {
             return Ok(None);
         }
-        let found = self.find(subject).await?;
-        if is_known(found.as_ref()) { Ok(None) } else { stored_or_none(subject, found).map(Some) }
+        let found = self.find(owner).await?;
+        if is_known(found.as_ref()) { Ok(None) } else { stored_or_none(owner, found).map(Some) }
     }
 
-    async fn probe(&self, subject: &RecordOwner) -> Result<(), StoreError> {
+    async fn probe(&self, owner: &RecordOwner) -> Result<(), StoreError> {
         self.probe_cache
-            .get_or_load((), PROBE_TTL, |()| Some(()), async { self.read_lease(subject).await.map(drop) })
+            .get_or_load((), PROBE_TTL, |()| Some(()), async { self.read_lease(owner).await.map(drop) })
             .await
     }
 
     async fn append(
         &self,
-        subject: &RecordOwner,
+        owner: &RecordOwner,
         version: &Version,
         append: &Append,
         fold: Option<&CompactedHistory>,
@@ -171,41 +171,41 @@ impl Store for KubeStore {
         let (written, keys) = match version {
             Version::Absent => {
                 let key = encoding::key(1);
-                (self.create(subject, &key, packed, fold, None).await, vec![key])
+                (self.create(owner, &key, packed, fold, None).await, vec![key])
             }
             Version::Foreign { resource_version } => {
                 let key = encoding::key(1);
-                (self.create(subject, &key, packed, fold, Some(resource_version)).await, vec![key])
+                (self.create(owner, &key, packed, fold, Some(resource_version)).await, vec![key])
             }
             Version::Present { resource_version, keys } => {
                 let key = encoding::key(keys.last().and_then(|key| encoding::sequence_number(key)).unwrap_or(0) + 1);
                 let patch = patch(resource_version, &key, &packed, fold.map(|folded| (folded, keys.as_slice())));
                 let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
-                let name = object_name(&subject.workload);
-                let answer = self.api(subject).patch(&name, &params, &Patch::Merge(patch)).await;
+                let name = object_name(&owner.workload);
+                let response = self.api(owner).patch(&name, &params, &Patch::Merge(patch)).await;
                 let kept = if fold.is_some() { &[] } else { keys.as_slice() };
-                (answer, kept.iter().cloned().chain([key]).collect())
+                (response, kept.iter().cloned().chain([key]).collect())
             }
         };
         let map = written.map_err(|e| write_error("cannot write the record", &e))?;
         Ok(Version::Present { resource_version: map.metadata.resource_version.unwrap_or_default(), keys })
     }
 
-    async fn read_lease(&self, subject: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
-        lease::read(self, subject).await
+    async fn read_lease(&self, owner: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
+        lease::read(self, owner).await
     }
 
     async fn acquire_lease(
         &self,
-        subject: &RecordOwner,
+        owner: &RecordOwner,
         claim: LeaseClaim<'_>,
         holder: &str,
     ) -> Result<String, StoreError> {
-        lease::acquire(self, subject, claim, holder).await
+        lease::acquire(self, owner, claim, holder).await
     }
 
-    async fn release_lease(&self, subject: &RecordOwner, seen: &str) -> Result<(), StoreError> {
-        lease::release(self, subject, seen).await
+    async fn release_lease(&self, owner: &RecordOwner, resource_version: &str) -> Result<(), StoreError> {
+        lease::release(self, owner, resource_version).await
     }
 
     async fn list(&self, namespace: Option<&str>) -> Result<Vec<ListedRecord>, StoreError> {
@@ -218,23 +218,23 @@ impl Store for KubeStore {
         Ok(maps
             .into_iter()
             .filter_map(|map| {
-                let subject = subject_of(&map)?;
-                let stored = stored(&subject, map);
-                Some((subject, stored))
+                let owner = record_owner_of(&map)?;
+                let stored = stored(&owner, map);
+                Some((owner, stored))
             })
             .collect())
     }
 }
 
 impl KubeStore {
-    async fn find(&self, subject: &RecordOwner) -> Result<Option<ConfigMap>, StoreError> {
-        let found = self.read_api(subject).get_opt(&object_name(&subject.workload)).await;
+    async fn find(&self, owner: &RecordOwner) -> Result<Option<ConfigMap>, StoreError> {
+        let found = self.read_api(owner).get_opt(&object_name(&owner.workload)).await;
         found.map_err(|e| read_error("cannot read the record", &e))
     }
 
     async fn create(
         &self,
-        subject: &RecordOwner,
+        owner: &RecordOwner,
         key: &str,
         packed: Vec<u8>,
         fold: Option<&CompactedHistory>,
@@ -242,13 +242,13 @@ impl KubeStore {
     ) -> kube::Result<ConfigMap> {
         let mut data = BTreeMap::from([(key.to_owned(), ByteString(packed))]);
         data.extend(fold.map(|folded| (encoding::FOLDED.to_owned(), ByteString(encoding::pack(folded)))));
-        let mut map = ConfigMap { metadata: metadata(subject), binary_data: Some(data), ..ConfigMap::default() };
+        let mut map = ConfigMap { metadata: metadata(owner), binary_data: Some(data), ..ConfigMap::default() };
         let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
         match replaces {
-            None => self.api(subject).create(&params, &map).await,
+            None => self.api(owner).create(&params, &map).await,
             Some(resource_version) => {
                 map.metadata.resource_version = Some(resource_version.to_owned());
-                self.api(subject).replace(&object_name(&subject.workload), &params, &map).await
+                self.api(owner).replace(&object_name(&owner.workload), &params, &map).await
             }
         }
     }
@@ -265,7 +265,7 @@ fn patch(resource_version: &str, key: &str, packed: &[u8], fold: Option<(&Compac
     json!({"metadata": {"resourceVersion": resource_version}, "binaryData": data})
 }
 
-fn subject_of(map: &ConfigMap) -> Option<RecordOwner> {
+fn record_owner_of(map: &ConfigMap) -> Option<RecordOwner> {
     let annotations = map.metadata.annotations.as_ref()?;
     let kind = WorkloadKind::parse(map.metadata.labels.as_ref()?.get(KIND)?)?;
     let workload =
@@ -275,19 +275,19 @@ fn subject_of(map: &ConfigMap) -> Option<RecordOwner> {
     genuine.then(|| annotations.get(UID).cloned().map(|uid| RecordOwner { workload, uid }))?
 }
 
-fn stored_or_none(subject: &RecordOwner, map: Option<ConfigMap>) -> Result<StoredRecord, StoreError> {
-    map.map_or(Ok(StoredRecord { record: Record::default(), version: Version::Absent }), |map| stored(subject, map))
+fn stored_or_none(owner: &RecordOwner, map: Option<ConfigMap>) -> Result<StoredRecord, StoreError> {
+    map.map_or(Ok(StoredRecord { record: Record::default(), version: Version::Absent }), |map| stored(owner, map))
 }
 
-fn stored(subject: &RecordOwner, map: ConfigMap) -> Result<StoredRecord, StoreError> {
+fn stored(owner: &RecordOwner, map: ConfigMap) -> Result<StoredRecord, StoreError> {
     let resource_version = map.metadata.resource_version.clone().unwrap_or_default();
     let uid = map.metadata.annotations.as_ref().and_then(|annotations| annotations.get(UID));
-    if uid.is_some_and(|uid| *uid != subject.uid) {
+    if uid.is_some_and(|uid| *uid != owner.uid) {
         return Ok(StoredRecord { record: Record::default(), version: Version::Foreign { resource_version } });
     }
     let data = map.binary_data.unwrap_or_default().into_iter().map(|(key, value)| (key, value.0)).collect();
     let (record, keys) = encoding::decode(&data).map_err(|reason| StoreError::Unreadable {
-        what: format!("the record of {} (ConfigMap {})", subject.workload, object_name(&subject.workload)),
+        what: format!("the record of {} (ConfigMap {})", owner.workload, object_name(&owner.workload)),
         reason: errors::one_line(&reason),
     })?;
     Ok(StoredRecord { record, version: Version::Present { resource_version, keys } })

@@ -13,13 +13,13 @@ use super::configmap::{KubeStore, UID, metadata, object_name, read_error, write_
 use super::{LeaseClaim, RecordOwner, StoreError};
 use crate::core::lease::{LEASE_DURATION, LeaseView};
 
-fn api(store: &KubeStore, subject: &RecordOwner) -> Api<Lease> {
-    Api::namespaced(store.write.clone(), &subject.workload.namespace)
+fn api(store: &KubeStore, owner: &RecordOwner) -> Api<Lease> {
+    Api::namespaced(store.write.clone(), &owner.workload.namespace)
 }
 
-pub(super) async fn read(store: &KubeStore, subject: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
-    let api = Api::<Lease>::namespaced(store.read.clone(), &subject.workload.namespace);
-    let lease = api.get_opt(&object_name(&subject.workload)).await;
+pub(super) async fn read(store: &KubeStore, owner: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
+    let api = Api::<Lease>::namespaced(store.read.clone(), &owner.workload.namespace);
+    let lease = api.get_opt(&object_name(&owner.workload)).await;
     Ok(lease.map_err(|e| read_error("cannot read the lease", &e))?.map(view))
 }
 
@@ -39,7 +39,7 @@ fn view(lease: Lease) -> LeaseView {
 
 pub(super) async fn acquire(
     store: &KubeStore,
-    subject: &RecordOwner,
+    owner: &RecordOwner,
     claim: LeaseClaim<'_>,
     holder: &str,
 ) -> Result<String, StoreError> {
@@ -56,15 +56,15 @@ pub(super) async fn acquire(
     };
     let written = match claim {
         LeaseClaim::New => {
-            let lease = Lease { metadata: metadata(subject), spec: Some(taken) };
+            let lease = Lease { metadata: metadata(owner), spec: Some(taken) };
             let params = PostParams { field_manager: Some(store.field_manager.clone()), ..PostParams::default() };
-            api(store, subject).create(&params, &lease).await
+            api(store, owner).create(&params, &lease).await
         }
-        LeaseClaim::Free => acquire_if_free(store, subject, &taken).await,
-        LeaseClaim::Acquire(version) => merge_patch(store, subject, version, &json!({"spec": taken})).await,
+        LeaseClaim::Free => acquire_if_free(store, owner, &taken).await,
+        LeaseClaim::Acquire(version) => merge_patch(store, owner, version, &json!({"spec": taken})).await,
         LeaseClaim::Renew(version) => {
             let spec = json!({"holderIdentity": holder, "leaseDurationSeconds": seconds, "renewTime": now});
-            merge_patch(store, subject, version, &json!({"spec": spec})).await
+            merge_patch(store, owner, version, &json!({"spec": spec})).await
         }
     };
     let lease = written.map_err(|error| match (claim, write_error("cannot acquire the lease", &error)) {
@@ -76,31 +76,34 @@ pub(super) async fn acquire(
 }
 
 /// Acquires the lease only if it is free and belongs to this workload.
-async fn acquire_if_free(store: &KubeStore, subject: &RecordOwner, taken: &LeaseSpec) -> kube::Result<Lease> {
+async fn acquire_if_free(store: &KubeStore, owner: &RecordOwner, taken: &LeaseSpec) -> kube::Result<Lease> {
     let body = json!([
-        {"op": "test", "path": format!("/metadata/annotations/{}", UID.replace('/', "~1")), "value": subject.uid},
+        {"op": "test", "path": format!("/metadata/annotations/{}", UID.replace('/', "~1")), "value": owner.uid},
         {"op": "test", "path": "/spec/holderIdentity", "value": null},
         {"op": "replace", "path": "/spec", "value": taken},
     ]);
-    patch(store, subject, Patch::Json(serde_json::from_value(body).expect("a JSON patch"))).await
+    patch(store, owner, Patch::Json(serde_json::from_value(body).expect("a JSON patch"))).await
 }
 
 /// Clears the holder. The object stays, so the next holder does not need the `create` permission.
-pub(super) async fn release(store: &KubeStore, subject: &RecordOwner, seen: &str) -> Result<(), StoreError> {
+pub(super) async fn release(store: &KubeStore, owner: &RecordOwner, resource_version: &str) -> Result<(), StoreError> {
     let body = json!({"spec": {"holderIdentity": null, "acquireTime": null}});
-    merge_patch(store, subject, seen, &body).await.map(drop).map_err(|e| write_error("cannot release the lease", &e))
+    merge_patch(store, owner, resource_version, &body)
+        .await
+        .map(drop)
+        .map_err(|e| write_error("cannot release the lease", &e))
 }
 
-async fn merge_patch(store: &KubeStore, subject: &RecordOwner, version: &str, body: &Value) -> kube::Result<Lease> {
+async fn merge_patch(store: &KubeStore, owner: &RecordOwner, version: &str, body: &Value) -> kube::Result<Lease> {
     let mut body = body.clone();
-    let meta = metadata(subject);
+    let meta = metadata(owner);
     // Adopts a lease left by a deleted workload of the same name.
     body["metadata"] =
         json!({"resourceVersion": version, "annotations": meta.annotations, "ownerReferences": meta.owner_references});
-    patch(store, subject, Patch::Merge(body)).await
+    patch(store, owner, Patch::Merge(body)).await
 }
 
-async fn patch(store: &KubeStore, subject: &RecordOwner, patch: Patch<Value>) -> kube::Result<Lease> {
+async fn patch(store: &KubeStore, owner: &RecordOwner, patch: Patch<Value>) -> kube::Result<Lease> {
     let params = PatchParams { field_manager: Some(store.field_manager.clone()), ..PatchParams::default() };
-    api(store, subject).patch(&object_name(&subject.workload), &params, &patch).await
+    api(store, owner).patch(&object_name(&owner.workload), &params, &patch).await
 }

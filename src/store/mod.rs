@@ -94,19 +94,19 @@ pub enum StoreError {
 
 /// The engine's interface to durable state.
 pub trait Store {
-    fn read(&self, subject: &RecordOwner) -> impl Future<Output = Result<StoredRecord, StoreError>> + Send;
+    fn read(&self, owner: &RecordOwner) -> impl Future<Output = Result<StoredRecord, StoreError>> + Send;
 
     /// Reads the record unless it is still at `known`, which avoids decoding a large record that has not changed.
     fn read_changed(
         &self,
-        subject: &RecordOwner,
+        owner: &RecordOwner,
         known: &Version,
     ) -> impl Future<Output = Result<Option<StoredRecord>, StoreError>> + Send
     where
         Self: Sync,
     {
         async move {
-            let stored = self.read(subject).await?;
+            let stored = self.read(owner).await?;
             Ok((stored.version != *known).then_some(stored))
         }
     }
@@ -115,30 +115,34 @@ pub trait Store {
     /// their compacted form.
     fn append(
         &self,
-        subject: &RecordOwner,
+        owner: &RecordOwner,
         version: &Version,
         append: &Append,
         fold: Option<&CompactedHistory>,
     ) -> impl Future<Output = Result<Version, StoreError>> + Send;
 
-    fn read_lease(&self, subject: &RecordOwner) -> impl Future<Output = Result<Option<LeaseView>, StoreError>> + Send;
+    fn read_lease(&self, owner: &RecordOwner) -> impl Future<Output = Result<Option<LeaseView>, StoreError>> + Send;
 
     /// Probes the storage by reading the lease, which is small and readable by every runner.
-    fn probe(&self, subject: &RecordOwner) -> impl Future<Output = Result<(), StoreError>> + Send {
-        let lease = self.read_lease(subject);
+    fn probe(&self, owner: &RecordOwner) -> impl Future<Output = Result<(), StoreError>> + Send {
+        let lease = self.read_lease(owner);
         async { lease.await.map(drop) }
     }
 
     /// Acquires or renews the lease. Returns the new version.
     fn acquire_lease(
         &self,
-        subject: &RecordOwner,
+        owner: &RecordOwner,
         claim: LeaseClaim<'_>,
         holder: &str,
     ) -> impl Future<Output = Result<String, StoreError>> + Send;
 
-    /// Releases the lease if it is still at `seen`.
-    fn release_lease(&self, subject: &RecordOwner, seen: &str) -> impl Future<Output = Result<(), StoreError>> + Send;
+    /// Releases the lease if it is still at `resource_version`.
+    fn release_lease(
+        &self,
+        owner: &RecordOwner,
+        resource_version: &str,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send;
 
     /// Lists the records in a namespace, or in all if `None`, for `status -A` and `history`.
     fn list(&self, namespace: Option<&str>) -> impl Future<Output = Result<Vec<ListedRecord>, StoreError>> + Send;

@@ -57,17 +57,17 @@ impl NodeInformer {
         let only = Config::default().page_size(PAGE);
         let nodes = self.nodes.get_or_init(|| Reflector::of(self.api(), only, |node| node_capacity(&json!(node))));
         let pods = (detail == NodeDetail::Pods).then(|| self.pods.get_or_init(|| self.watch()));
-        let mut rooms = BTreeMap::new();
+        let mut capacities = BTreeMap::new();
         for node in nodes.list(|node| names.contains(&node.name)).await? {
-            rooms.insert(Arc::clone(&node.name), NodeCapacity { has_all_pods: pods.is_some(), ..node });
+            capacities.insert(Arc::clone(&node.name), NodeCapacity { has_all_pods: pods.is_some(), ..node });
         }
         if let Some(pods) = pods {
-            let is_here = |pod: &ScheduledPod| pod.as_ref().is_some_and(|pod| rooms.contains_key(&pod.0));
+            let is_here = |pod: &ScheduledPod| pod.as_ref().is_some_and(|pod| capacities.contains_key(&pod.0));
             for pod in pods.list(is_here).await?.into_iter().flatten() {
-                rooms.get_mut(&pod.0)?.pods.push(pod.1.clone());
+                capacities.get_mut(&pod.0)?.pods.push(pod.1.clone());
             }
         }
-        Some(rooms)
+        Some(capacities)
     }
 
     fn api(&self) -> Api<DynamicObject> {

@@ -17,7 +17,7 @@ use crate::cluster::wire::pods_api::PodsApi;
 use crate::core::model::pod::{PodUid, PodView};
 
 pub(crate) struct PodInformer {
-    seen: watch::Sender<PodIndex>,
+    index: watch::Sender<PodIndex>,
     /// The watch task, aborted on drop.
     _reading: JoinSet<()>,
 }
@@ -55,15 +55,15 @@ struct PodSubscriber {
 
 impl PodInformer {
     pub(crate) fn new(api: PodsApi, names: StringInterner) -> Self {
-        let seen = watch::Sender::new(PodIndex::default());
+        let index = watch::Sender::new(PodIndex::default());
         let mut changes = pod_watch::watch(api, String::new(), names, LabelledPod::of, None);
-        let (mut reading, sender) = (JoinSet::new(), seen.clone());
+        let (mut reading, sender) = (JoinSet::new(), index.clone());
         reading.spawn(async move {
             while let Some(change) = changes.next().await {
-                sender.send_modify(|seen| seen.apply(change));
+                sender.send_modify(|index| index.apply(change));
             }
         });
-        Self { seen, _reading: reading }
+        Self { index, _reading: reading }
     }
 
     /// The cached pods that match a selector. `None` if the selector is unsupported or the watch is disconnected.
@@ -71,27 +71,27 @@ impl PodInformer {
         if !is_equality_selector(selector) {
             return None;
         }
-        let mut seen = self.seen.subscribe();
-        let seen = seen.wait_for(|seen| seen.is_listed || seen.is_disconnected).await.ok()?;
-        (!seen.is_disconnected).then(|| seen.matching(selector))
+        let mut index = self.index.subscribe();
+        let index = index.wait_for(|index| index.is_listed || index.is_disconnected).await.ok()?;
+        (!index.is_disconnected).then(|| index.matching(selector))
     }
 
     /// Subscribes to the same pods; `None` as for [`Self::pods`]. `listed` is the caller's list, which may be newer
     /// than the cache.
     pub(crate) fn watch(&self, selector: &str, listed: &[PodView]) -> Option<BoxStream<'static, PodWatchEvent>> {
         let (sender, mut changes) = mpsc::unbounded_channel();
-        let is_subscribed = self.seen.send_if_modified(|seen| {
+        let is_subscribed = self.index.send_if_modified(|index| {
             // A listed pod that is not in the cache may have been deleted since, and no event would follow.
-            let is_cached = listed.iter().all(|pod| seen.pods.contains_key(&pod.uid));
-            let can_serve = is_equality_selector(selector) && seen.is_listed && !seen.is_disconnected && is_cached;
+            let is_cached = listed.iter().all(|pod| index.pods.contains_key(&pod.uid));
+            let can_serve = is_equality_selector(selector) && index.is_listed && !index.is_disconnected && is_cached;
             if can_serve {
                 let _ = sender.send(PodWatchEvent::Connected);
-                let _ = sender.send(PodWatchEvent::Listed(seen.matching(selector)));
+                let _ = sender.send(PodWatchEvent::Listed(index.matching(selector)));
                 for pod in listed {
                     let _ = sender.send(PodWatchEvent::Applied(pod.clone()));
                 }
-                seen.subscribers.retain(|reader| !reader.sender.is_closed());
-                seen.subscribers.push(PodSubscriber { selector: selector.to_owned(), sender });
+                index.subscribers.retain(|reader| !reader.sender.is_closed());
+                index.subscribers.push(PodSubscriber { selector: selector.to_owned(), sender });
             }
             can_serve
         });
@@ -129,7 +129,7 @@ impl PodIndex {
                 self.by_labels.clear();
                 self.pods = all.into_iter().map(|one| self.index(one)).collect();
                 self.is_listed = true;
-                self.broadcast(|seen, reader| Some(PodWatchEvent::Listed(seen.matching(&reader.selector))));
+                self.broadcast(|index, reader| Some(PodWatchEvent::Listed(index.matching(&reader.selector))));
             }
             PodWatchEvent::Applied(one) => {
                 let before = self.remove(&one.pod.uid);
@@ -177,11 +177,11 @@ impl PodIndex {
 
 /// Whether a selector has only equality requirements, as nearly all do.
 fn is_equality_selector(selector: &str) -> bool {
-    selector.split(',').all(|wanted| wanted.contains('=') && !wanted.contains(['!', ' ']))
+    selector.split(',').all(|requirement| requirement.contains('=') && !requirement.contains(['!', ' ']))
 }
 
 fn selector_matches(selector: &str, labels: &str) -> bool {
-    selector.split(',').all(|wanted| labels.split(',').any(|label| label == wanted))
+    selector.split(',').all(|requirement| labels.split(',').any(|label| label == requirement))
 }
 
 #[cfg(test)]
@@ -196,13 +196,13 @@ mod tests {
     }
 
     fn shared(changes: impl IntoIterator<Item = PodWatchEvent<LabelledPod>>) -> PodInformer {
-        let shared = PodInformer { seen: watch::Sender::new(PodIndex::default()), _reading: JoinSet::new() };
+        let shared = PodInformer { index: watch::Sender::new(PodIndex::default()), _reading: JoinSet::new() };
         note(&shared, changes);
         shared
     }
 
     fn note(shared: &PodInformer, changes: impl IntoIterator<Item = PodWatchEvent<LabelledPod>>) {
-        changes.into_iter().for_each(|change| shared.seen.send_modify(|seen| seen.apply(change)));
+        changes.into_iter().for_each(|change| shared.index.send_modify(|index| index.apply(change)));
     }
 
     /// Drains and abbreviates a subscriber's pending events.
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn the_index_follows_label_changes() {
-        let mut seen = PodIndex::default();
+        let mut index = PodIndex::default();
         for (change, web, sets_of_labels) in [
             (
                 PodWatchEvent::Listed(vec![pod("a", "app=web,hash=2"), pod("b", "app=web"), pod("c", "app=web")]),
@@ -260,9 +260,9 @@ mod tests {
             (PodWatchEvent::Deleted(PodUid::new("a")), "c", 2),
             (PodWatchEvent::Listed(vec![pod("d", "app=web")]), "d", 1),
         ] {
-            seen.apply(change);
-            assert_eq!(short(PodWatchEvent::Listed(seen.matching("app=web"))), web);
-            assert_eq!(seen.by_labels.len(), sets_of_labels);
+            index.apply(change);
+            assert_eq!(short(PodWatchEvent::Listed(index.matching("app=web"))), web);
+            assert_eq!(index.by_labels.len(), sets_of_labels);
         }
     }
 

@@ -244,8 +244,8 @@ fn is_auth_error(error: &kube::Error) -> bool {
 }
 
 fn update_version(version: &mut String, pod: &PartialPod) {
-    if let Some(seen) = &pod.metadata.resource_version {
+    if let Some(latest) = &pod.metadata.resource_version {
         version.clear();
-        version.push_str(seen);
+        version.push_str(latest);
     }
 }

@@ -21,7 +21,7 @@ use crate::cluster::eviction::client::changes;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct Reflector<V> {
-    seen: watch::Receiver<ReflectorStore<V>>,
+    store: watch::Receiver<ReflectorStore<V>>,
     started_at: Instant,
     /// The watch task, aborted on drop.
     _reading: JoinSet<()>,
@@ -44,27 +44,27 @@ impl<V: Clone + Send + Sync + 'static> Reflector<V> {
 
     /// Builds the cache from events that pair each object with its UID.
     pub(crate) fn new(mut changes: BoxStream<'static, LifecycleWatchEvent<(Box<str>, V)>>) -> Self {
-        let (sender, seen) = watch::channel(ReflectorStore { objects: BTreeMap::new(), is_synced: None });
+        let (sender, store) = watch::channel(ReflectorStore { objects: BTreeMap::new(), is_synced: None });
         let mut reading = JoinSet::new();
         let read = async move {
             while let Some(change) = changes.next().await {
                 let is_final = matches!(change, LifecycleWatchEvent::Disconnected { is_forbidden: true, .. });
-                sender.send_modify(|seen| seen.apply(change));
+                sender.send_modify(|store| store.apply(change));
                 if is_final {
                     return;
                 }
             }
         };
         reading.spawn(read);
-        Self { seen, started_at: Instant::now(), _reading: reading }
+        Self { store, started_at: Instant::now(), _reading: reading }
     }
 
     /// The objects that match `filter`. `None` if the cache may be stale.
     pub async fn list(&self, filter: impl Fn(&V) -> bool) -> Option<Vec<V>> {
-        let mut seen = self.seen.clone();
-        let _ = timeout_at(self.started_at + SYNC_TIMEOUT, seen.wait_for(|seen| seen.is_synced.is_some())).await;
-        let seen = seen.borrow();
-        (seen.is_synced == Some(true)).then(|| seen.objects.values().filter(|one| filter(one)).cloned().collect())
+        let mut store = self.store.clone();
+        let _ = timeout_at(self.started_at + SYNC_TIMEOUT, store.wait_for(|store| store.is_synced.is_some())).await;
+        let store = store.borrow();
+        (store.is_synced == Some(true)).then(|| store.objects.values().filter(|one| filter(one)).cloned().collect())
     }
 }
 

@@ -30,23 +30,23 @@ impl<Q: Ord, A> TtlCache<Q, A> {
         key: Q,
         ttl: Duration,
         copy: impl Fn(&A) -> Option<A>,
-        ask: impl Future<Output = Result<A, E>>,
+        load: impl Future<Output = Result<A, E>>,
     ) -> Result<A, E> {
-        let place = self.slot(key);
+        let entry = self.slot(key);
         // If the server hangs, callers must not time out one after another.
-        let Ok(mut kept) = timeout(COALESCE_TIMEOUT, place.lock()).await else { return ask.await };
-        if let Some(answer) = kept.as_ref().filter(|kept| is_fresh(kept)).and_then(|(_, answer)| copy(answer)) {
-            return Ok(answer);
+        let Ok(mut cached) = timeout(COALESCE_TIMEOUT, entry.lock()).await else { return load.await };
+        if let Some(value) = cached.as_ref().filter(|cached| is_fresh(cached)).and_then(|(_, value)| copy(value)) {
+            return Ok(value);
         }
-        let answer = ask.await?;
-        *kept = copy(&answer).map(|answer| (Instant::now() + ttl, answer));
-        Ok(answer)
+        let value = load.await?;
+        *cached = copy(&value).map(|value| (Instant::now() + ttl, value));
+        Ok(value)
     }
 
     fn slot(&self, key: Q) -> CacheSlot<A> {
-        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        places.retain(|_, place| place.try_lock().map_or(true, |kept| kept.as_ref().is_none_or(is_fresh)));
-        Arc::clone(places.entry(key).or_default())
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.retain(|_, entry| entry.try_lock().map_or(true, |cached| cached.as_ref().is_none_or(is_fresh)));
+        Arc::clone(entries.entry(key).or_default())
     }
 }
 
@@ -60,30 +60,30 @@ mod tests {
 
     use super::*;
 
-    async fn ask(recent: &TtlCache<&'static str, u32>, answer: Result<u32, ()>) -> Result<u32, ()> {
-        recent.get_or_load("how full", DEFAULT_TTL, |answer| Some(*answer), ready(answer)).await
+    async fn lookup(cache: &TtlCache<&'static str, u32>, value: Result<u32, ()>) -> Result<u32, ()> {
+        cache.get_or_load("how full", DEFAULT_TTL, |value| Some(*value), ready(value)).await
     }
 
     #[tokio::test(start_paused = true)]
     async fn values_are_cached_until_the_ttl_and_errors_never() {
-        let recent = TtlCache::default();
-        assert_eq!(ask(&recent, Err(())).await, Err(()));
-        assert_eq!(ask(&recent, Ok(1)).await, Ok(1));
-        assert_eq!(ask(&recent, Ok(2)).await, Ok(1));
+        let cache = TtlCache::default();
+        assert_eq!(lookup(&cache, Err(())).await, Err(()));
+        assert_eq!(lookup(&cache, Ok(1)).await, Ok(1));
+        assert_eq!(lookup(&cache, Ok(2)).await, Ok(1));
         tokio::time::advance(DEFAULT_TTL).await;
-        assert_eq!(ask(&recent, Ok(3)).await, Ok(3));
+        assert_eq!(lookup(&cache, Ok(3)).await, Ok(3));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_hung_load_blocks_other_callers_only_briefly() {
-        let (recent, begun) = (TtlCache::default(), Instant::now());
-        let silent = recent.get_or_load("how full", DEFAULT_TTL, |answer| Some(*answer), pending::<Result<u32, ()>>());
-        let others = async { tokio::join!(ask(&recent, Ok(1)), ask(&recent, Ok(2))) };
+        let (cache, started) = (TtlCache::default(), Instant::now());
+        let silent = cache.get_or_load("how full", DEFAULT_TTL, |value| Some(*value), pending::<Result<u32, ()>>());
+        let others = async { tokio::join!(lookup(&cache, Ok(1)), lookup(&cache, Ok(2))) };
         tokio::select! {
             biased;
             _ = silent => unreachable!("it is silent"),
-            answers = others => assert_eq!(answers, (Ok(1), Ok(2))),
+            results = others => assert_eq!(results, (Ok(1), Ok(2))),
         }
-        assert_eq!(begun.elapsed(), COALESCE_TIMEOUT);
+        assert_eq!(started.elapsed(), COALESCE_TIMEOUT);
     }
 }

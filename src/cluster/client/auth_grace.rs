@@ -44,15 +44,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn auth_errors_are_transient_only_right_after_a_restart() {
-        let comeback = AuthGrace::default();
-        assert!(!comeback.is_transient_rejection(StatusCode::FORBIDDEN));
-        comeback.mark_unreachable();
+        let grace = AuthGrace::default();
+        assert!(!grace.is_transient_rejection(StatusCode::FORBIDDEN));
+        grace.mark_unreachable();
         tokio::time::advance(Duration::from_mins(1)).await;
         assert!(
-            comeback.is_transient_rejection(StatusCode::FORBIDDEN)
-                && !comeback.is_transient_rejection(StatusCode::NOT_FOUND)
+            grace.is_transient_rejection(StatusCode::FORBIDDEN) && !grace.is_transient_rejection(StatusCode::NOT_FOUND)
         );
         tokio::time::advance(AUTH_GRACE_PERIOD).await;
-        assert!(!comeback.is_transient_rejection(StatusCode::FORBIDDEN));
+        assert!(!grace.is_transient_rejection(StatusCode::FORBIDDEN));
     }
 }

@@ -273,8 +273,8 @@ async fn make_client(
     let end = end.map_err(|reason| ConnectError::Credentials { user: target.login.clone(), reason })?;
     // kube blocks on file reads and on the command of a legacy auth provider.
     let http2 = !environment.disable_http2;
-    let made = tokio::task::spawn_blocking(move || transport::client(&config, http2)).await;
-    match made {
+    let built = tokio::task::spawn_blocking(move || transport::client(&config, http2)).await;
+    match built {
         Ok(Ok(client)) => Ok(client.with_valid_until(end)),
         Ok(Err(error)) => Err(config::connect_error(&error, target)),
         Err(stopped) => Err(ConnectError::Client { server: target.server_url.clone(), reason: stopped.to_string() }),

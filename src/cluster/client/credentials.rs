@@ -26,14 +26,14 @@ pub fn override_user(user: &mut AuthInfo, options: &ConnectOptions) {
     impersonate(user, &options.impersonate);
 }
 
-fn impersonate(user: &mut AuthInfo, wanted: &Impersonation) {
-    user.impersonate = wanted.user.clone().or(user.impersonate.take());
-    user.impersonate_uid = wanted.uid.clone().or(user.impersonate_uid.take());
-    if !wanted.groups.is_empty() {
-        user.impersonate_groups = Some(wanted.groups.clone());
+fn impersonate(user: &mut AuthInfo, impersonation: &Impersonation) {
+    user.impersonate = impersonation.user.clone().or(user.impersonate.take());
+    user.impersonate_uid = impersonation.uid.clone().or(user.impersonate_uid.take());
+    if !impersonation.groups.is_empty() {
+        user.impersonate_groups = Some(impersonation.groups.clone());
     }
     let mut extras: HashMap<String, Vec<String>> = HashMap::new();
-    for (key, value) in &wanted.extras {
+    for (key, value) in &impersonation.extras {
         extras.entry(key.clone()).or_default().push(value.clone());
     }
     if !extras.is_empty() {
@@ -45,7 +45,7 @@ fn impersonate(user: &mut AuthInfo, wanted: &Impersonation) {
 pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
     let basic = user.username.is_some() || user.password.is_some();
     let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
-    let both = [
+    let conflicts = [
         (user.token.is_some(), "a token", basic, "a user name with a password"),
         (user.exec.is_some(), "a credential plugin", user.auth_provider.is_some(), "an auth provider"),
         (
@@ -56,15 +56,15 @@ pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
         ),
         (certificate && user.client_key.is_some(), "client-key", user.client_key_data.is_some(), "client-key-data"),
     ];
-    for (has_one, one, has_other, other) in both {
+    for (has_one, one, has_other, other) in conflicts {
         if has_one && has_other {
             return Err(ConnectError::ConflictingFields { owner: owner.to_owned(), one, other });
         }
     }
-    let more = user.impersonate_uid.is_some()
+    let has_impersonation_details = user.impersonate_uid.is_some()
         || user.impersonate_groups.as_ref().is_some_and(|groups| !groups.is_empty())
         || user.impersonate_user_extra.as_ref().is_some_and(|extras| !extras.is_empty());
-    if more && user.impersonate.is_none() {
+    if has_impersonation_details && user.impersonate.is_none() {
         let (what, reason) = ("impersonation", "names no user (--as)".to_owned());
         return Err(ConnectError::BadData { what, owner: owner.to_owned(), reason });
     }
@@ -135,8 +135,8 @@ mod tests {
         let user = json!({"as": "bob", "as-groups": ["g"], "as-user-extra": {"k": ["v"]}});
         let mut user: AuthInfo = serde_json::from_value(user).unwrap();
         let extras = vec![("l".to_owned(), "w".to_owned())];
-        let wanted = Impersonation { user: Some("eve".to_owned()), extras, ..Impersonation::default() };
-        override_user(&mut user, &ConnectOptions { impersonate: wanted, ..ConnectOptions::default() });
+        let impersonation = Impersonation { user: Some("eve".to_owned()), extras, ..Impersonation::default() };
+        override_user(&mut user, &ConnectOptions { impersonate: impersonation, ..ConnectOptions::default() });
         assert_eq!((user.impersonate.as_deref(), user.impersonate_groups), (Some("eve"), Some(vec!["g".to_owned()])));
         let extras = user.impersonate_user_extra.unwrap();
         assert_eq!((&extras["k"], &extras["l"]), (&vec!["v".to_owned()], &vec!["w".to_owned()]));

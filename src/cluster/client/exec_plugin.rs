@@ -215,17 +215,17 @@ mod tests {
 
     #[tokio::test]
     async fn the_terminal_is_reserved_while_the_plugin_runs() {
-        let heard = Arc::new(Mutex::new(Vec::new()));
-        let hear = Arc::clone(&heard);
-        let hook: Hook<bool> = Arc::new(move |on_run: &bool| hear.lock().unwrap().push(*on_run));
+        let calls = Arc::new(Mutex::new(Vec::new()));
+        let recorder = Arc::clone(&calls);
+        let hook: Hook<bool> = Arc::new(move |on_run: &bool| recorder.lock().unwrap().push(*on_run));
         run_exec_plugin(&mut user("exit 1"), &Environment::default(), Some(&hook)).await.unwrap_err();
-        assert_eq!(*heard.lock().unwrap(), [true, false]);
+        assert_eq!(*calls.lock().unwrap(), [true, false]);
 
         let mut waiting = user("exec sleep 1000");
         let nobody = Environment::default();
         let logging_in = run_exec_plugin(&mut waiting, &nobody, Some(&hook));
         let given_up = tokio::time::timeout(std::time::Duration::from_millis(1), logging_in);
         assert!(given_up.await.is_err());
-        assert_eq!(*heard.lock().unwrap(), [true, false, true, false]);
+        assert_eq!(*calls.lock().unwrap(), [true, false, true, false]);
     }
 }

@@ -44,10 +44,10 @@ impl ConcurrencyLimiter {
         call: impl Future<Output = Result<Response<B>, E>>,
     ) -> Result<Response<B>, E> {
         let refused = || self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_careful = is_read && refused().is_some_and(|at| at.elapsed() < THROTTLE_PERIOD);
+        let is_throttled = is_read && refused().is_some_and(|at| at.elapsed() < THROTTLE_PERIOD);
         // Acquire in this order, so that throttled reads do not hold permits that patches need.
-        let _careful = if is_careful { self.throttled.acquire().await.ok() } else { None };
-        let _turn = self.all.acquire().await;
+        let _throttled = if is_throttled { self.throttled.acquire().await.ok() } else { None };
+        let _permit = self.all.acquire().await;
         let response = call.await?;
         if is_read && response.status() == StatusCode::TOO_MANY_REQUESTS {
             *refused() = Some(Instant::now());
@@ -82,21 +82,24 @@ mod tests {
     use super::*;
 
     /// Seconds taken by ten concurrent reads that each return `status` after one second.
-    async fn seconds(turns: &ConcurrencyLimiter, status: u16) -> u64 {
-        let begun = Instant::now();
+    async fn seconds(limiter: &ConcurrencyLimiter, status: u16) -> u64 {
+        let started = Instant::now();
         let read = || async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             Response::builder().status(status).body(())
         };
-        futures::future::join_all((0..10).map(|_| turns.run(true, read()))).await;
-        begun.elapsed().as_secs()
+        futures::future::join_all((0..10).map(|_| limiter.run(true, read()))).await;
+        started.elapsed().as_secs()
     }
 
     #[tokio::test(start_paused = true)]
     async fn reads_are_throttled_for_a_while_after_a_429() {
-        let turns = ConcurrencyLimiter::new();
-        assert_eq!([seconds(&turns, 503).await, seconds(&turns, 429).await, seconds(&turns, 200).await], [1, 1, 5]);
+        let limiter = ConcurrencyLimiter::new();
+        assert_eq!(
+            [seconds(&limiter, 503).await, seconds(&limiter, 429).await, seconds(&limiter, 200).await],
+            [1, 1, 5]
+        );
         tokio::time::advance(THROTTLE_PERIOD).await;
-        assert_eq!(seconds(&turns, 200).await, 1);
+        assert_eq!(seconds(&limiter, 200).await, 1);
     }
 }

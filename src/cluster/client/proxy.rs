@@ -96,7 +96,7 @@ fn excludes(list: &str, host: &str, port: u16) -> bool {
             return network.zip(address).is_some_and(|(network, address)| network.contains(&address));
         }
         let (name, wanted_port) = split_port(&entry);
-        if wanted_port.is_some_and(|wanted| wanted != port) {
+        if wanted_port.is_some_and(|expected| expected != port) {
             return false;
         }
         match (bare_host(name).parse::<IpAddr>(), address) {
@@ -120,13 +120,13 @@ fn split_port(entry: &str) -> (&str, Option<u16>) {
 /// `.corp` and `*.corp` match only subdomains; `corp` also matches itself.
 fn matches_name(name: &str, host: &str) -> bool {
     let name = name.trim_end_matches('.');
-    let below = |suffix: &str| {
+    let is_subdomain = |suffix: &str| {
         !suffix.is_empty() && host.strip_suffix(suffix).is_some_and(|head| head.len() > 1 && head.ends_with('.'))
     };
     if let Some(suffix) = name.strip_prefix("*.").or_else(|| name.strip_prefix('.')) {
-        return below(suffix);
+        return is_subdomain(suffix);
     }
-    host == name || below(name)
+    host == name || is_subdomain(name)
 }
 
 #[cfg(test)]

@@ -61,9 +61,9 @@ impl Assignments for KubeAssignments {
 
 /// The permissions every responder needs, excluding those of its handler.
 pub fn responder_permissions() -> Vec<Permission> {
-    let reads = |right: &Permission| ["get", "list", "watch"].contains(&right.verb);
-    let needed = |right: &Permission| match (right.resource, right.subresource) {
-        ("pods" | "evictions", "") => reads(right),
+    let reads = |permission: &Permission| ["get", "list", "watch"].contains(&permission.verb);
+    let needed = |permission: &Permission| match (permission.resource, permission.subresource) {
+        ("pods" | "evictions", "") => reads(permission),
         ("evictions", "status") => true,
         _ => false,
     };

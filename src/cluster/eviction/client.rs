@@ -299,15 +299,15 @@ fn disconnected<T>(error: &watcher::Error) -> LifecycleWatchEvent<T> {
     }
 }
 
-fn request_result(answer: kube::Result<EvictionRequest>) -> LifecycleWriteResult {
-    match answer {
+fn request_result(response: kube::Result<EvictionRequest>) -> LifecycleWriteResult {
+    match response {
         Ok(request) => views::request_view(&request).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Request),
         Err(error) => error_result(&error),
     }
 }
 
-fn eviction_result(answer: kube::Result<Eviction>) -> LifecycleWriteResult {
-    match answer {
+fn eviction_result(response: kube::Result<Eviction>) -> LifecycleWriteResult {
+    match response {
         Ok(eviction) => {
             views::eviction_view(&eviction).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Eviction)
         }

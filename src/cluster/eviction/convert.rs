@@ -284,15 +284,15 @@ pub(crate) fn status_json(eviction: &EvictionObjectRef, progress: &EvictionStatu
         status["requesters"] = progress.requesters.iter().map(one).collect();
     }
     if !progress.responders.is_empty() {
-        let turns = progress.responders.iter();
-        status["targetResponders"] = turns
+        let responders = progress.responders.iter();
+        status["targetResponders"] = responders
             .clone()
-            .map(|turn| json!({"name": &*turn.name, "priority": turn.priority, "state": format!("{:?}", turn.state)}))
+            .map(|responder| json!({"name": &*responder.name, "priority": responder.priority, "state": format!("{:?}", responder.state)}))
             .collect();
-        status["responders"] = turns
-            .map(|turn| {
-                let mut entry = json!({"name": &*turn.name});
-                if let Some(at) = turn.started_at {
+        status["responders"] = responders
+            .map(|responder| {
+                let mut entry = json!({"name": &*responder.name});
+                if let Some(at) = responder.started_at {
                     entry["startTime"] = time(at);
                 }
                 entry

@@ -301,18 +301,18 @@ pub async fn missing_permissions(
     let ask = |permission: Permission| {
         let reviews = reviews.clone();
         async move {
-            let answer = reviews.create(&PostParams::default(), &access_review(&permission, namespace)).await;
-            let answer =
-                answer.map_err(|error| OperationError::new(format!("check the permission to {permission}"), &error))?;
-            let Some(status) = answer.status else {
+            let response = reviews.create(&PostParams::default(), &access_review(&permission, namespace)).await;
+            let response = response
+                .map_err(|error| OperationError::new(format!("check the permission to {permission}"), &error))?;
+            let Some(status) = response.status else {
                 let operation = format!("check the permission to {permission}");
                 return Err(OperationError { operation, reason: "the access review has no status".to_owned() });
             };
             Ok((!status.allowed).then_some(permission))
         }
     };
-    let answers = futures::stream::iter(permissions.iter().copied()).map(ask).buffered(MAX_CONCURRENT_REVIEWS);
-    answers.try_filter_map(|missing| async move { Ok(missing) }).try_collect().await
+    let results = futures::stream::iter(permissions.iter().copied()).map(ask).buffered(MAX_CONCURRENT_REVIEWS);
+    results.try_filter_map(|missing| async move { Ok(missing) }).try_collect().await
 }
 
 fn access_review(permission: &Permission, namespace: &str) -> SelfSubjectAccessReview {
@@ -332,9 +332,9 @@ fn access_review(permission: &Permission, namespace: &str) -> SelfSubjectAccessR
 /// The user name as the server sees it, after impersonation. RBAC bindings need this name.
 pub async fn user_name(client: &kube::Client) -> Result<String, OperationError> {
     let reviews: Api<SelfSubjectReview> = Api::all(client.clone());
-    let answer = reviews.create(&PostParams::default(), &SelfSubjectReview::default()).await;
-    let answer = answer.map_err(|error| OperationError::new("determine the current user", &error))?;
-    let info = answer.status.and_then(|status| status.user_info);
+    let response = reviews.create(&PostParams::default(), &SelfSubjectReview::default()).await;
+    let response = response.map_err(|error| OperationError::new("determine the current user", &error))?;
+    let info = response.status.and_then(|status| status.user_info);
     Ok(info.and_then(|info| info.username).unwrap_or_else(|| "system:anonymous".to_owned()))
 }
 

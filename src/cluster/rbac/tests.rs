@@ -11,10 +11,10 @@ const ALL: [RbacFeature; 6] = [
     RbacFeature::VerifyStartup,
 ];
 
-fn right(text: &str) -> Permission {
+fn permission_named(text: &str) -> Permission {
     let purposes = ALL;
     let mut all = purposes.into_iter().flat_map(permissions_for);
-    all.find(|right| right.to_string() == text).unwrap()
+    all.find(|permission| permission.to_string() == text).unwrap()
 }
 
 #[test]
@@ -22,24 +22,25 @@ fn permissions_are_listed_once_per_feature() {
     for purpose in ALL {
         let permissions = permissions_for(purpose);
         let distinct: BTreeSet<String> =
-            permissions.iter().map(|right| format!("{right} {}", right.namespaced)).collect();
+            permissions.iter().map(|permission| format!("{permission} {}", permission.namespaced)).collect();
         assert_eq!(permissions.len(), distinct.len(), "{purpose:?}");
     }
 }
 
 #[test]
 fn the_subresource_has_its_own_field() {
-    let asked = access_review(&right("patch pods/resize"), "shop").spec.resource_attributes.unwrap();
-    assert_eq!(asked.resource.as_deref(), Some("pods"));
-    assert_eq!(asked.subresource.as_deref(), Some("resize"));
-    assert_eq!(asked.namespace.as_deref(), Some("shop"));
-    let asked = access_review(&right("get nodes"), "shop").spec.resource_attributes.unwrap();
-    assert_eq!((asked.subresource, asked.namespace), (None, None));
+    let attributes = access_review(&permission_named("patch pods/resize"), "shop").spec.resource_attributes.unwrap();
+    assert_eq!(attributes.resource.as_deref(), Some("pods"));
+    assert_eq!(attributes.subresource.as_deref(), Some("resize"));
+    assert_eq!(attributes.namespace.as_deref(), Some("shop"));
+    let attributes = access_review(&permission_named("get nodes"), "shop").spec.resource_attributes.unwrap();
+    assert_eq!((attributes.subresource, attributes.namespace), (None, None));
 }
 
 #[test]
 fn a_grant_holds_exactly_what_was_missing() {
-    let permissions = ["get pods", "list pods", "patch pods/resize", "get nodes", "get deployments.apps"].map(right);
+    let permissions =
+        ["get pods", "list pods", "patch pods/resize", "get nodes", "get deployments.apps"].map(permission_named);
     insta::assert_snapshot!(grant_yaml(&permissions, "shop", "o'hara: \"x\""), @r#"
     apiVersion: rbac.authorization.k8s.io/v1
     kind: Role
@@ -97,7 +98,7 @@ fn a_grant_holds_exactly_what_was_missing() {
 
 #[test]
 fn a_service_account_is_a_subject_of_its_own_kind() {
-    let yaml = grant_yaml(&[right("get pods")], "shop", "system:serviceaccount:ci:deployer");
+    let yaml = grant_yaml(&[permission_named("get pods")], "shop", "system:serviceaccount:ci:deployer");
     assert!(yaml.ends_with("- kind: ServiceAccount\n  name: deployer\n  namespace: ci\n"), "{yaml}");
     assert!(!yaml.contains("ClusterRole"));
 }

@@ -70,16 +70,16 @@ impl NodeCapacityCache {
         let requested = futures::stream::iter(names).map(|name| {
             let known = known.remove(&name);
             let cache_key = (Arc::clone(&name), detail, is_preemption.then(|| namespace.to_owned()));
-            let room = read_node(client, namespace, name, &budgets, detail);
+            let capacity = read_node(client, namespace, name, &budgets, detail);
             // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
-            let copy = move |room: &NodeCapacity| {
-                (room.has_all_pods || detail == NodeDetail::Allocatable).then(|| room.clone())
+            let copy = move |capacity: &NodeCapacity| {
+                (capacity.has_all_pods || detail == NodeDetail::Allocatable).then(|| capacity.clone())
             };
             async move {
                 if known.is_some() {
                     return known;
                 }
-                self.cache.get_or_load(cache_key, DEFAULT_TTL, copy, async { room.await.ok_or(()) }).await.ok()
+                self.cache.get_or_load(cache_key, DEFAULT_TTL, copy, async { capacity.await.ok_or(()) }).await.ok()
             }
         });
         requested.buffered(MAX_CONCURRENT_READS).filter_map(std::future::ready).collect().await
@@ -121,10 +121,10 @@ async fn read_node(
     };
     let mut tenants = pods.items.iter().flatten().filter_map(|pod| node_pod(pod, budgets)).collect::<Vec<_>>();
     if detail == NodeDetail::Preemption {
-        let coming = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
-        let coming = all.list(&coming).await.ok().and_then(|found| found.items).unwrap_or_default();
-        let coming = coming.iter().filter_map(|pod| node_pod(pod, &[]));
-        tenants.extend(coming.map(|tenant| NodePod { is_nominated: true, ..tenant }));
+        let nominated = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
+        let nominated = all.list(&nominated).await.ok().and_then(|found| found.items).unwrap_or_default();
+        let nominated = nominated.iter().filter_map(|pod| node_pod(pod, &[]));
+        tenants.extend(nominated.map(|tenant| NodePod { is_nominated: true, ..tenant }));
     }
     let allowed = |budget: &PodDisruptionBudget| budget.status.as_ref().and_then(|status| status.disruptions_allowed);
     let budgets = budgets.iter().map(|budget| allowed(budget).unwrap_or_default().into()).collect();
@@ -177,11 +177,11 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
     };
     let (statuses, init) = status
         .map_or((None, None), |status| (status.container_statuses.as_ref(), status.init_container_statuses.as_ref()));
-    let before = spec.init_containers.iter().flatten().map(|container| {
+    let init_containers = spec.init_containers.iter().flatten().map(|container| {
         (if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }, block(container, init))
     });
     let main = spec.containers.iter().flatten().map(|container| (ContainerRole::Regular, block(container, statuses)));
-    let together = effective_resources(before.chain(main)).requests;
+    let together = effective_resources(init_containers.chain(main)).requests;
     let own = requests(&spec.resources);
     let requested = Amounts { cpu: own.cpu.or(together.cpu), memory: own.memory.or(together.memory) };
     let overhead = spec.overhead.as_ref().map(Quantities::amounts).unwrap_or_default();

@@ -38,7 +38,7 @@ fn view(budget: &PodDisruptionBudget) -> Option<(LabelSelector, BudgetView)> {
     let spec = budget.spec.as_ref()?;
     let selector = spec.selector.clone()?;
     let conditions = budget.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let trouble = conditions.iter().find(|condition| condition.reason == "SyncFailed");
+    let sync_failure = conditions.iter().find(|condition| condition.reason == "SyncFailed");
     let number = |pick: fn(&PodDisruptionBudgetStatus) -> Option<i32>| {
         budget.status.as_ref().and_then(pick).unwrap_or_default().into()
     };
@@ -48,7 +48,7 @@ fn view(budget: &PodDisruptionBudget) -> Option<(LabelSelector, BudgetView)> {
         needed: number(|status| status.desired_healthy),
         allowed: number(|status| status.disruptions_allowed),
         expected: number(|status| status.expected_pods),
-        sync_error: trouble.map(|condition| errors::one_line(&condition.message)).unwrap_or_default(),
+        sync_error: sync_failure.map(|condition| errors::one_line(&condition.message)).unwrap_or_default(),
         has_integer_min_available: matches!(spec.min_available, Some(IntOrString::Int(_))),
         always_allows_unhealthy: spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow"),
     };

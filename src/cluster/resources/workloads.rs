@@ -276,14 +276,14 @@ fn parse(selector: &LabelSelector) -> Option<Selector> {
 
 /// Other controllers that act on the same resources. Kinds that are unreadable or not installed are skipped.
 pub async fn conflicting_controllers(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
-    let mut rivals = list_hpas(client, reference)
+    let mut conflicts = list_hpas(client, reference)
         .await
         .unwrap_or_default()
         .into_iter()
         .map(ConflictingController::Hpa)
         .collect::<Vec<_>>();
-    rivals.extend(conflicting_vpas(client, reference).await);
-    rivals
+    conflicts.extend(conflicting_vpas(client, reference).await);
+    conflicts
 }
 
 async fn conflicting_vpas(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {

@@ -106,11 +106,12 @@ fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
         let seen = ContainerView { position, is_boosted, ..container_view(container, role, status) };
         (names.intern(&container.name), seen)
     };
-    let before = spec.init_containers.as_deref().unwrap_or_default().iter().enumerate().map(|(at, container)| {
-        view(at, container, if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }, init)
-    });
+    let init_containers =
+        spec.init_containers.as_deref().unwrap_or_default().iter().enumerate().map(|(at, container)| {
+            view(at, container, if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }, init)
+        });
     let main = spec.containers.as_deref().unwrap_or_default().iter().enumerate();
-    main.map(|(at, c)| view(at, c, ContainerRole::Regular, regular)).chain(before).collect()
+    main.map(|(at, c)| view(at, c, ContainerRole::Regular, regular)).chain(init_containers).collect()
 }
 
 fn container_view(container: &Container, role: ContainerRole, status: Option<&ContainerStatus>) -> ContainerView {

@@ -1,5 +1,5 @@
 //! The pod fields that kapr decodes from JSON or protobuf. Decoding only these keeps a page of 500 pods small.
-//! `translate.rs` converts them to core types.
+//! `convert.rs` converts them to core types.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

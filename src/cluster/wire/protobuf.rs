@@ -134,10 +134,10 @@ fn next<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Error> {
 }
 
 /// Finds a field by number, with a linear scan.
-fn find(message: &[u8], wanted: u32) -> Result<Option<Raw<'_>>, Error> {
+fn find(message: &[u8], field_number: u32) -> Result<Option<Raw<'_>>, Error> {
     let (mut rest, mut found) = (message, None);
     while let Some((number, value)) = next(&mut rest)? {
-        if number == wanted {
+        if number == field_number {
             found = Some(value);
         }
     }
@@ -145,7 +145,7 @@ fn find(message: &[u8], wanted: u32) -> Result<Option<Raw<'_>>, Error> {
 }
 
 fn time(message: &[u8]) -> Result<Timestamp, Error> {
-    let number = |wanted| match find(message, wanted)? {
+    let number = |field_number| match find(message, field_number)? {
         Some(Raw::Number(number)) => Ok(number.cast_signed()),
         _ => Ok(0),
     };

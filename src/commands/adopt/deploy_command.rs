@@ -45,11 +45,11 @@ impl<'a> DeployCommand<'a> {
     pub async fn run_alongside(
         &self,
         work: impl Future<Output = Vec<CommandResult>> + Unpin,
-        doors: &[DeployGate],
+        gates: &[DeployGate],
     ) -> (Vec<CommandResult>, CommandResult<bool>) {
         let signals =
             tokio::spawn(handle_signals(self.stop.clone(), self.is_running.subscribe(), self.command_line.clone()));
-        let ended = match select(work, Box::pin(self.run_when_held(doors))).await {
+        let ended = match select(work, Box::pin(self.run_when_held(gates))).await {
             Either::Left((ends, brings)) => {
                 let is_adopted = ends.iter().all(|end| matches!(end, Ok(Exit::Done)));
                 if *self.is_running.borrow() && !is_adopted {
@@ -60,7 +60,7 @@ impl<'a> DeployCommand<'a> {
                 }
                 (ends, brings.await)
             }
-            Either::Right((brought, work)) => (self.finish_with_notice(work).await, brought),
+            Either::Right((deployed, work)) => (self.finish_with_notice(work).await, deployed),
         };
         signals.abort();
         ended
@@ -84,12 +84,12 @@ impl<'a> DeployCommand<'a> {
 
     /// Runs the command; `false` if it was skipped. It may wait for the rollout, so it runs concurrently with the
     /// adoptions.
-    async fn run_when_held(&self, doors: &[DeployGate]) -> CommandResult<bool> {
+    async fn run_when_held(&self, gates: &[DeployGate]) -> CommandResult<bool> {
         let Some((program, arguments)) = self.command.split_first() else { return Ok(true) };
-        let are_shut = !futures::future::join_all(doors.iter().map(DeployGate::ready)).await.contains(&false);
+        let all_held = !futures::future::join_all(gates.iter().map(DeployGate::ready)).await.contains(&false);
         // The first workload may have been released before the last one was held.
-        if !are_shut || doors.iter().any(DeployGate::is_cancelled) || self.stop.borrow().is_some() {
-            doors.iter().for_each(DeployGate::cancel);
+        if !all_held || gates.iter().any(DeployGate::is_cancelled) || self.stop.borrow().is_some() {
+            gates.iter().for_each(DeployGate::cancel);
             return Ok(false);
         }
         // Never killed, which could leave a release half upgraded. Ctrl-C in a terminal reaches it directly.
@@ -101,20 +101,20 @@ impl<'a> DeployCommand<'a> {
             Ok(status) => format!("{program} failed: {status}"),
             Err(error) => format!("cannot run {program}: {error}"),
         };
-        doors.iter().for_each(DeployGate::cancel);
+        gates.iter().for_each(DeployGate::cancel);
         Err(CommandError::from_message(Exit::Unexpected, failed)
             .hint("check with `kubectl kapr status` what the command applied before it failed")
             .hint("fix the command and run adopt again"))
     }
 
     /// The command's own exit code. `settled` are the workloads that were not held.
-    pub async fn result(&self, brought: CommandResult<bool>, settled: &[Unchanged<'_>]) -> CommandResult {
+    pub async fn result(&self, deployed: CommandResult<bool>, settled: &[Unchanged<'_>]) -> CommandResult {
         // A command that was interrupted together with kapr has not failed.
         if let Some(signal) = *self.stop.borrow() {
             return Ok(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
         }
         let words = &self.command_line;
-        if !brought? {
+        if !deployed? {
             warn(&[format!(
                 "`{words}` was not run: a workload could not be held, so its pods would have been replaced"
             )]);

@@ -139,15 +139,15 @@ pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> Co
     let (ready, unchanged) = preflight(args, &sessions).await?;
     // The command runs even if no workload has to be held.
     let proceeds = if ready.is_empty() { !args.command.is_empty() } else { confirm(&prompt(args, &ready), args.yes)? };
-    let floor = if is_partial { Exit::PartiallyDone } else { Exit::Done };
+    let min_exit = if is_partial { Exit::PartiallyDone } else { Exit::Done };
     if !proceeds {
-        return Ok(floor);
+        return Ok(min_exit);
     }
-    let doors = ready.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
-    let (bringer, slots) =
+    let gates = ready.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
+    let (deploy, slots) =
         (DeployCommand::new(&args.command), Semaphore::new(args.parallel.of(ready.len()).min(ready.len())));
-    let work = ready.into_iter().zip(&doors).map(|(one, gate)| {
-        let (slots, stop) = (&slots, bringer.stopped());
+    let work = ready.into_iter().zip(&gates).map(|(target, gate)| {
+        let (slots, stop) = (&slots, deploy.stopped());
         async move {
             let slot = slots.acquire().await;
             // A held workload frees its slot, because the command runs only when all are held.
@@ -155,14 +155,14 @@ pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> Co
                 gate.ready().await;
                 drop(slot);
             };
-            tokio::join!(Box::pin(adopt(args, one, gate, stop)), free_slot).0
+            tokio::join!(Box::pin(adopt(args, target, gate, stop)), free_slot).0
         }
     });
-    let (ends, brought) = bringer.run_alongside(join_all(work), &doors).await;
+    let (exits, deployed) = deploy.run_alongside(join_all(work), &gates).await;
     // Reported before any workload's error, so that the user knows whether the command ran.
-    let brought = bringer.result(brought, &unchanged).await;
-    let worst = ends.into_iter().collect::<CommandResult<Vec<_>>>()?.into_iter().max().unwrap_or(Exit::Done);
-    Ok(worst.max(brought?).max(floor))
+    let deployed = deploy.result(deployed, &unchanged).await;
+    let worst = exits.into_iter().collect::<CommandResult<Vec<_>>>()?.into_iter().max().unwrap_or(Exit::Done);
+    Ok(worst.max(deployed?).max(min_exit))
 }
 
 /// Checks every selected workload before any is changed. Returns those to adopt, and those whose template has the values already.
@@ -184,18 +184,18 @@ async fn preflight<'a>(
     };
     let mut checks = iter(select(args, sessions).await?).map(check).buffered(PREFLIGHTS);
     let (mut ready, mut unchanged) = (Vec::new(), Vec::new());
-    while let Some(one) = checks.next().await.transpose()? {
-        let Adoptable { workload, validated, new_pods, warnings } = &one.checked;
+    while let Some(target) = checks.next().await.transpose()? {
+        let Adoptable { workload, validated, new_pods, warnings } = &target.checked;
         warn(&warnings.iter().map(|warning| format!("{}: {warning}", workload.reference)).collect::<Vec<_>>());
-        warn(&preflight::early_release_warnings(workload, &one.session.cluster.workload_manager));
+        warn(&preflight::early_release_warnings(workload, &target.session.cluster.workload_manager));
         let is_adopted =
             workload.new_pods_have(&validated.target) && (validated.is_persisted || validated.new_run.is_some());
         if is_adopted && *new_pods == 0 && args.verify_startup.is_none() {
             let free = if args.waits_for_manifest() { ", so it is not held" } else { "" };
-            print(&format!("{} unchanged: the template has the values of its pods{free}\n", one.label))?;
-            unchanged.push((one.session, workload.reference.clone(), validated.target.clone()));
+            print(&format!("{} unchanged: the template has the values of its pods{free}\n", target.label))?;
+            unchanged.push((target.session, workload.reference.clone(), validated.target.clone()));
         } else {
-            ready.push(one);
+            ready.push(target);
         }
     }
     Ok((ready, unchanged))
@@ -217,8 +217,8 @@ fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String 
 /// Fails with the lease holder, if there is one: that explains a refusal best.
 async fn expect_no_holder(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
     let workload = session.workload(reference).await?;
-    let operator = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
-    let LeaseHolder::Held { identity, expired_age: None, .. } = operator else { return Ok(()) };
+    let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
+    let LeaseHolder::Held { identity, expired_age: None, .. } = holder else { return Ok(()) };
     Err(CommandError::from_message(Exit::LeaseHeld, format!("{reference} is held by {}", format_holder(&identity)))
         .hint(format!("to follow it: {}", command("status -w", reference)))
         .hint(format!(
@@ -260,8 +260,8 @@ async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<Wor
     let labelled = session.cluster.list_workloads(&session.connection.namespace, selector).await?;
     let records = super::status::list_records(session, false).await?;
     let is_validated = |record: &Record| record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some();
-    let found = records.into_iter().filter(|one| one.record.as_ref().is_ok_and(is_validated));
-    Ok(found.map(|one| one.workload).filter(|workload| labelled.contains(workload)).collect())
+    let found = records.into_iter().filter(|row| row.record.as_ref().is_ok_and(is_validated));
+    Ok(found.map(|row| row.workload).filter(|workload| labelled.contains(workload)).collect())
 }
 
 /// The named workloads that have a run in this cluster. A fleet rollout may have skipped some, and not every cluster has them all.
@@ -272,7 +272,12 @@ async fn with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<Wo
         let (workload, filename) = (args.workload.clone(), args.filename.clone());
         let source =
             SourceArgs { workload, filename, recursive: args.recursive, checked: true, ..SourceArgs::default() };
-        source.read(&session.load_context(), None).await?.into_iter().map(|one| one.recommendation.workload).collect()
+        source
+            .read(&session.load_context(), None)
+            .await?
+            .into_iter()
+            .map(|loaded| loaded.recommendation.workload)
+            .collect()
     };
     let has_run = |reference: WorkloadRef| async move {
         let Some(workload) = session.find(&reference).await? else { return Ok((reference, false)) };
@@ -290,16 +295,16 @@ async fn with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<Wo
 }
 
 fn prompt(args: &AdoptArgs, ready: &[AdoptTarget<'_>]) -> String {
-    let one =
+    let describe =
         |AdoptTarget { label, checked: Adoptable { workload, validated, new_pods, .. }, .. }: &AdoptTarget<'_>| {
             let changes = changes(&validated.target, std::slice::from_ref(&workload.template), "→").join("; ");
             let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
             format!("{label}: {changes}{}", if *new_pods == 0 { "" } else { &resizes })
         };
-    let all = ready.iter().map(one).collect::<Vec<_>>().join(". ");
+    let all = ready.iter().map(describe).collect::<Vec<_>>().join(". ");
     let distinct = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
-    let namespace = distinct(ready.iter().map(|one| one.checked.workload.reference.namespace.as_str()).collect());
-    let context = distinct(ready.iter().map(|one| context(one.session)).collect());
+    let namespace = distinct(ready.iter().map(|target| target.checked.workload.reference.namespace.as_str()).collect());
+    let context = distinct(ready.iter().map(|target| context(target.session)).collect());
     let held = humantime::format_duration(args.hold_timeout);
     let how = if args.hold {
         format!(" They are held until their manifests are applied, for at most {held}.")
@@ -316,34 +321,34 @@ fn prompt(args: &AdoptArgs, ready: &[AdoptTarget<'_>]) -> String {
 
 async fn adopt(
     args: &AdoptArgs,
-    one: AdoptTarget<'_>,
+    target: AdoptTarget<'_>,
     deploy_gate: &DeployGate,
     stop: watch::Receiver<Option<i32>>,
 ) -> CommandResult {
-    let AdoptTarget { session, label, checked: one } = one;
+    let AdoptTarget { session, label, checked } = target;
     // Interrupted while it waited for a slot. The exit code comes from the signal.
     if stop.borrow().is_some() {
         deploy_gate.set_ready(false);
         return Ok(Exit::Done);
     }
-    let (reference, number) = (one.workload.reference.clone(), one.validated.run);
+    let (reference, number) = (checked.workload.reference.clone(), checked.validated.run);
     let request = args.request(session.clock.now());
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
         OutputFlag::Text => Screen::new(Box::new(AdoptReporter::new(label, session.streams())), session.clock),
     };
-    let is_in_template = one.workload.new_pods_have(&one.validated.target) && one.new_pods == 0;
+    let is_in_template = checked.workload.new_pods_have(&checked.validated.target) && checked.new_pods == 0;
     let decide = move |record: &Record| {
-        let proven = preflight::adoptable_values(record, &reference)?;
-        if proven.run != number {
-            let message = format!("run {} of {reference} has started since the confirmation", proven.run);
+        let validated = preflight::adoptable_values(record, &reference)?;
+        if validated.run != number {
+            let message = format!("run {} of {reference} has started since the confirmation", validated.run);
             return Err(CommandError::refused(message));
         }
-        Ok(request.entries(record, proven, is_in_template))
+        Ok(request.entries(record, validated, is_in_template))
     };
     let task = RunTask {
-        revision: one.validated.revision.clone(),
-        workload: one.workload,
+        revision: checked.validated.revision.clone(),
+        workload: checked.workload,
         read_at: None,
         record: None,
         confirmation: ConsentDecision::Yes,

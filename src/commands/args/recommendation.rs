@@ -86,18 +86,18 @@ impl SourceArgs {
     ) -> CommandResult<Vec<LoadedRecommendation>> {
         let namespace = &here.namespace;
         let named = if self.workload.is_empty() { None } else { Some(parse(&self.workload, namespace)?) };
-        let mut wanted = self.read_any(here, named.as_ref(), session).await?;
-        wanted.retain(|one| named.as_ref().is_none_or(|named| *named == one.recommendation.workload));
-        if wanted.is_empty() {
+        let mut recommendations = self.read_any(here, named.as_ref(), session).await?;
+        recommendations.retain(|one| named.as_ref().is_none_or(|named| *named == one.recommendation.workload));
+        if recommendations.is_empty() {
             let named = named.map(|named| named.to_string()).unwrap_or_default();
             return Err(CommandError::usage(format!(
                 "no recommendation was found for {named} in namespace {namespace:?}"
             )));
         }
-        let Some(session) = session else { return Ok(wanted) };
-        let (mut fitted, mut refused) = (Vec::with_capacity(wanted.len()), None);
-        let are_many = named.is_none() && wanted.len() > 1;
-        for mut one in wanted {
+        let Some(session) = session else { return Ok(recommendations) };
+        let (mut fitted, mut refused) = (Vec::with_capacity(recommendations.len()), None);
+        let are_many = named.is_none() && recommendations.len() > 1;
+        for mut one in recommendations {
             let is_one_of_many = one.advice.is_some() && are_many && !self.strict;
             match fit(&mut one, session, self.notice()).await {
                 Ok(()) => fitted.push(one),
@@ -188,13 +188,13 @@ struct ReplayedStdin {
 
 impl Read for ReplayedStdin {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        static CAME: Mutex<Vec<u8>> = Mutex::new(Vec::new());
-        let mut came = CAME.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = if self.read < came.len() {
-            (&came[self.read..]).read(into)?
+        static BUFFERED: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+        let mut buffered = BUFFERED.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = if self.read < buffered.len() {
+            (&buffered[self.read..]).read(into)?
         } else {
             let count = io::stdin().read(into)?;
-            came.extend_from_slice(&into[..count]);
+            buffered.extend_from_slice(&into[..count]);
             count
         };
         self.read += count;
@@ -239,13 +239,13 @@ async fn fit(one: &mut LoadedRecommendation, session: &Session, say: fn(&str)) -
     let Some(advice) = one.advice.take() else { return Ok(()) };
     let workload = session.workload(&one.recommendation.workload).await?;
     let (origin, reference) = (&one.origin, &workload.reference);
-    let advised = one.recommendation.containers();
+    let recommended = one.recommendation.containers();
     let mut have = workload.template.clone();
-    if advised.keys().any(|name| !have.contains_key(name)) {
+    if recommended.keys().any(|name| !have.contains_key(name)) {
         have.extend(injected(session, &workload).await?);
     }
     let named = |there: bool, all: &ContainerResources| {
-        let names = advised.keys().filter(|name| all.contains_key(*name) == there).cloned();
+        let names = recommended.keys().filter(|name| all.contains_key(*name) == there).cloned();
         names.collect::<Vec<_>>()
     };
     let gone = named(false, &have);
@@ -260,22 +260,22 @@ async fn fit(one: &mut LoadedRecommendation, session: &Session, say: fn(&str)) -
             "{added} is in the pods of {reference} and not in its template: new pods get their values from its injector"
         ));
     }
-    let mut advised = advised.clone();
+    let mut recommended = recommended.clone();
     if advice.caps_to_limit_range {
         // If the range is unreadable, the server dry run reports violations instead.
         let range = session.cluster.limit_range(&reference.namespace).await.unwrap_or_default();
         have = range.with_defaults(&have);
-        let (fitted, changed) = range.cap(&advised, &have, &advice.proportional_limits);
+        let (fitted, changed) = range.cap(&recommended, &have, &advice.proportional_limits);
         if !changed.is_empty() {
             let changed = changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             let namespace = &reference.namespace;
             say(&format!("{origin} fitted to the limits of namespace {namespace}, as the autoscaler does: {changed}"));
         }
-        advised = fitted;
+        recommended = fitted;
     }
-    let mut advised = advice.adapt(&advised, &have);
-    skip_hpa_requests(session, origin, reference, &mut advised, say).await?;
-    one.recommendation = Recommendation::new(workload.reference.clone(), advised)
+    let mut recommended = advice.adapt(&recommended, &have);
+    skip_hpa_requests(session, origin, reference, &mut recommended, say).await?;
+    one.recommendation = Recommendation::new(workload.reference.clone(), recommended)
         .map_err(|error| CommandError::refused(format!("{}: {error}", one.origin)))?;
     Ok(())
 }
@@ -285,17 +285,17 @@ async fn skip_hpa_requests(
     session: &Session,
     origin: &Origin,
     reference: &WorkloadRef,
-    advised: &mut ContainerResources,
+    recommended: &mut ContainerResources,
     say: fn(&str),
 ) -> CommandResult<()> {
     let scalers = list_hpas(&session.connection.read, reference).await.unwrap_or_else(|error| {
         say(&format!("cannot determine whether an autoscaler scales {reference} on what {origin} recommends: {error}"));
         Vec::new()
     });
-    let Some(AutoscaledValues { values, by }) = exclude_autoscaled(&scalers, advised) else { return Ok(()) };
+    let Some(AutoscaledValues { values, by }) = exclude_autoscaled(&scalers, recommended) else { return Ok(()) };
     let anyway = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
     let values = format_values(&values);
-    if advised.is_empty() {
+    if recommended.is_empty() {
         let message = format!("{by} scales {reference} on all that {origin} recommends: {values}");
         return Err(CommandError::refused(message).hint(anyway));
     }
@@ -313,8 +313,8 @@ impl RecommendationArgs {
     /// Loads at least one recommendation and resolves its policy from flags, file and defaults.
     pub async fn read(&self, here: &SourceScope, session: Option<&Session>) -> CommandResult<Vec<RunSpec>> {
         let flags = self.policy.patch();
-        let wanted = self.source.read(here, session).await?;
-        let spec = wanted.into_iter().map(|one| RunSpec {
+        let recommendations = self.source.read(here, session).await?;
+        let spec = recommendations.into_iter().map(|one| RunSpec {
             policy: flags.apply_to(one.policy.apply_to(Policy::default())),
             recommendation: one.recommendation,
             origin: one.origin.to_string(),

@@ -38,13 +38,13 @@ async fn server_checks(connection: &Connection, source: &PrometheusSource) -> Ve
         Err(error) => return vec![Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)],
     };
     let clock = SystemClock { correction: jiff::SignedDuration::ZERO };
-    let before = clock.now();
+    let started_at = clock.now();
     let server_time = match server.time().await {
         Ok(server_time) => server_time,
         Err(error) => return vec![Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)],
     };
     let now = clock.now();
-    let skew = skew(server_time, before, now);
+    let skew = skew(server_time, started_at, now);
     let clocks = if skew > TOLERATED_SKEW {
         let text = format!("{source} answers, but its clock differs from this machine's by {}s", skew.as_secs());
         let hint = "synchronize the clocks: the skew is added to the settle time";
@@ -69,15 +69,15 @@ async fn metrics_check(
     let selector = SeriesSelector { scope: SelectorScope::Namespace(namespace), source, lookback: window(&policy) };
     let (mut with, mut without) = (Vec::new(), Vec::new());
     for evaluator in evaluators(&policy).iter().filter(|evaluator| !evaluator.metrics().is_empty()) {
-        let answer = match server.query_all(&evaluator.queries(&selector), now).await {
-            Ok(answer) => answer,
+        let response = match server.query_all(&evaluator.queries(&selector), now).await {
+            Ok(response) => response,
             Err(error) => {
                 let hint = "a rollout with --analyze runs the same query and would be refused";
                 return Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint);
             }
         };
         let is_there = |metric: &&str| {
-            let mut series = answer.series.iter().map(|series| &series.labels);
+            let mut series = response.series.iter().map(|series| &series.labels);
             series.any(|labels| *labels.metric == **metric && !labels.pod.is_empty() && !labels.container.is_empty())
         };
         if evaluator.metrics().iter().all(is_there) { &mut with } else { &mut without }.push(evaluator.name());

@@ -155,8 +155,8 @@ async fn report(connection: &Connection, metrics: Group, grant_for: RbacFeature)
     let mut groups = vec![server];
     let mut grant = None;
     if let Some(version) = version {
-        let (rights, missing) = permissions_group(connection, version.supports_persistence(), grant_for).await;
-        groups.push(rights);
+        let (permissions, missing) = permissions_group(connection, version.supports_persistence(), grant_for).await;
+        groups.push(permissions);
         if !missing.is_empty() {
             let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
             grant = Some(grant_yaml(&missing, &connection.namespace, &user));

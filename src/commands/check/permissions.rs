@@ -152,9 +152,9 @@ mod tests {
     fn a_missing_required_permission_fails_and_an_optional_one_warns() {
         let denied = some(RbacFeature::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
         let checks = feature_checks(RbacFeature::Rollout, &denied, "shop");
-        let seen: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
+        let statuses: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
         assert_eq!(
-            seen,
+            statuses,
             [
                 ("right-pods", Status::Fail),
                 ("right-pods-resize", Status::Fail),

@@ -114,7 +114,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_millis(900);
 
 fn from_cluster<F: Future<Output = Vec<String>>>(ask: impl FnOnce(Connection) -> F) -> Vec<String> {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
-    let asking = async {
+    let lookup = async {
         let invocation = Invocation { command: "kubectl kapr completion".to_owned(), ..Invocation::default() };
         let environment = Environment { plugin_terminal: PluginTerminal::Silent, ..Environment::from_process() };
         match Connection::open(typed(std::env::args()), environment, invocation).await {
@@ -122,10 +122,10 @@ fn from_cluster<F: Future<Output = Vec<String>>>(ask: impl FnOnce(Connection) ->
             Err(_) => Vec::new(),
         }
     };
-    let answer = runtime.block_on(async { tokio::time::timeout(LOOKUP_TIMEOUT, asking).await });
+    let response = runtime.block_on(async { tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await });
     // Do not wait for a credential plugin that is still running.
     runtime.shutdown_background();
-    answer.unwrap_or_default()
+    response.unwrap_or_default()
 }
 
 /// Parses the connection flags from a partial command line.

@@ -55,12 +55,12 @@ fn manifests() -> (String, String, usize) {
     for number in 0..WORKLOADS {
         let replicas = 2 + number % 4;
         pods += replicas;
-        let knobs = if number == BAD { "{sandbox.kapr.dev/crash-after-resize: 1s}" } else { "{}" };
+        let annotations = if number == BAD { "{sandbox.kapr.dev/crash-after-resize: 1s}" } else { "{}" };
         let _ = write!(
             manifest,
             "---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: web-{number}, namespace: shop}}\nspec:\n  replicas: \
              {replicas}\n  selector: {{matchLabels: {{app: web-{number}}}}}\n  template:\n    metadata: {{labels: {{app: web-{number}}}, \
-             annotations: {knobs}}}\n    spec: {{containers: [{{name: app, image: 'example.com/web:1', resources: {{requests: {{cpu: \
+             annotations: {annotations}}}\n    spec: {{containers: [{{name: app, image: 'example.com/web:1', resources: {{requests: {{cpu: \
              200m}}}}}}]}}\n"
         );
         let _ = write!(

@@ -26,7 +26,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// Truncation order for wide rows: the API server's message, responders, PDBs, then pod names.
-const CUTS: &[(usize, TruncateAt)] =
+const TRUNCATION_ORDER: &[(usize, TruncateAt)] =
     &[(4, TruncateAt::End), (2, TruncateAt::End), (3, TruncateAt::End), (0, TruncateAt::Middle)];
 
 /// One pod of the plan.
@@ -87,7 +87,7 @@ fn table(rows: &[Row], wide: bool, columns: usize) -> String {
     for row in rows {
         table.row(row.cells(wide));
     }
-    table.fit(columns, CUTS);
+    table.fit(columns, TRUNCATION_ORDER);
     table.to_string()
 }
 

@@ -225,7 +225,7 @@ async fn execute(
         operator,
         context: session.connection.context.clone(),
     };
-    let intention = EvictionSpec {
+    let spec = EvictionSpec {
         targets: chosen.targets,
         mode: way.mode,
         fallback: way.fallback,
@@ -234,7 +234,7 @@ async fn execute(
         stops,
     };
     let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
-    let result = screen.during(Box::pin(by.evict(intention, &mut events))).await;
+    let result = screen.during(Box::pin(by.evict(spec, &mut events))).await;
     signals.abort();
     screen.finish()?;
     Ok(exit_of(result.exit_code))

@@ -194,9 +194,9 @@ async fn warnings_about(session: &Session, pods: &[TargetPod], chosen: &[Target]
 
 /// Warnings about resized values that replacement pods will lack. Best effort: eviction does not require the record.
 async fn warnings(session: &Session, workload: &WorkloadView, chosen: &[Target]) -> Vec<String> {
-    let subject = RecordOwner::of(workload);
+    let owner = RecordOwner::of(workload);
     let (stored, lease, pods) =
-        tokio::join!(session.store.read(&subject), session.store.read_lease(&subject), session.cluster.pods(workload));
+        tokio::join!(session.store.read(&owner), session.store.read_lease(&owner), session.cluster.pods(workload));
     let mut pods = pods.map(|listing| listing.pods).unwrap_or_default();
     let uids = chosen.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     pods.retain(|pod| uids.contains(&pod.uid));

@@ -47,7 +47,7 @@ impl Reporter for MemberReporter {
 }
 
 pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
-    let (begun, is_dry) = (options.started(&all), options.is_dry_run);
+    let (started, is_dry) = (options.started(&all), options.is_dry_run);
     let Some(first) = all.first().map(|one| one.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
@@ -58,8 +58,8 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
     let cluster = |context| clusters.iter().position(|known| **known == context).unwrap_or_default();
     let places =
         waves.iter().zip(&contexts).map(|(wave, context)| ScheduleSlot { wave: *wave, cluster: cluster(*context) });
-    let mut fleet = FleetScheduler::new(places, begun.parallel, begun.max_failed.of(all.len()));
-    screen.report_now(&FleetEvent::Started(begun));
+    let mut fleet = FleetScheduler::new(places, started.parallel, started.max_failed.of(all.len()));
+    screen.report_now(&FleetEvent::Started(started));
     let mut outcomes = all.iter().map(|one| one.outcome.clone()).collect::<Vec<_>>();
     for member in 0..all.len() {
         if outcomes[member].is_none() {

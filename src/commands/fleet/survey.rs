@@ -79,19 +79,19 @@ async fn rollout_status(
     spec: &RunSpec,
     member: &mut FleetMember,
 ) -> CommandResult<Status> {
-    let facts = match plan::inspect(session, args, spec).await {
+    let report = match plan::inspect(session, args, spec).await {
         Err(PreflightFailure::NotFound(reason)) => return Ok(Status::NotFound(reason.into())),
-        facts => facts?,
+        report => report?,
     };
-    let changes = plan_view::changes(spec.recommendation.containers(), &facts.plan);
-    *member = FleetMember::planned(&facts, spec, changes, member.context.take());
-    if !session.is_read_only && matches!(facts.start_decision(spec), StartDecision::Resume(_)) {
+    let changes = plan_view::changes(spec.recommendation.containers(), &report.plan);
+    *member = FleetMember::planned(&report, spec, changes, member.context.take());
+    if !session.is_read_only && matches!(report.start_decision(spec), StartDecision::Resume(_)) {
         // Any prompt about recorded credentials must come before the live view.
-        args.guard(session, spec, &|_| {}).metrics(&facts.analysis(spec), &member.workload)?;
+        args.guard(session, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
     }
-    match facts.errors(spec).into_iter().next() {
+    match report.errors(spec).into_iter().next() {
         Some(first) => Err(first.into()),
-        None if facts.has_work(spec) => Ok(Status::Pending),
+        None if report.has_work(spec) => Ok(Status::Pending),
         None => Ok(Status::Settled(unchanged())),
     }
 }

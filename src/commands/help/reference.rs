@@ -93,11 +93,11 @@ fn add_pages(command: &Command, files: &mut BTreeMap<PathBuf, String>) -> io::Re
     page.render(&mut text)?;
     let name = Path::new(MANUAL).join(page.get_filename());
     files.insert(name, String::from_utf8_lossy(&text).into_owned());
-    visible_subcommands(command).try_for_each(|below| add_pages(below, files))
+    visible_subcommands(command).try_for_each(|subcommand| add_pages(subcommand, files))
 }
 
 fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
-    command.get_subcommands().filter(|below| !below.is_hide_set() && below.get_name() != "help")
+    command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set() && subcommand.get_name() != "help")
 }
 
 /// The Markdown reference: one section per command, then the global flags.
@@ -133,14 +133,14 @@ fn add_section(command: &Command, level: usize, text: &mut String) {
             add_argument(arg, text);
         }
     }
-    if let Some(more) = command.get_before_long_help() {
+    if let Some(examples) = command.get_before_long_help() {
         // The first line is a heading; the rest is a code block.
-        let more = more.to_string();
-        let (head, lines) = more.split_once('\n').unwrap_or((&more, ""));
+        let examples = examples.to_string();
+        let (head, lines) = examples.split_once('\n').unwrap_or((&examples, ""));
         push(text, format_args!("\n{head}\n\n```\n{lines}\n```\n"));
     }
-    for below in visible_subcommands(command) {
-        add_section(below, level + 1, text);
+    for subcommand in visible_subcommands(command) {
+        add_section(subcommand, level + 1, text);
     }
 }
 

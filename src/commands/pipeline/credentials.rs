@@ -14,7 +14,7 @@ use crate::metrics::trust::{TrustStore, credential_uses, flags};
 
 static TRUSTED: LazyLock<TrustStore> = LazyLock::new(|| TrustStore::new(std::env::home_dir()));
 
-/// What the user has said about Prometheus on this command line.
+/// Checks Prometheus destinations against the settings given on this command line.
 #[derive(Clone, Copy)]
 pub struct CredentialGuard<'a> {
     pub session: &'a Session,

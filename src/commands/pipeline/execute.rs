@@ -118,12 +118,12 @@ pub async fn execute_run_in(
         context: session.connection.context.clone(),
     };
     let takes_over = matches!(task.confirmation, ConsentDecision::TakeOver(_));
-    let intention = RunRequest {
+    let request = RunRequest {
         workload: task.workload,
         read_at: task.read_at,
         cached_record: task.record,
-        decide: Box::new(move |record, rival| {
-            expect_confirmed_holder(&task.confirmation, rival, &reference)?;
+        decide: Box::new(move |record, conflict| {
+            expect_confirmed_holder(&task.confirmation, conflict, &reference)?;
             (task.decide)(record)
         }),
         initial_command: task.command,
@@ -133,7 +133,7 @@ pub async fn execute_run_in(
     };
     let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
     // Boxed because it is the largest future of the program.
-    let operating = Box::pin(operator.run(intention, &mut events));
+    let operating = Box::pin(operator.run(request, &mut events));
     let beside = async {
         if let Some(beside) = task.background {
             beside(running).await;

@@ -67,8 +67,8 @@ async fn poll_source(args: &RolloutArgs, session: &Session, current: &RunSpec) -
     let next = all.into_iter().find(|one| one.recommendation.workload == *workload);
     let Some(next) = next.filter(|next| next.recommendation != current.recommendation) else { return Ok(None) };
     // Do not stop a healthy run for a recommendation that would be rejected.
-    let facts = session.preflight().check(&next, PreflightDepth::Run).await?;
-    match facts.errors(&next).into_iter().next() {
+    let report = session.preflight().check(&next, PreflightDepth::Run).await?;
+    match report.errors(&next).into_iter().next() {
         Some(first) => Err(first.into()),
         None => Ok(Some(next)),
     }

@@ -152,12 +152,12 @@ pub async fn preflight(
     warn: Warn<'_>,
 ) -> CommandResult<Preflight> {
     let read_at = Some(Instant::now());
-    let (facts, version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
-    warn(&facts.warnings);
-    if let Some(first) = facts.errors(spec).into_iter().next() {
+    let (report, version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
+    warn(&report.warnings);
+    if let Some(first) = report.errors(spec).into_iter().next() {
         return Err(first.into());
     }
-    if !facts.has_work(spec) {
+    if !report.has_work(spec) {
         if spec.policy.verify_startup.is_some() {
             let again = command("adopt --verify-startup", &spec.recommendation.workload);
             warn(&[format!("the startup check passed in the last run and was not repeated; to repeat it: {again}")]);
@@ -165,18 +165,18 @@ pub async fn preflight(
         return Ok(Preflight::Unchanged);
     }
     let reference = spec.recommendation.workload.clone();
-    let metrics = args.guard(session, spec, warn).metrics(&facts.analysis(spec), &reference)?;
-    if let StartDecision::Resume(run) = facts.start_decision(spec)
-        && run.started.policy != facts.policy(spec).for_record()
+    let metrics = args.guard(session, spec, warn).metrics(&report.analysis(spec), &reference)?;
+    if let StartDecision::Resume(run) = report.start_decision(spec)
+        && run.started.policy != report.policy(spec).for_record()
     {
         warn(&[format!("run {} keeps the settings it was started with", run.started.run)]);
     }
-    let (prompt, warnings) = (prompt(session, spec, &facts), facts.prompt_warnings(spec));
-    let start = facts.start(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
+    let (prompt, warnings) = (prompt(session, spec, &report), report.prompt_warnings(spec));
+    let start = report.start(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
     let task = RunTask {
-        workload: facts.workload,
+        workload: report.workload,
         read_at,
-        record: Some(StoredRecord { record: facts.record, version }),
+        record: Some(StoredRecord { record: report.record, version }),
         confirmation: ConsentDecision::No,
         revision: spec.revision(),
         decide: Box::new(move |record| Ok(first_entries(record, &reference, &start)?)),
@@ -188,14 +188,14 @@ pub async fn preflight(
     Ok(Preflight::Ready(Box::new(Prepared { task, prompt, warnings })))
 }
 
-fn prompt(session: &Session, spec: &RunSpec, facts: &PreflightReport) -> String {
-    let (action, policy) = match facts.start_decision(spec) {
+fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> String {
+    let (action, policy) = match report.start_decision(spec) {
         StartDecision::Resume(run) => (format!("Resume run {} of", run.started.run), &run.started.policy),
         StartDecision::Supersede(run) => (format!("Supersede run {} of", run.started.run), &spec.policy),
         StartDecision::Start | StartDecision::Denied(_) => ("Resize pods of".to_owned(), &spec.policy),
     };
     let context = session.connection.context.as_deref().unwrap_or("none");
-    let (workload, plan) = (&spec.recommendation.workload, &facts.plan);
+    let (workload, plan) = (&spec.recommendation.workload, &report.plan);
     let steps = plan.steps.iter().map(|step| step.pods.to_string()).collect::<Vec<_>>().join(", ");
     let changes = plan_view::changes(spec.recommendation.containers(), plan);
     let persistence = match policy.persist {

@@ -48,11 +48,11 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
     };
     let WorkloadRecord { record, holder } = read_workload_record(session, &reference).await?;
     let now = session.clock.now();
-    let mut chapters = history_entries(&record, &holder, now);
+    let mut entries = history_entries(&record, &holder, now);
     if let Some(number) = args.run {
-        let known = chapters.iter().map(|chapter| chapter.summary.started.run.to_string()).collect::<Vec<_>>();
-        chapters.retain(|chapter| chapter.summary.started.run == number);
-        if chapters.is_empty() {
+        let known = entries.iter().map(|entry| entry.summary.started.run.to_string()).collect::<Vec<_>>();
+        entries.retain(|entry| entry.summary.started.run == number);
+        if entries.is_empty() {
             let kept = if known.is_empty() {
                 "none is recorded".to_owned()
             } else {
@@ -61,7 +61,7 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
             return Err(CommandError::refused(format!("{reference} has no run {number}: {kept}")));
         }
     }
-    let table = |wide: bool, columns| match (args.run, chapters.first()) {
+    let table = |wide: bool, columns| match (args.run, entries.first()) {
         (_, None) => {
             write_stderr(&format!("no run of {reference} is recorded\n"));
             String::new()
@@ -70,9 +70,9 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
             let columns = if wide { usize::MAX } else { columns };
             history::detail(&reference, one, &record, columns, now)
         }
-        (None, Some(_)) => history::table(&chapters, wide, columns, now),
+        (None, Some(_)) => history::table(&entries, wide, columns, now),
     };
-    show(session, || history::json(session.connection.context.as_deref(), &reference, &chapters, &record), table)
+    show(session, || history::json(session.connection.context.as_deref(), &reference, &entries, &record), table)
 }
 
 /// Lists every run in the namespace. An unreadable record only causes a warning.
@@ -81,14 +81,14 @@ async fn list_all_runs(session: &Session) -> CommandResult {
     for StatusRow { workload, record, holder, .. } in list_records(session, false).await? {
         match record {
             Ok(record) => {
-                let chapters = history_entries(&record, &holder, now);
-                all.extend(chapters.into_iter().map(|chapter| (workload.clone(), chapter)));
+                let entries = history_entries(&record, &holder, now);
+                all.extend(entries.into_iter().map(|entry| (workload.clone(), entry)));
                 records.insert(workload, record);
             }
             Err(reason) => warn(&[format!("the record of {workload} cannot be read: {reason}")]),
         }
     }
-    all.sort_by_key(|(_, chapter)| Reverse(chapter.summary.at));
+    all.sort_by_key(|(_, entry)| Reverse(entry.summary.at));
     let context = session.connection.context.as_deref();
     let table = |wide, columns| {
         if all.is_empty() {
@@ -110,16 +110,16 @@ pub struct WorkloadRecord {
 pub async fn read_workload_record(session: &Session, reference: &WorkloadRef) -> CommandResult<WorkloadRecord> {
     let Some(workload) = session.find(reference).await? else {
         let records = session.store.list(Some(&reference.namespace)).await?;
-        let left = records.into_iter().find(|(subject, _)| subject.workload == *reference);
+        let left = records.into_iter().find(|(owner, _)| owner.workload == *reference);
         let Some((_, stored)) = left else { return Err(not_found(session, reference).await) };
         write_stderr(&format!("{reference} was deleted; showing its remaining record\n"));
         return Ok(WorkloadRecord { record: stored?.record, holder: LeaseHolder::Vacant });
     };
-    let subject = RecordOwner::of(&workload);
-    let stored = session.store.read(&subject).await?;
+    let owner = RecordOwner::of(&workload);
+    let stored = session.store.read(&owner).await?;
     if matches!(stored.version, Version::Foreign { .. }) {
         write_stderr(&format!("ignoring the record of an earlier {reference} that was deleted\n"));
     }
-    let holder = lease_holder(session.store.read_lease(&subject).await, session.clock.now());
+    let holder = lease_holder(session.store.read_lease(&owner).await, session.clock.now());
     Ok(WorkloadRecord { record: stored.record, holder })
 }

@@ -59,8 +59,8 @@ pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     }
     let reader = reader(session);
     let Some(workload) = session.find(&reference).await? else {
-        let left = reader.get_deleted(&reference).await?;
-        let Some(status) = left else { return Err(not_found(session, &reference).await) };
+        let deleted = reader.get_deleted(&reference).await?;
+        let Some(status) = deleted else { return Err(not_found(session, &reference).await) };
         return print_status(session, &status);
     };
     let status = reader.get(&workload).await?;
@@ -107,11 +107,11 @@ pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
     let first = &sessions[0];
     formats::expect(&first.output.output, "status")?;
     let (mut all, mut failed) = (Vec::new(), Vec::new());
-    let asked = join_all(sessions.iter().map(|session| list_records(session, args.all_namespaces))).await;
-    for (session, found) in sessions.iter().zip(asked) {
+    let results = join_all(sessions.iter().map(|session| list_records(session, args.all_namespaces))).await;
+    for (session, found) in sessions.iter().zip(results) {
         let context = session.connection.context.clone().filter(|_| sessions.len() > 1);
         match found {
-            Ok(found) => all.extend(found.into_iter().map(|one| StatusRow { context: context.clone(), ..one })),
+            Ok(found) => all.extend(found.into_iter().map(|row| StatusRow { context: context.clone(), ..row })),
             Err(error) if sessions.len() > 1 => {
                 warn_failed(session, &error);
                 failed.push(error);
@@ -120,18 +120,18 @@ pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
         }
     }
     let exit = combined_exit(failed, sessions)?;
-    let listed = all;
+    let records = all;
     let text = |_, _| {
         if first.output.output == OutputFormat::Name {
-            return listed.iter().map(|one| name_line(&one.workload)).collect();
+            return records.iter().map(|row| name_line(&row.workload)).collect();
         }
-        if listed.is_empty() {
+        if records.is_empty() {
             write_stderr(&format!("{}\n", none_recorded(first, args.all_namespaces)));
             return String::new();
         }
-        table(first, &listed, args.all_namespaces)
+        table(first, &records, args.all_namespaces)
     };
-    show(first, || list::json(&listed), text)?;
+    show(first, || list::json(&records), text)?;
     Ok(exit)
 }
 
@@ -141,27 +141,27 @@ pub fn none_recorded(session: &Session, all: bool) -> String {
     format!("no runs are recorded{place}")
 }
 
-pub fn table(session: &Session, listed: &[StatusRow], all: bool) -> String {
+pub fn table(session: &Session, records: &[StatusRow], all: bool) -> String {
     let wide = session.output.output.name() == "wide";
-    list::table(listed, all, wide, columns(), session.clock.now())
+    list::table(records, all, wide, columns(), session.clock.now())
 }
 
 /// Every record, with the lease of those that have an unfinished run.
 pub async fn list_records(session: &Session, all: bool) -> CommandResult<Vec<StatusRow>> {
     let namespace = (!all).then_some(session.connection.namespace.as_str());
     let records = session.store.list(namespace).await?;
-    let rows = records.into_iter().map(|(subject, stored)| async move {
-        let busy = stored.as_ref().is_ok_and(|stored| stored.record.active().is_some());
-        let lease = if busy { session.store.read_lease(&subject).await } else { Ok(None) };
+    let rows = records.into_iter().map(|(owner, stored)| async move {
+        let is_active = stored.as_ref().is_ok_and(|stored| stored.record.active().is_some());
+        let lease = if is_active { session.store.read_lease(&owner).await } else { Ok(None) };
         let holder = lease_holder(lease, session.clock.now());
         let record = match stored {
             Ok(stored) => Ok(stored.record),
             Err(crate::store::StoreError::Unreadable { reason, .. }) => Err(reason),
             Err(error) => Err(error.to_string()),
         };
-        StatusRow { context: None, workload: subject.workload, record, holder }
+        StatusRow { context: None, workload: owner.workload, record, holder }
     });
-    let mut listed = join_all(rows).await;
-    listed.sort_by(|a, b| a.workload.cmp(&b.workload));
-    Ok(listed)
+    let mut rows = join_all(rows).await;
+    rows.sort_by(|a, b| a.workload.cmp(&b.workload));
+    Ok(rows)
 }

@@ -76,24 +76,24 @@ async fn watch_as_events(session: &Session, reader: &KubeReader<'_>, workload: W
         context: session.connection.context.clone(),
         template: workload.template.clone(),
     };
-    let mut follow = RunWatcher::default();
-    let mut lost = None;
+    let mut watcher = RunWatcher::default();
+    let mut gone_reason = None;
     let mut show = |status: &Status, now: Timestamp, workload: Option<&WorkloadView>| {
         if let Some(workload) = workload {
             watched.template.clone_from(&workload.template);
         }
-        let (Some(run), Some(seen)) = (&status.record.run, &status.inspection) else {
-            lost = Some(status.gone.clone().unwrap_or_else(|| "the record is gone".to_owned()));
+        let (Some(run), Some(inspection)) = (&status.record.run, &status.inspection) else {
+            gone_reason = Some(status.gone.clone().unwrap_or_else(|| "the record is gone".to_owned()));
             return ControlFlow::Break(());
         };
-        for (at, event) in follow.events_since_last(&watched, run, seen, now) {
+        for (at, event) in watcher.events_since_last(&watched, run, inspection, now) {
             screen.event(at, &event);
         }
-        if follow.is_over() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if watcher.is_over() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
     let ended = screen.during(until_interrupt(Box::pin(reader.watch(workload, &mut show)))).await;
     let finished = screen.finish();
-    if let Some(why) = lost {
+    if let Some(why) = gone_reason {
         write_stderr(&format!("{}\n", crate::render::term::text::sanitize(&why)));
     }
     let exit = ended?;
@@ -121,20 +121,23 @@ async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine
 }
 
 /// Lists the records of one or all namespaces, then prints each one that changes.
-pub async fn watch_records(session: &Session, all: bool) -> CommandResult {
+pub async fn watch_records(session: &Session, all_namespaces: bool) -> CommandResult {
     let mut printed = std::collections::BTreeMap::new();
-    let (mut first, mut waits) = (true, false);
+    let (mut first, mut is_waiting) = (true, false);
     loop {
-        let mut listed = super::list_records(session, all).await?;
-        listed.retain(|one| {
-            let value = list::item(one);
-            printed.insert(one.workload.clone(), value.clone()) != Some(value)
+        let mut records = super::list_records(session, all_namespaces).await?;
+        records.retain(|row| {
+            let value = list::item(row);
+            printed.insert(row.workload.clone(), value.clone()) != Some(value)
         });
-        if first && listed.is_empty() && !std::mem::replace(&mut waits, true) {
-            write_stderr(&format!("{}; waiting for one (Ctrl-C to stop)\n", super::none_recorded(session, all)));
+        if first && records.is_empty() && !std::mem::replace(&mut is_waiting, true) {
+            write_stderr(&format!(
+                "{}; waiting for one (Ctrl-C to stop)\n",
+                super::none_recorded(session, all_namespaces)
+            ));
         }
-        if !listed.is_empty() {
-            print(&rows(session, &listed, all, first)?)?;
+        if !records.is_empty() {
+            print(&rows(session, &records, all_namespaces, first)?)?;
             first = false;
         }
         tokio::select! {
@@ -144,9 +147,9 @@ pub async fn watch_records(session: &Session, all: bool) -> CommandResult {
     }
 }
 
-fn rows(session: &Session, listed: &[list::StatusRow], all: bool, first: bool) -> CommandResult<String> {
+fn rows(session: &Session, records: &[list::StatusRow], all_namespaces: bool, first: bool) -> CommandResult<String> {
     match session.output.output {
-        OutputFormat::Json => Ok(listed.iter().flat_map(|one| [list::item(one).to_string(), "\n".into()]).collect()),
+        OutputFormat::Json => Ok(records.iter().flat_map(|row| [list::item(row).to_string(), "\n".into()]).collect()),
         OutputFormat::Yaml => Err(CommandError::usage("-w without a workload requires -o table, wide or json")),
         OutputFormat::Table
         | OutputFormat::Wide
@@ -154,7 +157,7 @@ fn rows(session: &Session, listed: &[list::StatusRow], all: bool, first: bool) -
         | OutputFormat::JsonPath(_)
         | OutputFormat::Html
         | OutputFormat::Markdown => {
-            let table = super::table(session, listed, all);
+            let table = super::table(session, records, all_namespaces);
             Ok(if first { table } else { table.split_inclusive('\n').skip(1).collect() })
         }
     }

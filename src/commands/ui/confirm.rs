@@ -46,7 +46,7 @@ pub async fn confirm_takeover(
     let question = lease
         .as_ref()
         .and_then(|lease| describe_holder(lease, session.clock.now()))
-        .map_or_else(|| what.to_owned(), |rival| format!("{what} {rival}"));
+        .map_or_else(|| what.to_owned(), |conflict| format!("{what} {conflict}"));
     let answer = confirm(&question, consent.yes)?;
     Ok(consent.resolve(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
 }
@@ -75,7 +75,7 @@ fn describe_holder(lease: &LeaseView, now: Timestamp) -> Option<String> {
     let since = lease.since().map(|since| format!(" since {since}")).unwrap_or_default();
     Some(match lease.last_seen(now) {
         None => format!("It is held by {who}{since}, which will be asked to stop first."),
-        Some(heard) => format!("It is held by {who}, {heard}."),
+        Some(activity) => format!("It is held by {who}, {activity}."),
     })
 }
 

@@ -11,8 +11,8 @@ use crate::render::term::text;
 const MAX_PODS: usize = 5;
 
 /// `Pass`, `Fail`, `Inconclusive`, `Skipped`, `Error`.
-pub const fn verdict(look: &Measurement) -> &'static str {
-    match &look.outcome {
+pub const fn verdict(measurement: &Measurement) -> &'static str {
+    match &measurement.outcome {
         MeasurementOutcome::Judged(Verdict::Pass) => "Pass",
         MeasurementOutcome::Judged(Verdict::Fail) => "Fail",
         MeasurementOutcome::Judged(Verdict::Inconclusive { .. }) => "Inconclusive",
@@ -22,8 +22,8 @@ pub const fn verdict(look: &Measurement) -> &'static str {
 }
 
 /// The reason for a verdict other than Pass or Fail.
-pub fn why(look: &Measurement) -> Option<String> {
-    match &look.outcome {
+pub fn why(measurement: &Measurement) -> Option<String> {
+    match &measurement.outcome {
         MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => Some(why.to_string()),
         MeasurementOutcome::Judged(Verdict::Skipped) => Some("it does not apply to any of these pods".to_owned()),
         MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail) => None,
@@ -32,26 +32,38 @@ pub fn why(look: &Measurement) -> Option<String> {
 }
 
 /// `canary 0.81 (2 pods, 2 above), control 0.02 (9 pods), threshold 0.25, 1 unknown (NoSeries)`.
-pub fn values(look: &Measurement) -> String {
+pub fn values(measurement: &Measurement) -> String {
     let mut parts = Vec::new();
-    if look.canary.pods > 0 {
-        let above = if look.canary.failing > 0 { format!(", {} fail", look.canary.failing) } else { String::new() };
-        parts.push(format!("canary {} ({}{above})", mean(&look.canary), text::plural(look.canary.pods, "pod")));
+    if measurement.canary.pods > 0 {
+        let above = if measurement.canary.failing > 0 {
+            format!(", {} fail", measurement.canary.failing)
+        } else {
+            String::new()
+        };
+        parts.push(format!(
+            "canary {} ({}{above})",
+            mean(&measurement.canary),
+            text::plural(measurement.canary.pods, "pod")
+        ));
     }
-    if look.control.pods > 0 {
-        parts.push(format!("control {} ({})", mean(&look.control), text::plural(look.control.pods, "pod")));
+    if measurement.control.pods > 0 {
+        parts.push(format!(
+            "control {} ({})",
+            mean(&measurement.control),
+            text::plural(measurement.control.pods, "pod")
+        ));
     }
-    parts.push(format!("threshold {:.2}", look.threshold));
-    let unknown = look.canary.unknown().map(|(state, n)| format!("{n} {state}")).collect::<Vec<_>>();
+    parts.push(format!("threshold {:.2}", measurement.threshold));
+    let unknown = measurement.canary.unknown().map(|(state, n)| format!("{n} {state}")).collect::<Vec<_>>();
     if !unknown.is_empty() {
         parts.push(format!("unknown: {}", unknown.join(", ")));
     }
     parts.join(", ")
 }
 
-fn mean(tally: &GroupStats) -> String {
-    let measured = tally.mean.map(|mean| format!("{mean:.2}"));
-    measured.unwrap_or_else(|| if tally.states.contains_key("Idle") { "idle".to_owned() } else { "-".to_owned() })
+fn mean(stats: &GroupStats) -> String {
+    let measured = stats.mean.map(|mean| format!("{mean:.2}"));
+    measured.unwrap_or_else(|| if stats.states.contains_key("Idle") { "idle".to_owned() } else { "-".to_owned() })
 }
 
 /// `web-abc 0.81, cutoff 0.25, before 0.02`.
@@ -70,15 +82,15 @@ pub fn pod(pod: &PodMeasurement) -> String {
 }
 
 /// The log lines for a measurement.
-pub fn log_lines(look: &Measurement) -> Vec<String> {
-    let why = why(look).map_or(String::new(), |why| format!(": {why}"));
-    let evaluator = text::sanitize(&look.evaluator);
-    let mut out = vec![match &look.outcome {
+pub fn log_lines(measurement: &Measurement) -> Vec<String> {
+    let why = why(measurement).map_or(String::new(), |why| format!(": {why}"));
+    let evaluator = text::sanitize(&measurement.evaluator);
+    let mut out = vec![match &measurement.outcome {
         MeasurementOutcome::Error { .. } => format!("{evaluator} Error{why}"),
-        MeasurementOutcome::Judged(_) => format!("{evaluator} {}{why}; {}", verdict(look), values(look)),
+        MeasurementOutcome::Judged(_) => format!("{evaluator} {}{why}; {}", verdict(measurement), values(measurement)),
     }];
     // Include undecided pods, with the cutoff that each must stay below.
-    out.extend(look.pods.iter().filter(|pod| pod.fails != Fails::No).take(MAX_PODS).map(pod));
-    out.extend(look.remarks.iter().map(|remark| text::sanitize(remark).into_owned()));
+    out.extend(measurement.pods.iter().filter(|pod| pod.fails != Fails::No).take(MAX_PODS).map(pod));
+    out.extend(measurement.remarks.iter().map(|remark| text::sanitize(remark).into_owned()));
     out
 }

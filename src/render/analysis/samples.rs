@@ -19,18 +19,25 @@ pub fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
     for step in steps.iter().filter(|step| !step.measurements.is_empty()) {
         let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();
         // Use one scale per evaluator, so that bars are comparable over time.
-        let evaluators = step.measurements.iter().map(|look| look.evaluator.as_str());
+        let evaluators = step.measurements.iter().map(|measurement| measurement.evaluator.as_str());
         for evaluator in unique(evaluators) {
-            let looks = step.measurements.iter().filter(|look| look.evaluator == evaluator).collect::<Vec<_>>();
-            let most = looks.iter().flat_map(|look| &look.pods).filter_map(value).fold(Decimal::ONE, Decimal::max);
-            let first = looks.first().map(|look| (look.lookback, look.threshold, look.query.clone()));
+            let measurements =
+                step.measurements.iter().filter(|measurement| measurement.evaluator == evaluator).collect::<Vec<_>>();
+            let max_value = measurements
+                .iter()
+                .flat_map(|measurement| &measurement.pods)
+                .filter_map(value)
+                .fold(Decimal::ONE, Decimal::max);
+            let first = measurements
+                .first()
+                .map(|measurement| (measurement.lookback, measurement.threshold, measurement.query.clone()));
             let Some((lookback, threshold, query)) = first else { continue };
             let window = humantime::format_duration(lookback);
             out.push(format!("{share}: {}, windows of {window}, threshold {threshold:.2}", text::sanitize(evaluator)));
             if !query.is_empty() {
                 out.push(format!("  {}", text::sanitize(&query)));
             }
-            out.extend(looks.iter().flat_map(|look| measurement_lines(look, most)));
+            out.extend(measurements.iter().flat_map(|measurement| measurement_lines(measurement, max_value)));
         }
     }
     out
@@ -45,16 +52,20 @@ fn unique<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     })
 }
 
-fn measurement_lines(look: &Measurement, most: Decimal) -> Vec<String> {
-    let why = measurement::why(look).map_or(String::new(), |why| format!(": {why}"));
-    let mut out =
-        vec![format!("  {}  {}{why}; {}", clock(look.at), measurement::verdict(look), measurement::values(look))];
-    out.extend(look.pods.iter().map(|pod| {
+fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<String> {
+    let why = measurement::why(measurement).map_or(String::new(), |why| format!(": {why}"));
+    let mut out = vec![format!(
+        "  {}  {}{why}; {}",
+        clock(measurement.at),
+        measurement::verdict(measurement),
+        measurement::values(measurement)
+    )];
+    out.extend(measurement.pods.iter().map(|pod| {
         let mark = if pod.fails == Fails::Yes { "✖" } else { " " };
-        format!("  {} {mark} {}", bar(pod, most), measurement::pod(pod))
+        format!("  {} {mark} {}", bar(pod, max_value), measurement::pod(pod))
     }));
-    let left = look.canary.pods.saturating_sub(look.pods.len());
-    if left > 0 && !look.pods.is_empty() {
+    let left = measurement.canary.pods.saturating_sub(measurement.pods.len());
+    if left > 0 && !measurement.pods.is_empty() {
         let more = text::plural(left, "more pod");
         out.push(format!("  {:1$}   {more} measured but not recorded", "", CELL_COLUMNS));
     }
@@ -70,10 +81,11 @@ fn value(pod: &PodMeasurement) -> Option<Decimal> {
 }
 
 /// `████████┃···········`: filled up to the value, with a mark at the cutoff.
-fn bar(pod: &PodMeasurement, most: Decimal) -> String {
+fn bar(pod: &PodMeasurement, max_value: Decimal) -> String {
     let cell = |value: Decimal| {
-        let (value, most) = (value.get_millionths().max(0).unsigned_abs(), most.get_millionths().unsigned_abs().max(1));
-        let cells = (u128::from(value) * u128::from(CELLS) / u128::from(most)).min(u128::from(CELLS));
+        let (value, max_value) =
+            (value.get_millionths().max(0).unsigned_abs(), max_value.get_millionths().unsigned_abs().max(1));
+        let cells = (u128::from(value) * u128::from(CELLS) / u128::from(max_value)).min(u128::from(CELLS));
         u64::try_from(cells).unwrap_or(CELLS)
     };
     let (full, line) = (value(pod).map_or(0, cell), pod.cutoff.map(cell));
@@ -124,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_measurement_lists_its_pods() {
-        let look = Measurement {
+        let measurement = Measurement {
             evaluator: "cpu-throttling".into(),
             at: Timestamp::UNIX_EPOCH,
             lookback: Duration::from_mins(5),
@@ -137,7 +149,7 @@ mod tests {
             remarks: Vec::new(),
         };
         assert_eq!(
-            measurement_lines(&look, Decimal::ONE),
+            measurement_lines(&measurement, Decimal::ONE),
             [
                 "  1970-01-01T00:00:00Z  Fail; canary 0.40 (3 pods, 1 fail), threshold 0.25",
                 "  █████┃██············ ✖ web-a 0.40, cutoff 0.25",

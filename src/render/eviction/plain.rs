@@ -41,11 +41,11 @@ impl Plain {
         let message = pod_message(pod);
         let last = self.pods.insert(pod.uid.clone(), pod.clone());
         // The first line already lists the queued pods.
-        let is_news = match &last {
+        let has_changed = match &last {
             None => pod.state != PodState::Queued,
             Some(last) => self::pod_message(last) != message,
         };
-        if is_news {
+        if has_changed {
             let tries =
                 pod.blocked.as_ref().map_or(String::new(), |blocked| format!(" ({})", wording::tries(blocked, at)));
             self.line(at, "pod", &format!("{message}{tries}"));
@@ -98,9 +98,13 @@ impl Reporter<Event> for Plain {
                 let pods = text::plural(started.pods.len(), "pod");
                 let names = text::list(started.pods.iter().map(|name| &**name), MAX_NAMES);
                 let head = format!("{pods} in namespace {}{context}, ", started.namespace);
-                let most = started.max_unavailable;
+                let max_unavailable = started.max_unavailable;
                 let mode = wording::mode(started.mode);
-                self.line(at, "evict", &format!("{}{most} at a time: {names}; {mode}", text::sanitize(&head)));
+                self.line(
+                    at,
+                    "evict",
+                    &format!("{}{max_unavailable} at a time: {names}; {mode}", text::sanitize(&head)),
+                );
             }
             Event::Pod(pod) => self.pod(at, pod),
             Event::Mode { message, .. } => self.line(at, "mode", &text::sanitize(message)),

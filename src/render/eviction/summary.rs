@@ -22,7 +22,7 @@ pub struct Summary {
     to: Sink,
     colored: bool,
     context: Option<String>,
-    began: Option<Timestamp>,
+    started_at: Option<Timestamp>,
     /// What last blocked each pod.
     blockers: BTreeMap<PodUid, String>,
     /// The unresponsive responder that each pod waits for, and since when.
@@ -34,21 +34,21 @@ const MAX_PODS: usize = 20;
 
 impl Summary {
     pub const fn new(to: Sink, colored: bool) -> Self {
-        Self { to, colored, context: None, began: None, blockers: BTreeMap::new(), unresponsive: BTreeMap::new() }
+        Self { to, colored, context: None, started_at: None, blockers: BTreeMap::new(), unresponsive: BTreeMap::new() }
     }
 
     fn block(&self, at: Timestamp, result: &EvictResult) -> String {
-        let (symbol, paint) = match result.outcome {
+        let (symbol, style) = match result.outcome {
             Outcome::Evicted => (GOOD, TextStyle::Good),
             Outcome::PartlyEvicted => (WARNING, TextStyle::Attention),
             Outcome::NotEvicted => (BAD, TextStyle::Bad),
         };
         let first =
-            Line::new().with(paint, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, headline(result));
+            Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, headline(result));
         let mut lines = vec![first, Line::new()];
         lines.extend(self.context.as_deref().map(|context| field("context", text::sanitize(context).into_owned())));
         lines.push(field("namespace", text::sanitize(&result.namespace).into_owned()));
-        let took = self.began.map_or(String::new(), |began| format!(", in {}", text::age_at(began, at)));
+        let took = self.started_at.map_or(String::new(), |started_at| format!(", in {}", text::age_at(started_at, at)));
         lines.push(field("mode", format!("{}{took}", wording::mode(result.mode))));
         for (index, pod) in result.pods.iter().take(MAX_PODS).enumerate() {
             let responder_note = self
@@ -111,14 +111,14 @@ fn pod(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
         PodEvictionOutcome::Terminating { .. } => PodState::Terminating,
         PodEvictionOutcome::NotEvicted { .. } | PodEvictionOutcome::Refused { .. } => PodState::Stays,
     };
-    let (symbol, paint, word) = wording::pod_style(state);
+    let (symbol, style, word) = wording::pod_style(state);
     let message = text::sanitize(&pod.outcome.message()).into_owned();
     let blocker = blocker.filter(|_| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. })).map(String::as_str);
     let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
     let tail = tail.collect::<Vec<_>>().join("; ");
     let tail = if tail.is_empty() { tail } else { format!(": {tail}") };
     field(name, String::new())
-        .with(paint, symbol)
+        .with(style, symbol)
         .with(TextStyle::Plain, format!(" {}  {word}{tail}", text::sanitize(&pod.name)))
 }
 
@@ -161,7 +161,7 @@ impl Reporter<Event> for Summary {
         match event {
             Event::Started(started) => {
                 self.context.clone_from(&started.context);
-                self.began = Some(at);
+                self.started_at = Some(at);
             }
             Event::Result(result) => {
                 let block = self.block(at, result);

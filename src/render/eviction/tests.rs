@@ -17,10 +17,10 @@ fn at(seconds: i64) -> Timestamp {
     "2026-12-01T10:00:00Z".parse::<Timestamp>().unwrap() + SignedDuration::from_secs(seconds)
 }
 
-fn responder(name: &str, priority: i32, turn: ResponderState, message: &str) -> ResponderView {
+fn responder(name: &str, priority: i32, state: ResponderState, message: &str) -> ResponderView {
     let mut view = ResponderView::new(Responder { name: name.into(), priority });
-    (view.state, view.message) = (turn, message.into());
-    if turn != ResponderState::Inactive {
+    (view.state, view.message) = (state, message.into());
+    if state != ResponderState::Inactive {
         (view.started_at, view.heartbeat_at) = (Some(at(0)), Some(at(60)));
     }
     view
@@ -50,7 +50,7 @@ fn story() -> Vec<(Timestamp, Event)> {
     };
     let mut moving = responder("b.example.com/move", 1000, ResponderState::Active, "copied 3 of 10 shards");
     moving.expected_at = Some(at(600));
-    let evictor = |turn| responder(EVICTOR, EVICTOR_PRIORITY, turn, "");
+    let evictor = |state| responder(EVICTOR, EVICTOR_PRIORITY, state, "");
     let first = responder("a.example.com/drain", 2000, ResponderState::Completed, "no more traffic");
     let db = pod("db-0", PodState::Responding, 5, vec![first, moving, evictor(ResponderState::Inactive)]);
     let mut web = pod("web-1", PodState::Blocked, 10, vec![evictor(ResponderState::Active)]);
@@ -122,23 +122,23 @@ fn rows_keep_their_order_when_states_change() {
 
 #[test]
 fn the_log_shows_changes_and_long_waits() {
-    let paper = SharedBuffer::default();
-    let mut plain = Plain::new(Sink::new(Box::new(paper.clone())));
+    let buffer = SharedBuffer::default();
+    let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
     for (at, event) in story() {
         plain.tick(at);
         plain.event(at, &event);
     }
-    insta::assert_snapshot!("plain", paper.text());
+    insta::assert_snapshot!("plain", buffer.text());
 }
 
 #[test]
 fn the_summary_shows_each_pods_outcome() {
-    let paper = SharedBuffer::default();
-    let mut summary = Summary::new(Sink::new(Box::new(paper.clone())), false);
+    let buffer = SharedBuffer::default();
+    let mut summary = Summary::new(Sink::new(Box::new(buffer.clone())), false);
     for (at, event) in &story() {
         summary.event(*at, event);
     }
-    insta::assert_snapshot!("summary", paper.text());
+    insta::assert_snapshot!("summary", buffer.text());
 }
 
 /// Two PDBs always block an eviction, whatever their status.
@@ -218,9 +218,9 @@ fn a_terminating_pod_is_reported_as_evicted(#[case] other: PodEvictionOutcome, #
     result.pods[0].outcome = PodEvictionOutcome::Terminating { deadline: Some(at(1800)) };
     result.pods[1].outcome = other;
     assert_eq!(super::summary::headline(&result), headline);
-    let paper = SharedBuffer::default();
-    Summary::new(Sink::new(Box::new(paper.clone())), false).event(at(15), &Event::Result(result));
-    assert!(paper.text().contains("db-0  Terminating: grace period until 2026-12-01T10:30:00Z"), "{}", paper.text());
+    let buffer = SharedBuffer::default();
+    Summary::new(Sink::new(Box::new(buffer.clone())), false).event(at(15), &Event::Result(result));
+    assert!(buffer.text().contains("db-0  Terminating: grace period until 2026-12-01T10:30:00Z"), "{}", buffer.text());
 }
 
 #[test]

@@ -42,16 +42,16 @@ impl Tree {
         }
         line.add(TextStyle::Faint, format!("  {}", text::age_at(at, now)));
         let mode = self.mode.clone().unwrap_or_else(|| wording::mode(started.mode).to_owned());
-        let most = started.max_unavailable;
-        vec![line, Line::new().with(TextStyle::Faint, format!("{mode}; {most} at a time"))]
+        let max_unavailable = started.max_unavailable;
+        vec![line, Line::new().with(TextStyle::Faint, format!("{mode}; {max_unavailable} at a time"))]
     }
 
     /// The lines for a pod and, while it is being evicted, its responders.
     fn pod(pod: &PodEvent, now: Timestamp, (name_width, columns): (usize, usize), is_last: bool) -> Vec<Line> {
-        let (symbol, paint, word) = wording::pod_style(pod.state);
+        let (symbol, style, word) = wording::pod_style(pod.state);
         let name = text::pad(&text::sanitize(&pod.name), name_width);
         let (branch, trunk) = if is_last { ("└─ ", "   ") } else { ("├─ ", "│  ") };
-        let mut line = Line::new().with(TextStyle::Faint, branch).with(paint, symbol);
+        let mut line = Line::new().with(TextStyle::Faint, branch).with(style, symbol);
         line.add(TextStyle::Plain, format!(" {name}  {word:<11} {:>5}", text::age_at(pod.since, now)));
         let detail = match &pod.blocked {
             // The retry time goes first: long lines are truncated, and the summary repeats the reason.
@@ -69,10 +69,10 @@ impl Tree {
             let width = width.unwrap_or(0).min(MAX_RESPONDER_WIDTH);
             let available = columns.saturating_sub(width + RESPONDER_LINE_OVERHEAD);
             for (index, responder) in pod.responders.iter().enumerate() {
-                let (symbol, paint, word) = wording::responder_style(responder.state, next == Some(index));
+                let (symbol, style, word) = wording::responder_style(responder.state, next == Some(index));
                 let branch = if index + 1 == pod.responders.len() { "└─ " } else { "├─ " };
                 let name = text::pad(&text::truncate_middle(&display_name(responder), width), width);
-                let line = Line::new().with(TextStyle::Faint, format!("{trunk}{branch}")).with(paint, symbol);
+                let line = Line::new().with(TextStyle::Faint, format!("{trunk}{branch}")).with(style, symbol);
                 let report = wording::report(responder, now, available);
                 lines.push(line.with(TextStyle::Plain, format!(" {name}  {word:<11}  {report}")));
             }
@@ -129,8 +129,8 @@ impl LiveView for Tree {
                 self.started = Some((at, started.clone()));
             }
             Event::Pod(pod) => {
-                let place = self.positions.get(&pod.name).copied().unwrap_or(usize::MAX);
-                self.order.insert((place, pod.uid.clone()));
+                let position = self.positions.get(&pod.name).copied().unwrap_or(usize::MAX);
+                self.order.insert((position, pod.uid.clone()));
                 self.pods.insert(pod.uid.clone(), pod.as_ref().clone());
             }
             Event::Mode { message, .. } => self.mode = Some(text::sanitize(message).into_owned()),
@@ -142,14 +142,14 @@ impl LiveView for Tree {
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
         let Some((at, started)) = &self.started else { return Vec::new() };
         let mut lines = self.head(*at, started, now);
-        let mut foot = Vec::new();
+        let mut footer = Vec::new();
         if let Some(notice) = &self.notice {
-            foot.push(Line::new().with(TextStyle::Attention, "⚠").with(TextStyle::Plain, format!(" {notice}")));
+            footer.push(Line::new().with(TextStyle::Attention, "⚠").with(TextStyle::Plain, format!(" {notice}")));
         }
-        foot.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
+        footer.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
         let pods = self.order.iter().filter_map(|(_, uid)| self.pods.get(uid)).collect::<Vec<_>>();
         let name_width = pods.iter().map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
-        let available = height.saturating_sub(lines.len() + foot.len() + 1);
+        let available = height.saturating_sub(lines.len() + footer.len() + 1);
         let shown = visible_pods(&pods, available);
         for index in &shown {
             lines.extend(Self::pod(
@@ -169,7 +169,7 @@ impl LiveView for Tree {
                 ),
             );
         }
-        lines.extend(foot);
+        lines.extend(footer);
         lines.truncate(height);
         lines.iter().map(|line| line.render(width, colored)).collect()
     }

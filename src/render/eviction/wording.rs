@@ -29,8 +29,8 @@ pub(super) const fn pod_style(state: PodState) -> (&'static str, TextStyle, &'st
 }
 
 /// Symbol, color and label of a responder state. The first inactive responder is labeled `Next`.
-pub(super) const fn responder_style(turn: ResponderState, is_next: bool) -> (&'static str, TextStyle, &'static str) {
-    match turn {
+pub(super) const fn responder_style(state: ResponderState, is_next: bool) -> (&'static str, TextStyle, &'static str) {
+    match state {
         ResponderState::Inactive if is_next => ("·", TextStyle::Plain, "Next"),
         ResponderState::Inactive => ("·", TextStyle::Faint, "Inactive"),
         ResponderState::Active => (IN_FLIGHT, TextStyle::InFlight, "Active"),

@@ -76,34 +76,34 @@ impl Row {
 
 impl Board {
     /// `██████░░░░ 120 of 200 workloads · 10 running · 3 not done · about 12m left`.
-    fn bar(&self, begun: &FleetStarted) -> Line {
+    fn bar(&self, started: &FleetStarted) -> Line {
         let (all, over) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
         let full = (BAR_WIDTH * over).checked_div(all).unwrap_or(BAR_WIDTH);
         let mut line =
             Line::new().with(TextStyle::Good, "█".repeat(full)).with(TextStyle::Faint, "░".repeat(BAR_WIDTH - full));
         line.add(TextStyle::Strong, format!(" {over} of {}", text::plural(all, "workload")));
-        let at_work = self.rows.iter().filter(|row| row.is_running()).count();
-        line.add(TextStyle::Plain, format!(" · {at_work} running"));
+        let running = self.rows.iter().filter(|row| row.is_running()).count();
+        line.add(TextStyle::Plain, format!(" · {running} running"));
         let bad = self.unsuccessful().count();
         if bad > 0 {
             line.add(TextStyle::Plain, " · ");
             line.add(TextStyle::Bad, format!("{bad} not done"));
         }
-        if let Some(left) = self.time_left(begun) {
+        if let Some(left) = self.time_left(started) {
             line.add(TextStyle::Plain, format!(" · about {} left", text::age(left)));
         }
         line
     }
 
     /// Estimates the remaining time from the mean duration of finished workloads.
-    fn time_left(&self, begun: &FleetStarted) -> Option<SignedDuration> {
+    fn time_left(&self, started: &FleetStarted) -> Option<SignedDuration> {
         let took = self.rows.iter().filter_map(Row::took).map(|took| took.as_secs()).collect::<Vec<_>>();
         let mean = took.iter().sum::<i64>() / i64::try_from(took.len()).ok().filter(|count| *count > 0)?;
         let waiting = self.rows.iter().filter(|row| row.since.is_none() && row.ended.is_none()).count();
-        let at_work = self.rows.iter().filter(|row| row.is_running()).count();
+        let running = self.rows.iter().filter(|row| row.is_running()).count();
         // Assume that running workloads are half done.
-        let halves = i64::try_from(2 * waiting + at_work).ok()?;
-        let turns = i64::try_from(2 * begun.parallel.min(self.rows.len())).ok()?;
+        let halves = i64::try_from(2 * waiting + running).ok()?;
+        let turns = i64::try_from(2 * started.parallel.min(self.rows.len())).ok()?;
         (halves > 0).then(|| SignedDuration::from_secs((mean * halves / turns).max(1)))
     }
 
@@ -115,20 +115,20 @@ impl Board {
         })
     }
 
-    fn running_line(&self, begun: &FleetStarted, index: usize, width: usize, now: Timestamp) -> Line {
+    fn running_line(&self, started: &FleetStarted, index: usize, width: usize, now: Timestamp) -> Line {
         let row = &self.rows[index];
-        let (symbol, paint) = if row.is_rolling_back {
+        let (symbol, style) = if row.is_rolling_back {
             (state_style::BAD, TextStyle::Bad)
         } else {
             (state_style::IN_FLIGHT, TextStyle::InFlight)
         };
         let age = row.since.map_or(String::new(), |since| text::age_at(since, now));
         let name =
-            text::truncate_middle(&name(&begun.members[index], has_contexts(&begun.members)), width).into_owned();
+            text::truncate_middle(&name(&started.members[index], has_contexts(&started.members)), width).into_owned();
         let step = format!("step {}/{}", row.step, row.steps);
         let (taken, pods) = (row.selected, row.pods);
         let words = format!(" {}  {age:>5}  {step:<8}  {taken}/{pods} pods  {}", text::pad(&name, width), row.status);
-        Line::new().with(paint, symbol).with(TextStyle::Plain, words)
+        Line::new().with(style, symbol).with(TextStyle::Plain, words)
     }
 }
 
@@ -137,9 +137,9 @@ impl LiveView for Board {
 
     fn apply(&mut self, at: Timestamp, event: &FleetEvent) {
         match event {
-            FleetEvent::Started(begun) => {
-                self.rows = vec![Row::default(); begun.members.len()];
-                self.begun = Some((at, begun.clone()));
+            FleetEvent::Started(started) => {
+                self.rows = vec![Row::default(); started.members.len()];
+                self.begun = Some((at, started.clone()));
             }
             FleetEvent::Run { member, event } => self.rows[*member].apply(at, event),
             FleetEvent::Ended { member, outcome } => self.rows[*member].ended = Some((at, outcome.clone())),
@@ -152,26 +152,26 @@ impl LiveView for Board {
     }
 
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
-        let Some((_, begun)) = &self.begun else { return Vec::new() };
-        let mut lines = vec![self.bar(begun)];
+        let Some((_, started)) = &self.begun else { return Vec::new() };
+        let mut lines = vec![self.bar(started)];
         lines.extend(self.notice.iter().map(|notice| {
             Line::new().with(TextStyle::Attention, state_style::WARNING).with(TextStyle::Plain, format!(" {notice}"))
         }));
         let foot = Line::new().with(TextStyle::Faint, "Ctrl-C stops safely; rerun the command to resume");
         let free_lines = height.saturating_sub(lines.len() + 1);
-        let at_work = (0..self.rows.len()).filter(|index| self.rows[*index].is_running()).collect::<Vec<_>>();
+        let running = (0..self.rows.len()).filter(|index| self.rows[*index].is_running()).collect::<Vec<_>>();
         let bad = self.unsuccessful().collect::<Vec<_>>();
         // Keep failures visible, newest last; running workloads get the remaining lines.
-        let for_bad = bad.len().min((free_lines / 3).max(free_lines.saturating_sub(at_work.len())));
-        let has_contexts = has_contexts(&begun.members);
-        let names = at_work.iter().chain(bad.iter().map(|(index, _)| index));
-        let column = names.map(|index| text::width(&name(&begun.members[*index], has_contexts))).max().unwrap_or(0);
+        let for_bad = bad.len().min((free_lines / 3).max(free_lines.saturating_sub(running.len())));
+        let has_contexts = has_contexts(&started.members);
+        let names = running.iter().chain(bad.iter().map(|(index, _)| index));
+        let column = names.map(|index| text::width(&name(&started.members[*index], has_contexts))).max().unwrap_or(0);
         let column = column.min(MAX_NAME_WIDTH).min(width / 2);
         let shown =
-            at_work.iter().take(free_lines - for_bad).map(|index| self.running_line(begun, *index, column, now));
+            running.iter().take(free_lines - for_bad).map(|index| self.running_line(started, *index, column, now));
         lines.extend(shown);
         lines.extend(bad.iter().skip(bad.len() - for_bad).map(|(index, outcome)| {
-            let name = name(&begun.members[*index], has_contexts);
+            let name = name(&started.members[*index], has_contexts);
             let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
             let words = text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned();
             let name = text::pad(&text::truncate_middle(&name, column), column);

@@ -22,10 +22,10 @@ impl Json {
 
     fn value(&mut self, event: &FleetEvent) -> Value {
         match event {
-            FleetEvent::Started(begun) => {
-                self.members.clone_from(&begun.members);
-                let max_failed = begun.max_failed.to_string();
-                json!({"kind": "Fleet", "workloads": begun.members, "parallel": begun.parallel, "maxFailed": max_failed})
+            FleetEvent::Started(started) => {
+                self.members.clone_from(&started.members);
+                let max_failed = started.max_failed.to_string();
+                json!({"kind": "Fleet", "workloads": started.members, "parallel": started.parallel, "maxFailed": max_failed})
             }
             FleetEvent::Run { member, event } => {
                 self.with_workload(*member, serde_json::to_value(event).unwrap_or_default())

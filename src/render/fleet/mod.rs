@@ -51,12 +51,12 @@ fn has_contexts(members: &[FleetMember]) -> bool {
 }
 
 /// `+1500m` and `-3Gi`; a dash where nothing changes.
-fn delta_cells(asks: RequestsDelta) -> [String; 2] {
+fn delta_cells(delta: RequestsDelta) -> [String; 2] {
     let show = |key: ResourceKey, value: i64| match value {
         0 => "-".to_owned(),
         _ => format!("{}{}", if value < 0 { '-' } else { '+' }, key.display(value.unsigned_abs())),
     };
-    [show(ResourceKey::RequestsCpu, asks.millicores), show(ResourceKey::RequestsMemory, asks.bytes)]
+    [show(ResourceKey::RequestsCpu, delta.millicores), show(ResourceKey::RequestsMemory, delta.bytes)]
 }
 
 /// `, requests +1500m CPU, -3Gi memory`, or nothing.

@@ -78,11 +78,14 @@ impl Plain {
 impl Reporter<FleetEvent> for Plain {
     fn event(&mut self, at: Timestamp, event: &FleetEvent) {
         let (member, reported) = match event {
-            FleetEvent::Started(begun) => {
-                self.members.clone_from(&begun.members);
-                self.steps = vec![0; begun.members.len()];
-                let all = text::plural(begun.members.len(), "workload");
-                (None, Some(("fleet", format!("{all}, {} at a time; {} may fail", begun.parallel, begun.max_failed))))
+            FleetEvent::Started(started) => {
+                self.members.clone_from(&started.members);
+                self.steps = vec![0; started.members.len()];
+                let all = text::plural(started.members.len(), "workload");
+                (
+                    None,
+                    Some(("fleet", format!("{all}, {} at a time; {} may fail", started.parallel, started.max_failed))),
+                )
             }
             FleetEvent::Run { member, event } => (Some(*member), self.of_run(*member, event)),
             FleetEvent::Ended { member, outcome } => {
@@ -95,9 +98,9 @@ impl Reporter<FleetEvent> for Plain {
             FleetEvent::Notice(message) => (None, Some(("fleet", text::sanitize(message).into_owned()))),
             FleetEvent::Total(_) => (None, None),
         };
-        let Some((word, sentence)) = reported else { return };
+        let Some((word, line)) = reported else { return };
         let who = member.map(|member| format!("{}: ", name(&self.members[member], has_contexts(&self.members))));
-        self.to.write(&log_line(at, word, &format!("{}{sentence}", who.unwrap_or_default())));
+        self.to.write(&log_line(at, word, &format!("{}{line}", who.unwrap_or_default())));
     }
 
     fn finish(&mut self) -> io::Result<()> {

@@ -32,7 +32,8 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// The order in which columns are truncated on a narrow terminal.
-const CUTS: [(usize, TruncateAt); 3] = [(4, TruncateAt::End), (2, TruncateAt::Middle), (0, TruncateAt::Middle)];
+const TRUNCATION_ORDER: [(usize, TruncateAt); 3] =
+    [(4, TruncateAt::End), (2, TruncateAt::Middle), (0, TruncateAt::Middle)];
 
 const PLANNED: &str = "planned";
 
@@ -58,7 +59,7 @@ impl Summary {
         for item in items {
             table.row(row(item, has_contexts));
         }
-        table.fit(self.columns, &CUTS);
+        table.fit(self.columns, &TRUNCATION_ORDER);
         let reasons = total.items.iter().filter(|item| !item.outcome.reason.is_empty());
         let mut text = format!("{table}\n");
         for item in reasons.clone().take(MAX_REASONS) {
@@ -85,7 +86,7 @@ impl Summary {
     fn last_line(&self, total: &FleetTotals) -> String {
         let good = total.items.iter().filter(|item| item.outcome.exit_code == 0).count();
         let all = text::plural(total.items.len(), "workload");
-        let (symbol, paint) = match total.exit_code {
+        let (symbol, style) = match total.exit_code {
             0 => (state_style::GOOD, TextStyle::Good),
             code if code == Exit::PartiallyDone.code() => (state_style::WARNING, TextStyle::Attention),
             _ => (state_style::BAD, TextStyle::Bad),
@@ -106,7 +107,7 @@ impl Summary {
             let _ = write!(words, ", {count} {}", text::sanitize(outcome));
         }
         words += &requests_delta_text(total.requests_delta);
-        Line::new().with(paint, symbol).with(TextStyle::Strong, format!(" {words}")).render(usize::MAX, self.colored)
+        Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {words}")).render(usize::MAX, self.colored)
     }
 }
 

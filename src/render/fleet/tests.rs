@@ -99,26 +99,26 @@ fn five_hundred_workloads_fit_a_screen() {
 
 #[test]
 fn a_log_has_a_line_for_each_change_of_a_workload() {
-    let paper = SharedBuffer::default();
-    tell(&mut Plain::new(Sink::new(Box::new(paper.clone()))), &story(6));
-    insta::assert_snapshot!(paper.text());
+    let buffer = SharedBuffer::default();
+    tell(&mut Plain::new(Sink::new(Box::new(buffer.clone()))), &story(6));
+    insta::assert_snapshot!(buffer.text());
 }
 
 #[test]
 fn the_last_words_name_who_needs_eyes_last() {
-    let paper = SharedBuffer::default();
-    tell(&mut Summary::new(Sink::new(Box::new(paper.clone())), 100, false), &[total(5)]);
-    insta::assert_snapshot!(paper.text());
+    let buffer = SharedBuffer::default();
+    tell(&mut Summary::new(Sink::new(Box::new(buffer.clone())), 100, false), &[total(5)]);
+    insta::assert_snapshot!(buffer.text());
 }
 
 #[test]
 fn every_line_of_a_run_names_its_workload() {
-    let paper = SharedBuffer::default();
+    let buffer = SharedBuffer::default();
     let mut events = story(6);
     events.push(total(6));
-    tell(&mut Json::new(Sink::new(Box::new(paper.clone()))), &events);
+    tell(&mut Json::new(Sink::new(Box::new(buffer.clone()))), &events);
     let lines =
-        paper.text().lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()).collect::<Vec<_>>();
+        buffer.text().lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()).collect::<Vec<_>>();
     let (first, rest) = lines.split_first().unwrap();
     let (last, rest) = rest.split_last().unwrap();
     assert_eq!((&first["kind"], &last["kind"], &last["exitCode"]), (&"Fleet".into(), &"FleetResult".into(), &3.into()));
@@ -134,7 +134,7 @@ fn an_outage_is_logged_once_per_cluster() {
     });
     let mut events = story(6);
     events.extend([3, 4].map(|member| (70, FleetEvent::Run { member, event: RunEvent::Waiting { on: on.clone() } })));
-    let paper = SharedBuffer::default();
-    tell(&mut Plain::new(Sink::new(Box::new(paper.clone()))), &events);
-    assert_eq!(paper.text().matches("waiting for the API server").count(), 1);
+    let buffer = SharedBuffer::default();
+    tell(&mut Plain::new(Sink::new(Box::new(buffer.clone()))), &events);
+    assert_eq!(buffer.text().matches("waiting for the API server").count(), 1);
 }

@@ -20,7 +20,7 @@ impl Json {
     }
 }
 
-/// A borrowing version of `Stamped`.
+/// A borrowing version of `TimestampedEvent`.
 #[derive(Serialize)]
 struct Line<'a, E> {
     at: Timestamp,

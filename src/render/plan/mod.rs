@@ -27,7 +27,7 @@ pub struct PlanView<'a> {
 /// The maximum rows without `-o wide`.
 pub const MAX_ROWS: usize = 40;
 /// Pods named in a message.
-const NAMED: usize = 3;
+const MAX_NAMED_PODS: usize = 3;
 
 const COLUMNS: &[Column] = &[
     Column::new("NAME"),
@@ -89,19 +89,19 @@ fn head(view: &PlanView<'_>, page: &mut Page) {
     if view.facts.plan.to_change() > 0 && !least.is_zero() {
         page.field("time", &format!("at least {}", humantime::format_duration(least)));
     }
-    for doubt in view.decided.policy.steps.warnings(view.facts.plan.eligible().count()) {
-        page.field("note", &doubt);
+    for warning in view.decided.policy.steps.warnings(view.facts.plan.eligible().count()) {
+        page.field("note", &warning);
     }
     let revision = view.decided.revision();
     if let Some(denial) = view.facts.record.denial(&revision) {
         let workload = &view.facts.workload.reference;
         let namespace = &workload.namespace;
-        let way_out = if denial.cause.is_static_policy() {
+        let next_step = if denial.cause.is_static_policy() {
             "such pods cannot be resized in place: put the values into the template".to_owned()
         } else {
             format!("a rollout is refused until: kubectl kapr allow {workload} {revision} -n {namespace}")
         };
-        let message = format!("run {} by {} failed: {}; {way_out}", denial.run, denial.by, denial.cause);
+        let message = format!("run {} by {} failed: {}; {next_step}", denial.run, denial.by, denial.cause);
         page.field("denied", &text::sanitize(&message));
     }
 }
@@ -295,8 +295,8 @@ fn notes(view: &PlanView<'_>, page: &mut Page) {
 /// Workload-level errors and warnings.
 fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     let safety = view.facts.safety.errors(&view.facts.record, view.decided);
-    let neighbours = view.facts.conflict_errors(view.decided).into_iter().chain(safety);
-    for (at, error) in neighbours.chain(view.facts.capacity_errors(view.decided)).enumerate() {
+    let conflicts = view.facts.conflict_errors(view.decided).into_iter().chain(safety);
+    for (at, error) in conflicts.chain(view.facts.capacity_errors(view.decided)).enumerate() {
         page.field(if at == 0 { "blocked" } else { "" }, &text::sanitize(&error.to_string()));
     }
     for (at, note) in view.facts.notes(view.decided).iter().enumerate() {
@@ -312,7 +312,7 @@ fn named(pods: &[&str], all: usize) -> String {
     if pods.len() == all && all > 1 {
         return format!("all {all} pods");
     }
-    format!("{}, {}", text::plural(pods.len(), "pod"), text::list(pods.iter().copied(), NAMED))
+    format!("{}, {}", text::plural(pods.len(), "pod"), text::list(pods.iter().copied(), MAX_NAMED_PODS))
 }
 
 fn counts(view: &PlanView<'_>, too_large: usize) -> String {

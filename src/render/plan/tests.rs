@@ -24,13 +24,13 @@ fn view(
     let mut workload = record_fixtures::workload();
     workload.conflicting_controllers = vec![testing::hpa_on("payments", &[ResourceKey::RequestsCpu])];
     let spec = testing::run_spec(&workload.reference, &record_fixtures::containers(target));
-    let mut facts = testing::preflight_report(workload, &pods, &spec);
+    let mut report = testing::preflight_report(workload, &pods, &spec);
     let message = "node didn't have enough allocatable resources: cpu, requested: 25, allocatable: 20".to_owned();
-    let pods = facts.plan.shapes().swap_remove(0).pods;
-    let pod = facts.plan.pods[pods[0]].name.clone();
-    facts.dry_runs = vec![DryRunResult { pod, pods, response: ResizePatchResult::NodeCapacity { message } }];
-    facts.dry_runs.extend(refused.iter().cloned());
-    show(&PlanView { context: Some("kind-shop"), decided: &spec, facts: &facts })
+    let pods = report.plan.shapes().swap_remove(0).pods;
+    let pod = report.plan.pods[pods[0]].name.clone();
+    report.dry_runs = vec![DryRunResult { pod, pods, response: ResizePatchResult::NodeCapacity { message } }];
+    report.dry_runs.extend(refused.iter().cloned());
+    show(&PlanView { context: Some("kind-shop"), decided: &spec, facts: &report })
 }
 
 const ADDS: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m,limits.memory=128Mi")];

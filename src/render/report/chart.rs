@@ -101,24 +101,28 @@ fn percent(tenths: i64) -> String {
 }
 
 impl Chart {
-    pub fn of(signal: &EvaluatorMeasurements, account: &RunReport, words: ReportWording) -> Option<Self> {
-        let looks = &signal.measurements;
-        let (from, to) = (looks.first()?.1.at, looks.last()?.1.at);
-        let threshold = looks.last()?.1.threshold;
+    pub fn of(signal: &EvaluatorMeasurements, run: &RunReport, words: ReportWording) -> Option<Self> {
+        let measurements = &signal.measurements;
+        let (from, to) = (measurements.first()?.1.at, measurements.last()?.1.at);
+        let threshold = measurements.last()?.1.threshold;
         let x = |at: Timestamp| percent(x_position(at, [from, to], MARGIN));
-        let means = looks.iter().flat_map(|(_, look)| [look.canary.mean, look.control.mean]).flatten();
-        let singles = looks.iter().flat_map(|(_, look)| {
-            look.pods.iter().filter_map(move |pod| Some((look.at, pod.sample.state.measured()?.value)))
+        let means = measurements
+            .iter()
+            .flat_map(|(_, measurement)| [measurement.canary.mean, measurement.control.mean])
+            .flatten();
+        let singles = measurements.iter().flat_map(|(_, measurement)| {
+            measurement.pods.iter().filter_map(move |pod| Some((measurement.at, pod.sample.state.measured()?.value)))
         });
         let all = means.chain(singles.clone().map(|(_, value)| value)).chain([threshold]).map(Decimal::get_millionths);
         let (low, high) = all.fold((0, 0), |(low, high), value| (value.min(low), value.max(high)));
         let scale = Scale { low, high: high.saturating_add((high - low) / 8).max(low + 10_000) };
         let dots = |value: fn(&GroupStats) -> Option<Decimal>, is_canary: bool| {
-            let tally =
-                looks.iter().map(move |(_, look)| (look.at, if is_canary { &look.canary } else { &look.control }));
-            tally.map(|(at, tally)| value(tally).map(|mean| Dot { x: x(at), y: scale.y(mean) })).collect::<Vec<_>>()
+            let stats = measurements.iter().map(move |(_, measurement)| {
+                (measurement.at, if is_canary { &measurement.canary } else { &measurement.control })
+            });
+            stats.map(|(at, stats)| value(stats).map(|mean| Dot { x: x(at), y: scale.y(mean) })).collect::<Vec<_>>()
         };
-        let (canary, control) = (dots(|tally| tally.mean, true), dots(|tally| tally.mean, false));
+        let (canary, control) = (dots(|stats| stats.mean, true), dots(|stats| stats.mean, false));
         let name = &signal.evaluator;
         let (title, about) = evaluator_description(name).map_or_else(
             || ((words.quote)(name), "The result of your custom query.".to_owned()),
@@ -134,14 +138,21 @@ impl Chart {
             is_compared: !control.iter().all(Option::is_none),
             canary_lines: lines(&canary),
             control_lines: lines(&control),
-            blanks: looks.iter().filter(|(_, look)| look.canary.mean.is_none()).map(|(_, look)| x(look.at)).collect(),
+            blanks: measurements
+                .iter()
+                .filter(|(_, measurement)| measurement.canary.mean.is_none())
+                .map(|(_, measurement)| x(measurement.at))
+                .collect(),
             canary: canary.into_iter().flatten().collect(),
             control: control.into_iter().flatten().collect(),
             single: singles.map(|(at, value)| Dot { x: x(at), y: scale.y(value) }).collect(),
-            steps: steps(signal, account, from, to),
+            steps: steps(signal, run, from, to),
             from: minute(from),
             to: end(from, to),
-            rows: looks.iter().map(|(step, look)| row(signal, look, share(account, *step), words)).collect(),
+            rows: measurements
+                .iter()
+                .map(|(step, measurement)| row(signal, measurement, share(run, *step), words))
+                .collect(),
         })
     }
 }
@@ -157,12 +168,12 @@ fn end(from: Timestamp, to: Timestamp) -> String {
 }
 
 /// Labels at each step's first measurement, skipping those that would overlap.
-fn steps(signal: &EvaluatorMeasurements, account: &RunReport, from: Timestamp, to: Timestamp) -> Vec<(String, String)> {
+fn steps(signal: &EvaluatorMeasurements, run: &RunReport, from: Timestamp, to: Timestamp) -> Vec<(String, String)> {
     let (mut found, mut last, mut free) = (Vec::new(), None, i64::MIN);
-    for (step, look) in &signal.measurements {
-        let at = x_position(look.at, [from, to], MARGIN);
+    for (step, measurement) in &signal.measurements {
+        let at = x_position(measurement.at, [from, to], MARGIN);
         if last != Some(*step) && at >= free {
-            found.push((percent(at), share(account, *step)));
+            found.push((percent(at), share(run, *step)));
             free = at + 120;
         }
         last = Some(*step);
@@ -176,39 +187,40 @@ fn lines(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
 }
 
 /// The step's share of pods, as a label.
-pub fn share(account: &RunReport, step: usize) -> String {
-    let shares = account.chapter.summary.started.policy.steps.shares();
+pub fn share(run: &RunReport, step: usize) -> String {
+    let shares = run.chapter.summary.started.policy.steps.shares();
     shares.get(step).map_or_else(|| (step + 1).to_string(), ToString::to_string)
 }
 
-fn value(signal: &EvaluatorMeasurements, tally: &GroupStats) -> String {
-    match tally.mean {
-        _ if tally.is_empty() => "no pods".to_owned(),
-        Some(mean) => format!("{} ({})", format_value(&signal.evaluator, mean), plural(tally.pods, "pod")),
-        None if tally.states.contains_key("Idle") => "idle".to_owned(),
+fn value(signal: &EvaluatorMeasurements, stats: &GroupStats) -> String {
+    match stats.mean {
+        _ if stats.is_empty() => "no pods".to_owned(),
+        Some(mean) => format!("{} ({})", format_value(&signal.evaluator, mean), plural(stats.pods, "pod")),
+        None if stats.states.contains_key("Idle") => "idle".to_owned(),
         None => "unknown".to_owned(),
     }
 }
 
 fn row(
     signal: &EvaluatorMeasurements,
-    look: &crate::core::analysis::measurement::Measurement,
+    measurement: &crate::core::analysis::measurement::Measurement,
     step: String,
     words: ReportWording,
 ) -> MeasurementRow {
     MeasurementRow {
-        time: look.at.strftime("%H:%M:%S").to_string(),
+        time: measurement.at.strftime("%H:%M:%S").to_string(),
         step,
-        verdict: measurement::verdict(look),
-        why: measurement::why(look).map(|why| (words.quote)(&why)).unwrap_or_default(),
-        canary: value(signal, &look.canary),
-        control: value(signal, &look.control),
+        verdict: measurement::verdict(measurement),
+        why: measurement::why(measurement).map(|why| (words.quote)(&why)).unwrap_or_default(),
+        canary: value(signal, &measurement.canary),
+        control: value(signal, &measurement.control),
     }
 }
 
 fn text(signal: &EvaluatorMeasurements, title: &str) -> String {
     let Some((_, last)) = signal.measurements.last() else { return String::new() };
-    let failed = signal.measurements.iter().filter(|(_, look)| measurement::verdict(look) == "Fail").count();
+    let failed =
+        signal.measurements.iter().filter(|(_, measurement)| measurement::verdict(measurement) == "Fail").count();
     format!(
         "{title} in {}. In the last one, pods with the new values: {}; unchanged pods: {}; threshold: {}. {failed} of them failed. The table below lists them all.",
         plural(signal.measurements.len(), "measurement"),
@@ -235,9 +247,9 @@ pub struct Bar {
 const BAR: i64 = 40;
 
 /// The timeline of the run's steps.
-pub fn bars(account: &RunReport) -> Vec<Bar> {
-    let run = &account.chapter.summary;
-    let (from, to) = (run.at, account.until);
+pub fn bars(run_report: &RunReport) -> Vec<Bar> {
+    let run = &run_report.chapter.summary;
+    let (from, to) = (run.at, run_report.until);
     let mut bars = Vec::new();
     let mut y = 0;
     for step in &run.steps {
@@ -248,7 +260,7 @@ pub fn bars(account: &RunReport) -> Vec<Bar> {
             at.map_or_else(|| "no".to_owned(), |at| format!("after {}", age_at(step.started, at)))
         };
         bars.push(Bar {
-            label: format!("{}: {}", share(account, step.step), plural(step.pods, "pod")),
+            label: format!("{}: {}", share(run_report, step.step), plural(step.pods, "pod")),
             y,
             x: percent(begin),
             changing: percent((there - begin).max(4)),

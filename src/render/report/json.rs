@@ -25,7 +25,7 @@ pub fn json(report: &Report) -> Value {
             "unchanged": totals.unchanged,
             "unknown": totals.unknown,
         },
-        "workloads": report.runs.iter().map(|one| account(one, report)).collect::<Vec<_>>(),
+        "workloads": report.runs.iter().map(|one| run_json(one, report)).collect::<Vec<_>>(),
         "unread": report.unread.iter().map(|(workload, why)| json!({"workload": workload, "reason": why})).collect::<Vec<_>>(),
     })
 }
@@ -45,41 +45,41 @@ fn change(change: &RequestsChange, report: &Report) -> Value {
     })
 }
 
-fn account(account: &RunReport, report: &Report) -> Value {
+fn run_json(run_report: &RunReport, report: &Report) -> Value {
     let words = ReportWording { quote: plain };
-    let run = &account.chapter.summary;
+    let run = &run_report.chapter.summary;
     json!({
-        "workload": account.workload,
+        "workload": run_report.workload,
         "run": run.started.run,
         "revision": run.started.revision,
-        "state": account.chapter.state,
-        "summary": words.outcome(account),
-        "cause": account.chapter.cause(),
+        "state": run_report.chapter.state,
+        "summary": words.outcome(run_report),
+        "cause": run_report.chapter.cause(),
         "startedAt": run.at,
-        "endedAt": account.chapter.ended,
+        "endedAt": run_report.chapter.ended,
         "by": run.by,
         "takeovers": run.takeovers,
         "reason": run.started.reason,
         "origin": run.started.origin,
-        "change": account.effect.change().map(|one| change(one, report)),
-        "noChange": match &account.effect {
+        "change": run_report.effect.change().map(|one| change(one, report)),
+        "noChange": match &run_report.effect {
             RunEffect::Changed(_) => None,
             RunEffect::Unchanged => Some("unchanged".to_owned()),
             RunEffect::Unknown(why) => Some(reason(*why)),
         },
         "target": run.started.target,
         "steps": run.steps,
-        "checks": account.checks,
-        "unhealthy": account.unhealthy,
-        "pods": pods(account),
+        "checks": run_report.checks,
+        "unhealthy": run_report.unhealthy,
+        "pods": pods(run_report),
         "preempted": run.preempted,
-        "notObserved": account.gaps.iter().map(|gap| words.gap(gap, account)).collect::<Vec<_>>(),
-        "keep": match &account.new_pods {
+        "notObserved": run_report.gaps.iter().map(|gap| words.gap(gap, run_report)).collect::<Vec<_>>(),
+        "keep": match &run_report.new_pods {
             NewPodValues::OnThesePodsOnly { keep, .. } => Some(keep),
             NewPodValues::NotApplicable | NewPodValues::NotKnown | NewPodValues::InTemplate | NewPodValues::WithNextDeploy => None,
         },
-    "resume": account.resume,
-        "undo": match &account.undo {
+    "resume": run_report.resume,
+        "undo": match &run_report.undo {
             RollbackOption::Command(command) => Some(command),
             RollbackOption::Nothing | RollbackOption::LaterRun(_) | RollbackOption::WorkloadGone | RollbackOption::InTemplate => None,
         },
@@ -87,11 +87,11 @@ fn account(account: &RunReport, report: &Report) -> Value {
 }
 
 /// `null` if the record has no per-pod data.
-fn pods(account: &RunReport) -> Value {
-    let ReportPods::Listed(rows) = &account.pods else { return Value::Null };
+fn pods(run: &RunReport) -> Value {
+    let ReportPods::Listed(rows) = &run.pods else { return Value::Null };
     let values = |of: &[Option<u64>]| {
-        let named = account.targets.iter().zip(of).map(|(wanted, value)| {
-            json!({"container": wanted.container, "key": wanted.key, "value": value.map(|value| wanted.key.display(value))})
+        let named = run.targets.iter().zip(of).map(|(target, value)| {
+            json!({"container": target.container, "key": target.key, "value": value.map(|value| target.key.display(value))})
         });
         named.collect::<Vec<_>>()
     };

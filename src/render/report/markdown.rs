@@ -14,7 +14,7 @@ use crate::render::term::text::plural;
 pub fn markdown(report: &Report) -> String {
     let words = ReportWording { quote: code };
     let accounts = report.runs.iter().enumerate();
-    let sections = accounts.map(|(id, account)| Section::new(id, account, report, words)).collect::<Vec<_>>();
+    let sections = accounts.map(|(id, run)| Section::new(id, run, report, words)).collect::<Vec<_>>();
     let totals = report.totals();
     let mut out = format!("## {}\n\n{}\n\n", words.title(report), words.summary(report));
     let figures = figures(&totals);
@@ -177,8 +177,8 @@ fn table<R: AsRef<[String]>>(out: &mut String, heads: &[&str], rows: impl Iterat
 /// A code span whose fence is longer than any run of backticks in the text.
 fn code(text: &str) -> String {
     let text = plain(text);
-    let most = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
-    let fence = "`".repeat(most + 1);
+    let longest_run = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
+    let fence = "`".repeat(longest_run + 1);
     let gap = if text.starts_with('`') || text.ends_with('`') || text.is_empty() { " " } else { "" };
     format!("{fence}{gap}{text}{gap}{fence}")
 }

@@ -58,7 +58,7 @@ struct Page<'a> {
 pub fn html(report: &Report) -> Result<String, askama::Error> {
     let words = ReportWording { quote: plain };
     let accounts = report.runs.iter().enumerate();
-    let sections = accounts.map(|(id, account)| Section::new(id, account, report, words)).collect::<Vec<_>>();
+    let sections = accounts.map(|(id, run)| Section::new(id, run, report, words)).collect::<Vec<_>>();
     let totals = report.totals();
     let has_money = report.prices.is_some();
     let mut heads = vec![("Workload", false), ("Outcome", false), ("Pods", true), ("CPU", true), ("Memory", true)];

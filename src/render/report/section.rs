@@ -81,42 +81,42 @@ pub struct OtherRunRow {
 }
 
 impl Section {
-    pub fn new(id: usize, account: &RunReport, report: &Report, words: ReportWording) -> Self {
-        let crashes = recheck::describe(&account.unhealthy).map(|crashes| (words.quote)(&crashes));
-        let shown = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { account.status };
+    pub fn new(id: usize, run_report: &RunReport, report: &Report, words: ReportWording) -> Self {
+        let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| (words.quote)(&crashes));
+        let shown = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
         let (symbol, word) = status_badge(shown);
-        let run = &account.chapter.summary;
-        let change = account.effect.change();
+        let run = &run_report.chapter.summary;
+        let change = run_report.effect.change();
         Self {
             id,
-            name: (words.quote)(&account.workload.name),
-            place: place(account, report, words),
+            name: (words.quote)(&run_report.workload.name),
+            place: place(run_report, report, words),
             symbol,
             word,
             class: class(shown),
-            outcome: words.outcome(account),
-            cause: words.cause(account).or(crashes),
-            pods: change.map_or_else(|| account.chapter.pods(), |change| change.pods),
+            outcome: words.outcome(run_report),
+            cause: words.cause(run_report).or(crashes),
+            pods: change.map_or_else(|| run_report.chapter.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
             money: change.and_then(|change| money(report.prices.as_ref(), change)),
             paid: change
                 .and_then(|change| report.prices.as_ref()?.saved(change))
                 .map_or(0, |saved| -saved.get_millionths()),
-            unknown: unknown(&account.effect),
-            values: values(account, words),
+            unknown: unknown(&run_report.effect),
+            values: values(run_report, words),
             past: run.started.history.iter().map(past).collect(),
-            charts: account.signals.iter().filter_map(|signal| Chart::of(signal, account, words)).collect(),
-            bars: bars(account),
-            settings: settings(account, words),
-            rows: match &account.pods {
-                ReportPods::Listed(rows) => rows.iter().map(|row| pod(row, account, words)).collect(),
+            charts: run_report.signals.iter().filter_map(|signal| Chart::of(signal, run_report, words)).collect(),
+            bars: bars(run_report),
+            settings: settings(run_report, words),
+            rows: match &run_report.pods {
+                ReportPods::Listed(rows) => rows.iter().map(|row| pod(row, run_report, words)).collect(),
                 ReportPods::Counted(_) => Vec::new(),
             },
-            gaps: account.gaps.iter().map(|gap| words.gap(gap, account)).collect(),
-            lasting: words.lasting(&account.new_pods).or_else(|| resume(account)),
-            undo: undo(&account.undo),
-            facts: facts(account, report.generated_at, words),
-            others: others(account),
+            gaps: run_report.gaps.iter().map(|gap| words.gap(gap, run_report)).collect(),
+            lasting: words.lasting(&run_report.new_pods).or_else(|| resume(run_report)),
+            undo: undo(&run_report.undo),
+            facts: facts(run_report, report.generated_at, words),
+            others: others(run_report),
         }
         .with_steps_of(run.started.policy.steps.shares().len())
     }
@@ -134,8 +134,8 @@ impl Section {
     }
 }
 
-const fn class(standing: ReportStatus) -> &'static str {
-    match standing {
+const fn class(status: ReportStatus) -> &'static str {
+    match status {
         ReportStatus::Done => "good",
         ReportStatus::RollbackIncomplete => "bad",
         ReportStatus::Stopped | ReportStatus::InProgress | ReportStatus::RolledBack => "attention",
@@ -143,16 +143,16 @@ const fn class(standing: ReportStatus) -> &'static str {
     }
 }
 
-fn place(account: &RunReport, report: &Report, words: ReportWording) -> String {
-    let kind = account.workload.kind.singular();
+fn place(run: &RunReport, report: &Report, words: ReportWording) -> String {
+    let kind = run.workload.kind.singular();
     match report.scope {
-        ReportScope::AllNamespaces => format!("{kind} in {}", (words.quote)(&account.workload.namespace)),
+        ReportScope::AllNamespaces => format!("{kind} in {}", (words.quote)(&run.workload.namespace)),
         ReportScope::Workload | ReportScope::Namespace(_) => kind.to_owned(),
     }
 }
 
-fn resume(account: &RunReport) -> Option<Advice> {
-    let command = account.resume.as_deref()?;
+fn resume(run: &RunReport) -> Option<Advice> {
+    let command = run.resume.as_deref()?;
     Some(("To resume the run:".to_owned(), Some(plain(command))))
 }
 
@@ -165,20 +165,20 @@ fn unknown(effect: &RunEffect) -> Option<String> {
     }
 }
 
-fn values(account: &RunReport, words: ReportWording) -> Vec<ValueRow> {
-    let one = |wanted: &TargetValue| {
-        let after = match account.status {
-            ReportStatus::RolledBack => format!("as before; {} was tried", wanted.key.display(wanted.value)),
-            _ => wanted.key.display(wanted.value),
+fn values(run: &RunReport, words: ReportWording) -> Vec<ValueRow> {
+    let one = |target: &TargetValue| {
+        let after = match run.status {
+            ReportStatus::RolledBack => format!("as before; {} was tried", target.key.display(target.value)),
+            _ => target.key.display(target.value),
         };
         ValueRow {
-            container: (words.quote)(&wanted.container),
-            setting: setting(wanted.key),
-            before: before(wanted),
+            container: (words.quote)(&target.container),
+            setting: setting(target.key),
+            before: before(target),
             after,
         }
     };
-    account.targets.iter().map(one).collect()
+    run.targets.iter().map(one).collect()
 }
 
 fn past(found: &UsageHistory) -> UsageSection {
@@ -189,25 +189,25 @@ fn past(found: &UsageHistory) -> UsageSection {
     }
 }
 
-fn settings(account: &RunReport, words: ReportWording) -> Vec<String> {
-    let several = account.chapter.summary.started.target.len() > 1;
-    let one = |wanted: &TargetValue| {
-        let container = if several { format!("{}: ", (words.quote)(&wanted.container)) } else { String::new() };
-        format!("{container}{}", setting(wanted.key))
+fn settings(run: &RunReport, words: ReportWording) -> Vec<String> {
+    let several = run.chapter.summary.started.target.len() > 1;
+    let one = |target: &TargetValue| {
+        let container = if several { format!("{}: ", (words.quote)(&target.container)) } else { String::new() };
+        format!("{container}{}", setting(target.key))
     };
-    account.targets.iter().map(one).collect()
+    run.targets.iter().map(one).collect()
 }
 
-fn pod(row: &PodRow, account: &RunReport, words: ReportWording) -> Row {
+fn pod(row: &PodRow, run: &RunReport, words: ReportWording) -> Row {
     let (step, left) = match row.fate {
-        PodDisposition::Selected { step } => (share(account, step), ""),
+        PodDisposition::Selected { step } => (share(run, step), ""),
         PodDisposition::Superseded => ("–".to_owned(), "released by this run"),
         PodDisposition::Skipped => ("–".to_owned(), "skipped: not enough node capacity"),
         PodDisposition::Evicted => ("–".to_owned(), "evicted and replaced"),
         PodDisposition::Foreign => ("–".to_owned(), "excluded: changed by another client"),
     };
     let show = |at: usize, value: Option<u64>| {
-        value.map_or_else(|| "none".to_owned(), |value| account.targets[at].key.display(value))
+        value.map_or_else(|| "none".to_owned(), |value| run.targets[at].key.display(value))
     };
     let both = |at: usize, old: Option<u64>| match &row.now {
         CurrentPod::Seen { values, .. } if values[at] == old => format!("{}, as before", show(at, old)),
@@ -219,7 +219,7 @@ fn pod(row: &PodRow, account: &RunReport, words: ReportWording) -> Row {
         name: (words.quote)(&row.name),
         step,
         note: if left.is_empty() && row.now == CurrentPod::Gone { "since deleted" } else { left },
-        values: settings(account, words).into_iter().zip(values).collect(),
+        values: settings(run, words).into_iter().zip(values).collect(),
         restarts: match &row.now {
             CurrentPod::Seen { restarts: 0, .. } => "none".to_owned(),
             CurrentPod::Seen { restarts, .. } => restarts.to_string(),
@@ -228,17 +228,17 @@ fn pod(row: &PodRow, account: &RunReport, words: ReportWording) -> Row {
     }
 }
 
-fn facts(account: &RunReport, now: Timestamp, words: ReportWording) -> Vec<(&'static str, String)> {
-    let run = &account.chapter.summary;
-    let took = age(account.chapter.duration(now));
+fn facts(run_report: &RunReport, now: Timestamp, words: ReportWording) -> Vec<(&'static str, String)> {
+    let run = &run_report.chapter.summary;
+    let took = age(run_report.chapter.duration(now));
     let ended =
-        account.chapter.ended.map_or_else(|| "not yet".to_owned(), |at| format!("{}, after {took}", minute(at)));
+        run_report.chapter.ended.map_or_else(|| "not yet".to_owned(), |at| format!("{}, after {took}", minute(at)));
     let mut facts = vec![
-        ("Workload", (words.quote)(&account.workload.to_string())),
+        ("Workload", (words.quote)(&run_report.workload.to_string())),
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
         ("Started", minute(run.at)),
         ("Ended", ended),
-        ("Checks", checks::lines(account.checks).join(", ")),
+        ("Checks", checks::lines(run_report.checks).join(", ")),
         ("By", (words.quote)(&run.by)),
     ];
     facts.extend(
@@ -252,11 +252,11 @@ fn facts(account: &RunReport, now: Timestamp, words: ReportWording) -> Vec<(&'st
     facts
 }
 
-fn others(account: &RunReport) -> Vec<OtherRunRow> {
-    let one = |(chapter, effect): &(HistoryEntry, RunEffect)| OtherRunRow {
-        run: chapter.summary.started.run,
-        began: minute(chapter.summary.at),
-        word: wording::outcome_label(chapter),
+fn others(run: &RunReport) -> Vec<OtherRunRow> {
+    let one = |(entry, effect): &(HistoryEntry, RunEffect)| OtherRunRow {
+        run: entry.summary.started.run,
+        began: minute(entry.summary.at),
+        word: wording::outcome_label(entry),
         effect: match effect {
             RunEffect::Changed(change) => {
                 let [cpu, memory] = [Figure::cpu(change), Figure::memory(change)];
@@ -268,5 +268,5 @@ fn others(account: &RunReport) -> Vec<OtherRunRow> {
             RunEffect::Unknown(why) => reason(*why),
         },
     };
-    account.other_runs.iter().map(one).collect()
+    run.other_runs.iter().map(one).collect()
 }

@@ -33,7 +33,7 @@ fn look(evaluator: &str, name: &str, percent: u32, after: u64) -> Measurement {
         state: SampleState::Measured(measured),
         at_least: None,
     };
-    let tally = |pods, percent| GroupStats { pods, mean: Some(Decimal::percent(percent)), ..GroupStats::default() };
+    let stats = |pods, percent| GroupStats { pods, mean: Some(Decimal::percent(percent)), ..GroupStats::default() };
     Measurement {
         evaluator: evaluator.to_owned(),
         at: record_fixtures::at(after),
@@ -41,8 +41,8 @@ fn look(evaluator: &str, name: &str, percent: u32, after: u64) -> Measurement {
         outcome: MeasurementOutcome::Judged(if percent > 25 { Verdict::Fail } else { Verdict::Pass }),
         query: String::new(),
         threshold: Decimal::percent(25),
-        canary: tally(2, percent),
-        control: tally(9, 2),
+        canary: stats(2, percent),
+        control: stats(9, 2),
         pods: vec![PodMeasurement { sample, baseline: None, cutoff: None, fails: Fails::No, capped: false }],
         remarks: Vec::new(),
     }
@@ -64,37 +64,37 @@ fn used_before(text: &str) -> UsageHistory {
 
 /// Two steps, the first with two measurements. Names and messages are `text`.
 fn story(text: &str, evaluator: &str) -> RecordBuilder {
-    let (mut scribe, mut pods) = (RecordBuilder::new(), record_fixtures::pods(11));
+    let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(11));
     pods[0].name = text.into();
-    scribe.start('3', record_fixtures::TWO, 11, Some(text));
-    let run = scribe.record.run.as_mut().unwrap();
+    builder.start('3', record_fixtures::TWO, 11, Some(text));
+    let run = builder.record.run.as_mut().unwrap();
     run.started.policy.analysis.evaluators = vec!["cpu-throttling".parse().unwrap()];
     run.started.history = vec![used_before(text)];
-    scribe.select(0, &pods[..2]);
-    scribe.advance(12);
+    builder.select(0, &pods[..2]);
+    builder.advance(12);
     let generations = crate::core::journal::Generations::default();
-    scribe.write(vec![Entry::AtTarget { step: 0, pods: 2, generations }, Entry::Analyzing { step: 0 }]);
+    builder.write(vec![Entry::AtTarget { step: 0, pods: 2, generations }, Entry::Analyzing { step: 0 }]);
     for percent in [3, 4] {
-        scribe.advance(60);
-        let measurements = vec![look(evaluator, text, percent, scribe.now)];
-        scribe.write(vec![Entry::Measured { step: 0, measurements }]);
+        builder.advance(60);
+        let measurements = vec![look(evaluator, text, percent, builder.now)];
+        builder.write(vec![Entry::Measured { step: 0, measurements }]);
     }
-    scribe.write(vec![Entry::Passed { step: 0 }]);
-    scribe.step(1, &pods[2..], 11);
-    scribe
+    builder.write(vec![Entry::Passed { step: 0 }]);
+    builder.step(1, &pods[2..], 11);
+    builder
 }
 
-fn report(scribe: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
+fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: name.into(), name: name.into() };
     let live = LiveWorkload::Unread(name.to_owned());
     let source =
-        ReportInputs { workload: &workload, record: &scribe.record, operator: &LeaseHolder::Vacant, live: &live };
+        ReportInputs { workload: &workload, record: &builder.record, operator: &LeaseHolder::Vacant, live: &live };
     Report {
-        generated_at: record_fixtures::at(scribe.now + 60),
+        generated_at: record_fixtures::at(builder.now + 60),
         context: Some(name.to_owned()),
         scope,
         prices: Some(Prices { cpu: Some(Decimal::from_integer(25)), memory: None, currency: "EUR".to_owned() }),
-        runs: vec![RunReport::of(source, None, record_fixtures::at(scribe.now)).unwrap()],
+        runs: vec![RunReport::of(source, None, record_fixtures::at(builder.now)).unwrap()],
         unread: vec![(workload, name.to_owned())],
     }
 }
@@ -140,9 +140,9 @@ fn hostile_text_is_code_in_markdown() {
 
 #[test]
 fn the_page_loads_nothing() {
-    let scribe = story("web-0", "cpu-throttling");
+    let builder = story("web-0", "cpu-throttling");
     for place in [ReportScope::Workload, ReportScope::AllNamespaces] {
-        let page = html(&report(&scribe, "web", place)).unwrap();
+        let page = html(&report(&builder, "web", place)).unwrap();
         for word in ["http:", "https:", "src=", "url(", "@import", "<link", "<iframe", "style=", "onclick", "fetch("] {
             assert!(!page.contains(word), "{word}");
         }
@@ -162,18 +162,18 @@ fn the_page_loads_nothing() {
 
 #[test]
 fn one_that_went_well() {
-    let mut scribe = story("payments-0", "cpu-throttling");
-    scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
-    let mut report = report(&scribe, "payments", ReportScope::Workload);
+    let mut builder = story("payments-0", "cpu-throttling");
+    builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    let mut report = report(&builder, "payments", ReportScope::Workload);
     report.unread.clear();
     insta::assert_snapshot!(markdown(&report));
 }
 
 #[test]
 fn json_has_the_sums_as_numbers() {
-    let mut scribe = story("payments-0", "cpu-throttling");
-    scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
-    let json = json(&report(&scribe, "payments", ReportScope::AllNamespaces));
+    let mut builder = story("payments-0", "cpu-throttling");
+    builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    let json = json(&report(&builder, "payments", ReportScope::AllNamespaces));
     let cpu = serde_json::json!({"before": 220, "after": 275, "difference": 55});
     assert_eq!(json["totals"]["change"]["cpuMillicores"], cpu);
     assert_eq!(json["workloads"][0]["change"], json["totals"]["change"]);

@@ -28,8 +28,8 @@ pub fn minute(at: Timestamp) -> String {
 }
 
 /// The symbol and label for a run's state.
-pub const fn status_badge(standing: ReportStatus) -> (&'static str, &'static str) {
-    match standing {
+pub const fn status_badge(status: ReportStatus) -> (&'static str, &'static str) {
+    match status {
         ReportStatus::Done => ("✔", "Done"),
         ReportStatus::RolledBack => ("↩", "Rolled back"),
         ReportStatus::RollbackIncomplete => ("✖", "Needs attention"),
@@ -55,22 +55,24 @@ fn what(name: &str) -> &str {
 }
 
 impl ReportWording {
-    fn name(self, account: &RunReport) -> String {
-        (self.quote)(&account.workload.name)
+    fn name(self, run: &RunReport) -> String {
+        (self.quote)(&run.workload.name)
     }
 
     /// A run's outcome in one or two sentences, without kapr-specific terms.
-    pub fn outcome(self, account: &RunReport) -> String {
-        let (name, run) = (self.name(account), &account.chapter.summary);
+    pub fn outcome(self, run_report: &RunReport) -> String {
+        let (name, run) = (self.name(run_report), &run_report.chapter.summary);
         let steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
         let held = |change: &RequestsChange| match requests_text(change) {
-            Some(asks) => format!("When it ended, the {} of {name} requested {asks}.", plural(change.pods, "pod")),
+            Some(requests) => {
+                format!("When it ended, the {} of {name} requested {requests}.", plural(change.pods, "pod"))
+            }
             None => format!(
                 "When it ended, the {} of {name} had new limits; their requests were unchanged.",
                 plural(change.pods, "pod")
             ),
         };
-        match (account.status, &account.effect) {
+        match (run_report.status, &run_report.effect) {
             (ReportStatus::Done, RunEffect::Changed(change)) => {
                 let tried = if steps > 1 {
                     format!("The change was tried on a few of them first, in {steps} steps, and every step passed.")
@@ -80,9 +82,9 @@ impl ReportWording {
                 format!("{} {tried}", held(change))
             }
             (ReportStatus::Done, _) => format!("The new values of {name} passed every step."),
-            (ReportStatus::RolledBack, _) if matches!(account.chapter.cause(), Some(Cause::Requested { .. })) => {
-                let proven = if account.chapter.was_validated() { "had passed every step, and " } else { "" };
-                format!("The change of {name} {proven}was rolled back on request. {BACK}")
+            (ReportStatus::RolledBack, _) if matches!(run_report.chapter.cause(), Some(Cause::Requested { .. })) => {
+                let validated = if run_report.chapter.was_validated() { "had passed every step, and " } else { "" };
+                format!("The change of {name} {validated}was rolled back on request. {BACK}")
             }
             (ReportStatus::RolledBack, _) => format!("The change of {name} did not pass and was rolled back. {BACK}"),
             (ReportStatus::RollbackIncomplete, _) => format!(
@@ -101,19 +103,19 @@ impl ReportWording {
                 }
                 _ => format!("A later run took over before this change of {name} was finished."),
             },
-            (ReportStatus::InProgress, _) => format!("The change of {name} is in progress: {}.", progress(account)),
+            (ReportStatus::InProgress, _) => format!("The change of {name} is in progress: {}.", progress(run_report)),
             (ReportStatus::Stopped, _) => {
                 format!(
                     "The change of {name} stopped before finishing and needs to be resumed or rolled back: {}.",
-                    progress(account)
+                    progress(run_report)
                 )
             }
         }
     }
 
     /// The recorded cause of the rollback.
-    pub fn cause(self, account: &RunReport) -> Option<String> {
-        account.chapter.cause().map(|cause| (self.quote)(&cause.to_string()))
+    pub fn cause(self, run: &RunReport) -> Option<String> {
+        run.chapter.cause().map(|cause| (self.quote)(&cause.to_string()))
     }
 
     pub fn title(self, report: &Report) -> String {
@@ -135,10 +137,10 @@ impl ReportWording {
         let totals = report.totals();
         let all = report.runs.len() + report.unread.len();
         let mut out = format!("{} of {} new values.", totals.changed, has(all));
-        if let Some(asks) = requests_text(&totals.change) {
-            out = format!("{out} After the change, their {} requested {asks}.", plural(totals.change.pods, "pod"));
+        if let Some(requests) = requests_text(&totals.change) {
+            out = format!("{out} After the change, their {} requested {requests}.", plural(totals.change.pods, "pod"));
         }
-        let count = |standing, one: &str, many: &str| match report.count(standing) {
+        let count = |status, one: &str, many: &str| match report.count(status) {
             0 => None,
             1 => Some(format!("1 {one}")),
             n => Some(format!("{n} {many}")),
@@ -154,7 +156,7 @@ impl ReportWording {
         if others.is_empty() { out } else { format!("{out} {}.", sentence(&others)) }
     }
 
-    pub fn gap(self, gap: &ObservationGap, account: &RunReport) -> String {
+    pub fn gap(self, gap: &ObservationGap, run: &RunReport) -> String {
         let seen = |evaluator: &str| {
             figures::evaluator_description(evaluator)
                 .map_or_else(|| (self.quote)(evaluator), |(name, _)| name.to_owned())
@@ -194,7 +196,7 @@ impl ReportWording {
             ObservationGap::WorkloadGone => {
                 "The workload has since been deleted. This report is based on its record.".to_owned()
             }
-            ObservationGap::AfterTheEnd => match account.chapter.ended {
+            ObservationGap::AfterTheEnd => match run.chapter.ended {
                 Some(ended) => format!("Nothing was measured after the run ended ({}).", minute(ended)),
                 None => "The run has not finished.".to_owned(),
             },
@@ -289,9 +291,9 @@ const BACK: &str = "Every resized pod has its old values again.";
 const MAX_PODS: usize = 5;
 
 /// The previous value: `250m`, or each distinct value with its pod count.
-pub fn before(wanted: &TargetValue) -> String {
-    let show = |value: Option<u64>| value.map_or_else(|| "none".to_owned(), |value| wanted.key.display(value));
-    match &wanted.before[..] {
+pub fn before(target: &TargetValue) -> String {
+    let show = |value: Option<u64>| value.map_or_else(|| "none".to_owned(), |value| target.key.display(value));
+    match &target.before[..] {
         [] => "no pod was resized".to_owned(),
         [(value, _)] => show(*value),
         several => {
@@ -301,8 +303,8 @@ pub fn before(wanted: &TargetValue) -> String {
     }
 }
 
-fn progress(account: &RunReport) -> String {
-    let run = &account.chapter.summary;
+fn progress(run_report: &RunReport) -> String {
+    let run = &run_report.chapter.summary;
     let passed = run.steps.iter().filter(|step| step.passed.is_some()).count();
     format!("{passed} of {} passed", plural(run.started.policy.steps.shares().len(), "step"))
 }

@@ -45,16 +45,16 @@ impl RunViewModel {
                     return Line::new()
                         .with(TextStyle::Faint, format!("{} {name}  not measured yet", state_style::CLOCK));
                 };
-                let (symbol, paint) = sign(last);
+                let (symbol, style) = sign(last);
                 let why = measurement::why(last).map_or(String::new(), |why| format!(": {why}"));
                 let values = match last.outcome {
                     MeasurementOutcome::Judged(_) => format!("  {}", measurement::values(last)),
                     MeasurementOutcome::Error { .. } => String::new(),
                 };
                 Line::new()
-                    .with(paint, symbol)
+                    .with(style, symbol)
                     .with(TextStyle::Plain, format!(" {name}  "))
-                    .with(paint, measurement::verdict(last))
+                    .with(style, measurement::verdict(last))
                     .with(TextStyle::Plain, format!("{why}{values}"))
             })
             .collect()

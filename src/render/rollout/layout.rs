@@ -112,7 +112,7 @@ impl RunViewModel {
     }
 
     fn bar_step(&self, row: &StepRow) -> Line {
-        let (symbol, paint) = match row.phase {
+        let (symbol, style) = match row.phase {
             StepPhase::NotStarted => return Line::new().with(TextStyle::Faint, row.share.to_string()),
             StepPhase::InProgress => (state_style::IN_FLIGHT, TextStyle::InFlight),
             StepPhase::AtTarget => (state_style::CLOCK, TextStyle::Attention),
@@ -120,7 +120,7 @@ impl RunViewModel {
             StepPhase::Failed => (state_style::BAD, TextStyle::Bad),
         };
         let count = row.wanted.map_or(String::new(), |wanted| format!(" {}/{wanted}", self.done_now(row)));
-        Line::new().with(paint, symbol).with(TextStyle::Strong, format!(" {}", row.share)).with(TextStyle::Plain, count)
+        Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {}", row.share)).with(TextStyle::Plain, count)
     }
 
     fn rollback_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
@@ -138,22 +138,22 @@ impl RunViewModel {
     }
 
     /// The pods that fit, and a summary line for the rest.
-    fn tree(&self, width: usize, most: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
+    fn tree(&self, width: usize, max_lines: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
         let columns = self.columns(width);
         let mut lines = Vec::new();
-        if detail != DetailLevel::Tiny && most > 2 {
+        if detail != DetailLevel::Tiny && max_lines > 2 {
             lines.push(column_heads(columns));
         }
-        let most = most - lines.len();
+        let max_lines = max_lines - lines.len();
         // The summary line covers hidden pods and pods that have not started.
-        let rest_line = self.rows.len() > most || self.not_started > 0;
-        let (shown, rest) = self.shown_rows(most.saturating_sub(usize::from(rest_line)));
+        let rest_line = self.rows.len() > max_lines || self.not_started > 0;
+        let (shown, rest) = self.shown_rows(max_lines.saturating_sub(usize::from(rest_line)));
         let last = shown.len().saturating_sub(1);
         for (i, row) in shown.into_iter().enumerate() {
             let branch = if i == last && !rest_line { "└─ " } else { "├─ " };
             lines.push(pod_line(row, branch, columns, now));
         }
-        if rest_line && most > 0 {
+        if rest_line && max_lines > 0 {
             lines.push(Line::new().with(TextStyle::Faint, "└─ ").with(TextStyle::Plain, self.hidden_summary(rest)));
         }
         lines
@@ -193,20 +193,20 @@ impl RunViewModel {
             DetailLevel::Compact | DetailLevel::Tiny => 1,
         };
         // The newest notice gets several lines if there is space.
-        let most = if detail == DetailLevel::Full { 3 } else { 1 };
+        let max_lines = if detail == DetailLevel::Full { 3 } else { 1 };
         let shown = self.notices.iter().skip(self.notices.len().saturating_sub(notices)).collect::<Vec<_>>();
         for (at, notice) in shown.iter().enumerate() {
-            let (symbol, paint) = match notice.level {
+            let (symbol, style) = match notice.level {
                 Level::Info => ("·", TextStyle::Faint),
                 Level::Warning => (state_style::WARNING, TextStyle::Attention),
             };
             let times = if notice.times > 1 { format!(" ({} times)", notice.times) } else { String::new() };
             lines.extend(wrap_with_symbol(
                 symbol,
-                paint,
+                style,
                 &format!("{}{times}", notice.message),
                 width,
-                if at + 1 == shown.len() { most } else { 1 },
+                if at + 1 == shown.len() { max_lines } else { 1 },
             ));
         }
         lines
@@ -217,13 +217,13 @@ impl RunViewModel {
         if detail == DetailLevel::Full {
             lines.push(Line::new());
         }
-        let most = if detail == DetailLevel::Full && width < WIDE { 2 } else { 1 };
+        let max_lines = if detail == DetailLevel::Full && width < WIDE { 2 } else { 1 };
         let first = lines.len();
         if let Some(countdown) = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now)) {
-            lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &countdown, width, most));
+            lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &countdown, width, max_lines));
         } else if let Some(waiting) = &self.waiting {
             let words = format!("waiting {} {}", text::age_at(waiting.since, now), wording::waiting_for(waiting));
-            lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &words, width, most));
+            lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &words, width, max_lines));
             // Show the end condition once the wait is running late.
             if wording::is_late(waiting, now) {
                 // The time comes first, so that it is never truncated.
@@ -235,7 +235,7 @@ impl RunViewModel {
                 .push(Line::new().with(TextStyle::InFlight, state_style::IN_FLIGHT).with(TextStyle::Plain, " working"));
         }
         // Use the same height for every wait, so that the lines below do not move.
-        lines.resize(first + most + 1, Line::new());
+        lines.resize(first + max_lines + 1, Line::new());
         lines.extend(self.notice_lines(width, detail));
         if detail != DetailLevel::Tiny {
             let hint = if self.watching {
@@ -268,8 +268,8 @@ fn head_lines(head: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line
         let _ = write!(run, ", supersedes run {before}");
     }
     let mut lines = vec![what, Line::new().with(TextStyle::Plain, run)];
-    let most = if detail == DetailLevel::Full { 3 } else { 1 };
-    let whole = if head.changes.len() > most { most - 1 } else { most };
+    let max_lines = if detail == DetailLevel::Full { 3 } else { 1 };
+    let whole = if head.changes.len() > max_lines { max_lines - 1 } else { max_lines };
     lines.extend(head.changes.iter().take(whole).map(|change| Line::new().with(TextStyle::Plain, change.clone())));
     if head.changes.len() > whole {
         let more = text::plural(head.changes.len() - whole, "more container");
@@ -311,12 +311,12 @@ fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -
     line
 }
 
-/// A symbol and a message, wrapped and truncated to at most `most` lines.
-fn wrap_with_symbol(symbol: &'static str, paint: TextStyle, words: &str, width: usize, most: usize) -> Vec<Line> {
-    let wrapped = text::wrap(words, width.saturating_sub(2), most).into_iter();
+/// A symbol and a message, wrapped and truncated to at most `max_lines` lines.
+fn wrap_with_symbol(symbol: &'static str, style: TextStyle, words: &str, width: usize, max_lines: usize) -> Vec<Line> {
+    let wrapped = text::wrap(words, width.saturating_sub(2), max_lines).into_iter();
     let lines = wrapped.enumerate().map(|(i, words)| {
-        let (symbol, paint) = if i == 0 { (symbol, paint) } else { (" ", TextStyle::Plain) };
-        Line::new().with(paint, symbol).with(TextStyle::Plain, format!(" {words}"))
+        let (symbol, style) = if i == 0 { (symbol, style) } else { (" ", TextStyle::Plain) };
+        Line::new().with(style, symbol).with(TextStyle::Plain, format!(" {words}"))
     });
     lines.collect()
 }

@@ -124,11 +124,11 @@ impl Plain {
         if self.batch_since.is_some_and(|since| now.duration_since(since) >= BATCH_INTERVAL) {
             self.write_batch(now);
         }
-        let untold = self.view.waiting.as_ref().filter(|waiting| {
+        let unreported = self.view.waiting.as_ref().filter(|waiting| {
             self.reported_wait != Some(std::mem::discriminant(&waiting.reason))
                 && now.duration_since(waiting.since) >= BATCH_INTERVAL
         });
-        if let Some(waiting) = untold {
+        if let Some(waiting) = unreported {
             self.reported_wait = Some(std::mem::discriminant(&waiting.reason));
             let message = wait_sentence(waiting, now);
             self.write_batch(now);
@@ -169,8 +169,8 @@ impl Plain {
                     0 => "no new pod".to_owned(),
                     _ => format!("new: {}", text::list(pods.iter().map(|name| &**name), MAX_NAMES)),
                 };
-                let sentence = format!("{}/{steps} ({share}): {wanted} of {eligible} pods; {new}", step + 1);
-                self.line(at, "step", &sentence);
+                let line = format!("{}/{steps} ({share}): {wanted} of {eligible} pods; {new}", step + 1);
+                self.line(at, "step", &line);
             }
             Event::StepAtTarget { step, pods } => {
                 let pods = text::plural(*pods, "pod");
@@ -181,8 +181,8 @@ impl Plain {
                 self.line(at, "analysis", &format!("step {}/{steps}: {list}, once the pods have settled", step + 1));
             }
             Event::Measured { measurement, .. } => {
-                for sentence in measurement::log_lines(measurement) {
-                    self.line(at, "look", &sentence);
+                for line in measurement::log_lines(measurement) {
+                    self.line(at, "look", &line);
                 }
             }
             Event::StepPassed { step, share, pods } => {
@@ -191,9 +191,8 @@ impl Plain {
             }
             Event::RollbackStarted { cause, pods } => {
                 let cause = cause.to_string();
-                let sentence =
-                    format!("{} back to the old values: {}", text::plural(*pods, "pod"), text::sanitize(&cause));
-                self.line(at, "rollback", &sentence);
+                let line = format!("{} back to the old values: {}", text::plural(*pods, "pod"), text::sanitize(&cause));
+                self.line(at, "rollback", &line);
             }
             Event::Notice { level, message } => {
                 let word = match level {

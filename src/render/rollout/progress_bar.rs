@@ -20,8 +20,8 @@ impl RunViewModel {
             None => (self.tally.get(PodState::Ready), (self.rows.len() + self.not_started).saturating_sub(left_out)),
         };
         let full = (BAR * done.min(all)).checked_div(all).unwrap_or(0);
-        let paint = if self.rollback.is_some() { TextStyle::Attention } else { TextStyle::Good };
-        let mut line = Line::new().with(paint, "█".repeat(full)).with(TextStyle::Faint, "░".repeat(BAR - full));
+        let style = if self.rollback.is_some() { TextStyle::Attention } else { TextStyle::Good };
+        let mut line = Line::new().with(style, "█".repeat(full)).with(TextStyle::Faint, "░".repeat(BAR - full));
         let back = if self.rollback.is_some() { " restored" } else { "" };
         line.add(TextStyle::Strong, format!(" {done}/{}{back}", text::plural(all, "pod")));
         if self.rollback.is_none()
@@ -56,8 +56,8 @@ impl RunViewModel {
         let eligible = self.rows.len() + self.not_started;
         let mut before = present.and_then(|row| row.wanted).unwrap_or(0);
         let ahead = self.steps.iter().filter(|row| row.phase == StepPhase::NotStarted).filter(|row| {
-            let wanted = row.share.of(eligible);
-            wanted > std::mem::replace(&mut before, wanted)
+            let step_pods = row.share.of(eligible);
+            step_pods > std::mem::replace(&mut before, step_pods)
         });
         let ahead = i32::try_from(ahead.count()).ok()?;
         let rest =

@@ -40,26 +40,26 @@ const DOT: &str = "·";
 impl StateStyle {
     /// `restoring` is set while the pod is being rolled back.
     pub fn of(state: PodState, restoring: bool) -> Self {
-        let look = |symbol, paint, label, class| Self { symbol, paint, label, class };
+        let style = |symbol, paint, label, class| Self { symbol, paint, label, class };
         match state {
             PodState::Chosen | PodState::Pending | PodState::InProgress | PodState::Applied if restoring => {
-                look(IN_FLIGHT, TextStyle::Attention, "Restoring", DisplayPriority::InFlight)
+                style(IN_FLIGHT, TextStyle::Attention, "Restoring", DisplayPriority::InFlight)
             }
-            PodState::Chosen => look(DOT, TextStyle::Faint, "Chosen", DisplayPriority::Queued),
-            PodState::Pending => look(IN_FLIGHT, TextStyle::InFlight, "Pending", DisplayPriority::InFlight),
-            PodState::InProgress => look(IN_FLIGHT, TextStyle::InFlight, "InProgress", DisplayPriority::InFlight),
-            PodState::Applied => look(IN_FLIGHT, TextStyle::Good, "Applied", DisplayPriority::InFlight),
-            PodState::Deferred => look(CLOCK, TextStyle::Attention, "Deferred", DisplayPriority::Waiting),
-            PodState::Infeasible => look(BAD, TextStyle::Bad, "Infeasible", DisplayPriority::Failing),
-            PodState::Failed => look(BAD, TextStyle::Bad, "Failed", DisplayPriority::Failing),
-            PodState::Diverged => look(BAD, TextStyle::Bad, "Diverged", DisplayPriority::Failing),
-            PodState::Unhealthy => look(BAD, TextStyle::Bad, "Unhealthy", DisplayPriority::Failing),
-            PodState::NotRestored => look(BAD, TextStyle::Bad, "NotRestored", DisplayPriority::Failing),
-            PodState::Foreign => look(WARNING, TextStyle::Attention, "Foreign", DisplayPriority::Excluded),
-            PodState::Skipped => look(WARNING, TextStyle::Attention, "Skipped", DisplayPriority::Excluded),
-            PodState::Ready => look(GOOD, TextStyle::Good, "Ready", DisplayPriority::Ok),
-            PodState::Restored => look(GOOD, TextStyle::Good, "Restored", DisplayPriority::Ok),
-            PodState::Gone => look(DOT, TextStyle::Faint, "Gone", DisplayPriority::Gone),
+            PodState::Chosen => style(DOT, TextStyle::Faint, "Chosen", DisplayPriority::Queued),
+            PodState::Pending => style(IN_FLIGHT, TextStyle::InFlight, "Pending", DisplayPriority::InFlight),
+            PodState::InProgress => style(IN_FLIGHT, TextStyle::InFlight, "InProgress", DisplayPriority::InFlight),
+            PodState::Applied => style(IN_FLIGHT, TextStyle::Good, "Applied", DisplayPriority::InFlight),
+            PodState::Deferred => style(CLOCK, TextStyle::Attention, "Deferred", DisplayPriority::Waiting),
+            PodState::Infeasible => style(BAD, TextStyle::Bad, "Infeasible", DisplayPriority::Failing),
+            PodState::Failed => style(BAD, TextStyle::Bad, "Failed", DisplayPriority::Failing),
+            PodState::Diverged => style(BAD, TextStyle::Bad, "Diverged", DisplayPriority::Failing),
+            PodState::Unhealthy => style(BAD, TextStyle::Bad, "Unhealthy", DisplayPriority::Failing),
+            PodState::NotRestored => style(BAD, TextStyle::Bad, "NotRestored", DisplayPriority::Failing),
+            PodState::Foreign => style(WARNING, TextStyle::Attention, "Foreign", DisplayPriority::Excluded),
+            PodState::Skipped => style(WARNING, TextStyle::Attention, "Skipped", DisplayPriority::Excluded),
+            PodState::Ready => style(GOOD, TextStyle::Good, "Ready", DisplayPriority::Ok),
+            PodState::Restored => style(GOOD, TextStyle::Good, "Restored", DisplayPriority::Ok),
+            PodState::Gone => style(DOT, TextStyle::Faint, "Gone", DisplayPriority::Gone),
         }
     }
 }
@@ -134,20 +134,20 @@ mod tests {
 
     #[test]
     fn every_state_is_counted_once_and_its_label_fits() {
-        let tally = STATE_ORDER.into_iter().collect::<StateCounts>();
+        let counts = STATE_ORDER.into_iter().collect::<StateCounts>();
         for state in STATE_ORDER {
-            assert_eq!(tally.get(state), 1, "{state:?}");
+            assert_eq!(counts.get(state), 1, "{state:?}");
             for restoring in [false, true] {
-                let look = StateStyle::of(state, restoring);
-                assert!(text::width(look.label) <= STATE_LABEL_WIDTH, "{}", look.label);
-                assert_eq!(text::width(look.symbol), 1, "{}", look.symbol);
+                let style = StateStyle::of(state, restoring);
+                assert!(text::width(style.label) <= STATE_LABEL_WIDTH, "{}", style.label);
+                assert_eq!(text::width(style.symbol), 1, "{}", style.symbol);
             }
         }
     }
 
     #[test]
     fn counts_in_words() {
-        let tally = [PodState::Deferred, PodState::Ready, PodState::Ready].into_iter().collect::<StateCounts>();
-        assert_eq!(tally.summary(), "2 Ready, 1 Deferred");
+        let counts = [PodState::Deferred, PodState::Ready, PodState::Ready].into_iter().collect::<StateCounts>();
+        assert_eq!(counts.summary(), "2 Ready, 1 Deferred");
     }
 }

@@ -23,7 +23,7 @@ use crate::render::term::text;
 pub struct Summary {
     to: Sink,
     colored: bool,
-    began: Option<RunStartInfo>,
+    start_info: Option<RunStartInfo>,
 }
 
 /// Data from the start event that the result lacks.
@@ -44,7 +44,7 @@ const LABEL: usize = 16;
 
 impl Summary {
     pub fn new(to: Sink, colored: bool) -> Self {
-        Self { to, colored, began: None }
+        Self { to, colored, start_info: None }
     }
 
     fn block(&self, at: Timestamp, result: &RunResult) -> String {
@@ -61,10 +61,10 @@ impl Summary {
             ["checks", "", "", ""].into_iter().zip(checks::lines(result.checks)).map(|(name, line)| field(name, line)),
         );
         lines.extend(preempted_line(result).map(|words| field("preempted", words)));
-        let context = self.began.as_ref().and_then(|began| began.context.as_deref());
+        let context = self.start_info.as_ref().and_then(|start_info| start_info.context.as_deref());
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
-        let place = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
-        lines.push(field("workload", text::sanitize(&place).into_owned()));
+        let location = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
+        lines.push(field("workload", text::sanitize(&location).into_owned()));
         lines.push(field("run", self.run(at, result)));
         lines.extend(
             result
@@ -79,17 +79,17 @@ impl Summary {
     }
 
     fn outcome_line(&self, result: &RunResult) -> Line {
-        let (symbol, paint, mut words) = wording::outcome(result);
-        if let Some(began) = &self.began {
-            words.push_str(&wording::beyond_steps(result, &began.steps, began.eligible));
+        let (symbol, style, mut words) = wording::outcome(result);
+        if let Some(start_info) = &self.start_info {
+            words.push_str(&wording::beyond_steps(result, &start_info.steps, start_info.eligible));
         }
-        Line::new().with(paint, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, words)
+        Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, words)
     }
 
     fn run(&self, at: Timestamp, result: &RunResult) -> String {
         let mut out = format!("{}, revision {}", result.run, result.revision);
-        if let Some(began) = &self.began {
-            let _ = write!(out, ", by {}, {}", text::sanitize(&began.operator), text::age_at(began.at, at));
+        if let Some(start_info) = &self.start_info {
+            let _ = write!(out, ", by {}, {}", text::sanitize(&start_info.operator), text::age_at(start_info.at, at));
         }
         out
     }
@@ -108,8 +108,8 @@ fn denied(result: &RunResult) -> Option<String> {
 /// The values that new pods will get.
 fn new_pods(result: &RunResult) -> Option<String> {
     if !result.restored_persistence.is_empty() {
-        let again = wording::values_in_prose(&result.restored_persistence);
-        return Some(format!("The next template change applies {again}, as before this run."));
+        let restored = wording::values_in_prose(&result.restored_persistence);
+        return Some(format!("The next template change applies {restored}, as before this run."));
     }
     let still =
         if matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated()) { " still" } else { "" };
@@ -125,10 +125,10 @@ fn preempted_line(result: &RunResult) -> Option<String> {
 }
 
 fn pods(result: &RunResult) -> String {
-    let tally = result.pods.iter().map(|pod| pod.state).collect::<StateCounts>();
+    let counts = result.pods.iter().map(|pod| pod.state).collect::<StateCounts>();
     match result.pods.len() {
         0 => "none was changed".to_owned(),
-        count => format!("{count}: {}", tally.summary()),
+        count => format!("{count}: {}", counts.summary()),
     }
 }
 
@@ -139,7 +139,7 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
     pods.sort_by_key(|pod| class(pod));
     let problems = pods.iter().filter(|pod| class(pod) != DisplayPriority::Ok).count();
     let shown = problems.clamp(MAX_HEALTHY_PODS, MAX_PROBLEM_PODS).min(pods.len());
-    let wide = pods.iter().take(shown).map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
+    let name_width = pods.iter().take(shown).map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
     let row = |pod: &&PodResult| {
         let style = StateStyle::of(pod.state, false);
         let words = match pod.state {
@@ -156,7 +156,7 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
         Line::new()
             .with(TextStyle::Plain, "    ")
             .with(style.paint, style.symbol)
-            .with(TextStyle::Plain, format!(" {}  {words}", text::pad(&text::sanitize(&pod.name), wide)))
+            .with(TextStyle::Plain, format!(" {}  {words}", text::pad(&text::sanitize(&pod.name), name_width)))
     };
     let mut lines = pods.iter().take(shown).map(row).collect::<Vec<_>>();
     if pods.len() > shown {
@@ -172,7 +172,7 @@ impl Reporter for Summary {
             Event::Started(started) => {
                 let Started { context, operator, steps, eligible, .. } = started.as_ref();
                 let (context, operator, steps) = (context.clone(), operator.clone(), steps.clone());
-                self.began = Some(RunStartInfo { at, context, operator, steps, eligible: *eligible });
+                self.start_info = Some(RunStartInfo { at, context, operator, steps, eligible: *eligible });
             }
             Event::Result(result) => {
                 let block = self.block(at, result);

@@ -1,4 +1,4 @@
-//! The view model of a run, folded from its events. `scene_lines.rs` has the layout.
+//! The view model of a run, folded from its events. `layout.rs` has the layout.
 //!
 //! Built for 10,000 pods: an event costs O(log n), and a draw touches only the visible rows.
 

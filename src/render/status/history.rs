@@ -40,9 +40,9 @@ const fn history_columns(workload: Column, reason: Column) -> [Column; 12] {
 }
 
 /// A row for each run, newest last.
-pub fn table(chapters: &[HistoryEntry], wide: bool, columns: usize, now: Timestamp) -> String {
+pub fn table(entries: &[HistoryEntry], wide: bool, columns: usize, now: Timestamp) -> String {
     let table = Table::new(COLUMNS, wide);
-    render_rows(table, chapters.iter().map(|entry| ("-".to_owned(), entry)), wide, columns, now)
+    render_rows(table, entries.iter().map(|entry| ("-".to_owned(), entry)), wide, columns, now)
 }
 
 /// The runs of several workloads, in the given order.
@@ -165,12 +165,12 @@ fn step_summary(entry: &HistoryEntry, step: &StepRecord) -> String {
 }
 
 /// The full history of the given runs.
-pub fn json(context: Option<&str>, workload: &WorkloadRef, chapters: &[HistoryEntry], record: &Record) -> Value {
+pub fn json(context: Option<&str>, workload: &WorkloadRef, entries: &[HistoryEntry], record: &Record) -> Value {
     json!({
         "kind": "History",
         "context": context,
         "workload": workload,
-        "runs": chapters.iter().map(|entry| run_json(entry, record)).collect::<Vec<_>>(),
+        "runs": entries.iter().map(|entry| run_json(entry, record)).collect::<Vec<_>>(),
         "denied": record.compacted.denied.keys().collect::<Vec<_>>(),
     })
 }
@@ -231,7 +231,7 @@ const DENIED_COLUMNS: &[Column] = &[
 /// The deny-list, oldest first.
 pub fn denied_table(record: &Record, wide: bool, columns: usize, now: Timestamp) -> String {
     let mut table = Table::new(DENIED_COLUMNS, wide);
-    let most = if wide || columns == usize::MAX { usize::MAX } else { DENIED_CHANGE };
+    let max_width = if wide || columns == usize::MAX { usize::MAX } else { DENIED_CHANGE };
     let last = record.run.as_ref().map(|run| run.summary(record.next_run_number(), now));
     for (revision, denial) in denials(record) {
         // The baselines are known only while the run is retained.
@@ -239,7 +239,7 @@ pub fn denied_table(record: &Record, wide: bool, columns: usize, now: Timestamp)
         let before = run.map(|run| run.baselines.as_slice()).unwrap_or_default();
         table.row([
             if wide { revision.to_owned() } else { revision[..SHORT.min(revision.len())].to_owned() },
-            text::truncate(&change::cell(&denial.target, before), most).into_owned(),
+            text::truncate(&change::cell(&denial.target, before), max_width).into_owned(),
             format!("{} ago", text::age_at(denial.at, now)),
             denial.by.clone(),
             denial.run.to_string(),

@@ -60,7 +60,7 @@ fn holder_json(operator: &LeaseHolder) -> Value {
 }
 
 fn run_json(status: &Status, run: &Run) -> Value {
-    let seen = status.inspection.as_ref();
+    let inspection = status.inspection.as_ref();
     let mut out = json!({
         "run": run.started.run,
         "revision": run.started.revision,
@@ -77,10 +77,10 @@ fn run_json(status: &Status, run: &Run) -> Value {
         "step": step_of(run),
         "steps": run.steps,
         "checks": status.checks(run),
-        "waiting": seen.and_then(|seen| seen.waiting.as_ref()),
+        "waiting": inspection.and_then(|inspection| inspection.waiting.as_ref()),
         "stopped": run.stopped,
         "ended": run.is_ended(),
-        "result": seen.and_then(|seen| seen.result.as_ref()).map(|result| &result.conclusion),
+        "result": inspection.and_then(|inspection| inspection.result.as_ref()).map(|result| &result.conclusion),
         "next": verbs(status, run).iter().map(|verb| command(verb, &status.workload)).collect::<Vec<_>>(),
     });
     if is_paused_for_adoption(status, run) {

@@ -38,7 +38,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// The columns to truncate on a narrow terminal, in order.
-const CUTS: [(usize, TruncateAt); 5] = [
+const TRUNCATION_ORDER: [(usize, TruncateAt); 5] = [
     (8, TruncateAt::End),
     (2, TruncateAt::Middle),
     (1, TruncateAt::Middle),
@@ -62,7 +62,7 @@ pub fn table(listed: &[StatusRow], all: bool, wide: bool, columns: usize, now: T
         let step = if all && !wide { dash() } else { step };
         table.row([context, namespace, workload, run, revision, state, step, pods, holder, age, next]);
     }
-    table.fit(columns, &CUTS);
+    table.fit(columns, &TRUNCATION_ORDER);
     page.table(&table);
     for one in listed.iter().filter(|_| below) {
         if let Err(reason) = &one.record {

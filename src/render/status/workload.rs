@@ -148,7 +148,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     page.fields(label, &wording::changes(&started.target, &run.distinct_baselines(), "→"));
     page.field("state", &state(view, run));
     page.fields("checks", &checks::lines(status.checks(run)));
-    if let Some(waiting) = status.inspection.as_ref().and_then(|seen| seen.waiting.as_ref()) {
+    if let Some(waiting) = status.inspection.as_ref().and_then(|inspection| inspection.waiting.as_ref()) {
         if let (true, Some(countdown)) = (status.holder.may_be_alive(), wording::countdown(waiting, view.now)) {
             page.field("waiting", &countdown);
         } else if status.holder.may_be_alive() {
@@ -166,7 +166,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     if let Stage::RollingBack { cause, .. } = &run.stage {
         page.field("cause", &text::sanitize(&cause.to_string()));
     }
-    if let Some(result) = status.inspection.as_ref().and_then(|seen| seen.result.as_ref()) {
+    if let Some(result) = status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref()) {
         page.fields("cause", &wording::cause(result).into_iter().collect::<Vec<_>>());
     }
     let next = verbs(status, run).into_iter().map(|verb| command(verb, &status.workload));
@@ -199,7 +199,7 @@ pub(crate) fn verbs(status: &Status, run: &Run) -> Vec<&'static str> {
 fn state(view: &StatusView<'_>, run: &Run) -> String {
     let since = text::age_at(state_since(run, &view.status.holder), view.now);
     let word = wording::short_state(state_name(run, &view.status.holder));
-    let result = view.status.inspection.as_ref().and_then(|seen| seen.result.as_ref());
+    let result = view.status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref());
     if let Some(crashes) = recheck::describe(&view.status.unhealthy).filter(|_| run.is_ended()) {
         return format!(
             "{word}, {since} ago: {} {}",
@@ -232,8 +232,8 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
 }
 
 fn progress(view: &StatusView<'_>) -> String {
-    let tally = view.status.pods.iter().filter_map(PodStatus::state).collect::<StateCounts>();
-    let words = tally.summary();
+    let counts = view.status.pods.iter().filter_map(PodStatus::state).collect::<StateCounts>();
+    let words = counts.summary();
     if words.is_empty() { "no pod selected yet".to_owned() } else { words }
 }
 
@@ -324,9 +324,9 @@ fn rows(pods: &[PodStatus], wide: bool) -> (Vec<&PodStatus>, Vec<&PodStatus>) {
 }
 
 fn hidden_summary(pods: &[&PodStatus]) -> String {
-    let tally = pods.iter().filter_map(|pod| pod.state()).collect::<StateCounts>();
+    let counts = pods.iter().filter_map(|pod| pod.state()).collect::<StateCounts>();
     let outside = pods.iter().filter(|pod| pod.in_run.is_none()).count();
-    let mut parts = vec![tally.summary()];
+    let mut parts = vec![counts.summary()];
     if outside > 0 {
         parts.push(format!("{outside} not in the run"));
     }

@@ -97,14 +97,14 @@ pub fn resolve(around: TerminalEnv<'_>, progress: ProgressFlag, output: OutputFl
         None => around.is_windows,
     };
     let live = around.stderr_is_tty && capable && !around.is_ci && !around.logs_to_stderr;
-    let unasked = match output {
+    let default_progress = match output {
         // The JSON output has every event, and stdout may be the same terminal.
         OutputFlag::Json => Progress::Quiet,
         OutputFlag::Text if live => Progress::Live,
         OutputFlag::Text => Progress::Plain,
     };
     let progress = match progress {
-        ProgressFlag::Auto => unasked,
+        ProgressFlag::Auto => default_progress,
         ProgressFlag::Tty => Progress::Live,
         ProgressFlag::Plain => Progress::Plain,
         ProgressFlag::Json => Progress::Json,

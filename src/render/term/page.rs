@@ -29,8 +29,8 @@ impl Page {
 
     /// `name       value`. An empty name continues the previous field.
     pub fn field(&mut self, name: &str, value: &str) {
-        let room = if self.columns == usize::MAX { usize::MAX } else { self.columns.saturating_sub(LABEL).max(LABEL) };
-        let lines = if room == usize::MAX { vec![value.into()] } else { text::wrap(value, room, LINES) };
+        let width = if self.columns == usize::MAX { usize::MAX } else { self.columns.saturating_sub(LABEL).max(LABEL) };
+        let lines = if width == usize::MAX { vec![value.into()] } else { text::wrap(value, width, LINES) };
         for (at, line) in lines.iter().enumerate() {
             let label = text::pad(if at == 0 { name } else { "" }, LABEL);
             // Keep a gap after a label that fills its column.

@@ -51,15 +51,15 @@ impl Line {
     }
 
     #[must_use]
-    pub fn with(mut self, paint: TextStyle, text: impl Into<Cow<'static, str>>) -> Self {
-        self.add(paint, text);
+    pub fn with(mut self, style: TextStyle, text: impl Into<Cow<'static, str>>) -> Self {
+        self.add(style, text);
         self
     }
 
-    pub fn add(&mut self, paint: TextStyle, text: impl Into<Cow<'static, str>>) {
+    pub fn add(&mut self, style: TextStyle, text: impl Into<Cow<'static, str>>) {
         let text = text.into();
         if !text.is_empty() {
-            self.spans.push((paint, text));
+            self.spans.push((style, text));
         }
     }
 
@@ -76,16 +76,16 @@ impl Line {
         let mut left = columns;
         let cut = self.width() > columns;
         let mut kept: Vec<(TextStyle, Cow<'_, str>)> = Vec::with_capacity(self.spans.len());
-        for (paint, piece) in &self.spans {
+        for (text_style, piece) in &self.spans {
             let wide = text::width(piece);
             if cut && wide >= left {
                 // Force an overflow, so that the last span always ends in an ellipsis.
                 let marked = if wide > left { Cow::Borrowed(piece.as_ref()) } else { Cow::Owned(format!("{piece} ")) };
-                kept.push((*paint, text::truncate(&marked, left).into_owned().into()));
+                kept.push((*text_style, text::truncate(&marked, left).into_owned().into()));
                 break;
             }
             left -= wide;
-            kept.push((*paint, Cow::Borrowed(piece)));
+            kept.push((*text_style, Cow::Borrowed(piece)));
         }
         while let Some((_, last)) = kept.last_mut() {
             let trimmed = last.trim_end().to_owned();
@@ -96,8 +96,8 @@ impl Line {
             kept.pop();
         }
         let mut out = String::new();
-        for (paint, piece) in kept {
-            let style = paint.style();
+        for (text_style, piece) in kept {
+            let style = text_style.style();
             if colored && style != Style::new() {
                 let _ = write!(out, "{style}{piece}{style:#}");
             } else {

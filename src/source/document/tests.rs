@@ -31,10 +31,17 @@ fn show(content: &str) -> String {
     }
 }
 
-fn show_one(wanted: &LoadedRecommendation) -> String {
-    let made = &wanted.recommendation;
-    let containers = made.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
-    format!("{} {}/{} {}", wanted.origin, made.workload.namespace, made.workload, containers.join(" "))
+fn show_one(loaded: &LoadedRecommendation) -> String {
+    let recommendation = &loaded.recommendation;
+    let containers =
+        recommendation.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
+    format!(
+        "{} {}/{} {}",
+        loaded.origin,
+        recommendation.workload.namespace,
+        recommendation.workload,
+        containers.join(" ")
+    )
 }
 
 /// Parses the valid file with one replacement.

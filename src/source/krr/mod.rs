@@ -40,9 +40,9 @@ pub struct Scan {
 pub fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result<Option<SourceContents>, Diagnostic> {
     let scans = match krr_table::read(content) {
         Some(scans) => Some(scans),
-        None => krr_tree::read(content).map_err(|fault| fault.in_source(source, content))?,
+        None => krr_tree::read(content).map_err(|error| error.in_source(source, content))?,
     };
-    let gather = |scans| to_recommendations(source, scans, sources).map_err(|fault| fault.in_source(source, content));
+    let gather = |scans| to_recommendations(source, scans, sources).map_err(|error| error.in_source(source, content));
     scans.map(gather).transpose()
 }
 

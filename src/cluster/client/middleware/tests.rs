@@ -5,8 +5,8 @@ use futures::FutureExt as _;
 use super::*;
 
 fn answering(status: u16) -> kube::Client {
-    let answer = move |_: Request<Body>| async move { Response::builder().status(status).body(Body::empty()) };
-    kube::Client::new(tower::service_fn(answer), "shop")
+    let response = move |_: Request<Body>| async move { Response::builder().status(status).body(Body::empty()) };
+    kube::Client::new(tower::service_fn(response), "shop")
 }
 
 /// A run does not poll its watch while it waits for a record write.

@@ -53,8 +53,8 @@ fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
 fn the_runs_of_a_namespace_name_their_workload() {
     let builder = story();
     let now = record_fixtures::at(builder.now);
-    let chapters = history_entries(&builder.record, &record_fixtures::held(), now);
-    let all = chapters.into_iter().rev().map(|chapter| (record_fixtures::reference(), chapter)).collect::<Vec<_>>();
+    let entries = history_entries(&builder.record, &record_fixtures::held(), now);
+    let all = entries.into_iter().rev().map(|entry| (record_fixtures::reference(), entry)).collect::<Vec<_>>();
     let text = table_of_all(&all, false, 80, now);
     record_fixtures::assert_fits(&text, 80);
     insta::assert_snapshot!("history_all_80", text);
@@ -68,8 +68,8 @@ fn the_runs_of_a_namespace_name_their_workload() {
 fn details(#[case] name: &str, #[case] at: usize) {
     let builder = story();
     let now = record_fixtures::at(builder.now);
-    let chapters = history_entries(&builder.record, &record_fixtures::held(), now);
-    let text = detail(&record_fixtures::reference(), &chapters[at], &builder.record, 80, now);
+    let entries = history_entries(&builder.record, &record_fixtures::held(), now);
+    let text = detail(&record_fixtures::reference(), &entries[at], &builder.record, 80, now);
     record_fixtures::assert_fits(&text, 80);
     insta::assert_snapshot!(format!("history_run_{name}"), text);
 }
@@ -86,8 +86,8 @@ fn every_takeover_is_listed() {
     let cause = Cause::Requested { by: "root@vm".into() };
     builder.write_as("root@vm", vec![crate::core::journal::Entry::RollbackStarted { cause, is_abort: false }]);
     let now = record_fixtures::at(builder.now);
-    let chapters = history_entries(&builder.record, &record_fixtures::held(), now);
-    let text = detail(&record_fixtures::reference(), &chapters[3], &builder.record, 80, now);
+    let entries = history_entries(&builder.record, &record_fixtures::held(), now);
+    let text = detail(&record_fixtures::reference(), &entries[3], &builder.record, 80, now);
     let at = |back: u64| text::time(record_fixtures::at(builder.now - back));
     let names = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)].map(|(by, back)| format!("{by}, {}", at(back)));
     let lines = text.lines().skip_while(|line| !line.starts_with("taken over")).take(4).collect::<Vec<_>>();
