@@ -109,16 +109,16 @@ pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> C
 
 async fn from_sources(
     args: &ExportArgs,
-    here: &SourceScope,
+    scope: &SourceScope,
     session: Option<&Session>,
 ) -> CommandResult<Vec<ExportItem>> {
-    let recommendations = args.source.read(here, session).await?;
-    let chosen = recommendations.into_iter().map(|one| {
+    let recommendations = args.source.read(scope, session).await?;
+    let selected = recommendations.into_iter().map(|one| {
         let revision = Revision::of(&one.recommendation);
         let header_lines = vec![format!("{}: revision {revision} from {}", one.recommendation.workload, one.origin)];
         ExportItem { recommendation: one.recommendation, advice: one.advice, header_lines, template: None }
     });
-    Ok(chosen.collect())
+    Ok(selected.collect())
 }
 
 /// The values of the last validated run.

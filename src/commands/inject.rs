@@ -55,7 +55,7 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
     if args.filename.iter().chain(&args.recommendation).filter(|file| *file == "-").count() > 1 {
         return Err(CommandError::usage("standard input can be read once: pass - for only one file"));
     }
-    let here = offline_load_context(kube)?;
+    let scope = offline_load_context(kube)?;
     let source = SourceArgs {
         workload: args.workload.clone(),
         filename: args.recommendation.clone(),
@@ -64,19 +64,19 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         checked: true,
         ..SourceArgs::default()
     };
-    let given = if source.is_empty() { Vec::new() } else { source.read(&here, None).await? };
+    let given = if source.is_empty() { Vec::new() } else { source.read(&scope, None).await? };
     let texts = args.filename.iter().map(|file| Ok((file.as_str(), read(file)?))).collect::<CommandResult<Vec<_>>>()?;
     let recommendations = match texts.first() {
         _ if args.proven => {
             let session = Session::open(kube, output, "inject").await?;
             validated_for(texts.iter().map(|(_, text)| text.as_str()), &session).await?
         }
-        Some((name, text)) if given.is_empty() => from_function_config(name, text, &here.namespace)?,
+        Some((name, text)) if given.is_empty() => from_function_config(name, text, &scope.namespace)?,
         _ => given,
     };
     let injections = recommendations.iter().map(|one| Injection {
         recommendation: &one.recommendation,
-        any_namespace: !one.namespaced && !here.is_explicit,
+        any_namespace: !one.namespaced && !scope.is_explicit,
         advice: one.advice.as_ref(),
     });
     let injections = injections.collect::<Vec<_>>();
@@ -93,7 +93,7 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         }
         append(&mut out, &injected.text);
         notes.push_str(&summary(&injected, name));
-        found.iter_mut().zip(injected.found).for_each(|(found, here)| *found |= here);
+        found.iter_mut().zip(injected.found).for_each(|(found, in_input)| *found |= in_input);
     }
     print(&out)?;
     for (injection, _) in injections.iter().zip(found).filter(|(_, found)| !*found) {

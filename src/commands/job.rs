@@ -58,8 +58,8 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
         return Err(CommandError::usage(message));
     }
     let rollout = RolloutArgs { wanted: args.wanted.clone(), ..RolloutArgs::default() };
-    let (all, left_out) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
-    warn(&left_out);
+    let (all, excluded) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
+    warn(&excluded);
     if all.is_empty() {
         return Err(CommandError::refused("no workload needs a change, so there is nothing for a Job to do"));
     }

@@ -204,15 +204,15 @@ pub fn offline_load_context(kube: &KubeFlags) -> CommandResult<SourceScope> {
     let options = kube.connect_options();
     let named = options.context.is_some() || options.cluster.is_some() || options.user.is_some();
     let is_needed = options.namespace.is_none();
-    let chosen = match load(&options, &Environment::from_process()).map(|loaded| choose(&loaded, &options)) {
+    let selected = match load(&options, &Environment::from_process()).map(|loaded| choose(&loaded, &options)) {
         Err(error) if is_needed => return Err(error.into()),
         Ok(Err(error)) if is_needed && named => return Err(error.into()),
         // The kubeconfig is optional here.
         read => read.ok().and_then(Result::ok),
     };
-    let of_context = || chosen.as_ref().and_then(|chosen| chosen.namespace.clone());
+    let of_context = || selected.as_ref().and_then(|selected| selected.namespace.clone());
     let namespace = options.namespace.clone().or_else(of_context).unwrap_or_else(|| "default".to_owned());
-    let context = options.context.clone().or_else(|| chosen.and_then(|chosen| chosen.context));
+    let context = options.context.clone().or_else(|| selected.and_then(|selected| selected.context));
     Ok(SourceScope { namespace, is_explicit: options.namespace.is_some(), context })
 }
 

@@ -21,8 +21,8 @@ pub struct RevisionArgs {
     pub canonical: bool,
 }
 
-pub async fn run(args: &RevisionArgs, here: &SourceScope) -> CommandResult {
-    for spec in args.wanted.read(here, None).await? {
+pub async fn run(args: &RevisionArgs, scope: &SourceScope) -> CommandResult {
+    for spec in args.wanted.read(scope, None).await? {
         if args.canonical {
             print(&canonical(&spec.recommendation))?;
         } else {

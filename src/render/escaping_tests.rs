@@ -287,14 +287,14 @@ fn pages(builder: &RecordBuilder, mut pods: Vec<PodView>, bad: &str, now: Timest
     let appends = builder.written.iter().map(|append| poison_append(append, bad));
     let record = Record::replay(CompactedHistory::default(), appends).unwrap();
     poison_pods(&mut pods, bad);
-    let operator =
+    let holder =
         LeaseHolder::Held { identity: format!("{bad}:1:2"), since: Some(now), renewed: None, expired_age: None };
-    let mut status = record_fixtures::build_status(record.clone(), pods.clone(), operator.clone(), now);
+    let mut status = record_fixtures::build_status(record.clone(), pods.clone(), holder.clone(), now);
     status.workload.name = bad.into();
     status.workload.namespace = bad.into();
     status.gone = Some(bad.into());
     let view = workload::StatusView { context: Some(bad), status: &status, now };
-    let entries = history_entries(&record, &operator, now);
+    let entries = history_entries(&record, &holder, now);
     let mut reference = record_fixtures::reference();
     reference.name = bad.into();
     let mut workload = record_fixtures::workload();

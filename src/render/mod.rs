@@ -162,12 +162,12 @@ mod tests {
 
     #[test]
     fn plain_lines_show_the_lease_holder_and_the_time_left() {
-        let (buffer, begun) = (SharedBuffer::default(), Timestamp::UNIX_EPOCH);
+        let (buffer, started) = (SharedBuffer::default(), Timestamp::UNIX_EPOCH);
         let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
-        plain.tick(begun);
-        plain.event(begun, &render_event_fixtures::held_by("ann@laptop (pid 7)", begun));
+        plain.tick(started);
+        plain.event(started, &render_event_fixtures::held_by("ann@laptop (pid 7)", started));
         for second in 1..=59 {
-            plain.tick(begun + jiff::SignedDuration::from_secs(second));
+            plain.tick(started + jiff::SignedDuration::from_secs(second));
         }
         let held = "deployment/payments is held by ann@laptop (pid 7); waiting for its lease to expire";
         let want = format!(

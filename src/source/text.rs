@@ -114,24 +114,24 @@ fn json(text: &str) -> Option<Vec<Range<usize>>> {
 
 /// Splits at document markers. YAML forbids them in content, even in block scalars.
 fn yaml(text: &str) -> Vec<Range<usize>> {
-    let (mut ranges, mut start, mut at, mut begun) = (Vec::new(), 0, 0, false);
+    let (mut ranges, mut start, mut at, mut started) = (Vec::new(), 0, 0, false);
     for line in text.split_inclusive('\n') {
         let is =
             |marker| line.strip_prefix(marker).is_some_and(|rest: &str| rest.trim_start() != rest || rest.is_empty());
-        if begun && is("---") {
+        if started && is("---") {
             ranges.push(start..at);
             start = at;
         }
         at += line.len();
         if is("...") {
-            ranges.extend(begun.then_some(start..at));
-            (start, begun) = (at, false);
+            ranges.extend(started.then_some(start..at));
+            (start, started) = (at, false);
         } else {
             // Comments and directives belong to the document that follows.
-            begun |= !line.trim_start().is_empty() && !line.starts_with(['#', '%']);
+            started |= !line.trim_start().is_empty() && !line.starts_with(['#', '%']);
         }
     }
-    ranges.extend(begun.then_some(start..at));
+    ranges.extend(started.then_some(start..at));
     ranges
 }
 

@@ -38,39 +38,39 @@ pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<Re
     if loaded.files.is_empty() && names_nothing && environment.in_cluster {
         return in_cluster(options, environment);
     }
-    let mut chosen = kubeconfig::choose(&loaded, options)?;
-    override_cluster(&mut chosen.cluster, options);
-    let uri = server_uri(&chosen.cluster, chosen.cluster_name.as_deref())?;
+    let mut selected = kubeconfig::choose(&loaded, options)?;
+    override_cluster(&mut selected.cluster, options);
+    let uri = server_uri(&selected.cluster, selected.cluster_name.as_deref())?;
     let named = |what: &str, name: Option<&String>| {
         name.map_or_else(|| "the flags".to_owned(), |name| format!("{what} \"{name}\""))
     };
-    credentials::override_user(&mut chosen.user, options);
-    credentials::validate_user(&chosen.user, &named("user", chosen.user_name.as_ref()))?;
+    credentials::override_user(&mut selected.user, options);
+    credentials::validate_user(&selected.user, &named("user", selected.user_name.as_ref()))?;
 
     let mut config = kube::Config::new(uri.clone());
-    config.proxy_url = proxy::choose(&uri, chosen.cluster.proxy_url.as_deref(), environment)?;
-    config.default_namespace = chosen.namespace.unwrap_or_else(|| "default".to_owned());
-    config.disable_compression = chosen.cluster.disable_compression.unwrap_or(false);
+    config.proxy_url = proxy::choose(&uri, selected.cluster.proxy_url.as_deref(), environment)?;
+    config.default_namespace = selected.namespace.unwrap_or_else(|| "default".to_owned());
+    config.disable_compression = selected.cluster.disable_compression.unwrap_or(false);
     if uri.scheme_str() == Some("https") {
-        configure_tls(&mut config, &chosen.cluster, &named("cluster", chosen.cluster_name.as_ref()))?;
-        credentials::select_credentials(&mut chosen.user)?;
-        if let Some(exec) = chosen.user.exec.as_mut().filter(|exec| exec.provide_cluster_info) {
-            let info = (&chosen.cluster).try_into();
-            let owner = named("cluster", chosen.cluster_name.as_ref());
+        configure_tls(&mut config, &selected.cluster, &named("cluster", selected.cluster_name.as_ref()))?;
+        credentials::select_credentials(&mut selected.user)?;
+        if let Some(exec) = selected.user.exec.as_mut().filter(|exec| exec.provide_cluster_info) {
+            let info = (&selected.cluster).try_into();
+            let owner = named("cluster", selected.cluster_name.as_ref());
             exec.cluster = Some(info.map_err(|error| kubeconfig_error(&error, &owner))?);
         }
-        config.auth_info = chosen.user;
+        config.auth_info = selected.user;
     } else {
-        config.auth_info = credentials::without_credentials(chosen.user);
+        config.auth_info = credentials::without_credentials(selected.user);
     }
     apply_common_settings(&mut config, options);
     Ok(ResolvedConfig {
         proxy: config.proxy_url.as_ref().map(redacted_url),
-        user: user_label(&config.auth_info, options, chosen.user_name.as_deref()),
+        user: user_label(&config.auth_info, options, selected.user_name.as_deref()),
         config,
-        login: login(options, chosen.user_name.as_deref()),
-        context: chosen.context,
-        cluster_name: chosen.cluster_name,
+        login: login(options, selected.user_name.as_deref()),
+        context: selected.context,
+        cluster_name: selected.cluster_name,
         server_url: redacted_url(&uri),
     })
 }

@@ -203,13 +203,13 @@ users:
         let dir = tempfile::tempdir().unwrap();
         let loaded = load(&ConnectOptions::default(), &files(dir.path())).unwrap();
         assert_eq!(loaded.files, ["one", "two"].map(|name| dir.path().join(name)));
-        let chosen = choose(&loaded, &ConnectOptions::default()).unwrap();
-        assert_eq!(chosen.context.as_deref(), Some("dev"));
-        assert_eq!(chosen.cluster.server.as_deref(), Some("https://one:6443"));
-        assert_eq!(chosen.namespace.as_deref(), Some("shop"));
+        let selected = choose(&loaded, &ConnectOptions::default()).unwrap();
+        assert_eq!(selected.context.as_deref(), Some("dev"));
+        assert_eq!(selected.cluster.server.as_deref(), Some("https://one:6443"));
+        assert_eq!(selected.namespace.as_deref(), Some("shop"));
         // Relative paths belong to the file that names them.
         let authority = dir.path().join("ca.crt").display().to_string();
-        assert_eq!(chosen.cluster.certificate_authority, Some(authority));
+        assert_eq!(selected.cluster.certificate_authority, Some(authority));
         assert_eq!(loaded.contexts.names().collect::<Vec<_>>(), ["broken", "dev", "prod"]);
     }
 
@@ -234,10 +234,10 @@ users:
             o.cluster = Some("two".into());
             o.user = Some("bob".into());
         });
-        let chosen = choose(&load(&options, &files(dir.path())).unwrap(), &options).unwrap();
-        assert_eq!(chosen.context.as_deref(), Some("dev"));
-        assert_eq!(chosen.cluster_name.as_deref(), Some("two"));
-        assert_eq!(chosen.user_name.as_deref(), Some("bob"));
+        let selected = choose(&load(&options, &files(dir.path())).unwrap(), &options).unwrap();
+        assert_eq!(selected.context.as_deref(), Some("dev"));
+        assert_eq!(selected.cluster_name.as_deref(), Some("two"));
+        assert_eq!(selected.user_name.as_deref(), Some("bob"));
     }
 
     fn chosen(contents: &[&str], options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {

@@ -202,9 +202,9 @@ impl AnalysisFlags {
     /// `None` if no flag was given.
     pub fn patch(&self) -> Option<AnalysisPatch> {
         let mut evaluators = self.analyze.clone();
-        let asks = !self.promql.is_empty();
+        let has_promql = !self.promql.is_empty();
         // `--promql` implies the promql evaluator.
-        if asks && !evaluators.iter().flatten().any(|chosen| chosen.name == "promql") {
+        if has_promql && !evaluators.iter().flatten().any(|selected| selected.name == "promql") {
             evaluators.get_or_insert_default().push(EvaluatorSpec { name: "promql".to_owned(), threshold: None });
         }
         let patch = AnalysisPatch {
@@ -219,7 +219,7 @@ impl AnalysisFlags {
             looks: self.looks,
             on_inconclusive: self.on_inconclusive,
             analysis_timeout: self.analysis_timeout,
-            promql: asks.then(|| self.promql.clone()),
+            promql: has_promql.then(|| self.promql.clone()),
             prometheus: self.prometheus.source(),
         };
         (patch != AnalysisPatch::default()).then_some(patch)

@@ -81,13 +81,13 @@ impl SourceArgs {
     /// Loads at least one recommendation. With a session, a recommender's output is fitted to the workload.
     pub async fn read(
         &self,
-        here: &SourceScope,
+        scope: &SourceScope,
         session: Option<&Session>,
     ) -> CommandResult<Vec<LoadedRecommendation>> {
-        let namespace = &here.namespace;
+        let namespace = &scope.namespace;
         let named = if self.workload.is_empty() { None } else { Some(parse(&self.workload, namespace)?) };
-        let mut recommendations = self.read_any(here, named.as_ref(), session).await?;
-        recommendations.retain(|one| named.as_ref().is_none_or(|named| *named == one.recommendation.workload));
+        let mut recommendations = self.read_any(scope, named.as_ref(), session).await?;
+        recommendations.retain(|loaded| named.as_ref().is_none_or(|named| *named == loaded.recommendation.workload));
         if recommendations.is_empty() {
             let named = named.map(|named| named.to_string()).unwrap_or_default();
             return Err(CommandError::usage(format!(
@@ -96,13 +96,13 @@ impl SourceArgs {
         }
         let Some(session) = session else { return Ok(recommendations) };
         let (mut fitted, mut refused) = (Vec::with_capacity(recommendations.len()), None);
-        let are_many = named.is_none() && recommendations.len() > 1;
-        for mut one in recommendations {
-            let is_one_of_many = one.advice.is_some() && are_many && !self.strict;
-            match fit(&mut one, session, self.notice()).await {
-                Ok(()) => fitted.push(one),
-                Err(error) if is_one_of_many && error.exit == Exit::Refused => {
-                    (self.notice())(&format!("skipped from {}: {}", one.origin, error.error));
+        let has_several = named.is_none() && recommendations.len() > 1;
+        for mut loaded in recommendations {
+            let is_skippable = loaded.advice.is_some() && has_several && !self.strict;
+            match fit(&mut loaded, session, self.notice()).await {
+                Ok(()) => fitted.push(loaded),
+                Err(error) if is_skippable && error.exit == Exit::Refused => {
+                    (self.notice())(&format!("skipped from {}: {}", loaded.origin, error.error));
                     refused.get_or_insert(error);
                 }
                 Err(error) => return Err(error),
@@ -163,18 +163,18 @@ async fn with_container_names(
     workload: &WorkloadRef,
     session: Option<&Session>,
 ) -> CommandResult<Vec<String>> {
-    let Some(nameless) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
+    let Some(unnamed) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
     let Some(session) = session else {
-        let message = format!("--set {nameless:?} names no container, and this command cannot look it up in a cluster");
-        return Err(CommandError::usage(message).hint(format!("with the container app: --set app={nameless}")));
+        let message = format!("--set {unnamed:?} names no container, and this command cannot look it up in a cluster");
+        return Err(CommandError::usage(message).hint(format!("with the container app: --set app={unnamed}")));
     };
     // Fails with a helpful error if the workload does not exist.
     session.workload(workload).await?;
     let containers = names::containers(&session.connection, workload).await?;
     let [only] = containers.as_slice() else {
-        let message = format!("--set {nameless:?} names no container, and {workload} has {}", containers.join(", "));
+        let message = format!("--set {unnamed:?} names no container, and {workload} has {}", containers.join(", "));
         let first = containers.first().map_or("app", String::as_str);
-        return Err(CommandError::usage(message).hint(format!("such as: --set {first}={nameless}")));
+        return Err(CommandError::usage(message).hint(format!("such as: --set {first}={unnamed}")));
     };
     let named = |text: &String| if names_no_container(text) { format!("{only}={text}") } else { text.clone() };
     Ok(set.iter().map(named).collect())
@@ -235,28 +235,28 @@ async fn from_cluster(
 }
 
 /// Fits a recommender's output to the workload's containers and the namespace's `LimitRange`s.
-async fn fit(one: &mut LoadedRecommendation, session: &Session, say: fn(&str)) -> CommandResult<()> {
-    let Some(advice) = one.advice.take() else { return Ok(()) };
-    let workload = session.workload(&one.recommendation.workload).await?;
-    let (origin, reference) = (&one.origin, &workload.reference);
-    let recommended = one.recommendation.containers();
-    let mut have = workload.template.clone();
-    if recommended.keys().any(|name| !have.contains_key(name)) {
-        have.extend(injected(session, &workload).await?);
+async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&str)) -> CommandResult<()> {
+    let Some(advice) = loaded.advice.take() else { return Ok(()) };
+    let workload = session.workload(&loaded.recommendation.workload).await?;
+    let (origin, reference) = (&loaded.origin, &workload.reference);
+    let recommended = loaded.recommendation.containers();
+    let mut current = workload.template.clone();
+    if recommended.keys().any(|name| !current.contains_key(name)) {
+        current.extend(injected(session, &workload).await?);
     }
-    let named = |there: bool, all: &ContainerResources| {
-        let names = recommended.keys().filter(|name| all.contains_key(*name) == there).cloned();
+    let named = |is_present: bool, all: &ContainerResources| {
+        let names = recommended.keys().filter(|name| all.contains_key(*name) == is_present).cloned();
         names.collect::<Vec<_>>()
     };
-    let gone = named(false, &have);
-    if !gone.is_empty() {
-        say(&format!("skipped from {origin}: containers that {reference} does not have: {}", gone.join(", ")));
+    let missing = named(false, &current);
+    if !missing.is_empty() {
+        notify(&format!("skipped from {origin}: containers that {reference} does not have: {}", missing.join(", ")));
     }
     let mut added = named(false, &workload.template);
-    added.retain(|name| have.contains_key(name));
+    added.retain(|name| current.contains_key(name));
     if !added.is_empty() {
         let added = added.join(", ");
-        say(&format!(
+        notify(&format!(
             "{added} is in the pods of {reference} and not in its template: new pods get their values from its injector"
         ));
     }
@@ -264,19 +264,21 @@ async fn fit(one: &mut LoadedRecommendation, session: &Session, say: fn(&str)) -
     if advice.caps_to_limit_range {
         // If the range is unreadable, the server dry run reports violations instead.
         let range = session.cluster.limit_range(&reference.namespace).await.unwrap_or_default();
-        have = range.with_defaults(&have);
-        let (fitted, changed) = range.cap(&recommended, &have, &advice.proportional_limits);
+        current = range.with_defaults(&current);
+        let (fitted, changed) = range.cap(&recommended, &current, &advice.proportional_limits);
         if !changed.is_empty() {
             let changed = changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             let namespace = &reference.namespace;
-            say(&format!("{origin} fitted to the limits of namespace {namespace}, as the autoscaler does: {changed}"));
+            notify(&format!(
+                "{origin} fitted to the limits of namespace {namespace}, as the autoscaler does: {changed}"
+            ));
         }
         recommended = fitted;
     }
-    let mut recommended = advice.adapt(&recommended, &have);
-    skip_hpa_requests(session, origin, reference, &mut recommended, say).await?;
-    one.recommendation = Recommendation::new(workload.reference.clone(), recommended)
-        .map_err(|error| CommandError::refused(format!("{}: {error}", one.origin)))?;
+    let mut recommended = advice.adapt(&recommended, &current);
+    skip_hpa_requests(session, origin, reference, &mut recommended, notify).await?;
+    loaded.recommendation = Recommendation::new(workload.reference.clone(), recommended)
+        .map_err(|error| CommandError::refused(format!("{}: {error}", loaded.origin)))?;
     Ok(())
 }
 
@@ -286,20 +288,22 @@ async fn skip_hpa_requests(
     origin: &Origin,
     reference: &WorkloadRef,
     recommended: &mut ContainerResources,
-    say: fn(&str),
+    notify: fn(&str),
 ) -> CommandResult<()> {
     let scalers = list_hpas(&session.connection.read, reference).await.unwrap_or_else(|error| {
-        say(&format!("cannot determine whether an autoscaler scales {reference} on what {origin} recommends: {error}"));
+        notify(&format!(
+            "cannot determine whether an autoscaler scales {reference} on what {origin} recommends: {error}"
+        ));
         Vec::new()
     });
     let Some(AutoscaledValues { values, by }) = exclude_autoscaled(&scalers, recommended) else { return Ok(()) };
-    let anyway = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
+    let override_hint = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
     let values = format_values(&values);
     if recommended.is_empty() {
         let message = format!("{by} scales {reference} on all that {origin} recommends: {values}");
-        return Err(CommandError::refused(message).hint(anyway));
+        return Err(CommandError::refused(message).hint(override_hint));
     }
-    say(&format!("skipped from {origin}: {values}, because {by} scales {reference} on it; {anyway}"));
+    notify(&format!("skipped from {origin}: {values}, because {by} scales {reference} on it; {override_hint}"));
     Ok(())
 }
 
@@ -311,16 +315,16 @@ pub async fn injected(session: &Session, workload: &WorkloadView) -> CommandResu
 
 impl RecommendationArgs {
     /// Loads at least one recommendation and resolves its policy from flags, file and defaults.
-    pub async fn read(&self, here: &SourceScope, session: Option<&Session>) -> CommandResult<Vec<RunSpec>> {
+    pub async fn read(&self, scope: &SourceScope, session: Option<&Session>) -> CommandResult<Vec<RunSpec>> {
         let flags = self.policy.patch();
-        let recommendations = self.source.read(here, session).await?;
-        let spec = recommendations.into_iter().map(|one| RunSpec {
-            policy: flags.apply_to(one.policy.apply_to(Policy::default())),
-            recommendation: one.recommendation,
-            origin: one.origin.to_string(),
+        let recommendations = self.source.read(scope, session).await?;
+        let spec = recommendations.into_iter().map(|loaded| RunSpec {
+            policy: flags.apply_to(loaded.policy.apply_to(Policy::default())),
+            recommendation: loaded.recommendation,
+            origin: loaded.origin.to_string(),
         });
         let spec = spec.collect::<Vec<_>>();
-        match spec.iter().find_map(|one| one.policy.analysis.validation_error()) {
+        match spec.iter().find_map(|spec| spec.policy.analysis.validation_error()) {
             Some(diagnostic) => Err(CommandError::usage(format!("analysis: {diagnostic}"))),
             None => Ok(spec),
         }

@@ -62,14 +62,14 @@ pub fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandEr
     if words.first().is_some_and(|word| word == "undo") {
         return Err(CommandError::usage(UNDO));
     }
-    let nameless = || {
+    let unnamed = || {
         let words = words.join(" ");
         CommandError::usage(format!("{words:?} names no workload: write TYPE/NAME, such as deployment/web"))
     };
     let (kind, name) = match words {
-        [one] => one.split_once('/').ok_or_else(nameless)?,
+        [one] => one.split_once('/').ok_or_else(unnamed)?,
         [kind, name] if !name.contains('/') => (kind.as_str(), name.as_str()),
-        _ => return Err(nameless()),
+        _ => return Err(unnamed()),
     };
     if matches!(kind, "pod" | "pods" | "po") {
         return Err(CommandError::usage(format!("{name:?} is a pod: specify the workload that owns it"))
@@ -86,7 +86,7 @@ pub fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandEr
         CommandError::usage(message)
     })?;
     if name.is_empty() || name.contains('/') {
-        return Err(nameless());
+        return Err(unnamed());
     }
     if !is_valid_name(name, 253) {
         return Err(CommandError::usage(format!(

@@ -64,8 +64,8 @@ async fn metrics_check(
 ) -> Check {
     const ID: &str = "prometheus-metrics";
     let namespace = &connection.namespace;
-    let chosen = NAMES.iter().map(|name| EvaluatorSpec { name: (*name).to_owned(), threshold: None });
-    let policy = AnalysisPolicy { evaluators: chosen.collect(), ..AnalysisPolicy::default() };
+    let selected = NAMES.iter().map(|name| EvaluatorSpec { name: (*name).to_owned(), threshold: None });
+    let policy = AnalysisPolicy { evaluators: selected.collect(), ..AnalysisPolicy::default() };
     let selector = SeriesSelector { scope: SelectorScope::Namespace(namespace), source, lookback: window(&policy) };
     let (mut with, mut without) = (Vec::new(), Vec::new());
     for evaluator in evaluators(&policy).iter().filter(|evaluator| !evaluator.metrics().is_empty()) {

@@ -42,12 +42,12 @@ struct Row {
 pub(crate) async fn print_plan(
     session: &Session,
     lifecycle: &KubeLifecycle,
-    chosen: &SelectedPods,
+    selected: &SelectedPods,
     mode: Mode,
     dry_run: DryRun,
 ) -> CommandResult {
-    let rows = rows(session, lifecycle, chosen, mode, dry_run).await?;
-    let plan = || json!({"kind": "EvictionPlan", "warnings": chosen.warnings, "pods": rows.iter().map(Row::json).collect::<Vec<_>>()});
+    let rows = rows(session, lifecycle, selected, mode, dry_run).await?;
+    let plan = || json!({"kind": "EvictionPlan", "warnings": selected.warnings, "pods": rows.iter().map(Row::json).collect::<Vec<_>>()});
     let text = |wide, columns| {
         if rows.is_empty() {
             write_stderr("no pod to evict\n");
@@ -61,17 +61,17 @@ pub(crate) async fn print_plan(
 async fn rows(
     session: &Session,
     lifecycle: &KubeLifecycle,
-    chosen: &SelectedPods,
+    selected: &SelectedPods,
     mode: Mode,
     dry_run: DryRun,
 ) -> Result<Vec<Row>, ClusterError> {
     let namespace = &session.connection.namespace;
     let all = PdbList::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
     let mut rows = Vec::new();
-    for target in &chosen.targets {
-        let Some(pod) = chosen.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
-        let own = if mode == Mode::Api { &[][..] } else { &pod.responders };
-        let responders = in_order(own);
+    for target in &selected.targets {
+        let Some(pod) = selected.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
+        let declared = if mode == Mode::Api { &[][..] } else { &pod.responders };
+        let responders = in_order(declared);
         let budgets = all.as_ref().map(|all| all.covering(&pod.labels)).map_err(Clone::clone);
         let answer = match dry_run {
             DryRun::Server => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
@@ -105,10 +105,10 @@ impl Row {
         let shown = self.responders.iter().map(|responder| &*responder.name).filter(|name| wide || *name != EVICTOR);
         let responders = or_dash(shown.collect::<Vec<_>>().join(", "));
         let node = self.pod.node.as_deref().unwrap_or_default().to_owned();
-        let is_tight = self.budgets.iter().flatten().any(|budget| budget.allowed <= 0);
+        let is_exhausted = self.budgets.iter().flatten().any(|budget| budget.allowed <= 0);
         let answer = match &self.answer {
             // The BUDGETS column already explains the rejection.
-            Some(EvictResponse::Refused { .. }) if is_tight && !wide => "blocked".to_owned(),
+            Some(EvictResponse::Refused { .. }) if is_exhausted && !wide => "blocked".to_owned(),
             _ => or_dash(self.answer_text()),
         };
         [self.pod.target.name.to_string(), node, responders, self.budget_text(), answer]
@@ -156,7 +156,7 @@ mod tests {
 
     fn row(
         name: &str,
-        own: &[Responder],
+        declared: &[Responder],
         budgets: Result<Vec<BudgetView>, String>,
         answer: Option<EvictResponse>,
     ) -> Row {
@@ -174,10 +174,10 @@ mod tests {
             terminated: None,
             deleting_at: None,
             has_finalizers: false,
-            responders: own.to_vec(),
+            responders: declared.to_vec(),
             has_scheduling_group: false,
         };
-        Row { pod, responders: in_order(own), budgets, answer }
+        Row { pod, responders: in_order(declared), budgets, answer }
     }
 
     fn web() -> BudgetView {
@@ -191,10 +191,15 @@ mod tests {
         let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
         let answer = Some(EvictResponse::Refused { message, retry_after: None });
         let moves = Responder { name: "a.example.com/move".into(), priority: 1000 };
-        let asked = [row(names[0], &[moves], Ok(vec![web()]), answer), row(names[1], &[], Ok(Vec::new()), None)];
+        let with_response =
+            [row(names[0], &[moves], Ok(vec![web()]), answer), row(names[1], &[], Ok(Vec::new()), None)];
         let unknown = [row(names[0], &[], Err("cannot list PodDisruptionBudgets: forbidden".to_owned()), None)];
-        let shown =
-            [table(&plain, false, 80), table(&asked, false, 80), table(&asked, true, 500), table(&unknown, false, 80)];
+        let shown = [
+            table(&plain, false, 80),
+            table(&with_response, false, 80),
+            table(&with_response, true, 500),
+            table(&unknown, false, 80),
+        ];
         insta::assert_snapshot!(shown.join("\n"));
     }
 }

@@ -110,35 +110,35 @@ pub async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "evict")?;
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
     let way = resolve_mode(args.mode, session, &lifecycle).await?;
-    let mut chosen = evict_choice::select_pods(args, session, &lifecycle, way.mode).await?;
-    chosen.warnings.extend(evict_losses::warnings(session, &chosen.pods).await);
-    chosen.warnings.extend(evict_budgets::warnings(session, &chosen.pods, way.mode).await);
+    let mut selected = evict_choice::select_pods(args, session, &lifecycle, way.mode).await?;
+    selected.warnings.extend(evict_losses::warnings(session, &selected.pods).await);
+    selected.warnings.extend(evict_budgets::warnings(session, &selected.pods, way.mode).await);
     if args.dry_run != DryRun::None {
-        warn(&chosen.warnings);
-        return self::dry_run::print_plan(session, &lifecycle, &chosen, way.mode, args.dry_run).await;
+        warn(&selected.warnings);
+        return self::dry_run::print_plan(session, &lifecycle, &selected, way.mode, args.dry_run).await;
     }
-    if chosen.targets.is_empty() {
+    if selected.targets.is_empty() {
         if way.mode != Mode::Api {
             evict_leftovers::delete_orphaned_requests(session, &lifecycle, &[]).await;
         }
         // JSON consumers expect a result event.
         if session.output.output.name() == "json" {
-            return execute(args, session, &lifecycle, way, chosen).await;
+            return execute(args, session, &lifecycle, way, selected).await;
         }
-        warn(&chosen.warnings);
+        warn(&selected.warnings);
         write_stderr("no pod to evict\n");
         return Ok(Exit::Done);
     }
     if args.yes {
-        warn(&chosen.warnings);
+        warn(&selected.warnings);
     }
-    if !confirm(&confirmation_prompt(args, session, &chosen), args.yes)? {
+    if !confirm(&confirmation_prompt(args, session, &selected), args.yes)? {
         return Ok(Exit::Done);
     }
     if way.mode != Mode::Api {
-        evict_leftovers::delete_orphaned_requests(session, &lifecycle, &chosen.targets).await;
+        evict_leftovers::delete_orphaned_requests(session, &lifecycle, &selected.targets).await;
     }
-    execute(args, session, &lifecycle, way, chosen).await
+    execute(args, session, &lifecycle, way, selected).await
 }
 
 /// The initial mode, and whether drive mode is available as a fallback.
@@ -180,19 +180,19 @@ async fn resolve_mode(
     Ok(ResolvedEvictMode { mode, fallback: Err(reason) })
 }
 
-fn confirmation_prompt(args: &EvictArgs, session: &Session, chosen: &SelectedPods) -> String {
-    let names = chosen.targets.iter().map(|target| &*target.name);
-    let count = chosen.targets.len();
+fn confirmation_prompt(args: &EvictArgs, session: &Session, selected: &SelectedPods) -> String {
+    let names = selected.targets.iter().map(|target| &*target.name);
+    let count = selected.targets.len();
     let question = format!(
         "Evict {} of {} in namespace {} of context {}, {} at a time: {}.",
         crate::render::term::text::plural(count, "pod"),
-        chosen.description,
+        selected.description,
         session.connection.namespace,
         session.connection.context.as_deref().unwrap_or("none"),
         args.max_unavailable,
         crate::render::term::text::list(names, 10),
     );
-    std::iter::once(question).chain(chosen.warnings.iter().cloned()).collect::<Vec<_>>().join(" ")
+    std::iter::once(question).chain(selected.warnings.iter().cloned()).collect::<Vec<_>>().join(" ")
 }
 
 async fn execute(
@@ -200,12 +200,12 @@ async fn execute(
     session: &Session,
     lifecycle: &KubeLifecycle,
     way: ResolvedEvictMode,
-    chosen: SelectedPods,
+    selected: SelectedPods,
 ) -> CommandResult {
     let screen = session.screen(reporter);
     let (send, stops) = mpsc::unbounded_channel();
     let operator = session.holder.operator.clone();
-    let requests = chosen.targets.iter().map(|target| PodEviction::new(target.clone(), &operator).request_name);
+    let requests = selected.targets.iter().map(|target| PodEviction::new(target.clone(), &operator).request_name);
     let abort_message = match way.mode {
         Mode::Api => "stopped at once".to_owned(),
         Mode::Request | Mode::Drive => {
@@ -226,7 +226,7 @@ async fn execute(
         context: session.connection.context.clone(),
     };
     let spec = EvictionSpec {
-        targets: chosen.targets,
+        targets: selected.targets,
         mode: way.mode,
         fallback: way.fallback,
         max_unavailable: usize::try_from(args.max_unavailable).ok(),

@@ -176,8 +176,8 @@ async fn of_workload(
 }
 
 /// [`warnings`] for the workloads that own the selected pods.
-async fn warnings_about(session: &Session, pods: &[TargetPod], chosen: &[Target]) -> Vec<String> {
-    let uids = chosen.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
+async fn warnings_about(session: &Session, pods: &[TargetPod], selected: &[Target]) -> Vec<String> {
+    let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     let workload = |pod: &'_ TargetPod| match &pod.controller {
         Some(ControllerRef::Workload(workload)) => Some(workload.clone()),
         Some(ControllerRef::Other(_)) | None => None,
@@ -186,19 +186,19 @@ async fn warnings_about(session: &Session, pods: &[TargetPod], chosen: &[Target]
     let mut out = Vec::new();
     for workload in workloads.collect::<BTreeSet<_>>() {
         if let Ok(Some(workload)) = session.cluster.workload(&workload).await {
-            out.extend(warnings(session, &workload, chosen).await);
+            out.extend(warnings(session, &workload, selected).await);
         }
     }
     out
 }
 
 /// Warnings about resized values that replacement pods will lack. Best effort: eviction does not require the record.
-async fn warnings(session: &Session, workload: &WorkloadView, chosen: &[Target]) -> Vec<String> {
+async fn warnings(session: &Session, workload: &WorkloadView, selected: &[Target]) -> Vec<String> {
     let owner = RecordOwner::of(workload);
     let (stored, lease, pods) =
         tokio::join!(session.store.read(&owner), session.store.read_lease(&owner), session.cluster.pods(workload));
     let mut pods = pods.map(|listing| listing.pods).unwrap_or_default();
-    let uids = chosen.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
+    let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     pods.retain(|pod| uids.contains(&pod.uid));
     let operator = LeaseHolder::of(lease.unwrap_or_default(), session.clock.now());
     stored.map(|stored| replacements::warnings(workload, &stored.record, &operator, &pods)).unwrap_or_default()

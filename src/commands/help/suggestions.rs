@@ -34,8 +34,8 @@ const VERBS: &[(&str, &str)] = &[
 const ROLLOUT_ALIASES: [&str; 2] = ["status", "history"];
 
 /// Rewrites `rollout status …` to `status …`, and likewise for `history`. `None` if that does not apply.
-pub fn without_rollout(words: &[OsString], read: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
-    let is_meant = match read.map(|cli| &cli.command) {
+pub fn without_rollout(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
+    let is_alias = match parsed.map(|cli| &cli.command) {
         Ok(Command::Rollout(args)) => {
             args.wanted.source.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
         }
@@ -43,7 +43,7 @@ pub fn without_rollout(words: &[OsString], read: Result<&Cli, &clap::Error>) -> 
         Err(_) => true,
     };
     let is_pair = |pair: &[OsString]| pair[0] == "rollout" && ROLLOUT_ALIASES.iter().any(|verb| pair[1] == **verb);
-    let at = words.windows(2).position(is_pair).filter(|_| is_meant)?;
+    let at = words.windows(2).position(is_pair).filter(|_| is_alias)?;
     Some([&words[..at], &words[at + 1..]].concat())
 }
 
@@ -85,14 +85,14 @@ mod tests {
     #[case("kapr rollout deploy/web --set requests.cpu=1", Some("rollout"))]
     #[case("kapr rollout status deploy/web --nonsense", None)]
     fn rollout_status_and_history_are_aliases(#[case] line: &str, #[case] want: Option<&str>) {
-        let read = crate::commands::parse(line.split(' ')).ok().map(|cli| match cli.command {
+        let parsed = crate::commands::parse(line.split(' ')).ok().map(|cli| match cli.command {
             Command::Status(args) => ("status", args.workload.workload),
             Command::History(args) => ("history", args.workload.workload),
             Command::Rollout(args) => ("rollout", args.wanted.source.workload),
             other => panic!("{other:?}"),
         });
-        assert_eq!(read.as_ref().map(|(verb, _)| *verb), want);
-        assert!(read.is_none_or(|(_, words)| words.is_empty() || words.concat().ends_with("web")));
+        assert_eq!(parsed.as_ref().map(|(verb, _)| *verb), want);
+        assert!(parsed.is_none_or(|(_, words)| words.is_empty() || words.concat().ends_with("web")));
     }
 
     #[test]

@@ -157,7 +157,7 @@ impl LiveView for Board {
         lines.extend(self.notice.iter().map(|notice| {
             Line::new().with(TextStyle::Attention, state_style::WARNING).with(TextStyle::Plain, format!(" {notice}"))
         }));
-        let foot = Line::new().with(TextStyle::Faint, "Ctrl-C stops safely; rerun the command to resume");
+        let footer = Line::new().with(TextStyle::Faint, "Ctrl-C stops safely; rerun the command to resume");
         let free_lines = height.saturating_sub(lines.len() + 1);
         let running = (0..self.rows.len()).filter(|index| self.rows[*index].is_running()).collect::<Vec<_>>();
         let bad = self.unsuccessful().collect::<Vec<_>>();
@@ -177,7 +177,7 @@ impl LiveView for Board {
             let name = text::pad(&text::truncate_middle(&name, column), column);
             Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, format!(" {name}  {words}"))
         }));
-        lines.push(foot);
+        lines.push(footer);
         lines.truncate(height);
         lines.iter().map(|line| line.render(width, colored)).collect()
     }

@@ -30,7 +30,7 @@ impl Plain {
     }
 
     /// Logs waits for a lease, and an API server outage once per cluster.
-    fn of_wait(&mut self, member: usize, wait: Option<&WaitingOn>) -> Option<(&'static str, String)> {
+    fn wait_line(&mut self, member: usize, wait: Option<&WaitingOn>) -> Option<(&'static str, String)> {
         let is_logged = if let Some(WaitingOn { reason: WaitReason::ApiServer { .. }, .. }) = wait {
             let is_first =
                 self.disconnected.iter().all(|other| self.members[*other].context != self.members[member].context);
@@ -44,14 +44,14 @@ impl Plain {
     }
 
     /// The log line for a run event, if it matters in a log shared by hundreds of workloads.
-    fn of_run(&mut self, member: usize, event: &RunEvent) -> Option<(&'static str, String)> {
+    fn run_event_line(&mut self, member: usize, event: &RunEvent) -> Option<(&'static str, String)> {
         match event {
             RunEvent::Started(started) => {
                 self.steps[member] = started.steps.len();
-                let taken_up = if started.resumed { ", resumed" } else { "" };
+                let resumed = if started.resumed { ", resumed" } else { "" };
                 let changes = self.members[member].changes.join("; ");
                 let pods = text::plural(started.eligible, "pod");
-                Some(("begin", format!("run {}, {pods}, {}{taken_up}", started.run, text::sanitize(&changes))))
+                Some(("begin", format!("run {}, {pods}, {}{resumed}", started.run, text::sanitize(&changes))))
             }
             RunEvent::StepPassed { step, share, pods } => {
                 let pods = text::plural(*pods, "pod");
@@ -69,8 +69,8 @@ impl Plain {
             | RunEvent::StepAtTarget { .. }
             | RunEvent::AnalysisStarted { .. }
             | RunEvent::Measured { .. } => None,
-            RunEvent::Waiting { on } => self.of_wait(member, on.as_ref()),
-            RunEvent::Result(_) => self.of_wait(member, None),
+            RunEvent::Waiting { on } => self.wait_line(member, on.as_ref()),
+            RunEvent::Result(_) => self.wait_line(member, None),
         }
     }
 }
@@ -87,7 +87,7 @@ impl Reporter<FleetEvent> for Plain {
                     Some(("fleet", format!("{all}, {} at a time; {} may fail", started.parallel, started.max_failed))),
                 )
             }
-            FleetEvent::Run { member, event } => (Some(*member), self.of_run(*member, event)),
+            FleetEvent::Run { member, event } => (Some(*member), self.run_event_line(*member, event)),
             FleetEvent::Ended { member, outcome } => {
                 let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
                 (Some(*member), Some(("end", text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned())))

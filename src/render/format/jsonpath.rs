@@ -32,8 +32,8 @@ pub fn print(template: &str, document: &Value) -> Result<String, String> {
     // A template without braces is treated as one path.
     let braced = format!("{{{template}}}");
     let template = if template.contains('{') { template } else { &braced };
-    let mut pieces = pieces(template)?.into_iter();
-    let (parts, ended) = parts(&mut pieces)?;
+    let mut tokens = tokenize(template)?.into_iter();
+    let (parts, ended) = parse_nodes(&mut tokens)?;
     if ended {
         return Err("{end} without {range}".to_owned());
     }
@@ -48,25 +48,25 @@ enum TemplateToken {
     Braces(String),
 }
 
-fn pieces(template: &str) -> Result<Vec<TemplateToken>, String> {
+fn tokenize(template: &str) -> Result<Vec<TemplateToken>, String> {
     let (mut found, mut rest) = (Vec::new(), template);
-    while let Some((text, behind)) = rest.split_once('{') {
-        let end = closing(behind, '}').ok_or_else(|| format!("{{{behind:?} has no closing brace"))?;
-        found.extend([TemplateToken::Text(text.to_owned()), TemplateToken::Braces(behind[..end].trim().to_owned())]);
-        rest = &behind[end + 1..];
+    while let Some((text, remainder)) = rest.split_once('{') {
+        let end = find_unquoted(remainder, '}').ok_or_else(|| format!("{{{remainder:?} has no closing brace"))?;
+        found.extend([TemplateToken::Text(text.to_owned()), TemplateToken::Braces(remainder[..end].trim().to_owned())]);
+        rest = &remainder[end + 1..];
     }
     found.push(TemplateToken::Text(rest.to_owned()));
     Ok(found)
 }
 
-/// The position of the first unquoted `wanted`.
-fn closing(text: &str, wanted: char) -> Option<usize> {
+/// The position of the first unquoted `delimiter`.
+fn find_unquoted(text: &str, delimiter: char) -> Option<usize> {
     let mut quote = None;
     text.char_indices().find_map(|(at, c)| {
         match quote {
             Some(open) if open == c => quote = None,
             None if c == '"' || c == '\'' => quote = Some(c),
-            None if c == wanted => return Some(at),
+            None if c == delimiter => return Some(at),
             Some(_) | None => {}
         }
         None
@@ -74,15 +74,15 @@ fn closing(text: &str, wanted: char) -> Option<usize> {
 }
 
 /// Parses up to the end of input or an `{end}`. Returns `true` in the latter case.
-fn parts(pieces: &mut impl Iterator<Item = TemplateToken>) -> Result<(Vec<TemplateNode>, bool), String> {
+fn parse_nodes(tokens: &mut impl Iterator<Item = TemplateToken>) -> Result<(Vec<TemplateNode>, bool), String> {
     let mut found = Vec::new();
-    while let Some(piece) = pieces.next() {
-        found.push(match piece {
+    while let Some(token) = tokens.next() {
+        found.push(match token {
             TemplateToken::Text(text) => TemplateNode::Text(text),
             TemplateToken::Braces(inner) if inner == "end" => return Ok((found, true)),
             TemplateToken::Braces(inner) => match (inner.strip_prefix("range "), unquoted(&inner)) {
                 (Some(list), _) => {
-                    let (inside, ended) = parts(pieces)?;
+                    let (inside, ended) = parse_nodes(tokens)?;
                     if !ended {
                         return Err(format!("{{{inner}}} has no {{end}}"));
                     }
@@ -106,25 +106,25 @@ fn unquoted(text: &str) -> Option<String> {
 fn path(text: &str) -> Result<Vec<PathSegment>, String> {
     let unknown = || format!("{text:?} is not a valid path: use a form such as .items[0].name or .items[*].name");
     let mut rest = text.trim_start_matches(['$', '@']);
-    let mut hops = Vec::new();
+    let mut segments = Vec::new();
     while !rest.is_empty() {
-        if let Some(behind) = rest.strip_prefix('[') {
-            let end = closing(behind, ']').ok_or_else(unknown)?;
-            hops.push(bracket(&behind[..end]).ok_or_else(unknown)?);
-            rest = &behind[end + 1..];
+        if let Some(remainder) = rest.strip_prefix('[') {
+            let end = find_unquoted(remainder, ']').ok_or_else(unknown)?;
+            segments.push(bracket(&remainder[..end]).ok_or_else(unknown)?);
+            rest = &remainder[end + 1..];
         } else {
-            let behind = rest.strip_prefix('.').ok_or_else(unknown)?;
-            let (name, next) = field(behind);
+            let remainder = rest.strip_prefix('.').ok_or_else(unknown)?;
+            let (name, next) = field(remainder);
             match name.as_str() {
                 "" if next.starts_with('[') || next.is_empty() => {}
                 "" => return Err(unknown()),
-                "*" => hops.push(PathSegment::All),
-                _ => hops.push(PathSegment::Field(name)),
+                "*" => segments.push(PathSegment::All),
+                _ => segments.push(PathSegment::Field(name)),
             }
             rest = next;
         }
     }
-    Ok(hops)
+    Ok(segments)
 }
 
 /// A field name up to the next unescaped `.` or `[`.
@@ -160,16 +160,16 @@ fn bracket(inner: &str) -> Option<PathSegment> {
 }
 
 fn find<'a>(value: &'a Value, path: &[PathSegment]) -> Vec<&'a Value> {
-    path.iter().fold(vec![value], |found, hop| found.into_iter().flat_map(|value| next(value, hop)).collect())
+    path.iter().fold(vec![value], |found, segment| found.into_iter().flat_map(|value| next(value, segment)).collect())
 }
 
-fn next<'a>(value: &'a Value, hop: &PathSegment) -> Vec<&'a Value> {
+fn next<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
     let children = || match value {
         Value::Array(items) => items.iter().collect(),
         Value::Object(fields) => fields.values().collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
     };
-    match hop {
+    match segment {
         PathSegment::Field(name) => value.get(name).into_iter().collect(),
         PathSegment::All => children(),
         PathSegment::Index(index) => {

@@ -48,7 +48,7 @@ pub fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     head(view, &mut page);
     usage::show(&view.facts.usage_history, wide, &mut page);
     page.gap();
-    let (shown, left_out) = rows(&view.facts.plan, wide);
+    let (shown, hidden) = rows(&view.facts.plan, wide);
     let mut table = Table::new(COLUMNS, wide);
     let too_large = view.facts.too_large();
     for (at, pod) in &shown {
@@ -61,8 +61,8 @@ pub fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     } else if !table.is_empty() {
         page.table(&table);
     }
-    if left_out > 0 {
-        page.line(&format!("{} {left_out} more: -o wide shows all", text::ELLIPSIS));
+    if hidden > 0 {
+        page.line(&format!("{} {hidden} more: -o wide shows all", text::ELLIPSIS));
     }
     page.gap();
     notes(view, &mut page);

@@ -51,21 +51,21 @@ impl Figure {
         Self::new("Memory", [of(change.before.memory), of(change.after.memory)], change.memory(), memory)
     }
 
-    fn new(name: &'static str, sides: [Option<u64>; 2], beyond: Option<i64>, show: fn(u64) -> String) -> Self {
+    fn new(name: &'static str, sides: [Option<u64>; 2], delta: Option<i64>, show: fn(u64) -> String) -> Self {
         let [before, after] = sides;
         let side = |amount: Option<u64>| amount.map_or_else(|| "none requested".to_owned(), show);
-        let difference = match beyond {
+        let difference = match delta {
             None => "no requests".to_owned(),
             Some(0) => "unchanged".to_owned(),
-            Some(beyond) => {
-                format!("{} {}", show(beyond.unsigned_abs()), if beyond < 0 { "freed" } else { "added" })
+            Some(delta) => {
+                format!("{} {}", show(delta.unsigned_abs()), if delta < 0 { "freed" } else { "added" })
             }
         };
-        let share = match (before, beyond) {
-            (Some(before), Some(beyond)) if before > 0 && beyond != 0 => share(beyond, before),
+        let share = match (before, delta) {
+            (Some(before), Some(delta)) if before > 0 && delta != 0 => share(delta, before),
             _ => String::new(),
         };
-        Self { name, before: side(before), after: side(after), difference, share, beyond: beyond.unwrap_or(0) }
+        Self { name, before: side(before), after: side(after), difference, share, beyond: delta.unwrap_or(0) }
     }
 
     pub const fn is_changed(&self) -> bool {
@@ -73,10 +73,10 @@ impl Figure {
     }
 }
 
-fn share(beyond: i64, before: u64) -> String {
-    let (beyond, before, sign) =
-        (u128::from(beyond.unsigned_abs()), u128::from(before), if beyond < 0 { '−' } else { '+' });
-    match (beyond * 100 + before / 2) / before {
+fn share(delta: i64, before: u64) -> String {
+    let (delta, before, sign) =
+        (u128::from(delta.unsigned_abs()), u128::from(before), if delta < 0 { '−' } else { '+' });
+    match (delta * 100 + before / 2) / before {
         0 => format!("{sign}<1 %"),
         percent => format!("{sign}{percent} %"),
     }

@@ -43,9 +43,9 @@ struct Columns {
 }
 
 /// `├─ ✔ `.
-const TREE: usize = 5;
+const TREE_WIDTH: usize = 5;
 /// `7h59m`.
-const AGE: usize = 5;
+const AGE_WIDTH: usize = 5;
 /// The minimum useful message width.
 const MIN_MESSAGE_WIDTH: usize = 12;
 const MAX_NODE_WIDTH: usize = 30;
@@ -69,10 +69,10 @@ impl RunViewModel {
         if detail != DetailLevel::Tiny {
             lines.extend(self.analysis_lines());
         }
-        let foot = self.foot_lines(width, detail, now);
-        let left = height.saturating_sub(lines.len() + foot.len());
+        let footer = self.footer_lines(width, detail, now);
+        let left = height.saturating_sub(lines.len() + footer.len());
         lines.extend(self.tree(width, left, detail, now));
-        lines.extend(foot);
+        lines.extend(footer);
         lines.truncate(height);
         lines.iter().map(|line| line.render(width, colored)).collect()
     }
@@ -124,10 +124,10 @@ impl RunViewModel {
     }
 
     fn rollback_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
-        let Some(undo) = &self.rollback else {
+        let Some(rollback) = &self.rollback else {
             return Vec::new();
         };
-        let words = format!("rolling back {}: {}", text::plural(undo.pods, "pod"), undo.cause);
+        let words = format!("rolling back {}: {}", text::plural(rollback.pods, "pod"), rollback.cause);
         wrap_with_symbol(
             state_style::BAD,
             TextStyle::Bad,
@@ -182,7 +182,7 @@ impl RunViewModel {
     fn columns(&self, width: usize) -> Columns {
         let name = self.name_width.max(4).min(width * 2 / 5);
         let node = self.node_width.clamp(4, MAX_NODE_WIDTH);
-        let fixed = TREE + name + 2 + state_style::STATE_LABEL_WIDTH + 2 + AGE + 2 + MIN_MESSAGE_WIDTH;
+        let fixed = TREE_WIDTH + name + 2 + state_style::STATE_LABEL_WIDTH + 2 + AGE_WIDTH + 2 + MIN_MESSAGE_WIDTH;
         Columns { name, node: (self.node_width > 0 && fixed + node + 2 <= width).then_some(node) }
     }
 
@@ -212,7 +212,7 @@ impl RunViewModel {
         lines
     }
 
-    fn foot_lines(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
+    fn footer_lines(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
         let mut lines = Vec::new();
         if detail == DetailLevel::Full {
             lines.push(Line::new());
@@ -250,15 +250,15 @@ impl RunViewModel {
 }
 
 fn head_lines(head: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
-    let mut what = Line::new().with(TextStyle::Strong, head.workload.clone());
-    what.add(TextStyle::Faint, "  namespace ");
-    what.add(TextStyle::Plain, head.namespace.clone());
+    let mut title = Line::new().with(TextStyle::Strong, head.workload.clone());
+    title.add(TextStyle::Faint, "  namespace ");
+    title.add(TextStyle::Plain, head.namespace.clone());
     if let Some(context) = &head.context {
-        what.add(TextStyle::Faint, "  context ");
-        what.add(TextStyle::Plain, context.clone());
+        title.add(TextStyle::Faint, "  context ");
+        title.add(TextStyle::Plain, context.clone());
     }
     if detail == DetailLevel::Tiny {
-        return vec![what];
+        return vec![title];
     }
     let mut run = format!("{}, {}, by {}", head.run, text::age_at(head.at, now), head.operator);
     if head.resumed {
@@ -267,12 +267,12 @@ fn head_lines(head: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line
     if let Some(before) = head.supersedes {
         let _ = write!(run, ", supersedes run {before}");
     }
-    let mut lines = vec![what, Line::new().with(TextStyle::Plain, run)];
+    let mut lines = vec![title, Line::new().with(TextStyle::Plain, run)];
     let max_lines = if detail == DetailLevel::Full { 3 } else { 1 };
-    let whole = if head.changes.len() > max_lines { max_lines - 1 } else { max_lines };
-    lines.extend(head.changes.iter().take(whole).map(|change| Line::new().with(TextStyle::Plain, change.clone())));
-    if head.changes.len() > whole {
-        let more = text::plural(head.changes.len() - whole, "more container");
+    let shown = if head.changes.len() > max_lines { max_lines - 1 } else { max_lines };
+    lines.extend(head.changes.iter().take(shown).map(|change| Line::new().with(TextStyle::Plain, change.clone())));
+    if head.changes.len() > shown {
+        let more = text::plural(head.changes.len() - shown, "more container");
         lines.push(Line::new().with(TextStyle::Faint, format!("{} {more}", text::ELLIPSIS)));
     }
     if detail == DetailLevel::Full {
@@ -282,11 +282,11 @@ fn head_lines(head: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line
 }
 
 fn column_heads(columns: Columns) -> Line {
-    let mut heads = format!("{:TREE$}{:2$}  ", "", "POD", columns.name);
+    let mut heads = format!("{:TREE_WIDTH$}{:2$}  ", "", "POD", columns.name);
     if let Some(node) = columns.node {
         let _ = write!(heads, "{:node$}  ", "NODE");
     }
-    let _ = write!(heads, "{:1$}  {2:AGE$}  MESSAGE", "STATE", state_style::STATE_LABEL_WIDTH, "SINCE");
+    let _ = write!(heads, "{:1$}  {2:AGE_WIDTH$}  MESSAGE", "STATE", state_style::STATE_LABEL_WIDTH, "SINCE");
     Line::new().with(TextStyle::Faint, heads)
 }
 
@@ -306,7 +306,7 @@ fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -
         line.add(TextStyle::Faint, text::pad(&text::truncate_middle(&row.node, node), node + 2));
     }
     line.add(body, text::pad(style.label, state_style::STATE_LABEL_WIDTH + 2));
-    line.add(TextStyle::Faint, text::pad(&text::age_at(row.since, now), AGE + 2));
+    line.add(TextStyle::Faint, text::pad(&text::age_at(row.since, now), AGE_WIDTH + 2));
     line.add(TextStyle::Plain, if row.message.is_empty() { row.measured.clone() } else { row.message.clone() });
     line
 }

@@ -8,22 +8,23 @@ use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
 /// The width of the bar.
-const BAR: usize = 20;
+const BAR_WIDTH: usize = 20;
 
 impl RunViewModel {
     /// `██████░░░░ 5/10 pods · step 3/4 · about 2m left`.
     pub(crate) fn progress_line(&self, now: Timestamp) -> Line {
-        let left_out =
+        let excluded =
             self.tally.get(PodState::Foreign) + self.tally.get(PodState::Skipped) + self.tally.get(PodState::Gone);
         let (done, all) = match &self.rollback {
-            Some(undo) => (self.tally.get(PodState::Restored), undo.pods),
-            None => (self.tally.get(PodState::Ready), (self.rows.len() + self.not_started).saturating_sub(left_out)),
+            Some(rollback) => (self.tally.get(PodState::Restored), rollback.pods),
+            None => (self.tally.get(PodState::Ready), (self.rows.len() + self.not_started).saturating_sub(excluded)),
         };
-        let full = (BAR * done.min(all)).checked_div(all).unwrap_or(0);
+        let filled = (BAR_WIDTH * done.min(all)).checked_div(all).unwrap_or(0);
         let style = if self.rollback.is_some() { TextStyle::Attention } else { TextStyle::Good };
-        let mut line = Line::new().with(style, "█".repeat(full)).with(TextStyle::Faint, "░".repeat(BAR - full));
-        let back = if self.rollback.is_some() { " restored" } else { "" };
-        line.add(TextStyle::Strong, format!(" {done}/{}{back}", text::plural(all, "pod")));
+        let mut line =
+            Line::new().with(style, "█".repeat(filled)).with(TextStyle::Faint, "░".repeat(BAR_WIDTH - filled));
+        let suffix = if self.rollback.is_some() { " restored" } else { "" };
+        line.add(TextStyle::Strong, format!(" {done}/{}{suffix}", text::plural(all, "pod")));
         if self.rollback.is_none()
             && let Some((step, _)) = self.current_step()
         {
@@ -42,27 +43,30 @@ impl RunViewModel {
         if self.rollback.is_some() || self.result.is_some() || is_deferred {
             return None;
         }
-        let took = self.steps.iter().filter_map(|row| row.took).collect::<Vec<_>>();
-        let mean = i32::try_from(took.len())
+        let durations = self.steps.iter().filter_map(|row| row.took).collect::<Vec<_>>();
+        let mean = i32::try_from(durations.len())
             .ok()
             .filter(|count| *count > 0)
-            .map(|count| took.iter().sum::<SignedDuration>() / count);
-        let each = mean.unwrap_or_default().max(self.min_step_duration);
-        let present = self.steps.iter().find(|row| matches!(row.phase, StepPhase::InProgress | StepPhase::AtTarget));
-        let spent = present.and_then(|row| row.began).map_or(SignedDuration::ZERO, |began| now.duration_since(began));
-        if each.is_zero() || spent > each * 2 {
+            .map(|count| durations.iter().sum::<SignedDuration>() / count);
+        let step_duration = mean.unwrap_or_default().max(self.min_step_duration);
+        let current = self.steps.iter().find(|row| matches!(row.phase, StepPhase::InProgress | StepPhase::AtTarget));
+        let spent = current.and_then(|row| row.began).map_or(SignedDuration::ZERO, |began| now.duration_since(began));
+        if step_duration.is_zero() || spent > step_duration * 2 {
             return None;
         }
         let eligible = self.rows.len() + self.not_started;
-        let mut before = present.and_then(|row| row.wanted).unwrap_or(0);
-        let ahead = self.steps.iter().filter(|row| row.phase == StepPhase::NotStarted).filter(|row| {
+        let mut previous_pods = current.and_then(|row| row.wanted).unwrap_or(0);
+        let remaining_steps = self.steps.iter().filter(|row| row.phase == StepPhase::NotStarted).filter(|row| {
             let step_pods = row.share.of(eligible);
-            step_pods > std::mem::replace(&mut before, step_pods)
+            step_pods > std::mem::replace(&mut previous_pods, step_pods)
         });
-        let ahead = i32::try_from(ahead.count()).ok()?;
-        let rest =
-            if present.is_some() { (each - spent).max(SignedDuration::from_secs(1)) } else { SignedDuration::ZERO };
-        Some(each * ahead + rest).filter(SignedDuration::is_positive)
+        let remaining_steps = i32::try_from(remaining_steps.count()).ok()?;
+        let rest = if current.is_some() {
+            (step_duration - spent).max(SignedDuration::from_secs(1))
+        } else {
+            SignedDuration::ZERO
+        };
+        Some(step_duration * remaining_steps + rest).filter(SignedDuration::is_positive)
     }
 }
 

@@ -288,8 +288,8 @@ pub fn preempted_summary(pods: &[String]) -> String {
 /// The suffix for a validated run whose last step did not cover every pod: ` (1 of 4 pods; …)`.
 pub fn beyond_steps(result: &RunResult, steps: &[Share], eligible: usize) -> String {
     let is_validated = matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated());
-    let left_out = describe_uncovered(steps, eligible).filter(|_| is_validated);
-    left_out.map_or(String::new(), |left_out| format!(" ({left_out})"))
+    let excluded = describe_uncovered(steps, eligible).filter(|_| is_validated);
+    excluded.map_or(String::new(), |excluded| format!(" ({excluded})"))
 }
 
 fn stopped(stop: &StopReason) -> String {

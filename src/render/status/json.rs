@@ -36,8 +36,8 @@ pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
 }
 
 fn persistence_json(status: &Status) -> Value {
-    let known = status.record.compacted.persistence.as_ref();
-    let mut out = json!(known);
+    let persistence = status.record.compacted.persistence.as_ref();
+    let mut out = json!(persistence);
     if !out.is_object() {
         out = json!({"mode": "none"});
     }
@@ -45,8 +45,8 @@ fn persistence_json(status: &Status) -> Value {
     out
 }
 
-fn holder_json(operator: &LeaseHolder) -> Value {
-    match operator {
+fn holder_json(holder: &LeaseHolder) -> Value {
+    match holder {
         LeaseHolder::Vacant => Value::Null,
         LeaseHolder::Unknown(reason) => json!({"unknown": reason}),
         LeaseHolder::Held { identity, since, renewed, expired_age } => json!({

@@ -111,8 +111,8 @@ fn head(view: &StatusView<'_>, page: &mut Page) {
 }
 
 /// The lease holder, how long it has held the lease, and whether the lease has expired.
-pub fn holder(operator: &LeaseHolder, now: Timestamp) -> String {
-    match operator {
+pub fn holder(holder: &LeaseHolder, now: Timestamp) -> String {
+    match holder {
         LeaseHolder::Vacant => "none".to_owned(),
         LeaseHolder::Unknown(reason) => format!("unknown: {}", text::sanitize(reason)),
         LeaseHolder::Held { identity, since, expired_age, .. } => {

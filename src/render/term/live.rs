@@ -258,9 +258,9 @@ mod tests {
 
     #[test]
     fn the_lease_holder_is_shown_before_the_run_starts() {
-        let (mut term, begun) = (TestTerminal::new(80, 24), Timestamp::UNIX_EPOCH);
-        let after = |seconds| begun + SignedDuration::from_secs(seconds);
-        term.live.event(begun, &event_fixtures::held_by("ann@laptop (pid 7)", begun));
+        let (mut term, started) = (TestTerminal::new(80, 24), Timestamp::UNIX_EPOCH);
+        let after = |seconds| started + SignedDuration::from_secs(seconds);
+        term.live.event(started, &event_fixtures::held_by("ann@laptop (pid 7)", started));
         let held = "◷ deployment/payments is held by ann@laptop (pid 7); waiting for its lease to\n  expire";
         assert!(term.screen().starts_with(&format!("{held} (at most 60s more)")), "{}", term.screen());
         term.live.tick(after(50));
@@ -340,7 +340,7 @@ mod tests {
         let pods = script.step(0);
         let mut term = TestTerminal::new(80, 24);
         term.replay(&script);
-        let begun = script.now();
+        let started = script.now();
         for (i, pod) in pods.enumerate() {
             let event = crate::core::rollout::types::event::PodEvent {
                 name: EventScript::name(pod),
@@ -350,7 +350,7 @@ mod tests {
                 message: String::new(),
                 restoring: false,
             };
-            let at = begun + SignedDuration::from_micros(100 * i64::try_from(i).unwrap());
+            let at = started + SignedDuration::from_micros(100 * i64::try_from(i).unwrap());
             term.live.event(at, &Event::Pod(event));
         }
         let draws = term.output.text().matches(BEGIN_UPDATE).count();

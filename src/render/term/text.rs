@@ -94,11 +94,11 @@ pub fn truncate_middle(text: &str, columns: usize) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Word-wraps `text` into at most `most` lines of `columns`, truncating the last.
-pub fn wrap(text: &str, columns: usize, most: usize) -> Vec<Cow<'_, str>> {
+/// Word-wraps `text` into at most `max_lines` lines of `columns`, truncating the last.
+pub fn wrap(text: &str, columns: usize, max_lines: usize) -> Vec<Cow<'_, str>> {
     let mut lines = Vec::new();
     let mut rest = text;
-    while lines.len() + 1 < most && columns > 0 && width(rest) > columns {
+    while lines.len() + 1 < max_lines && columns > 0 && width(rest) > columns {
         let whole = head(rest, columns);
         // A word that is longer than half a line is broken rather than moved to the next.
         let end = match whole.rfind(' ') {
@@ -131,14 +131,14 @@ pub fn wrap_hanging(line: &str, columns: usize) -> String {
     let indent = indent(line);
     let (mut out, mut used) = (String::with_capacity(line.len()), 0);
     for word in words(line) {
-        let wide = visible(word);
-        if used > indent && used + wide > columns {
+        let word_width = visible(word);
+        if used > indent && used + word_width > columns {
             let word = word.trim_start();
             let _ = write!(out, "\n{:indent$}{word}", "");
             used = indent + visible(word);
         } else {
             out.push_str(word);
-            used += wide;
+            used += word_width;
         }
     }
     out
@@ -262,12 +262,12 @@ pub fn plural(count: usize, noun: &str) -> String {
     if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }
 
-/// The first `most` of `names`, separated by commas, and how many more there are.
-pub fn list<'a>(names: impl IntoIterator<Item = &'a str>, most: usize) -> String {
+/// The first `limit` of `names`, separated by commas, and how many more there are.
+pub fn list<'a>(names: impl IntoIterator<Item = &'a str>, limit: usize) -> String {
     let mut out = String::new();
     let mut more = 0;
     for (i, name) in names.into_iter().enumerate() {
-        if i >= most {
+        if i >= limit {
             more += 1;
             continue;
         }
