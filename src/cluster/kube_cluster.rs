@@ -89,8 +89,8 @@ impl KubeCluster {
 
     /// Starts shared informers for the pods and Deployments of a namespace. Cached reads and all runs use them.
     pub fn start_informers(&self, namespace: &str) {
-        let mut gathered = self.informers.lock().unwrap_or_else(PoisonError::into_inner);
-        gathered.entry(namespace.to_owned()).or_insert_with(|| {
+        let mut informers = self.informers.lock().unwrap_or_else(PoisonError::into_inner);
+        informers.entry(namespace.to_owned()).or_insert_with(|| {
             let pods = PodInformer::new(PodsApi::new(&self.watch, namespace), self.names.clone());
             Arc::new(NamespaceInformers { pods, workloads: OnceLock::new() })
         });
@@ -107,8 +107,8 @@ impl KubeCluster {
     /// Lists a workload's pods from the informer cache, if there is one. A run must list from the server instead,
     /// because that list is its rollback baseline.
     pub async fn cached_pods(&self, workload: &WorkloadView) -> Result<Vec<PodView>, ClusterError> {
-        if let Some(gathered) = self.informers(&workload.reference.namespace)
-            && let Some(pods) = gathered.pods.pods(&workload.selector).await
+        if let Some(informers) = self.informers(&workload.reference.namespace)
+            && let Some(pods) = informers.pods.pods(&workload.selector).await
         {
             return Ok(pods);
         }
@@ -143,9 +143,9 @@ impl Cluster for KubeCluster {
 
     async fn get_cached(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         if reference.kind == WorkloadKind::Deployment
-            && let Some(gathered) = self.informers(&reference.namespace)
+            && let Some(informers) = self.informers(&reference.namespace)
         {
-            let shared = gathered.workloads.get_or_init(|| WorkloadInformer::new(&self.watch, &reference.namespace));
+            let shared = informers.workloads.get_or_init(|| WorkloadInformer::new(&self.watch, &reference.namespace));
             if let Some(found) = shared.deployment(&reference.name).await {
                 return Ok(Some(found));
             }
@@ -166,8 +166,8 @@ impl Cluster for KubeCluster {
         let (namespace, selector) = (&workload.reference.namespace, &workload.selector);
         // A caller that passes no list wants a fresh one, so the cache is bypassed.
         if let Some(listing) = &from
-            && let Some(gathered) = self.informers(namespace)
-            && let Some(changes) = gathered.pods.watch(selector, &listing.pods)
+            && let Some(informers) = self.informers(namespace)
+            && let Some(changes) = informers.pods.watch(selector, &listing.pods)
         {
             return changes;
         }
@@ -245,9 +245,9 @@ impl Cluster for KubeCluster {
             let allowed = usize::try_from(status.disruptions_allowed.unwrap_or_default()).unwrap_or_default();
             (allowed, DisruptionBudget::Limited { name, allowed })
         });
-        let tightest =
+        let strictest =
             budgets.min_by_key(|(allowed, budget)| (*allowed, !matches!(budget, DisruptionBudget::NeverAllows { .. })));
-        Ok(tightest.map_or(DisruptionBudget::Unlimited, |(_, budget)| budget))
+        Ok(strictest.map_or(DisruptionBudget::Unlimited, |(_, budget)| budget))
     }
 }
 

@@ -201,11 +201,11 @@ pub fn held() -> LeaseHolder {
     LeaseHolder::Held { identity, since: Some(at(600)), renewed: None, expired_age: None }
 }
 
-pub fn build_status(record: Record, pods: Vec<PodView>, operator: LeaseHolder, now: Timestamp) -> Status {
+pub fn build_status(record: Record, pods: Vec<PodView>, holder: LeaseHolder, now: Timestamp) -> Status {
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
     let workload = ObservedWorkload::Present(Box::new(workload()));
     let observation = Observation::new(now, &pods, &workload);
-    status(reference(), record.into(), operator, 37, &observation, &BTreeMap::new())
+    status(reference(), record.into(), holder, 37, &observation, &BTreeMap::new())
 }
 
 /// Builds `ContainerResources`.

@@ -34,8 +34,8 @@ pub struct ResolvedConfig {
 /// selects a cluster.
 pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
     let loaded = kubeconfig::load(options, environment)?;
-    let names_nothing = options.server.is_none() && options.cluster.is_none() && options.context.is_none();
-    if loaded.files.is_empty() && names_nothing && environment.in_cluster {
+    let has_no_cluster_flag = options.server.is_none() && options.cluster.is_none() && options.context.is_none();
+    if loaded.files.is_empty() && has_no_cluster_flag && environment.in_cluster {
         return in_cluster(options, environment);
     }
     let mut selected = kubeconfig::choose(&loaded, options)?;
@@ -168,8 +168,8 @@ fn server_uri(cluster: &Cluster, name: Option<&str>) -> Result<Uri, ConnectError
     let address = uri.authority().map_or("", |authority| authority.as_str());
     let address = address.rsplit_once('@').map_or(address, |(_, address)| address);
     let port = address.rsplit_once(']').map_or(address, |(_, port)| port).split_once(':').map(|(_, port)| port);
-    let port_is_one = port.is_none_or(|port| port.parse::<u16>().is_ok());
-    let usable = known && port_is_one && uri.host().is_some_and(|host| !host.is_empty());
+    let is_valid_port = port.is_none_or(|port| port.parse::<u16>().is_ok());
+    let usable = known && is_valid_port && uri.host().is_some_and(|host| !host.is_empty());
     if usable { Ok(uri) } else { Err(refuse()) }
 }
 

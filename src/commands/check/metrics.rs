@@ -76,19 +76,19 @@ async fn metrics_check(
                 return Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint);
             }
         };
-        let is_there = |metric: &&str| {
+        let has_series = |metric: &&str| {
             let mut series = response.series.iter().map(|series| &series.labels);
             series.any(|labels| *labels.metric == **metric && !labels.pod.is_empty() && !labels.container.is_empty())
         };
-        if evaluator.metrics().iter().all(is_there) { &mut with } else { &mut without }.push(evaluator.name());
+        if evaluator.metrics().iter().all(has_series) { &mut with } else { &mut without }.push(evaluator.name());
     }
     if with.is_empty() {
         let text = format!("it has no metrics of pods in namespace {namespace} for {}", without.join(", "));
         let hint = "check that it scrapes this cluster and keeps these metrics, and check --prometheus-label-names";
         return Check::warn(ID, sanitize(&text).into_owned(), hint);
     }
-    let lacks = if without.is_empty() { String::new() } else { format!(", none for {}", without.join(", ")) };
-    let text = format!("it has metrics of pods in namespace {namespace} for {}{lacks}", with.join(", "));
+    let missing = if without.is_empty() { String::new() } else { format!(", none for {}", without.join(", ")) };
+    let text = format!("it has metrics of pods in namespace {namespace} for {}{missing}", with.join(", "));
     Check::pass(ID, sanitize(&text).into_owned())
 }
 

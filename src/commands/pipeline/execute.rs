@@ -94,18 +94,18 @@ pub async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult 
 pub async fn execute_run_in(
     session: &Session,
     task: RunTask<'_>,
-    stage: RunEnvironment<'_>,
+    environment: RunEnvironment<'_>,
 ) -> CommandResult<RunResult> {
-    let RunEnvironment { screen, deploy_gate, in_flight, stop } = stage;
+    let RunEnvironment { screen, deploy_gate, in_flight, stop } = environment;
     let (send, commands) = mpsc::unbounded_channel();
-    let running = RunHandle { commands: send.clone(), screen: screen.clone() };
+    let handle = RunHandle { commands: send.clone(), screen: screen.clone() };
     let reference = task.workload.reference.clone();
     let signals = match stop {
         None => tokio::spawn(forward_signals(send, screen.clone(), reference.clone())),
         Some(stop) => tokio::spawn(forward_shared_signal(send, stop)),
     };
     let evictions = eviction_tasks(session, &screen, &reference.namespace);
-    let operator = Runner {
+    let runner = Runner {
         deploy_gate,
         in_flight,
         evictor: Some(&evictions),
@@ -122,8 +122,8 @@ pub async fn execute_run_in(
         workload: task.workload,
         read_at: task.read_at,
         cached_record: task.record,
-        decide: Box::new(move |record, conflict| {
-            expect_confirmed_holder(&task.confirmation, conflict, &reference)?;
+        decide: Box::new(move |record, holder| {
+            expect_confirmed_holder(&task.confirmation, holder, &reference)?;
             (task.decide)(record)
         }),
         initial_command: task.command,
@@ -133,18 +133,18 @@ pub async fn execute_run_in(
     };
     let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
     // Boxed because it is the largest future of the program.
-    let operating = Box::pin(operator.run(request, &mut events));
-    let beside = async {
-        if let Some(beside) = task.background {
-            beside(running).await;
+    let run = Box::pin(runner.run(request, &mut events));
+    let background = async {
+        if let Some(background) = task.background {
+            background(handle).await;
         }
         std::future::pending::<Infallible>().await
     };
     let outcome = screen.during(async {
         let outcome = tokio::select! {
             biased;
-            outcome = operating => outcome,
-            never = beside => match never {},
+            outcome = run => outcome,
+            never = background => match never {},
         };
         evictions.finish().await;
         outcome

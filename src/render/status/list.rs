@@ -51,10 +51,10 @@ pub fn table(listed: &[StatusRow], all: bool, wide: bool, columns: usize, now: T
     let columns = if wide { usize::MAX } else { columns };
     let mut page = Page::new(columns);
     // An error does not fit in a column, so it goes below the table when the width is limited.
-    let below = columns != usize::MAX;
+    let errors_below = columns != usize::MAX;
     let mut table = Table::new(COLUMNS, wide);
     for one in listed {
-        let [workload, run, revision, state, step, pods, holder, age, next] = row(one, wide, below, now);
+        let [workload, run, revision, state, step, pods, holder, age, next] = row(one, wide, errors_below, now);
         let dash = || "-".to_owned();
         let context = one.context.clone().unwrap_or_else(dash);
         let namespace = if all { one.workload.namespace.clone() } else { dash() };
@@ -64,7 +64,7 @@ pub fn table(listed: &[StatusRow], all: bool, wide: bool, columns: usize, now: T
     }
     table.fit(columns, &TRUNCATION_ORDER);
     page.table(&table);
-    for one in listed.iter().filter(|_| below) {
+    for one in listed.iter().filter(|_| errors_below) {
         if let Err(reason) = &one.record {
             let (namespace, workload) = (&one.workload.namespace, one.workload.to_string());
             page.line(&text::sanitize(&format!("{namespace}/{workload}: {}", unreadable(reason))));
@@ -77,7 +77,7 @@ fn unreadable(reason: &str) -> String {
     format!("<unreadable: {reason}>")
 }
 
-fn row(listed: &StatusRow, wide: bool, below: bool, now: Timestamp) -> [String; 9] {
+fn row(listed: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [String; 9] {
     let dash = || "-".to_owned();
     let workload = listed.workload.to_string();
     let holder = match &listed.holder {
@@ -89,7 +89,7 @@ fn row(listed: &StatusRow, wide: bool, below: bool, now: Timestamp) -> [String; 
     let record = match &listed.record {
         Ok(record) => record,
         Err(reason) => {
-            let state = if below { "<unreadable>".to_owned() } else { unreadable(reason) };
+            let state = if errors_below { "<unreadable>".to_owned() } else { unreadable(reason) };
             return [workload, dash(), dash(), state, dash(), dash(), holder, dash(), dash()];
         }
     };
