@@ -294,6 +294,14 @@ impl Run {
         self.started.policy.allow_unhealthy = allow_unhealthy;
     }
 
+    /// The pods whose eviction the run may have requested.
+    pub fn eviction_targets(&self) -> Vec<PodUid> {
+        let evicted = self.pods.iter().filter(|(_, pod)| pod.disposition == PodDisposition::Evicted);
+        let replaced =
+            if let Some(StartupCheck::Replacing(replacement)) = &self.startup { Some(&replacement.uid) } else { None };
+        evicted.map(|(uid, _)| uid).chain(replaced).cloned().collect()
+    }
+
     fn set_startup(&mut self, check: StartupCheck, at: Timestamp) {
         if self.is_ended() {
             self.enter(Stage::Persisting { since: at });

@@ -13,6 +13,9 @@ use crate::cluster::eviction::Lifecycle;
 use crate::core::eviction::event::{Event, Mode};
 use crate::core::eviction::objects::Target;
 use crate::core::eviction::outcome::EvictStopReason;
+use crate::core::eviction::requester::REQUESTER;
+use crate::core::eviction::write::{EvictionObjectRef, Write};
+use crate::core::model::pod::PodUid;
 use crate::engine::rollout::reconcile::PodEvictor;
 
 /// Retry interval for discovering the lifecycle API.
@@ -57,6 +60,20 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
             runner.evict(intention, &mut |at, event| tell(at, event)).await;
         });
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((send, task));
+    }
+
+    fn delete_orphaned_requests(&self, pods: Vec<PodUid>) {
+        let (lifecycle, namespace) = (self.lifecycle.clone(), self.namespace.clone());
+        let task = tokio::spawn(async move {
+            for request in lifecycle.requests(&namespace).await.unwrap_or_default() {
+                if &*request.requester == REQUESTER && pods.contains(&request.target.uid) {
+                    let request = EvictionObjectRef { version: None, ..(&request).into() };
+                    let _ = lifecycle.write(&namespace, &Write::DeleteRequest { request }).await;
+                }
+            }
+        });
+        // This task is short and cannot be cancelled.
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((mpsc::unbounded_channel().0, task));
     }
 
     fn cancel_all(&self) {

@@ -21,7 +21,7 @@ use crate::core::preflight::plan::{Plan, plan};
 use crate::core::rollout::Rollout;
 use crate::core::rollout::types::event::{Event, IneligiblePod, Level, ResumedStep, Started};
 use crate::core::rollout::types::observation::Command;
-use crate::core::rollout::types::outcome::RunResult;
+use crate::core::rollout::types::outcome::{Conclusion, RunResult};
 use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 use crate::core::time::after;
 use crate::engine::adopt::DeployGate;
@@ -186,8 +186,22 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         // The plan has an entry per pod, so free it before the long reconcile loop.
         drop(plan);
         report(self.clock.now(), &Event::Started(Box::new(started)));
+        let evicted = run.eviction_targets();
+        let delete_orphaned_requests = || {
+            if let Some(evictor) = self.evictor.filter(|_| !evicted.is_empty()) {
+                evictor.delete_orphaned_requests(evicted.clone());
+            }
+        };
+        // A request of a crashed process would evict a pod during or after a rollback or abort.
+        if initial_command.is_some() || run.is_rolling_back() {
+            delete_orphaned_requests();
+        }
         let rollout = Rollout::new(workload.reference.clone(), run, self.server_minor).with_history(&journal.record);
-        Ok(run_reconcile_loop(self, request, listing, rollout, &mut journal, lease, report).await?)
+        let (result, lease) = run_reconcile_loop(self, request, listing, rollout, &mut journal, lease, report).await?;
+        if matches!(result.conclusion, Conclusion::Ended(_)) {
+            delete_orphaned_requests();
+        }
+        Ok((result, lease))
     }
 
     /// Records the start or resume of the run. Returns the journal and whether the run was resumed, or `None` if the

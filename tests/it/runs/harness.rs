@@ -50,7 +50,7 @@ pub struct TestProcess {
     server_minor: u32,
     pub commands: mpsc::UnboundedSender<Command>,
     prometheus: Option<kapr::metrics::Prometheus>,
-    evictor: EvictionTasks<KubeLifecycle>,
+    pub evictor: EvictionTasks<KubeLifecycle>,
     pub deploy_gate: DeployGate,
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
     pub events: Arc<Mutex<Vec<(Timestamp, Event)>>>,

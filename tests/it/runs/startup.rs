@@ -11,7 +11,7 @@ use kapr::core::rollout::types::event::PodState;
 use kapr::core::rollout::types::observation::Command;
 use kapr::core::rollout::types::outcome::RunResult;
 use kapr::core::startup::StartupMode::{self, Pod, Replace};
-use kapr::sandbox::{Behaviour, SandboxConfig};
+use kapr::sandbox::{Behaviour, ClusterSnapshot, SandboxConfig};
 use rstest::rstest;
 use serde_json::{Value, json};
 
@@ -289,4 +289,25 @@ async fn an_oom_kill_at_rolled_back_values_does_not_count() {
     stage.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_secs(4)));
     assert_eq!(run(&stage, TestCommand::Rollout("app=limits.memory=105Mi", policy())).await.exit_code, 3);
     assert_eq!(stage.status().await.unhealthy, []);
+}
+
+#[rstest]
+#[case::abort(TestCommand::Abort)]
+#[case::rollback(TestCommand::RollBack)]
+#[case::resume(TestCommand::Resume)]
+#[tokio::test(start_paused = true)]
+async fn the_eviction_request_of_a_killed_process_is_deleted(#[case] command: TestCommand<'static>) {
+    let stage = cluster().await;
+    let has_request = |view: &ClusterSnapshot| !view.list("evictionrequests", NAMESPACE).is_empty();
+    let ann = stage.process("ann");
+    tokio::select! {
+        result = ann.execute(rollout(HARMLESS, Replace)) => panic!("{result:?}"),
+        seen = stage.sandbox.wait_until(Duration::from_mins(5), has_request) => assert!(seen.is_ok()),
+    }
+    ann.evictor.tasks.lock().unwrap().iter().for_each(|(_, task)| task.abort());
+
+    let bob = stage.process("bob");
+    bob.execute(command).await.unwrap();
+    bob.evictor.finish().await;
+    assert!(!has_request(&stage.sandbox.view()));
 }

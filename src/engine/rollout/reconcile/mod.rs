@@ -74,6 +74,9 @@ pub trait PodEvictor: Send + Sync {
 
     /// Cancels pending evictions. Idempotent.
     fn cancel_all(&self);
+
+    /// Deletes the eviction requests that a crashed kapr process left for these pods. Best effort.
+    fn delete_orphaned_requests(&self, pods: Vec<PodUid>);
 }
 
 /// The result of a background request.
