@@ -17,7 +17,7 @@ use crate::core::analysis::source::{PrometheusSource, ServiceTransport};
 /// A local file or secret, and the server that it would be sent to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CredentialUse {
-    /// The file as it was named, or a description of the secret.
+    /// The absolute path of the file, or a description of the secret.
     pub credential: String,
     pub destination: String,
     digest: String,
@@ -35,7 +35,9 @@ pub fn credential_uses(
     let host = source.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("host")).collect::<Vec<_>>();
     let route = format!("{destination:?} {} {:?} {host:?}", source.insecure_skip_tls_verify, source.ca_file);
     let files = files(source).map(|(flag, file)| {
-        (file.clone(), format!("{} {}", flag.to_lowercase(), std::path::absolute(file).unwrap_or_default().display()))
+        let path = std::path::absolute(file).unwrap_or_default().display().to_string();
+        let key = format!("{} {path}", flag.to_lowercase());
+        (path, key)
     });
     let headers = typed.into_iter().flat_map(|typed| {
         let redacted = typed.redacted().headers;

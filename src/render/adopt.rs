@@ -11,6 +11,7 @@ use super::{Reporter, Streams};
 use crate::core::rollout::types::event::{Event, Level};
 use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult};
 use crate::core::rollout::types::wait_reason::WaitReason;
+use crate::core::status::command;
 
 /// The reporter of one workload. Results go to stdout, everything else to stderr.
 pub struct AdoptReporter {
@@ -51,8 +52,14 @@ impl Reporter for AdoptReporter {
                 if let Some(warning) = checks::startup_warning(result) {
                     self.log(&format!("Warning: {warning}"));
                 }
+                if matches!(result.conclusion, Conclusion::Stopped(_)) {
+                    self.log("the template may already have the values. To finish or undo the adoption:");
+                    for verb in ["resume", "rollback"] {
+                        self.stderr.write(&format!("    {}\n", text::sanitize(&command(verb, &result.workload))));
+                    }
+                }
                 // The values did not come from a manifest.
-                if let Some(commit) = result.next.iter().find(|command| command.starts_with("kubectl kapr commit ")) {
+                if let Some(commit) = result.next.iter().find(|next| next.starts_with("kubectl kapr commit ")) {
                     self.log(
                         "applying a manifest with the old values would replace the pods. To put the new ones into git:",
                     );

@@ -47,6 +47,19 @@ pub fn without_rollout(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -
     Some([&words[..at], &words[at + 1..]].concat())
 }
 
+/// Accepts `--verify-startup MODE`. The value is optional, so clap would read it as a workload.
+pub fn with_joined_startup_mode(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
+    let mut joined = Vec::<OsString>::new();
+    for word in words {
+        let is_mode = (word == "pod" || word == "replace") && !joined.iter().any(|earlier| earlier == "--");
+        match joined.last_mut().filter(|flag| is_mode && **flag == "--verify-startup") {
+            Some(flag) => flag.extend(["=".into(), word]),
+            None => joined.push(word),
+        }
+    }
+    joined
+}
+
 /// Replaces clap's suggestion if the unknown subcommand is another tool's verb.
 pub fn with_tip(mut error: clap::Error) -> clap::Error {
     if error.kind() != ErrorKind::InvalidSubcommand {
@@ -93,6 +106,14 @@ mod tests {
         });
         assert_eq!(parsed.as_ref().map(|(verb, _)| *verb), want);
         assert!(parsed.is_none_or(|(_, words)| words.is_empty() || words.concat().ends_with("web")));
+    }
+
+    #[rstest]
+    #[case("adopt --verify-startup replace deploy/web", "adopt --verify-startup=replace deploy/web")]
+    #[case("adopt --verify-startup deploy/web", "adopt --verify-startup deploy/web")]
+    #[case("adopt -- sync --verify-startup pod", "adopt -- sync --verify-startup pod")]
+    fn the_startup_mode_may_follow_a_space(#[case] line: &str, #[case] want: &str) {
+        assert_eq!(with_joined_startup_mode(line.split(' ').map(OsString::from)), want.split(' ').collect::<Vec<_>>());
     }
 
     #[test]

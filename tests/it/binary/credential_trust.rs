@@ -42,7 +42,7 @@ async fn a_downloaded_recommendation_cannot_send_a_local_file(#[case] command: &
     let (file, url) = (format!("-f={}/web.yaml", server.uri()), format!("--prometheus-url={}/", server.uri()));
 
     let refused = desk.run(&[command, &[&file]].concat());
-    refused.refused(7, &["would send token from this machine", &format!("{url} --prometheus-token-file=token")]);
+    refused.refused(7, &["/token from this machine", &format!("{url} --prometheus-token-file=token")]);
     assert!(!has_received_the_token(&server).await);
     cluster.assert_untouched();
 
@@ -68,7 +68,7 @@ async fn only_its_author_resumes_a_run_with_credentials_without_naming_them() {
     assert_eq!(started.code, Some(5), "{started:?}");
 
     let resume = ["resume", "deploy/web", "-n=shop", "--yes", "--timeout=1s"];
-    let words = ["the record of deployment/web would send token", &flags.join(" ")];
+    let words = ["the record of deployment/web would send /", &flags.join(" ")];
     admin.run(&resume).refused(7, &words);
     admin.run(&rollout).refused(7, &words);
     admin.run(&[&resume[..], &flags[..1]].concat()).refused(7, &words);
