@@ -252,6 +252,12 @@ impl From<PlacementError> for CommandError {
                 "check the kubeconfig context, or omit the flag to use the owner's source"
             }
             PlacementError::Ambiguous { .. } => "choose this cluster's source with --file or --values-file",
+            PlacementError::Unconfirmed { .. } => {
+                "name this environment's overlay with --file, or its last values file with --values-file"
+            }
+            PlacementError::UnknownContainer { .. } => {
+                return Self::usage(error.to_string()).hint("use one of these names in --values-path CONTAINER=PATH");
+            }
             PlacementError::NoContainer { .. } => "deploy the current manifest first, then validate the values again",
             PlacementError::AboveLimit { .. } => "validate the request and the limit in one run",
             PlacementError::UnknownKey { .. } => "pass --values-file FILE --values-path CONTAINER=PATH",

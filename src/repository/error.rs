@@ -16,6 +16,10 @@ pub enum PlacementError {
     NotRead { workload: WorkloadRef, file: String, origin: String },
     #[error("{workload} in namespace {} matches several sources: {}", workload.namespace, list(origins))]
     Ambiguous { workload: WorkloadRef, origins: Vec<String> },
+    #[error("cannot confirm that {origin} is the source of {workload}: {reason}")]
+    Unconfirmed { workload: WorkloadRef, origin: String, reason: String },
+    #[error("--values-path: {workload} has no container {container:?}; it has {}", list(present))]
+    UnknownContainer { workload: WorkloadRef, container: String, present: Vec<String> },
     #[error("{workload} has no container {container:?} in {origin}; it has {}", list(present))]
     NoContainer { workload: String, container: String, origin: String, present: Vec<String> },
     #[error("{origin}: {reason}")]
@@ -46,7 +50,7 @@ impl PlacementError {
         match self {
             Self::Generated { .. } => 4,
             Self::Uneditable(_) => 3,
-            Self::Shared { .. } => 2,
+            Self::Shared { .. } | Self::Unconfirmed { .. } => 2,
             Self::SideEffect { .. } => 1,
             _ => 0,
         }

@@ -13,14 +13,22 @@ use crate::manifest::path::json_documents;
 /// New file contents, by path.
 pub type Edits = BTreeMap<String, String>;
 
+/// The longest chain of symbolic links that is followed, as on Linux.
+const MAX_LINKS: usize = 40;
+
+/// The most linked directories in one path. Links can form a cycle.
+const MAX_LINKED_DIRECTORIES: usize = 3;
+
 #[derive(Debug)]
 pub struct Files {
     pub root: PathBuf,
     names: BTreeSet<String>,
     /// The contents of YAML and JSON files.
     texts: BTreeMap<String, String>,
-    /// Symbolic links that stay inside the work tree, with their targets.
+    /// Symbolic links that stay inside the work tree, and `aliases`, with their final targets.
     links: BTreeMap<String, String>,
+    /// The paths that reach a tracked file through a linked directory.
+    aliases: BTreeSet<String>,
 }
 
 impl Files {
@@ -42,11 +50,53 @@ impl Files {
             // A submodule is listed as a directory.
             metadata.is_file()
         });
-        Self { root: root.to_owned(), names, texts, links }
+        let mut files = Self { root: root.to_owned(), names, texts, links, aliases: BTreeSet::new() };
+        files.links = files.links.keys().map(|link| (link.clone(), files.canonical(link))).collect();
+        let mut aliases = BTreeMap::new();
+        for (link, target) in &files.links {
+            files.collect_aliases(link, target, 1, &mut aliases);
+        }
+        files.aliases = aliases.keys().cloned().collect();
+        files.links.extend(aliases);
+        files
+    }
+
+    fn collect_aliases(&self, link: &str, target: &str, depth: usize, aliases: &mut BTreeMap<String, String>) {
+        let prefix = child(target, "");
+        for file in self.under(target) {
+            let alias = child(link, &file[prefix.len()..]);
+            let is_followed = |inner: &&str| depth < MAX_LINKED_DIRECTORIES && !file.starts_with(&child(inner, ""));
+            if let Some(inner) = self.link(file).filter(is_followed) {
+                self.collect_aliases(&alias, inner, depth + 1, aliases);
+            }
+            aliases.insert(alias, self.resolve(file).to_owned());
+        }
+    }
+
+    /// The path of a file or directory with every symbolic link in it resolved.
+    pub fn canonical(&self, path: &str) -> String {
+        let mut path = path.to_owned();
+        for _ in 0..MAX_LINKS {
+            let mut ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
+            let Some((end, target)) = ends.find_map(|end| Some((end, self.link(&path[..end])?))) else { break };
+            path = join(target, &path[end..]).unwrap_or_default();
+        }
+        path
     }
 
     pub fn has(&self, name: &str) -> bool {
-        self.names.contains(name)
+        self.names.contains(name) || self.aliases.contains(name)
+    }
+
+    /// The other paths that resolve to a file.
+    pub fn links_to(&self, file: &str) -> Vec<&str> {
+        self.links.iter().filter(|(_, target)| *target == file).map(|(link, _)| link.as_str()).collect()
+    }
+
+    /// The kustomization files that are symbolic links, with their contents. Their paths are relative to the link.
+    pub fn linked_kustomizations(&self) -> impl Iterator<Item = (&str, &str)> {
+        let links = self.links.keys().filter(|link| is_kustomization(link) && self.names.contains(*link));
+        links.filter_map(|link| Some((link.as_str(), self.text(link)?)))
     }
 
     pub fn link(&self, name: &str) -> Option<&str> {
@@ -58,10 +108,12 @@ impl Files {
         self.link(name).unwrap_or(name)
     }
 
-    /// The files below a directory, at any depth.
+    /// The files below a directory, at any depth. Links to directories below it are not followed.
     pub fn under(&self, directory: &str) -> impl Iterator<Item = &str> + use<'_> {
         let prefix = child(directory, "");
-        self.names.range(prefix.clone()..).map(String::as_str).take_while(move |name| name.starts_with(&prefix))
+        let is_real = self.names.range(prefix.clone()..).next().is_some_and(|name| name.starts_with(&prefix));
+        let names = if is_real { &self.names } else { &self.aliases };
+        names.range(prefix.clone()..).map(String::as_str).take_while(move |name| name.starts_with(&prefix))
     }
 
     /// The YAML and JSON files with their contents before any edit.
@@ -73,13 +125,19 @@ impl Files {
         self.texts.get(self.resolve(name)).map(String::as_str)
     }
 
-    /// The kustomization file of a directory.
+    /// The kustomization file of a directory. Like kustomize, this resolves links in the directory's path.
     pub fn kustomization(&self, directory: &str) -> Option<String> {
-        NAMES.iter().map(|name| child(directory, name)).find(|file| self.has(file))
+        let directory = self.canonical(directory);
+        NAMES.iter().map(|name| child(&directory, name)).find(|file| self.has(file))
     }
 
     pub fn is_chart(&self, directory: &str) -> bool {
         self.has(&child(directory, "Chart.yaml"))
+    }
+
+    /// Whether a file is the `values.yaml` of a chart.
+    pub fn is_default_values(&self, file: &str) -> bool {
+        self.is_chart(folder(file)) && file == default_values(folder(file))
     }
 
     /// The directory of the innermost chart that contains a file.
@@ -138,6 +196,11 @@ pub fn is_template(name: &str) -> bool {
 
 pub fn is_kustomization(name: &str) -> bool {
     NAMES.contains(&base_name(name))
+}
+
+/// The file with a chart's default values.
+pub fn default_values(chart: &str) -> String {
+    child(chart, "values.yaml")
 }
 
 pub fn base_name(name: &str) -> &str {

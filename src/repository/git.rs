@@ -67,11 +67,11 @@ impl Git {
         listed.lines().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect()
     }
 
-    /// The files among `files` that are modified or untracked.
-    pub async fn dirty(&self, files: &BTreeSet<&str>) -> Result<Vec<String>, GitError> {
+    /// The files that are modified or untracked.
+    pub async fn dirty(&self) -> Result<Vec<String>, GitError> {
         let options = ["--porcelain", "-z", "--no-renames", "--untracked-files=all"];
         // Each entry is a two-letter status, a space and the name.
-        let changed = self.run("status", &options, files.iter().copied(), "").await?;
+        let changed = self.query("status", &options).await?;
         Ok(names(&changed).filter_map(|line| line.get(3..)).map(str::to_owned).collect())
     }
 

@@ -3,7 +3,7 @@
 //!
 //! Only `git.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 mod discovery;
 mod edit;
@@ -76,6 +76,7 @@ impl Repository {
         wanted: &ContainerResources,
         choice: &Choice,
     ) -> Result<Placement, PlacementError> {
+        check_containers(workload, live, wanted, choice)?;
         self.catalog.renderer.trim();
         let text = self.snapshot().text(FILE);
         let remembered = Remembered::read(text.as_deref().unwrap_or_default());
@@ -159,6 +160,20 @@ impl Repository {
     pub fn renders(&self) -> usize {
         self.catalog.renderer.runs()
     }
+}
+
+/// Rejects a `--values-path` for a container that the workload does not have.
+fn check_containers(
+    workload: &WorkloadRef,
+    live: &LiveSource,
+    wanted: &ContainerResources,
+    choice: &Choice,
+) -> Result<(), PlacementError> {
+    let names = json::containers(&live.workload).map(|(_, container)| json::string(&container["name"]).to_owned());
+    let present = names.chain(wanted.keys().cloned()).collect::<BTreeSet<_>>();
+    let Some(container) = choice.values_paths.keys().find(|name| !present.contains(*name)) else { return Ok(()) };
+    let (workload, container) = (workload.clone(), container.clone());
+    Err(PlacementError::UnknownContainer { workload, container, present: present.into_iter().collect() })
 }
 
 /// Marks a placement whose environment nothing in the cluster confirms.

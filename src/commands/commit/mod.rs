@@ -3,7 +3,6 @@
 pub mod output;
 pub mod planner;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -248,12 +247,13 @@ async fn plan(
     signals: &mut Signals,
 ) -> CommandResult<bool> {
     let (mut some_skipped, mut elsewhere) = (false, Vec::new());
+    let dirty = git.dirty().await?;
     for mut item in std::mem::take(items) {
         let (name, placement) =
             (named(&item.recommendation.workload), planner.place(session, &mut item, signals).await?);
         progress::advance();
         let placement = match placement {
-            Ok(placement) => reject_dirty(git, placement.files.keys()).await.map(|()| placement),
+            Ok(placement) => reject_dirty(&dirty, &placement).map(|()| placement),
             // A repository need not contain everything that runs in a cluster.
             Err(PlacementError::Absent { .. }) if args.workloads.is_empty() => {
                 elsewhere.push(name);
@@ -292,10 +292,11 @@ fn refusal(error: PlacementError, item: &CommitItem) -> CommandError {
     CommandError::from(error).hint(format!("the validated values are {}", values.collect::<Vec<_>>().join("; ")))
 }
 
-/// Refuses files with uncommitted changes, which would become part of the commit.
-async fn reject_dirty(git: &Git, files: impl Iterator<Item = &String>) -> CommandResult<()> {
-    let files = files.map(String::as_str).collect::<BTreeSet<_>>();
-    let dirty = if files.is_empty() { Vec::new() } else { git.dirty(&files).await? };
+/// Refuses uncommitted changes in an edited file, which would become part of the commit, and in any other input of the
+/// render, which would make the result true of the work tree but not of git.
+fn reject_dirty(dirty: &[String], placement: &Placement) -> CommandResult<()> {
+    let is_used = |file: &&str| placement.files.contains_key(*file) || placement.inputs.contains(*file);
+    let dirty = dirty.iter().map(String::as_str).filter(is_used).collect::<Vec<_>>();
     let Some(first) = dirty.first() else { return Ok(()) };
     let message = format!("{} has uncommitted changes", dirty.join(", "));
     Err(CommandError::refused(message).hint(format!("commit or stash them first: git stash push -- {first}")))

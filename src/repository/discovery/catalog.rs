@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::owner::Sources;
 use super::pipeline::{Pipeline, generated_owners};
+use super::release::is_manifest;
 use crate::manifest::path::json_documents;
 use crate::repository::files::{Edits, Files, Snapshot, base_name, child, folder, is_kustomization};
 use crate::repository::json::{self, string};
@@ -45,22 +46,26 @@ pub struct Catalog {
     definitions: BTreeMap<(String, String), BTreeSet<String>>,
     /// The kustomization files that read a file, directly or through a base.
     readers: BTreeMap<String, Vec<String>>,
+    /// The kustomization files that another one includes.
+    bases: BTreeSet<String>,
     pub owners: Vec<DeclaredOwner>,
 }
 
 impl Catalog {
     pub fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
         let sources = Sources::new(&files, remotes);
-        let (definitions, readers, owners) = Default::default();
-        let mut catalog = Self { files, renderer, sources, definitions, readers, owners };
+        let (definitions, readers, bases, owners) = Default::default();
+        let mut catalog = Self { files, renderer, sources, definitions, readers, bases, owners };
         let (mut manifests, mut charts) = (Vec::new(), BTreeSet::new());
-        for (file, text) in catalog.files.texts() {
+        for (file, text) in catalog.files.texts().chain(catalog.files.linked_kustomizations()) {
             let declares_owner = text.contains("kustomize.toolkit.fluxcd.io/v")
                 || text.contains("argoproj.io/v")
                     && (text.contains("kind: Application") || text.contains("\"Application"));
             let chart = catalog.files.chart_of(file).filter(|chart| file.starts_with(&child(chart, "templates/")));
             if is_kustomization(file) {
-                for input in catalog.inputs(&Build::of_file(file)).files.iter().filter(|input| *input != file) {
+                let inputs = catalog.inputs(&Build::of_file(file));
+                catalog.bases.extend(inputs.kustomizations.iter().filter(|base| *base != file).cloned());
+                for input in inputs.files.iter().filter(|input| *input != file) {
                     catalog.readers.entry(input.clone()).or_default().push(file.to_owned());
                 }
             } else if let Some(chart) = chart {
@@ -151,7 +156,7 @@ impl Catalog {
         if !self.readers.contains_key(file) {
             return vec![file.to_owned()];
         }
-        self.readers(file).filter(|reader| !self.readers.contains_key(*reader)).map(str::to_owned).collect()
+        self.readers(file).filter(|reader| !self.bases.contains(*reader)).map(str::to_owned).collect()
     }
 
     /// The files that may define an object, allowing for name prefixes and suffixes.
@@ -169,6 +174,41 @@ impl Catalog {
             Build::Helm(HelmBuild { chart, release, namespace, files, ..HelmBuild::default() })
         };
         [Vec::new()].into_iter().chain(variants).map(build).collect()
+    }
+
+    /// The files in a chart's directory that may be an environment's values, such as `env/prod.yaml`.
+    pub fn values_in_chart(&self, chart: &str) -> Vec<&str> {
+        const RESERVED: [&str; 8] =
+            ["Chart.yaml", "values.yaml", "requirements.yaml", "templates", "charts", "crds", "ci", "tests"];
+        let (prefix, edits) = (child(chart, ""), Edits::new());
+        let templates = self.files.under(&child(chart, "templates"));
+        let templates = templates.filter_map(|file| Snapshot { files: &self.files, edits: &edits }.text(file));
+        let templates = templates.filter(|text| text.contains(".Files")).collect::<Vec<_>>();
+        let is_candidate = |file: &&str| {
+            let top = file[prefix.len()..].split('/').next().unwrap_or_default();
+            let is_chart_data = templates.iter().any(|text| text.contains(&format!("\"{top}")));
+            !RESERVED.contains(&top) && !is_chart_data && self.files.chart_of(file) == Some(chart)
+        };
+        self.files.under(chart).filter(is_candidate).filter(|file| self.may_be_values(file)).collect()
+    }
+
+    /// The files outside any chart with `values` in their path. If there are several charts, the path must name this one.
+    pub fn values_outside_chart(&self, chart: &str) -> Vec<&str> {
+        let is_only_chart = self.charts(|_| true).iter().all(|other| other.starts_with(chart));
+        let named = self.files.texts().map(|(file, _)| file).filter(|file| file.contains("values"));
+        let named = named.filter(|file| is_only_chart || file.contains(base_name(chart)));
+        named.filter(|file| self.files.chart_of(file).is_none() && self.may_be_values(file)).collect()
+    }
+
+    fn may_be_values(&self, file: &str) -> bool {
+        let is_hidden = file.split('/').any(|name| name.starts_with('.'));
+        let is_json = file.rsplit('.').next() == Some("json");
+        let is_values = |text: &str| !is_manifest(text) && json_documents(text).iter().all(Value::is_object);
+        !is_hidden
+            && !is_json
+            && !is_kustomization(file)
+            && !self.readers.contains_key(file)
+            && self.files.text(file).is_some_and(is_values)
     }
 
     /// The directories of the charts whose `Chart.yaml` satisfies `is_wanted`.

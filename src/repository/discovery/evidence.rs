@@ -8,9 +8,28 @@ use crate::repository::json::{self, differences, leaves};
 use crate::repository::render::build::Build;
 
 /// Fields that move from one environment to the next, or that git may have ahead of the cluster. They identify nothing.
-fn is_volatile(path: &[Segment]) -> bool {
+pub fn is_volatile(path: &[Segment]) -> bool {
+    is_resource(path) || mentions(path, &["image", "version", "replica", "checksum", "helm.sh/chart"])
+}
+
+/// Whether a field is named after CPU or memory.
+pub fn is_resource(path: &[Segment]) -> bool {
+    mentions(path, &["cpu", "memory"])
+}
+
+fn mentions(path: &[Segment], words: &[&str]) -> bool {
     let path = dotted(path).to_lowercase();
-    ["cpu", "memory", "image", "version", "replica", "checksum", "helm.sh/chart"].iter().any(|word| path.contains(word))
+    words.iter().any(|word| path.contains(word))
+}
+
+/// Whether the live workload agrees with a base more often than with its overlay, in the fields that the overlay changes.
+pub fn is_closer_to_base(live: &Value, base: &Value, overlay: &Value) -> bool {
+    let mut changed = differences(base, overlay);
+    // `kubectl apply -n` also sets the namespace.
+    changed.retain(|path| !is_resource(path) && dotted(path) != "metadata.namespace");
+    let agreements =
+        |rendered: &Value| changed.iter().filter(|path| json::get(rendered, path) == json::get(live, path)).count();
+    agreements(base) > agreements(overlay)
 }
 
 /// The number of fields that differ or exist on one side only.

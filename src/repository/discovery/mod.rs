@@ -5,4 +5,5 @@ pub mod catalog;
 mod evidence;
 mod owner;
 pub mod pipeline;
+pub mod release;
 pub mod select;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use crate::manifest::path::{json_documents, segments};
-use crate::repository::files::{Files, base_name, folder, is_template, is_yaml, join};
+use crate::repository::files::{Files, base_name, child, folder, is_template, is_yaml, join};
 use crate::repository::json::{self, items, merge, string};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, Manifests};
@@ -19,7 +19,7 @@ pub struct Sources {
     /// The repository names of the git remotes.
     remotes: BTreeSet<String>,
     /// A manifest refers to one of the remotes, so other URLs are other repositories and not forks or mirrors.
-    names_itself: bool,
+    references_own_remote: bool,
 }
 
 /// `shop` for `git@example.com:team/shop.git`. The rest of a URL varies by protocol and may contain credentials.
@@ -36,8 +36,8 @@ impl Sources {
         let is_own_url = |line: &str| {
             (line.contains("repoURL:") || line.contains("url:")) && remotes.contains(&repository_name(line))
         };
-        let names_itself = !remotes.is_empty() && texts().flat_map(str::lines).any(is_own_url);
-        Self { objects: objects(texts().filter(has_source).flat_map(json_documents)), remotes, names_itself }
+        let references_own_remote = !remotes.is_empty() && texts().flat_map(str::lines).any(is_own_url);
+        Self { objects: objects(texts().filter(has_source).flat_map(json_documents)), remotes, references_own_remote }
     }
 
     /// Whether the work tree has remotes and none of them is this repository.
@@ -46,7 +46,7 @@ impl Sources {
     }
 
     fn is_foreign(&self, url: &Value) -> bool {
-        self.names_itself && self.is_other_repository(string(url))
+        self.references_own_remote && self.is_other_repository(string(url))
     }
 
     /// The spec of a Flux source, preferring one among the owner's siblings.
@@ -104,6 +104,7 @@ impl Sources {
             // Its values may still be here: inline, or in `$values/` files.
             return source["helm"].is_object().then(|| argo_helm(owner, source, ChartSource::Unknown));
         }
+        let source = &with_overrides(files, owner, source, &path);
         if !source["plugin"].is_null() {
             return Some(Build::Unsupported(format!("{path} is rendered by an Argo CD plugin")));
         }
@@ -185,6 +186,19 @@ pub fn is_values_source(reference: &Value, object: &Value) -> bool {
 
 fn merge_maps(values: &mut Value, documents: &[Value]) {
     documents.iter().filter(|document| document.is_object()).for_each(|document| merge(values, document));
+}
+
+/// Applies the `.argocd-source.yaml` and `.argocd-source-APPLICATION.yaml` in the source's directory, as Argo CD does.
+fn with_overrides(files: &Files, owner: &Value, source: &Value, directory: &str) -> Value {
+    let name = json::name(owner);
+    // An Application outside Argo CD's own namespace is named NAMESPACE_NAME.
+    let qualified = json::namespace(owner).map(|namespace| format!("-{namespace}_{name}"));
+    let mut source = source.clone();
+    for suffix in [String::new(), format!("-{name}")].into_iter().chain(qualified) {
+        let text = files.text(&child(directory, &format!(".argocd-source{suffix}.yaml")));
+        merge_maps(&mut source, &json_documents(text.unwrap_or_default()));
+    }
+    source
 }
 
 fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {

@@ -66,19 +66,25 @@ impl Pipeline {
 
     /// `None` if a stage does not render the owner of the next one.
     pub fn resolve(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Option<ResolvedPipeline> {
+        self.try_resolve(catalog, snapshot).ok()
+    }
+
+    /// Like `resolve`. The error is the reason why that stage's render is incomplete, if it is.
+    pub fn try_resolve(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Result<ResolvedPipeline, Option<String>> {
         let (mut parents, mut build) = (Vec::new(), self.root.clone());
         for hop in &self.hops {
             let output = catalog.renderer.render(snapshot, &build, None);
             let generated = || generated_owners(snapshot.files, &output.objects).find(|object| hop.owner.is(object));
-            let mut owner = output.objects.iter().find(|object| hop.owner.is(object)).cloned().or_else(generated)?;
+            let owner = output.objects.iter().find(|object| hop.owner.is(object)).cloned().or_else(generated);
+            let mut owner = owner.ok_or_else(|| output.incomplete_reason.clone())?;
             if let Some(namespace) = &hop.owner.namespace {
                 owner["metadata"]["namespace"] = namespace.as_str().into();
             }
-            let next =
-                catalog.sources.builds(snapshot.files, &owner, &output.objects).into_iter().nth(hop.source)??;
+            let next = catalog.sources.builds(snapshot.files, &owner, &output.objects).into_iter().nth(hop.source);
+            let next = next.flatten().ok_or(None)?;
             parents.push(ParentStage { build: std::mem::replace(&mut build, next), output, owner });
         }
-        Some(ResolvedPipeline { parents, leaf: build })
+        Ok(ResolvedPipeline { parents, leaf: build })
     }
 }
 

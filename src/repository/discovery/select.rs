@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::catalog::Catalog;
-use super::evidence::{build_distance, contradictions, distance, keep_closest, workload_distance};
+use super::evidence::{build_distance, contradictions, distance, is_closer_to_base, keep_closest, workload_distance};
 use super::owner::repository_name;
 use super::pipeline::{Pipeline, ResolvedPipeline, narrow};
+use super::release::InstalledValues;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::Choice;
 use crate::repository::error::PlacementError;
-use crate::repository::files::{Snapshot, child, is_kustomization};
+use crate::repository::files::{Snapshot, default_values, is_kustomization};
 use crate::repository::json::{self, leaves, string};
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -34,7 +35,7 @@ pub struct SelectedSource {
     /// The rendered workload; `None` if its chart cannot be rendered.
     pub rendered: Option<Value>,
     /// Why the pipeline may not be the one that deploys the workload.
-    pub doubt: Option<String>,
+    pub unverified_reason: Option<String>,
 }
 
 impl<'a> Lookup<'a> {
@@ -43,10 +44,10 @@ impl<'a> Lookup<'a> {
         let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
         let is_declared = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
         let has_flags = self.choice.path().is_some();
-        let doubt = match self.narrow_down(owned) {
+        let unverified_reason = match self.narrow_down(owned) {
             Ok(selected) => {
                 return Ok(SelectedSource {
-                    doubt: self.other_repository().or_else(|| self.missing_parent()),
+                    unverified_reason: self.other_repository().or_else(|| self.missing_parent()),
                     ..selected
                 });
             }
@@ -69,9 +70,24 @@ impl<'a> Lookup<'a> {
             if resources(rendered) != resources(&self.live.workload) {
                 return Err(PlacementError::Unrenderable { workload: self.workload.clone(), reason });
             }
-            return Ok(SelectedSource { doubt: doubt.or(Some(reason)), ..selected });
+            return Ok(SelectedSource { unverified_reason: unverified_reason.or(Some(reason)), ..selected });
         }
-        Ok(SelectedSource { doubt: doubt.or_else(|| self.other_values()), ..selected })
+        let mismatch = self.values_mismatch(&selected.resolved.leaf);
+        if has_flags {
+            return Ok(SelectedSource { unverified_reason: unverified_reason.or(mismatch), ..selected });
+        }
+        if let Some(reason) = mismatch.or_else(|| self.closer_base(&selected)) {
+            let (workload, origin) = (self.workload.clone(), selected.pipeline.label());
+            return Err(PlacementError::Unconfirmed { workload, origin, reason });
+        }
+        Ok(SelectedSource {
+            unverified_reason: unverified_reason.or_else(|| self.label_mismatch(&selected)),
+            ..selected
+        })
+    }
+
+    pub fn installed_values(&self) -> Option<InstalledValues<'a>> {
+        Some(InstalledValues { snapshot: self.snapshot, config: &self.live.release.as_ref()?["config"] })
     }
 
     /// The index of the workload among rendered objects.
@@ -99,11 +115,40 @@ impl<'a> Lookup<'a> {
         self.owned_by(&parent).is_empty().then(|| format!("the source of {parent} was not found"))
     }
 
-    fn other_values(&self) -> Option<String> {
-        let (file, config) = (self.choice.values_file.as_ref()?, &self.live.release.as_ref()?["config"]);
-        let is_default = self.snapshot.files.chart_of(file).is_some_and(|chart| *file == child(chart, "values.yaml"));
-        let differs = self.snapshot.documents(file).iter().any(|values| contradictions(values, config) > 0);
-        (differs && !is_default).then(|| format!("the installed release has other values than {file}"))
+    /// Why the build's values file may not be the only one that the release was installed with.
+    fn values_mismatch(&self, leaf: &Build) -> Option<String> {
+        let (installed, Build::Helm(helm)) = (self.installed_values()?, leaf) else { return None };
+        let named = self.choice.values_file.as_ref();
+        let file = named.or(helm.files.last()).filter(|file| !self.snapshot.files.is_default_values(file))?;
+        let values = user_values(self.snapshot, &HelmBuild { files: vec![file.clone()], ..HelmBuild::default() });
+        if let Some(other) = installed.other_layer(&values) {
+            return Some(format!("the installed release also has values from {other}, so {file} may be shared"));
+        }
+        (!installed.matches(&values) || named.is_none() && installed.is_weak_match(&values))
+            .then(|| format!("the installed release has other values than {file}"))
+    }
+
+    /// A base can be applied directly, in which case its overlays are other environments.
+    fn closer_base(&self, selected: &SelectedSource) -> Option<String> {
+        let overlay = selected.rendered.as_ref().filter(|_| self.live.workload["spec"].is_object())?;
+        let (inputs, label) = (self.catalog.inputs(&selected.resolved.leaf), selected.resolved.leaf.label());
+        let readers = self.definitions().into_iter().flat_map(|file| self.catalog.readers(file));
+        let mut bases = readers.filter(|file| *file != label && inputs.kustomizations.contains(*file));
+        let base = bases.find(|file| {
+            let output = self.catalog.renderer.render(self.snapshot, &Build::of_file(file), None);
+            let base = self.position(&output.objects).map(|index| &output.objects[index]);
+            base.is_some_and(|base| is_closer_to_base(&self.live.workload, base, overlay))
+        })?;
+        Some(format!("the live workload is closer to {base}"))
+    }
+
+    /// A kustomization that renders other pod labels than the live ones may belong to another environment.
+    fn label_mismatch(&self, selected: &SelectedSource) -> Option<String> {
+        let origin = Some(selected.resolved.leaf.label()).filter(|origin| is_kustomization(origin))?;
+        let [rendered, live] = [selected.rendered.as_ref()?, &self.live.workload]
+            .map(|workload| &workload["spec"]["template"]["metadata"]["labels"]);
+        (live.is_object() && contradictions(rendered, live) > 0)
+            .then(|| format!("{origin} renders pod labels that the live workload does not have"))
     }
 
     /// The pipelines that end in this owner.
@@ -209,7 +254,7 @@ impl<'a> Lookup<'a> {
         let (around, named) = (self.snapshot.files.chart_of(file), self.local_charts());
         let chart = around.filter(|chart| named.is_empty() || named.contains(chart));
         let chart = chart.or_else(|| named.first().copied().filter(|_| named.len() == 1));
-        let is_default = chart.is_some_and(|chart| file == child(chart, "values.yaml"));
+        let is_default = chart == around && self.snapshot.files.is_default_values(file);
         Build::Helm(HelmBuild {
             chart: chart.map_or(ChartSource::Unknown, |chart| ChartSource::Local(chart.to_owned())),
             release: self.release_name().to_owned(),
@@ -223,34 +268,26 @@ impl<'a> Lookup<'a> {
     /// The builds that may have installed the workload's chart.
     fn installed_charts(&self) -> Vec<Build> {
         let charts = self.local_charts();
-        let Some(config) = self.live.release.as_ref().map(|release| &release["config"]) else {
+        let Some(installed) = self.installed_values() else {
             let builds = charts
                 .iter()
                 .flat_map(|chart| self.catalog.chart_builds(chart, self.release_name(), &self.workload.namespace));
             return builds.collect();
         };
-        if leaves(config).is_empty() {
-            return charts.iter().map(|chart| self.helm_build(&child(chart, "values.yaml"))).collect();
+        if leaves(installed.config).is_empty() {
+            return charts.iter().map(|chart| self.helm_build(&default_values(chart))).collect();
         }
-        // Only a file that accounts for all stored values is known to belong to this release alone.
-        let keys = config.as_object().into_iter().flatten().map(|(key, _)| key).collect::<Vec<_>>();
-        let texts = self.snapshot.files.texts().filter(|(_, text)| keys.iter().all(|key| text.contains(*key)));
-        let is_installed = |values: &Value| {
-            let has_keys = keys.iter().all(|key| values.get(key).is_some());
-            has_keys
-                && contradictions(values, config) == 0
-                && leaves(config).keys().all(|path| !json::get(values, path).is_null())
-        };
-        let is_default = |file: &str| charts.iter().any(|chart| file == child(chart, "values.yaml"));
-        let files = texts
-            .map(|(file, _)| file)
-            .filter(|file| !is_default(file) && self.snapshot.documents(file).iter().any(is_installed));
-        files.map(|file| self.helm_build(file)).collect()
+        installed.matching_files().into_iter().map(|file| self.helm_build(file)).collect()
     }
 
     fn narrow_down(&self, pipelines: Vec<Pipeline>) -> Result<SelectedSource, PlacementError> {
-        let resolve = |pipeline: Pipeline| Some((pipeline.resolve(self.catalog, self.snapshot)?, pipeline));
-        let mut candidates = pipelines.into_iter().filter_map(resolve).collect::<Vec<_>>();
+        let (mut candidates, mut incomplete_reason) = (Vec::new(), None);
+        for pipeline in pipelines {
+            match pipeline.try_resolve(self.catalog, self.snapshot) {
+                Ok(resolved) => candidates.push((resolved, pipeline)),
+                Err(reason) => incomplete_reason = incomplete_reason.or(reason),
+            }
+        }
         // Only builds of the same source are alternatives: an Application can have several sources.
         if candidates
             .windows(2)
@@ -259,22 +296,22 @@ impl<'a> Lookup<'a> {
         {
             keep_closest(&mut candidates, |(resolved, _)| self.owner_distance(resolved));
         }
-        let (mut found, mut gap) = (Vec::new(), None);
+        let mut found = Vec::new();
         for (resolved, pipeline) in candidates {
             let leaf = narrow(self.catalog, &resolved.leaf, &self.definitions());
             let output = self.catalog.renderer.render(self.snapshot, &leaf, self.live.release.as_ref());
             let rendered = self.position(&output.objects).map(|index| output.objects[index].clone());
             let is_named =
                 self.live.owner().is_some() || self.live.release.is_some() || self.choice.values_file.is_some();
-            if rendered.is_some() || is_named && output.gap.is_some() && matches!(leaf, Build::Helm(_)) {
-                found.push(SelectedSource { pipeline, resolved, rendered, doubt: None });
+            if rendered.is_some() || is_named && output.incomplete_reason.is_some() && matches!(leaf, Build::Helm(_)) {
+                found.push(SelectedSource { pipeline, resolved, rendered, unverified_reason: None });
             } else {
-                gap = gap.or_else(|| output.gap.clone());
+                incomplete_reason = incomplete_reason.or_else(|| output.incomplete_reason.clone());
             }
         }
         let workload = self.workload.clone();
         if found.is_empty() {
-            return Err(match gap {
+            return Err(match incomplete_reason {
                 Some(reason) => PlacementError::Unrenderable { workload, reason },
                 None => PlacementError::Absent { workload },
             });

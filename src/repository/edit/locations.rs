@@ -9,7 +9,7 @@ use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
 use crate::repository::discovery::select::Lookup;
-use crate::repository::files::{Edits, child, folder, is_kustomization, is_yaml};
+use crate::repository::files::{Edits, child, default_values, folder, is_kustomization, is_yaml};
 use crate::repository::json::{self, JsonPath, items, key, last_key, string};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -246,7 +246,7 @@ pub fn in_values(
 /// The existing values files of a build, highest precedence first.
 fn values_files(lookup: &Lookup<'_>, helm: &HelmBuild) -> Vec<String> {
     let defaults = match &helm.chart {
-        ChartSource::Local(chart) => Some(child(chart, "values.yaml")),
+        ChartSource::Local(chart) => Some(default_values(chart)),
         _ => None,
     };
     let files = helm.files.iter().rev().cloned().chain(defaults).filter(|file| lookup.snapshot.has(file));

@@ -19,7 +19,7 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, is_kustomization, is_template};
 use crate::repository::json::{self, JsonPath, key, string};
 use crate::repository::render::build::Build;
-use crate::repository::render::helm::effective_values;
+use crate::repository::render::helm::{effective_values, user_values};
 
 /// The most locations that are tried for one container.
 const MAX_LOCATIONS: usize = 24;
@@ -30,6 +30,8 @@ pub struct Placement {
     pub files: Edits,
     /// The contents that `files` replace. New files are absent.
     pub before: Edits,
+    /// The files that the source was rendered from. The result holds for git only if they are committed.
+    pub inputs: BTreeSet<String>,
     pub changes: Vec<InjectedChange>,
     /// Why the result is not verified by rendering.
     pub unverified: Option<String>,
@@ -46,6 +48,7 @@ struct Search<'a> {
     /// The resources with `edits` applied.
     current: ContainerResources,
     shared_with: BTreeSet<String>,
+    unverified: Option<String>,
 }
 
 /// Finds the edit that gives a workload the `wanted` resources. Writes nothing to the work tree.
@@ -57,14 +60,19 @@ pub fn place(
     let selected = lookup.select()?;
     let leaf = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
     let output = lookup.catalog.renderer.render(lookup.snapshot, &leaf, lookup.live.release.as_ref());
-    let mut gaps = selected.resolved.parents.iter().filter_map(|stage| stage.output.gap.clone());
-    let unverified = output.gap.clone().or_else(|| gaps.next()).or_else(|| selected.doubt.clone());
+    let mut incomplete_reasons =
+        selected.resolved.parents.iter().filter_map(|stage| stage.output.incomplete_reason.clone());
+    let unverified = output
+        .incomplete_reason
+        .clone()
+        .or_else(|| incomplete_reasons.next())
+        .or_else(|| selected.unverified_reason.clone());
     let object = match (&selected.rendered, &leaf) {
         (None, Build::Helm(helm)) => effective_values(lookup.snapshot, helm, lookup.live.release.as_ref()),
         (rendered, _) => rendered.clone().unwrap_or_default(),
     };
     let block = |name: &String| {
-        Ok((name.clone(), block_path(&lookup, &selected, &object, name, wanted, output.gap.as_deref())?))
+        Ok((name.clone(), block_path(&lookup, &selected, &object, name, wanted, output.incomplete_reason.as_deref())?))
     };
     let blocks = wanted.keys().map(block).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
     let mut verifier = Verifier { lookup, selected: &selected, blocks, goal: ContainerResources::new() };
@@ -83,13 +91,15 @@ pub fn place(
         }));
     }
     let edits = lookup.snapshot.edits.clone();
-    let mut search = Search { verifier, generators, wanted, edits, current, shared_with: BTreeSet::new() };
+    let mut search = Search { verifier, generators, wanted, edits, current, shared_with: BTreeSet::new(), unverified };
     wanted.keys().try_for_each(|container| search.container(container))?;
-    let Search { edits: mut files, shared_with, .. } = search;
+    let Search { edits: mut files, shared_with, unverified, .. } = search;
     files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
     let before =
         files.keys().filter_map(|file| Some((file.clone(), lookup.snapshot.text(file)?.into_owned()))).collect();
-    Ok(Placement { files, before, changes, unverified, shared_with })
+    let builds = selected.resolved.parents.iter().map(|stage| &stage.build).chain([&leaf]);
+    let inputs = builds.flat_map(|build| lookup.catalog.inputs(build).ordered.clone()).collect();
+    Ok(Placement { files, before, inputs, changes, unverified, shared_with })
 }
 
 /// The path of a container's resources in `object`: the rendered workload, or the values of an unrenderable chart.
@@ -99,7 +109,7 @@ fn block_path(
     object: &Value,
     container: &str,
     wanted: &ContainerResources,
-    gap: Option<&str>,
+    incomplete_reason: Option<&str>,
 ) -> Result<JsonPath, PlacementError> {
     let (origin, name) = (selected.pipeline.label(), container.to_owned());
     if selected.rendered.is_some() {
@@ -124,7 +134,10 @@ fn block_path(
     let usual = (lookup.choice.values_file.is_some() && json::get(object, &usual).is_object()).then_some(usual);
     let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release.as_str() } else { "" };
     let found = matching_block(lookup, release, object, container, &wanted[container]).or(usual);
-    found.ok_or_else(|| PlacementError::UnknownKey { container: name, reason: gap.unwrap_or_default().to_owned() })
+    found.ok_or_else(|| PlacementError::UnknownKey {
+        container: name,
+        reason: incomplete_reason.unwrap_or_default().to_owned(),
+    })
 }
 
 /// The rest of a `--values-path` after the path of a values layer.
@@ -241,7 +254,9 @@ impl Search<'_> {
             }
             if current[container] != self.current[container] {
                 self.reject_generated(location)?;
+                let mismatch = self.reject_overridden(location, &values)?;
                 self.reject_shared(&edits, &edited)?;
+                self.unverified = self.unverified.take().or(mismatch);
                 self.shared_with.extend(shared);
                 (self.edits, self.current) = (edits, current);
             }
@@ -278,6 +293,35 @@ impl Search<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Compares the replaced values with those of a release whose other files and `--set` flags are unknown. If they
+    /// differ, a later layer may override the edit: that is an error, or for a named file a reason to mark it unverified.
+    fn reject_overridden(&self, location: &EditLocation, values: &Resources) -> Result<Option<String>, PlacementError> {
+        let Verifier { lookup, selected, .. } = &self.verifier;
+        let (Some(installed), Build::Helm(helm)) = (lookup.installed_values(), &selected.resolved.leaf) else {
+            return Ok(None);
+        };
+        if !helm.inherits || !selected.resolved.parents.is_empty() || helm.files.is_empty() {
+            return Ok(None);
+        }
+        let (own, file) = (user_values(lookup.snapshot, helm), &location.file);
+        let differing = values.present().filter_map(|(key, _)| {
+            let rest = if location.shape == Shape::Block { json::key_path(key) } else { Vec::new() };
+            let path = [location.path.clone(), rest].concat();
+            let [own, installed] = [&own, installed.config].map(|values| json::quantity(key, json::get(values, &path)));
+            (own != installed).then_some(path)
+        });
+        let (unset, replaced) = differing.partition::<Vec<_>, _>(|path| json::get(&own, path).is_null());
+        let reason = match installed.supplier(&replaced) {
+            _ if unset.is_empty() && replaced.is_empty() => return Ok(None),
+            Some(other) => format!("the installed release has the resources from {other}"),
+            None if lookup.choice.values_file.is_some() => {
+                return Ok(Some(format!("the installed release has other resources than {file}")));
+            }
+            None => "the installed release has other resources".to_owned(),
+        };
+        Err(PlacementError::Unconfirmed { workload: lookup.workload.clone(), origin: file.clone(), reason })
     }
 
     fn reject_shared(&mut self, edits: &Edits, edited: &BTreeSet<&str>) -> Result<(), PlacementError> {

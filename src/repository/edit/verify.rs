@@ -10,10 +10,10 @@ use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
 use crate::repository::discovery::select::{Lookup, SelectedSource};
-use crate::repository::files::{Edits, Snapshot, child, is_kustomization};
+use crate::repository::files::{Edits, Snapshot, default_values, is_kustomization};
 use crate::repository::json::{self, JsonPath, differences, string};
 use crate::repository::render::Output;
-use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
 use crate::repository::render::helm::effective_values;
 
 pub struct Verifier<'a> {
@@ -40,7 +40,10 @@ impl Verifier<'_> {
     pub fn leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
         let release = self.lookup.live.release.as_ref();
         if let (Build::Helm(helm), None) = (build, &self.selected.rendered) {
-            return (Arc::new(Output { objects: vec![effective_values(snapshot, helm, release)], gap: None }), Some(0));
+            return (
+                Arc::new(Output { objects: vec![effective_values(snapshot, helm, release)], incomplete_reason: None }),
+                Some(0),
+            );
         }
         let output = self.lookup.catalog.renderer.render(snapshot, build, release);
         let position = self.lookup.position(&output.objects);
@@ -55,7 +58,7 @@ impl Verifier<'_> {
         for (old, new) in
             old.parents.iter().zip(&new.parents).filter(|(old, new)| !Arc::ptr_eq(&old.output, &new.output))
         {
-            if old.output.gap != new.output.gap {
+            if old.output.incomplete_reason != new.output.incomplete_reason {
                 return Verdict::Broken;
             }
             let again = || {
@@ -71,7 +74,9 @@ impl Verifier<'_> {
         let focus = self.lookup.definitions().union(edited).copied().collect();
         let builds = [&old.leaf, &new.leaf].map(|build| narrow(catalog, build, &focus));
         let ((old, _), (new, position)) = (self.leaf(before, &builds[0]), self.leaf(after, &builds[1]));
-        let Some(position) = position.filter(|_| old.gap == new.gap) else { return Verdict::Broken };
+        let Some(position) = position.filter(|_| old.incomplete_reason == new.incomplete_reason) else {
+            return Verdict::Broken;
+        };
         let is_expected = |index, path: &[Segment]| index == position && self.is_at_goal(&new.objects[position], path);
         let again = || match self.selected.rendered {
             Some(_) => catalog.renderer.render_uncached(before, &builds[0], self.lookup.live.release.as_ref()).objects,
@@ -158,38 +163,64 @@ impl Verifier<'_> {
         let build = narrow(catalog, old, edited);
         let [old, new] = [before, after].map(|snapshot| catalog.renderer.render(snapshot, &build, None));
         let again = || catalog.renderer.render_uncached(before, &build, None).objects;
-        old.gap.is_some()
-            || new.gap.is_some()
+        old.incomplete_reason.is_some()
+            || new.incomplete_reason.is_some()
             || first_change(&old.objects, &new.objects, |_, _| false, again).is_some()
     }
 
     /// The overlays and values files that read `file` and that no declared owner deploys. Their owners may be elsewhere.
     fn undeclared_readers(&self, file: &str) -> Vec<Build> {
         let (catalog, resolved) = (self.lookup.catalog, &self.selected.resolved);
-        let is_declared =
-            |file: &str| resolved.reads(catalog, file) || catalog.owners.iter().any(|owner| owner.reads(file));
+        let builds_kustomization = |build: &Build, file: &str| catalog.inputs(build).kustomizations.contains(file);
+        let is_declared = |file: &str| {
+            let mut declared = catalog.owners.iter().flat_map(|owner| &owner.inputs);
+            resolved.builds().any(|build| builds_kustomization(build, file))
+                || declared.any(|inputs| inputs.kustomizations.contains(file))
+        };
         // Where the environments are known, an undeployed overlay on top of ours is meant to follow it.
         let trusts_catalog = !self.selected.pipeline.hops.is_empty()
             || self.lookup.choice.file.is_some() && self.lookup.live.owner().is_some();
         let is_downstream = |reader: &str| {
             let mut entries = resolved.builds().map(Build::label).filter(|label| is_kustomization(label));
-            trusts_catalog && entries.any(|entry| catalog.readers(&entry).any(|one| one == reader))
+            trusts_catalog && entries.any(|entry| builds_kustomization(&Build::of_file(reader), &entry))
         };
         let overlays = catalog.readers(file).filter(|reader| !is_declared(reader) && !is_downstream(reader));
         let mut builds = overlays.map(Build::of_file).collect::<Vec<_>>();
         for build in resolved.builds() {
-            if let Build::Helm(HelmBuild { chart: ChartSource::Local(chart), release, namespace, .. }) = build
-                && file == child(chart, "values.yaml")
-            {
-                builds.extend(
-                    catalog
-                        .chart_builds(chart, release, namespace)
-                        .into_iter()
-                        .filter(|one| !is_declared(&one.label())),
-                );
+            if let Build::Helm(helm) = build {
+                builds.extend(self.undeclared_releases(helm, file));
             }
         }
         builds
+    }
+
+    /// Other releases of a chart that would read `file`: as the chart's defaults, or through a symbolic link.
+    fn undeclared_releases(&self, helm: &HelmBuild, file: &str) -> Vec<Build> {
+        let (catalog, files) = (self.lookup.catalog, &self.lookup.catalog.files);
+        let (chart, release, namespace) = (&helm.chart, &helm.release, &helm.namespace);
+        let mut candidates = BTreeSet::new();
+        if helm.files.iter().any(|values| files.resolve(values) == file) {
+            candidates.extend(files.links_to(file));
+        }
+        if let ChartSource::Local(chart) = chart
+            && files.resolve(&default_values(chart)) == file
+        {
+            candidates.extend(values_variants(files, chart));
+            candidates.extend(catalog.values_in_chart(chart));
+            if self.selected.pipeline.hops.is_empty() {
+                candidates.extend(catalog.values_outside_chart(chart));
+            }
+        }
+        let names = |build: &Build, values: &str| matches!(build, Build::Helm(helm) if helm.files.iter().any(|one| one == values));
+        let is_declared = |values: &&str| {
+            let declared = catalog.owners.iter().flat_map(|owner| [&owner.pipeline.root, &owner.leaf]);
+            self.selected.resolved.builds().chain(declared).any(|build| names(build, values))
+        };
+        let build = |values: &str| {
+            let (chart, release, namespace) = (chart.clone(), release.clone(), namespace.clone());
+            Build::Helm(HelmBuild { chart, release, namespace, files: vec![values.to_owned()], ..HelmBuild::default() })
+        };
+        candidates.into_iter().filter(|values| !is_declared(values)).map(build).collect()
     }
 }
 

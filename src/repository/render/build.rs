@@ -90,6 +90,8 @@ pub struct Inputs {
     /// Bases come before the kustomizations that include them.
     pub ordered: Vec<String>,
     pub files: BTreeSet<String>,
+    /// The kustomization files that are built, as opposed to only being the target of a link.
+    pub kustomizations: BTreeSet<String>,
     /// A kustomization has a remote base.
     pub has_remote: bool,
     /// A kustomization does more than list resources and set a namespace.
@@ -127,11 +129,15 @@ impl Inputs {
     }
 
     fn add_entry(&mut self, files: &Files, file: &str) {
-        if !is_kustomization(file) || files.link(file).is_some() {
+        if !is_kustomization(file) {
             return self.add(files, file);
         }
-        if !self.files.insert(file.to_owned()) {
+        if !self.kustomizations.insert(file.to_owned()) {
             return;
+        }
+        let is_new = self.files.insert(file.to_owned());
+        if let Some(target) = files.link(file) {
+            self.add(files, target);
         }
         let text = files.text(file).unwrap_or_default();
         let read = kustomization::read(text).unwrap_or_default();
@@ -144,16 +150,19 @@ impl Inputs {
         {
             // A generator names its files as KEY=PATH.
             let path = join(folder(file), word.split_once('=').map_or(word.as_str(), |(_, path)| path));
-            match path.as_deref().map(|path| (path, files.kustomization(files.resolve(path)))) {
+            match path.as_deref().map(|path| (path, files.kustomization(path))) {
                 Some((path, Some(base))) if is_included => {
                     self.add_entry(files, &base);
                     self.add(files, path);
+                    if files.link(path).is_none() && files.canonical(path) != path {
+                        files.under(path).for_each(|file| self.add(files, file));
+                    }
                 }
                 Some((path, None)) if files.has(path) => self.add(files, path),
                 _ => self.has_remote |= is_included && is_remote(word),
             }
         }
-        self.ordered.push(file.to_owned());
+        self.ordered.extend(is_new.then(|| file.to_owned()));
     }
 
     fn add_chart(&mut self, files: &Files, directory: &str) {

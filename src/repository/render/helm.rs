@@ -11,7 +11,7 @@ use super::build::{Build, ChartSource, HelmBuild, dependencies};
 use super::tool::ToolError;
 use super::{Output, Renderer, copy, objects, write};
 use crate::manifest::path::{json_documents, segments};
-use crate::repository::files::{Snapshot, child, is_template};
+use crate::repository::files::{Snapshot, child, default_values, is_template};
 use crate::repository::json::{self, items, merge, string};
 
 const SCHEMA: &str = "values.schema.json";
@@ -56,41 +56,37 @@ fn defaults(snapshot: Snapshot<'_>, chart: &str, depth: usize) -> Value {
             values[&dependency.alias] = defaults(snapshot, directory, depth + 1);
         }
     }
-    let own = snapshot.documents(&child(chart, "values.yaml"));
+    let own = snapshot.documents(&default_values(chart));
     own.iter().filter(|own| own.is_object()).for_each(|own| merge(&mut values, own));
     values
 }
 
 impl Renderer {
     pub(super) fn helm(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Output {
-        self.template(snapshot, helm, release).unwrap_or_else(|error| {
-            let gap = match error {
-                // Helm's errors quote templates and values, which may come from a Secret.
-                ToolError::Failed(what, _) if release.is_some() => format!("{what} failed"),
-                error => error.to_string(),
-            };
-            Output { objects: Vec::new(), gap: Some(gap) }
-        })
+        self.template(snapshot, helm, release)
+            .unwrap_or_else(|error| Output { objects: Vec::new(), incomplete_reason: Some(error.to_string()) })
     }
 
     fn template(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Result<Output, ToolError> {
         let directory = self.copy(snapshot, &[])?;
-        let (mut chart, mut gaps) = (directory.path().join("chart"), Vec::new());
+        let (mut chart, mut incomplete_reasons) = (directory.path().join("chart"), Vec::new());
         // A release does not store subcharts.
         let stored = release.map(|release| &release["chart"]).filter(|chart| chart["templates"].is_array());
         match (&helm.chart, stored.filter(|chart| items(&chart["metadata"]["dependencies"]).is_empty())) {
-            (ChartSource::Local(source), _) => self.copy_chart(snapshot, source, &chart, 0, &mut gaps)?,
+            (ChartSource::Local(source), _) => self.copy_chart(snapshot, source, &chart, 0, &mut incomplete_reasons)?,
             (_, Some(stored)) => unpack(stored, &chart, !self.tools.is_offline)?,
             (source, None) => match self.download(source) {
                 Ok(archive) => chart = archive,
-                Err(gap) => return Ok(Output { objects: Vec::new(), gap: Some(gap) }),
+                Err(incomplete_reason) => {
+                    return Ok(Output { objects: Vec::new(), incomplete_reason: Some(incomplete_reason) });
+                }
             },
         }
         let mut args =
             vec!["template".to_owned(), "--skip-tests".to_owned(), format!("--namespace={}", helm.namespace)];
         let files = helm.files.iter().filter(|file| snapshot.has(file));
         let templates = files.clone().filter(|file| is_template(file));
-        gaps.extend(templates.map(|file| format!("the template actions in {file} were not evaluated")));
+        incomplete_reasons.extend(templates.map(|file| format!("the template actions in {file} were not evaluated")));
         let mut inline = if helm.values.is_object() { helm.values.clone() } else { json!({}) };
         for (path, value) in &helm.parameters {
             json::set(&mut inline, &segments(path), value.clone());
@@ -103,21 +99,21 @@ impl Renderer {
         args.extend(["--".to_owned(), helm.release.clone(), chart.to_string_lossy().into_owned()]);
         let text = self.tools.helm(directory.path(), &args.iter().map(String::as_str).collect::<Vec<_>>());
         // A missing dependency explains a failure better than Helm's error does.
-        let text = if gaps.is_empty() { text? } else { text.unwrap_or_default() };
+        let text = if incomplete_reasons.is_empty() { text? } else { text.unwrap_or_default() };
         // Templates that range over `keys` emit their objects in random order.
         let mut objects = objects(json_documents(&text));
         objects.sort_by_cached_key(|object| (string(&object["kind"]).to_owned(), json::name(object).to_owned()));
-        Ok(Output { objects, gap: gaps.into_iter().next() })
+        Ok(Output { objects, incomplete_reason: incomplete_reasons.into_iter().next() })
     }
 
-    /// Copies a chart and its dependencies. An unavailable dependency is replaced by an empty chart and added to `gaps`.
+    /// Copies a chart and its dependencies. An unavailable dependency is replaced by an empty chart and added to `incomplete_reasons`.
     fn copy_chart(
         &self,
         snapshot: Snapshot<'_>,
         source: &str,
         to: &Path,
         depth: usize,
-        gaps: &mut Vec<String>,
+        incomplete_reasons: &mut Vec<String>,
     ) -> io::Result<()> {
         let (files, source) = (snapshot.files, snapshot.files.resolve(source));
         let prefix = child(source, "");
@@ -140,15 +136,15 @@ impl Renderer {
                 continue;
             }
             if let ChartSource::Local(directory) = &dependency.source {
-                self.copy_chart(snapshot, directory, &target, depth + 1, gaps)?;
+                self.copy_chart(snapshot, directory, &target, depth + 1, incomplete_reasons)?;
                 continue;
             }
             match self.download(&dependency.source) {
                 Ok(archive) => write(&to.join(format!("charts/{name}.tgz")), &std::fs::read(archive)?)?,
-                Err(gap) => {
+                Err(incomplete_reason) => {
                     let stub = json!({"apiVersion": "v2", "name": name, "version": lowest_version(&dependency.source)});
                     write(&target.join("Chart.yaml"), stub.to_string().as_bytes())?;
-                    gaps.push(gap);
+                    incomplete_reasons.push(incomplete_reason);
                 }
             }
         }
@@ -174,7 +170,6 @@ impl Renderer {
             self.tools.helm(&directory, args).ok()?;
             directory.read_dir().ok()?.flatten().map(|entry| entry.path()).find(|path| path.is_file())
         };
-        // Helm's error is dropped: it quotes the URL, which may contain credentials.
         let pull = || pull().ok_or_else(|| format!("helm could not download chart {name}"));
         self.downloads.borrow_mut().entry(source.clone()).or_insert_with(pull).clone()
     }

@@ -26,7 +26,7 @@ use crate::manifest::path::json_documents;
 pub struct Output {
     pub objects: Vec<Value>,
     /// Why `objects` is incomplete or only an approximation.
-    pub gap: Option<String>,
+    pub incomplete_reason: Option<String>,
 }
 
 #[derive(Debug)]
@@ -108,7 +108,7 @@ impl Renderer {
                 output
             }
             Build::Helm(helm) => self.helm(snapshot, helm, release),
-            Build::Unsupported(reason) => Output { objects: Vec::new(), gap: Some(reason.clone()) },
+            Build::Unsupported(reason) => Output { objects: Vec::new(), incomplete_reason: Some(reason.clone()) },
         }
     }
 
@@ -116,7 +116,7 @@ impl Renderer {
         let mut files = manifests.entries.iter().chain(&manifests.components);
         if manifests.overlay.is_empty() && !files.any(|file| is_kustomization(file)) {
             let documents = manifests.entries.iter().flat_map(|file| snapshot.documents(file));
-            return Output { objects: objects(documents), gap: None };
+            return Output { objects: objects(documents), incomplete_reason: None };
         }
         let files = self.input_files(snapshot, build);
         let rendered = if self.tools.is_offline && self.inputs(snapshot.files, build).has_remote {
@@ -125,8 +125,10 @@ impl Renderer {
             self.kustomize(snapshot, manifests, &files).map_err(|error| error.to_string())
         };
         match rendered {
-            Ok(text) => Output { objects: objects(json_documents(&text)), gap: None },
-            Err(gap) => Output { objects: model::approximate(snapshot, manifests), gap: Some(gap) },
+            Ok(text) => Output { objects: objects(json_documents(&text)), incomplete_reason: None },
+            Err(incomplete_reason) => {
+                Output { objects: model::approximate(snapshot, manifests), incomplete_reason: Some(incomplete_reason) }
+            }
         }
     }
 

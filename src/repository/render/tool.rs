@@ -10,8 +10,18 @@ use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(2);
 
-/// The longest error text that is kept.
-const MAX_REASON: usize = 200;
+/// Phrases in a renderer's error, and the cause that is reported for each. The error itself is never shown: it can quote
+/// secret literals, values and URLs with credentials.
+const CAUSES: [(&str, &str); 8] = [
+    ("loading KV pairs", "a ConfigMap or Secret generator has an invalid or missing source"),
+    ("no such file or directory", "a file is missing or not tracked"),
+    ("--enable-helm", "helmCharts is not supported"),
+    ("external plugins disabled", "plugins are not supported"),
+    ("find unique target for patch", "a patch has no unique target"),
+    ("specifications of the schema", "the values do not match the chart's schema"),
+    ("execution error at", "a template rejects the values"),
+    ("yaml: ", "invalid YAML"),
+];
 
 #[derive(Clone, Debug)]
 pub struct Tools {
@@ -38,7 +48,7 @@ pub enum ToolError {
     Missing(&'static str),
     #[error("{0} timed out or was interrupted")]
     Stopped(String),
-    #[error("{0} failed: {1}")]
+    #[error("{0} failed: {1}; run it in the work tree to see the error")]
     Failed(String, String),
     #[error("cannot render: {0}")]
     Io(#[from] io::Error),
@@ -96,18 +106,7 @@ impl Tools {
         if status.success() {
             return Ok(text);
         }
-        let line = text.lines().find_map(|line| line.strip_prefix("Error: ").or_else(|| line.strip_prefix("error: ")));
-        let line = line.map_or_else(|| status.to_string(), |line| line.replace(&*directory.to_string_lossy(), "."));
-        Err(ToolError::Failed(what, summary(&line)))
-    }
-}
-
-/// The end of an error, where the cause is, without URLs: they may contain credentials.
-fn summary(line: &str) -> String {
-    let words =
-        line.split(' ').map(|word| if word.contains("://") { "URL" } else { word }).collect::<Vec<_>>().join(" ");
-    match words.char_indices().nth_back(MAX_REASON) {
-        Some((at, _)) => format!("…{}", &words[at..]),
-        None => words,
+        let cause = CAUSES.iter().find(|(phrase, _)| text.contains(phrase));
+        Err(ToolError::Failed(what, cause.map_or_else(|| status.to_string(), |(_, cause)| (*cause).to_owned())))
     }
 }

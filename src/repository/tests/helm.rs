@@ -211,3 +211,114 @@ async fn a_remote_chart_is_downloaded_unless_offline() {
     let helm = &json_documents(&placement.files["web.yaml"])[0]["spec"]["source"]["helm"];
     assert_eq!((&helm["valuesObject"]["resources"]["requests"]["cpu"], placement.unverified), (&json!("250m"), None));
 }
+
+const BIG: &str = "resources: {requests: {cpu: 150m}}\n";
+
+/// A chart and values files, installed by `helm install` with these merged values.
+fn installed(files: &[(&str, &str)], config: &str) -> WorkTree {
+    let mut tree = chart(BLOCK, RESOURCES).with(files);
+    tree.live.workload["metadata"]["annotations"]["meta.helm.sh/release-name"] = json!("web");
+    tree.live.release = Some(stored_release(&json_documents(config).pop().unwrap_or_default()));
+    tree
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_tag_from_the_command_line_does_not_select_the_file_that_pins_one() {
+    let files = [
+        ("chart/values-prod.yaml", "image: {tag: v1}\nresources: {requests: {cpu: 2}}\n"),
+        ("chart/values-test.yaml", BIG),
+    ];
+    let mut tree = installed(&files, &format!("{BIG}image: {{tag: abc}}\n"));
+    assert!(tree.refusal().ends_with("several sources: chart/values-prod.yaml, chart/values-test.yaml"));
+    tree.choice.values_file = Some("chart/values-test.yaml".to_owned());
+    tree.assert_edit(&[FILE, "chart/values-test.yaml"], |tree| tree.render(TEST), &[PROD]);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_values_file_is_matched_despite_a_tag_from_the_command_line() {
+    let files =
+        [("chart/values-prod.yaml", "env: prod\nimage: {tag: v1}\n"), ("chart/values-test.yaml", "env: test\n")];
+    let mut tree = installed(&files, "env: test\nimage: {tag: abc}\n");
+    tree.assert_edit(&["chart/values-test.yaml"], |tree| tree.render(TEST), &[PROD]);
+}
+
+#[rstest]
+#[case::only_a_tag(&[("prod.yaml", "image: {tag: v1}\n")], "image: {tag: abc}\n", "other values than prod.yaml")]
+#[case::resources_from_a_flag(&[("a.yaml", "env: a\n")], "env: a\nresources: {requests: {cpu: 1}}\n", "other resources")]
+#[case::common_layer(&[("a.yaml", "team: a\n"), ("b.yaml", "replicas: 2\n")], "team: a\nreplicas: 2\n", "may be shared")]
+#[ignore = "needs helm"]
+fn a_file_that_the_release_does_not_confirm_is_refused(
+    #[case] files: &[(&str, &str)],
+    #[case] config: &str,
+    #[case] want: &str,
+) {
+    let refusal = installed(files, config).refusal();
+    assert!(refusal.starts_with("cannot confirm") && refusal.ends_with(want), "{refusal}");
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_named_file_that_a_later_file_overrides_is_refused() {
+    let (common, prod) = (format!("team: shop\n{RESOURCES}"), format!("env: prod\n{BIG}"));
+    let mut tree = installed(&[("common.yaml", &common), ("prod.yaml", &prod)], &format!("team: shop\n{prod}"));
+    tree.choice.values_file = Some("common.yaml".to_owned());
+    assert!(tree.refusal().ends_with("the installed release has the resources from prod.yaml"));
+    tree.choice.values_file = Some("prod.yaml".to_owned());
+    assert!(tree.edit(&[FILE, "prod.yaml"]).unverified.unwrap().contains("also has values from common.yaml"));
+    let rendered = tree.render("helm template web chart -f common.yaml -f prod.yaml");
+    assert_eq!(rendered[0]["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], "250m");
+}
+
+#[rstest]
+#[case::in_the_chart("chart/env/prod.yaml")]
+#[case::outside_the_chart("envs/prod/values.yaml")]
+#[ignore = "needs helm"]
+fn chart_defaults_are_edited_only_if_other_values_files_override_them(#[case] file: &str) {
+    let mut tree = installed(&[(file, "env: prod\n")], "");
+    assert_eq!(tree.refusal(), format!("editing chart/values.yaml would also change {file}"));
+    tree.put(file, BIG);
+    let other = format!("helm template web chart -f {file}");
+    tree.assert_edit(&["chart/values.yaml"], |tree| tree.render("helm template web chart"), &[&other]);
+}
+
+#[cfg(unix)]
+#[rstest]
+#[case::directory("prod")]
+#[case::chain("current")]
+#[ignore = "needs helm"]
+fn values_behind_a_linked_directory_are_shared(#[case] target: &str) {
+    let tree = chart(BLOCK, RESOURCES).argo("web-prod").with(&[("envs/prod/values.yaml", BIG)]);
+    let mut tree = tree.link("envs/current", "prod").link("envs/dr", target);
+    for name in ["prod", "dr"] {
+        let source = format!("{{path: chart, helm: {{releaseName: web, valueFiles: [../envs/{name}/values.yaml]}}}}");
+        tree.put(&format!("argo/{name}.yaml"), &application(&format!("web-{name}"), &source));
+    }
+    tree.choice.values_file = Some("envs/prod/values.yaml".to_owned());
+    assert_eq!(tree.refusal(), "editing envs/prod/values.yaml would also change Application web-dr (argo/dr.yaml)");
+    tree.choice.values_file = None;
+    let before = tree.render("helm template web chart -f envs/dr/values.yaml");
+    tree.edit(&["argo/prod.yaml"]);
+    assert_eq!(tree.render("helm template web chart -f envs/dr/values.yaml"), before);
+}
+
+#[rstest]
+#[case::all_applications("chart/.argocd-source.yaml")]
+#[case::one_application("chart/.argocd-source-web-prod.yaml")]
+#[ignore = "needs helm"]
+fn an_argo_cd_parameter_override_wins(#[case] file: &str) {
+    let parameter = "helm: {parameters: [{name: resources.requests.cpu, value: 120m}]}\n";
+    let mut tree = environments(BLOCK, "", RESOURCES).with(&[(file, parameter)]);
+    assert!(tree.refusal().starts_with("no key in Application web-prod"));
+    tree.put(file, "helm: {parameters: [{name: image.tag, value: v2}]}\n");
+    tree.put("chart/.argocd-source-web-test.yaml", parameter);
+    tree.assert_edit(&["chart/values-prod.yaml"], |tree| tree.render(PROD), &[TEST]);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_helm_error_is_not_quoted() {
+    let refusal = environments("{{ fail .Values.password }}", "", "password: hunter2\n").refusal();
+    assert!(refusal.contains("a template rejects the values") && !refusal.contains("hunter2"), "{refusal}");
+}

@@ -102,3 +102,50 @@ fn a_patch_in_the_flux_kustomization_wins() {
         (owner.replace("200m", "250m"), None)
     );
 }
+
+#[rstest]
+#[case::labels("labels: [{pairs: {env: prod}, includeTemplates: true}]\n")]
+#[case::image("images: [{name: web, newTag: v2}]\n")]
+#[ignore = "needs kubectl"]
+fn a_base_that_was_applied_directly_is_not_mistaken_for_its_overlay(#[case] rest: &str) {
+    let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", &format!("resources: [../base]\n{rest}"))]);
+    tree.live.workload = tree.render("kubectl kustomize base").remove(0);
+    assert!(tree.refusal().ends_with("the live workload is closer to base/kustomization.yaml"));
+    tree.choice.file = Some("base".to_owned());
+    assert!(tree.refusal().ends_with("would also change prod/kustomization.yaml"));
+    (tree.live.workload, tree.choice.file) = (prod(&tree).remove(0), None);
+    tree.assert_edit(&["base/web.yaml"], prod, &[]);
+}
+
+#[cfg(unix)]
+#[rstest]
+#[case::declared_file("test/kustomization.yaml", "../prod/kustomization.yaml", true)]
+#[case::undeclared_file("test/kustomization.yaml", "../prod/kustomization.yaml", false)]
+#[case::directory("test", "prod", true)]
+#[ignore = "needs kubectl"]
+fn a_linked_kustomization_is_another_environment(#[case] link: &str, #[case] target: &str, #[case] is_declared: bool) {
+    let mut tree = WorkTree::new(&BASE).link(link, target).argo("web-prod").with(&[
+        ("prod/kustomization.yaml", "resources: [../base]\n"),
+        ("argo/prod.yaml", &application("web-prod", "{path: prod}")),
+    ]);
+    if is_declared {
+        tree.put("argo/test.yaml", &application("web-test", "{path: test}"));
+    }
+    let refusal = tree.refusal();
+    assert!(refusal.starts_with("editing base/web.yaml would also change") && refusal.contains("test"), "{refusal}");
+    tree.choice.allow_shared = true;
+    tree.assert_edit(
+        &["base/web.yaml"],
+        |tree| tree.render("kubectl kustomize test --load-restrictor=LoadRestrictionsNone"),
+        &[],
+    );
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_kustomize_error_is_not_quoted() {
+    let kustomization = "resources: [web.yaml]\nsecretGenerator:\n- {name: db, literals: ['password:hunter2']}\n";
+    let tree = WorkTree::new(&[("kustomization.yaml", kustomization), ("web.yaml", WEB)]);
+    let reason = tree.place().unwrap().unverified.unwrap();
+    assert!(reason.contains("Secret generator") && !reason.contains("hunter2"), "{reason}");
+}

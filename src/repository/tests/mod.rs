@@ -68,6 +68,15 @@ impl WorkTree {
         self.names.insert(file.to_owned());
     }
 
+    #[cfg(unix)]
+    fn link(mut self, link: &str, target: &str) -> Self {
+        let path = self.directory.path().join(link);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::os::unix::fs::symlink(target, path).unwrap();
+        self.names.insert(link.to_owned());
+        self
+    }
+
     fn without_tools(mut self) -> Self {
         let missing = self.directory.path().join("missing");
         (self.tools.kubectl, self.tools.helm) = (missing.clone().into(), missing.into());

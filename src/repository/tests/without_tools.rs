@@ -180,3 +180,31 @@ fn an_entry_without_a_cluster_still_loads() {
     let old = "charts:\n- namespace: shop\n  workload: deployment/web\n  valuesFile: values.yaml\n  valuesPaths:\n    app: resources\n";
     assert!(tree(&[("values.yaml", RESOURCES), (FILE, old)]).edit(&["values.yaml"]).unverified.is_some());
 }
+
+#[test]
+fn a_values_path_for_an_unknown_container_is_refused() {
+    let mut tree = tree(&[("values.yaml", RESOURCES)]).values("values.yaml", "resources");
+    tree.choice.values_paths.insert("nope".to_owned(), "resources".to_owned());
+    assert_eq!(tree.refusal(), "--values-path: deployment/web has no container \"nope\"; it has app");
+}
+
+#[test]
+fn an_owner_that_cannot_be_rendered_reports_the_renderer_error() {
+    let kustomization = "resources: [web.yaml]\npatches:\n- target: {kind: HelmRelease}\n  patch: |\n    \
+        - {op: add, path: /spec/values/env, value: prod}\n";
+    let tree = tree(&[("kustomization.yaml", kustomization), ("web.yaml", &helm_release(""))]).flux("helm", "web");
+    assert_eq!(tree.refusal(), "cannot render deployment/web: kubectl is not installed");
+}
+
+#[test]
+fn a_placement_without_changes_lists_its_inputs() {
+    let mut tree = tree(&BASE).with(&[("other.yaml", "a: 1\n")]);
+    tree.edit(&["base/web.yaml"]);
+    assert_eq!(tree.place().unwrap().inputs.into_iter().collect::<Vec<_>>(), BASE.map(|(file, _)| file));
+}
+
+#[cfg(unix)]
+#[test]
+fn cyclic_links_are_tolerated() {
+    tree(&[("apps/web.yaml", WEB)]).link("a", "b").link("b", "a").link("apps/root", "..").edit(&["apps/web.yaml"]);
+}

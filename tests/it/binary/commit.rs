@@ -195,6 +195,10 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
     assert_eq!((tree.text("web.yaml"), tree.commits()), (format!("{old}# mine\n"), 1));
 
+    // The edit of a killed run is in the work tree, but not in git.
+    tree.put("web.yaml", &new);
+    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
+
     // A repository without commits, and no repository at all.
     let root = desk.dir.path().join("empty");
     std::fs::create_dir(&root).unwrap();
