@@ -86,22 +86,22 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
 fn check_grants_what_the_built_in_roles_lack(#[values(V1_38)] version: Version, #[values("edit", "admin")] role: &str) {
     let place = TestNamespace::open(version, role);
     place.start(&deployment("web", 2), 2);
-    place.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=eve"]);
-    wait_allowed(&place, "eve", true, &["list", "pods"]);
-    let checked = place.kapr(&["check", "--as=eve"]).expect(7);
+    place.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=grantee"]);
+    wait_allowed(&place, "grantee", true, &["list", "pods"]);
+    let checked = place.kapr(&["check", "--as=grantee"]).expect(7);
     assert!(checked.stdout.contains("✖ no permission to patch pods/resize"), "{}", checked.stdout);
     assert_eq!(checked.stdout.matches('✖').count(), 1, "{}", checked.stdout);
-    let grant = place.kapr(&["check", "--as=eve", "--grant"]).stdout;
+    let grant = place.kapr(&["check", "--as=grantee", "--grant"]).stdout;
     assert!(checked.stdout.contains(&grant), "{}", checked.stdout);
-    let refused = place.rollout("web", SET, &["--as=eve"]).expect(7);
+    let refused = place.rollout("web", SET, &["--as=grantee"]).expect(7);
     assert!(refused.stderr.contains("you may not patch pods/resize"), "{}", refused.stderr);
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 
     // The manifests that `check` prints are sufficient.
     place.try_kubectl(&["apply", "-f", "-"], &grant).unwrap();
-    wait_allowed(&place, "eve", true, &["patch", "pods", "--subresource=resize"]);
-    place.kapr(&["check", "--as=eve"]).expect(0);
-    place.rollout("web", SET, &["--as=eve", "--steps=100%"]).expect(0);
+    wait_allowed(&place, "grantee", true, &["patch", "pods", "--subresource=resize"]);
+    place.kapr(&["check", "--as=grantee"]).expect(0);
+    place.rollout("web", SET, &["--as=grantee", "--steps=100%"]).expect(0);
     place.assert_all_at("web", "requests.cpu", "25m");
 }
 
