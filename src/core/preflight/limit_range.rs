@@ -58,7 +58,7 @@ impl LimitRange {
     }
 
     /// The capped requests, and which of them changed. `have` is the current resources after
-    /// [`with_defaults`](Self::completed). Containers in `limits_follow` keep their limit-to-request ratio; the others keep
+    /// [`Self::with_defaults`]. Containers in `limits_follow` keep their limit-to-request ratio; the others keep
     /// their limits, which cap the requests.
     pub fn cap(
         &self,
