@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use super::Warn;
+use crate::commands::evict::shell_quote;
 use crate::commands::session::Session;
 use crate::commands::ui::confirm::{can_prompt, confirm};
 use crate::core::analysis::policy::AnalysisPolicy;
@@ -48,7 +49,7 @@ impl CredentialGuard<'_> {
             let transfer = format!("{credentials} from this machine to {}{unverified}", first.destination);
             let prompt = format!("Send {transfer}? The settings come from {origin}, which others may be able to edit.");
             if self.yes || !can_prompt() || !confirm(&prompt, false)? {
-                let flags = flags(source).iter().map(|flag| shell_quoted(flag)).collect::<Vec<_>>().join(" ");
+                let flags = flags(source).iter().map(|flag| shell_quote(flag)).collect::<Vec<_>>().join(" ");
                 return Err(CommandError::refused(format!(
                     "{origin} would send {transfer}, which you have not confirmed"
                 ))
@@ -62,10 +63,4 @@ impl CredentialGuard<'_> {
         }
         Ok(())
     }
-}
-
-/// The text comes from an untrusted source and is meant to be pasted into a shell.
-fn shell_quoted(word: &str) -> String {
-    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_=:/.,@%".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
