@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use sha2::{Digest as _, Sha256};
 
 use super::args::formats;
 use super::args::recommendation::RecommendationArgs;
@@ -12,6 +11,7 @@ use super::pipeline::Clusters;
 use super::rollout::RolloutArgs;
 use super::session::{Session, print, warn, write_stderr};
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for};
+use crate::core::digest::hex_digest;
 use crate::core::exit::Exit;
 use crate::core::fleet::{MaxFailed, Parallel};
 use crate::core::model::policy::Pause;
@@ -91,8 +91,7 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let name = args.name.clone().unwrap_or_else(|| {
         // Covers every immutable field of the Job, so that `kubectl apply` accepts a rerun with other flags.
         let text = format!("{recommendations:?} {} {max_failed} {:?}", args.image, args.reason);
-        let hash = Sha256::digest(text.as_bytes());
-        format!("kapr-{:02x}{:02x}{:02x}{:02x}", hash[0], hash[1], hash[2], hash[3])
+        format!("kapr-{}", hex_digest(text, 8))
     });
     let job = FleetJob {
         name: &name,

@@ -17,6 +17,7 @@ pub mod analysis;
 pub mod backoff;
 pub mod control;
 pub mod did_you_mean;
+pub mod digest;
 pub mod eviction;
 pub mod evidence;
 pub mod exit;

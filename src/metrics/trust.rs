@@ -4,15 +4,14 @@
 //! pair is an empty file named after its digest, which needs no locking and reveals no address or path.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
 use reqwest::Url;
-use sha2::{Digest as _, Sha256};
 
 use crate::core::analysis::source::{PrometheusSource, ServiceTransport};
+use crate::core::digest::hex_digest;
 
 /// A local file or secret, and the server that it would be sent to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,11 +44,7 @@ pub fn credential_uses(
         secret.map(|(name, _)| (format!("the header {name}"), name.to_lowercase()))
     });
     let uses = files.chain(headers).map(|(credential, key)| {
-        let digest = Sha256::digest(format!("{route} {key:?}"));
-        let digest = digest.iter().fold(String::new(), |mut hex, byte| {
-            let _ = write!(hex, "{byte:02x}");
-            hex
-        });
+        let digest = hex_digest(format!("{route} {key:?}"), 64);
         CredentialUse { credential, destination: destination.clone(), digest }
     });
     uses.collect()

@@ -14,7 +14,6 @@ use kube::Api;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::watcher::Config;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use super::{LeaseClaim, ListedRecord, RecordOwner, Store, StoreError, StoredRecord, Version, encoding, lease};
 use crate::cluster::cache::reflector::Reflector;
@@ -22,6 +21,7 @@ use crate::cluster::cache::ttl_cache::TtlCache;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::errors;
+use crate::core::digest::fit_object_name;
 use crate::core::journal::{Append, CompactedHistory, Record};
 use crate::core::lease::LeaseView;
 use crate::core::model::recommendation::is_valid_name;
@@ -102,14 +102,7 @@ fn record_selector() -> String {
 
 /// The name of the record and lease, such as `kapr-deployment-web`. A long name is truncated and gets a hash suffix.
 pub(super) fn object_name(workload: &WorkloadRef) -> String {
-    const MAX_NAME_LEN: usize = 253;
-    let name = format!("kapr-{}-{}", workload.kind.singular(), workload.name);
-    if name.len() <= MAX_NAME_LEN {
-        return name;
-    }
-    let digest = Sha256::digest(name.as_bytes());
-    let tail = format!("-{:02x}{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2], digest[3]);
-    format!("{}{tail}", name[..MAX_NAME_LEN - tail.len()].trim_end_matches(['-', '.']))
+    fit_object_name(format!("kapr-{}-{}", workload.kind.singular(), workload.name))
 }
 
 /// The metadata of the record and the lease.

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::encoding::pack;
+use crate::core::digest::hex_digest;
 use crate::core::journal::{
     Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
 };
@@ -22,19 +23,11 @@ const BLOCKS: usize = 200;
 /// A ConfigMap's total data limit (the API server's `MaxSecretSize`).
 const LIMIT: usize = 1 << 20;
 
-fn hex(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .map(|four| char::from(b"0123456789abcdef"[usize::from(four)]))
-        .collect()
-}
-
 /// A pod UID and name that are as random as real ones.
 fn pod(n: usize) -> (PodUid, Box<str>) {
     const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
     let hash = Sha256::digest(n.to_le_bytes());
-    let hex = hex(&hash[..16]);
+    let hex = hex_digest(n.to_le_bytes(), 32);
     let uid = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-");
     let tail = hash[16..21].iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()]));
     let set = ["5d9c7b6f4", "7f8b6c5d9b", "66f4d8c7bd"][n % 3];
@@ -50,7 +43,7 @@ fn blocks() -> Vec<ContainerResources> {
 }
 
 fn revision(run: u32) -> Revision {
-    hex(&Sha256::digest(run.to_le_bytes())).try_into().unwrap()
+    hex_digest(run.to_le_bytes(), 64).try_into().unwrap()
 }
 
 fn started(run: u32, supersedes: Option<u32>) -> Entry {

@@ -9,9 +9,9 @@ use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec};
 use kube::Api;
 use kube::api::PostParams;
-use sha2::{Digest as _, Sha256};
 
 use super::errors::OperationError;
+use crate::core::digest::hex_digest;
 
 /// The feature that needs a permission. Each has its own `ClusterRole` in `docs/rbac.yaml`, because their risks differ:
 /// eviction can delete any pod in the namespace, and persistence can mutate any object in the cluster.
@@ -394,13 +394,8 @@ pub fn reference_yaml() -> String {
 }
 
 fn grant_name(permissions: &[Permission], user: &str) -> String {
-    let mut hash = Sha256::new();
-    hash.update(user);
-    for permission in permissions {
-        hash.update(format!("\n{permission}"));
-    }
-    let digest = hash.finalize();
-    format!("kapr-{:02x}{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2], digest[3])
+    let lines = std::iter::once(user.to_owned()).chain(permissions.iter().map(ToString::to_string));
+    format!("kapr-{}", hex_digest(lines.collect::<Vec<_>>().join("\n"), 8))
 }
 
 fn role(kind: &str, name: &str, namespace: Option<&str>, permissions: &[Permission]) -> String {

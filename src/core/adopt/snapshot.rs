@@ -1,13 +1,12 @@
 //! The observed state of a workload during an adoption: its template, update strategy, ReplicaSets and pods.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 
 use super::canonical::canonical;
 use super::{Adoption, argo};
+use crate::core::digest::hex_digest;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadKind;
 use crate::core::persist::{ResourceBlock, TemplateResources};
@@ -262,11 +261,7 @@ pub(super) fn exact_template_digest(
 
 fn digest(mut value: Value) -> String {
     value.sort_all_objects();
-    let digest = Sha256::digest(value.to_string());
-    digest.iter().take(16).fold(String::new(), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    hex_digest(value.to_string(), 32)
 }
 
 /// Removes null and empty fields.

@@ -6,13 +6,11 @@ use super::cache::{EvictionCache, EvictionObservation};
 use super::objects::{EvictionView, Owner, RequestView, Target};
 use super::order::in_order;
 use super::write::EvictionMetadata;
+use crate::core::digest::MAX_NAME_LEN;
 
 const REQUESTER: &str = "requester";
 const RESPONDER: &str = "responder";
 const BOTH: &str = "requester-responder";
-
-/// Maximum length of an object name.
-const MAX_NAME_LEN: usize = 253;
 
 /// The metadata of a new `Eviction` for this pod.
 pub fn new_metadata(target: &Target, observation: &EvictionObservation<'_>) -> EvictionMetadata {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use sha2::{Digest, Sha256};
 
 use super::cache::EvictionObservation;
 use super::controller;
@@ -13,6 +12,7 @@ use super::objects::{Driver, Intent, PodPresence, RequestView, Target};
 use super::outcome::PodEvictionOutcome;
 use super::status::EvictionAttempts;
 use super::write::{EvictionAction, EvictionObjectRef, NewRequest, Write};
+use crate::core::digest::hex_digest;
 use crate::core::time::{after, elapsed};
 
 /// kapr's value of `spec.requester`.
@@ -371,8 +371,7 @@ pub fn other_drivers(observation: &EvictionObservation<'_>) -> BTreeSet<Driver> 
 
 /// `kapr-POD-HASH`, unique per pod and operator.
 fn request_name(target: &Target, operator: &str) -> Box<str> {
-    let digest = Sha256::digest(format!("{operator}\n{}", target.uid));
-    let hash = digest.iter().take(4).fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
+    let hash = hex_digest(format!("{operator}\n{}", target.uid), 8);
     // Names are limited to 253 characters. The hash keeps truncated names distinct.
     let name = target.name[..target.name.len().min(200)].trim_end_matches(['-', '.']);
     format!("kapr-{name}-{hash}").into()

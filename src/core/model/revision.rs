@@ -4,10 +4,10 @@ use std::fmt;
 use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use super::recommendation::Recommendation;
 use super::resources::ResourceKey;
+use crate::core::digest::hex_digest;
 
 /// SHA-256 over the canonical text of a recommendation, as 64 hex digits.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -22,11 +22,7 @@ pub const SHORT: usize = 10;
 
 impl Revision {
     pub fn of(recommendation: &Recommendation) -> Self {
-        let digest = Sha256::digest(canonical(recommendation).as_bytes());
-        Self(digest.iter().fold(String::with_capacity(64), |mut hex, byte| {
-            let _ = write!(hex, "{byte:02x}");
-            hex
-        }))
+        Self(hex_digest(canonical(recommendation), 64))
     }
 
     /// The first ten hex digits, for display.

@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use super::cel;
 use super::policy_blocks::PolicyBlocks;
 use super::request::PersistRequest;
+use crate::core::digest::fit_object_name;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
@@ -65,20 +65,11 @@ pub struct PolicyManifest {
     pub owners: BTreeSet<String>,
 }
 
-/// Maximum length of an object name.
-const MAX_NAME_LEN: usize = 253;
-
 /// The policy name. It is deterministic, so a workload never gets a duplicate policy. Long names are truncated and
 /// suffixed with a hash.
 pub fn policy_name(form: PolicyType, workload: &WorkloadRef) -> String {
     // Namespaces contain no dots, so names cannot collide.
-    let name = format!("{}-{}.{}.{}", form.prefix(), workload.namespace, plural(workload.kind), workload.name);
-    if name.len() <= MAX_NAME_LEN {
-        return name;
-    }
-    let digest = Sha256::digest(name.as_bytes());
-    let tail = format!("-{:02x}{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2], digest[3]);
-    format!("{}{tail}", name[..MAX_NAME_LEN - tail.len()].trim_end_matches(['-', '.']))
+    fit_object_name(format!("{}-{}.{}.{}", form.prefix(), workload.namespace, plural(workload.kind), workload.name))
 }
 
 fn plural(kind: WorkloadKind) -> String {
