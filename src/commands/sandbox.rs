@@ -9,10 +9,10 @@ use clap::Args;
 use clap::builder::{PossibleValue, TypedValueParser};
 
 use super::args::global::choice;
-use super::evict::shell_quote;
 use super::session::{print, write_stderr};
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
+use crate::render::term::text::shell_quote;
 use crate::sandbox::{Lifecycle, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, Version};
 
 /// Frequent scrapes allow short analysis windows.

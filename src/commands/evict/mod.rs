@@ -38,6 +38,7 @@ use crate::engine::eviction::{EvictionRunner, EvictionSpec};
 use crate::error::{CommandError, CommandResult};
 use crate::render::eviction::reporter;
 use crate::render::prompt::Prompt;
+use crate::render::term::text::shell_quote;
 
 /// Evict pods gracefully, respecting responders and disruption budgets
 ///
@@ -245,28 +246,4 @@ fn withdraw_command(connection: &Connection, requests: &[Box<str>]) -> String {
     let context = connection.context.as_ref().map_or(String::new(), |name| format!(" --context {}", shell_quote(name)));
     let namespace = &connection.namespace;
     format!("kubectl delete{context} -n {namespace} --ignore-not-found evictionrequests {}", requests.join(" "))
-}
-
-/// Quotes a word for the shell if needed.
-pub(super) fn shell_quote(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/@=+".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', "'\\''"))
-}
-
-#[cfg(test)]
-mod tests {
-    use rstest::rstest;
-
-    use super::shell_quote;
-
-    #[rstest]
-    #[case("arn:aws:eks:eu-west-1:1:cluster/prod", "arn:aws:eks:eu-west-1:1:cluster/prod")]
-    #[case("my cluster", "'my cluster'")]
-    #[case("a'; rm -r x", r"'a'\''; rm -r x'")]
-    fn words_are_quoted_for_the_shell(#[case] word: &str, #[case] want: &str) {
-        assert_eq!(shell_quote(word), want);
-    }
 }

@@ -3,7 +3,6 @@
 use std::sync::LazyLock;
 
 use super::Warn;
-use crate::commands::evict::shell_quote;
 use crate::commands::session::Session;
 use crate::commands::ui::confirm::{can_prompt, confirm};
 use crate::core::analysis::policy::AnalysisPolicy;
@@ -12,6 +11,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::metrics::trust::{TrustStore, credential_uses, flags};
+use crate::render::term::text::shell_quote;
 
 static TRUSTED: LazyLock<TrustStore> = LazyLock::new(|| TrustStore::new(std::env::home_dir()));
 

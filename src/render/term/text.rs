@@ -293,6 +293,12 @@ pub fn log_line(at: Timestamp, keyword: &str, message: &str) -> String {
     format!("{} {keyword:<8} {}\n", time(at), truncate(message, MAX_MESSAGE_WIDTH))
 }
 
+/// Quotes a word for the shell if needed. A NUL byte, which no argument can contain, gives an empty result.
+pub fn shell_quote(word: &str) -> String {
+    // shlex would quote every `--flag=value`.
+    word.split('=').map(|part| shlex::try_quote(part).unwrap_or_default()).collect::<Vec<_>>().join("=")
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -382,6 +388,16 @@ mod tests {
     #[test]
     fn times_are_cut_to_the_second() {
         assert_eq!(time("2026-03-01T10:00:00.999Z".parse().unwrap()), "2026-03-01T10:00:00Z");
+    }
+
+    #[rstest]
+    #[case("arn:aws:eks:eu-west-1:1:cluster/prod", "arn:aws:eks:eu-west-1:1:cluster/prod")]
+    #[case("--url=http://prometheus:9090", "--url=http://prometheus:9090")]
+    #[case("--header=a=b c", "--header=a='b c'")]
+    #[case("my cluster", "'my cluster'")]
+    #[case("a'; rm -r x", r#""a'; rm -r x""#)]
+    fn words_are_quoted_for_the_shell(#[case] word: &str, #[case] expected: &str) {
+        assert_eq!(shell_quote(word), expected);
     }
 
     #[test]
