@@ -24,7 +24,7 @@ use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::resources::pdbs::PdbList;
 use crate::cluster::resources::workloads;
 use crate::cluster::{ClusterError, WriteMode, errors};
-use crate::core::eviction::event::BudgetView;
+use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
 use crate::core::eviction::requester::{CONTROLLER_MANAGER, EVICTOR_MANAGER};

@@ -13,7 +13,7 @@ use futures::stream::BoxStream;
 
 use super::error_class::ApiErrorClass;
 use super::{ClusterError, WriteMode};
-use crate::core::eviction::event::BudgetView;
+use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
 use crate::core::eviction::write::{ResponderReport, Write};

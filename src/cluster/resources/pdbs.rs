@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use super::workloads;
 use crate::cluster::eviction::client::list;
 use crate::cluster::{ClusterError, errors};
-use crate::core::eviction::event::BudgetView;
+use crate::core::eviction::budget::BudgetView;
 
 /// The PDBs of a namespace, with their selectors.
 pub struct PdbList(Vec<(LabelSelector, BudgetView)>);

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::loss_warnings::{MAX_NAMES, names};
 use crate::cluster::resources::pdbs::PdbList;
 use crate::commands::session::Session;
-use crate::core::eviction::event::{BudgetView, Mode};
+use crate::core::eviction::budget::BudgetView;
+use crate::core::eviction::event::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::render::term::text;
 

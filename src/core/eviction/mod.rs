@@ -4,6 +4,7 @@
 //! requester. Each maps the observed state to the next write. See docs/internals/state-machine.md.
 
 pub mod availability;
+pub mod budget;
 pub mod cache;
 pub mod conditions;
 pub mod controller;

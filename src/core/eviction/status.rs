@@ -2,9 +2,10 @@
 
 use jiff::Timestamp;
 
+use super::budget::BudgetView;
 use super::cache::EvictionObservation;
 use super::controller;
-use super::event::{Blocked, BudgetView, PodEvent, PodState};
+use super::event::{Blocked, PodEvent, PodState};
 use super::evictor::{attempts, backoff_after};
 use super::objects::{EvictionView, PodPresence, ResponderView};
 use super::order::EVICTOR;

@@ -5,8 +5,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::core::backoff::Backoff;
+use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::cache::EvictionObservation;
-use crate::core::eviction::event::{BudgetView, Mode, PodEvent};
+use crate::core::eviction::event::{Mode, PodEvent};
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
 use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_drivers};
 use crate::core::eviction::write::{EvictionObjectRef, Write};

@@ -4,8 +4,9 @@ use std::fmt::Write as _;
 
 use jiff::{SignedDuration, Timestamp};
 
+use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
-use crate::core::eviction::event::{Blocked, BudgetView, Mode, PodEvent, PodState};
+use crate::core::eviction::event::{Blocked, Mode, PodEvent, PodState};
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
 use crate::core::time::{after, elapsed};
