@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use super::objects::TargetPod;
+
 /// A `PodDisruptionBudget`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,6 +28,11 @@ pub struct BudgetView {
 }
 
 impl BudgetView {
+    /// The disruption controller needs the owner's scale unless `minAvailable` is an integer.
+    pub fn lacks_scale_subresource(&self) -> bool {
+        self.sync_error.ends_with("does not implement the scale subresource")
+    }
+
     /// Whether it currently blocks the eviction of running pods that are not ready.
     pub const fn blocks_unhealthy(&self) -> bool {
         !self.always_allows_unhealthy && self.healthy < self.needed
@@ -34,5 +41,34 @@ impl BudgetView {
     /// Whether it allows no disruption even with all pods ready.
     pub const fn always_blocks(&self) -> bool {
         self.allowed <= 0 && self.expected > 0 && self.needed >= self.expected
+    }
+}
+
+/// Why PDBs block a pod's eviction now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BudgetBlock<'a> {
+    /// The API server refuses to evict a pod that several budgets select.
+    MultipleBudgets(&'a [BudgetView]),
+    /// The pod is running but not ready, and the budget protects such pods too.
+    UnhealthyPod(&'a BudgetView),
+    SyncFailed(&'a BudgetView),
+    NeverAllows(&'a BudgetView),
+    /// Waiting may help.
+    Exhausted(&'a BudgetView),
+}
+
+/// Checks a pod against the budgets that select it. Budgets do not apply to pending, finished or terminating pods.
+pub fn budget_block<'a>(pod: &TargetPod, budgets: &'a [BudgetView]) -> Option<BudgetBlock<'a>> {
+    let may_be_running = pod.node.is_some() && pod.terminated.is_none() && pod.deleting_at.is_none();
+    match budgets {
+        [] => None,
+        [budget] if !pod.ready => {
+            (may_be_running && budget.blocks_unhealthy()).then_some(BudgetBlock::UnhealthyPod(budget))
+        }
+        [budget] if budget.allowed > 0 => None,
+        [budget] if !budget.sync_error.is_empty() => Some(BudgetBlock::SyncFailed(budget)),
+        [budget] if budget.always_blocks() => Some(BudgetBlock::NeverAllows(budget)),
+        [budget] => Some(BudgetBlock::Exhausted(budget)),
+        _ => pod.ready.then_some(BudgetBlock::MultipleBudgets(budgets)),
     }
 }
