@@ -53,11 +53,6 @@ impl ServerVersion {
     pub fn refuses_beyond_node_capacity(&self) -> bool {
         self.is_at_least(36)
     }
-
-    /// Whether `MutatingAdmissionPolicy`, which `--persist` requires, is enabled by default.
-    pub fn supports_persistence(&self) -> bool {
-        self.is_at_least(36)
-    }
 }
 
 impl fmt::Display for ServerVersion {
@@ -126,7 +121,6 @@ mod tests {
         assert_eq!(version.supports_resize(), resize);
         assert_eq!(version.supports_memory_limit_decrease(), decrease);
         assert_eq!(version.refuses_beyond_node_capacity(), capacity);
-        assert_eq!(version.supports_persistence(), capacity);
     }
 
     #[test]

@@ -24,6 +24,7 @@ use crate::cluster::discovery::{ServerVersion, server_version, serves_resize};
 use crate::cluster::errors::OperationError;
 use crate::cluster::rbac::{RbacFeature, grant_yaml, user_name};
 use crate::core::exit::Exit;
+use crate::core::persist::supports_policies;
 use crate::error::CommandResult;
 use crate::render::term::text::sanitize;
 
@@ -155,7 +156,7 @@ async fn report(connection: &Connection, metrics: Group, grant_for: RbacFeature)
     let mut groups = vec![server];
     let mut grant = None;
     if let Some(version) = version {
-        let (permissions, missing) = permissions_group(connection, version.supports_persistence(), grant_for).await;
+        let (permissions, missing) = permissions_group(connection, supports_policies(version.minor), grant_for).await;
         groups.push(permissions);
         if !missing.is_empty() {
             let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
@@ -186,7 +187,7 @@ async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>)
             });
             checks.extend(namespace_check(connection).await);
             checks.push(resize_check(serves_resize(&connection.read).await));
-            if !version.supports_persistence() {
+            if !supports_policies(version.minor) {
                 let hint = "it requires Kubernetes 1.36; on older versions, use the output of kubectl kapr export";
                 checks.push(Check::warn("server-persistence", "--persist is not supported on this version", hint));
             }

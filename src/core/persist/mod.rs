@@ -37,6 +37,11 @@ pub const REVISION: &str = "kapr.dev/revision";
 /// Annotation on the workload or template: `off` disables kapr's policies for it.
 pub const OPT_OUT: &str = "kapr.dev/persist";
 
+/// Whether this minor version of Kubernetes enables `MutatingAdmissionPolicy` by default.
+pub const fn supports_policies(server_minor: u32) -> bool {
+    server_minor >= 36
+}
+
 /// How a validated recommendation is persisted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Persist {

@@ -3,6 +3,7 @@
 use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, missing_permissions, permissions_for, user_name};
 use crate::core::persist::Persist;
+use crate::core::persist::supports_policies;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose, RunSpec, persistence_uses};
 
@@ -18,7 +19,7 @@ impl PreflightRunner<'_> {
         if policy.persist == Persist::Adopt {
             return self.expect_adopt_permissions(workload).await;
         }
-        if !self.version.supports_persistence() {
+        if !supports_policies(self.version.minor) {
             return Err(PreflightFailure::Refused(PreflightError::PersistUnsupported {
                 workload: workload.clone(),
                 version: self.version.git.clone(),

@@ -17,6 +17,7 @@ use crate::core::lease::format_holder;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::persist::supports_policies;
 use crate::core::preflight::plan::{Plan, plan};
 use crate::core::rollout::Rollout;
 use crate::core::rollout::types::event::{Event, IneligiblePod, Level, ResumedStep, Started};
@@ -118,9 +119,6 @@ async fn cancelled<E>(commands: &mut mpsc::UnboundedReceiver<Command>, deadline:
 /// How long a supersede request waits for the holder to stop. The holder polls the record every 5 s and then only
 /// drains its requests.
 const SUPERSEDE_TIMEOUT: Duration = Duration::from_mins(2);
-
-/// The first minor version with mutating admission policies.
-const MIN_PERSIST_MINOR: u32 = 36;
 
 impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     /// Runs until the run ends or this process must stop. Always releases the lease.
@@ -309,7 +307,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     /// Whether a persistence policy may be pending. Fails before any write if one is active and the user cannot read
     /// it.
     async fn may_have_pending_policy<E>(&self, journal: &Journal) -> Result<bool, RunError<E>> {
-        if self.server_minor < MIN_PERSIST_MINOR {
+        if !supports_policies(self.server_minor) {
             return Ok(false);
         }
         let (workload, recorded) = (&journal.subject.workload, pending_revision(&journal.record));
@@ -328,7 +326,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         journal: &mut Journal,
         report: RunEventSink<'_>,
     ) -> Result<(), RunError<E>> {
-        if self.server_minor < MIN_PERSIST_MINOR {
+        if !supports_policies(self.server_minor) {
             return Ok(());
         }
         let workload = journal.subject.workload.clone();
