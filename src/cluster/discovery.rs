@@ -42,17 +42,6 @@ impl ServerVersion {
     pub fn supports_resize(&self) -> bool {
         self.is_at_least(33)
     }
-
-    /// Whether a memory limit can be lowered in place (1.34). 1.33 rejects it.
-    pub fn supports_memory_limit_decrease(&self) -> bool {
-        self.is_at_least(34)
-    }
-
-    /// Whether admission, including a dry run, rejects a resize that exceeds node capacity (1.36). In earlier versions
-    /// the kubelet reports it later.
-    pub fn refuses_beyond_node_capacity(&self) -> bool {
-        self.is_at_least(36)
-    }
 }
 
 impl fmt::Display for ServerVersion {
@@ -105,22 +94,11 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case("1", "32", false, false, false)]
-    #[case("1", "33+", true, false, false)]
-    #[case("1", "34", true, true, false)]
-    #[case("1", "36", true, true, true)]
-    #[case("2", "0", true, true, true)]
-    fn features_by_version(
-        #[case] major: &str,
-        #[case] minor: &str,
-        #[case] resize: bool,
-        #[case] decrease: bool,
-        #[case] capacity: bool,
-    ) {
-        let version = ServerVersion::parse(major, minor, "v").unwrap();
-        assert_eq!(version.supports_resize(), resize);
-        assert_eq!(version.supports_memory_limit_decrease(), decrease);
-        assert_eq!(version.refuses_beyond_node_capacity(), capacity);
+    #[case("1", "32", false)]
+    #[case("1", "33+", true)]
+    #[case("2", "0", true)]
+    fn resize_is_supported_from_1_33(#[case] major: &str, #[case] minor: &str, #[case] expected: bool) {
+        assert_eq!(ServerVersion::parse(major, minor, "v").unwrap().supports_resize(), expected);
     }
 
     #[test]

@@ -20,7 +20,7 @@ impl Json {
     }
 }
 
-/// A borrowing version of `TimestampedEvent`.
+/// An event with the time it was observed.
 #[derive(Serialize)]
 struct Line<'a, E> {
     at: Timestamp,

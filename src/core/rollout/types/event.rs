@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use serde::Serialize;
 
 use super::cause::Cause;
@@ -17,15 +16,6 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadRef;
-
-/// An event with the time it was observed.
-#[derive(Clone, PartialEq, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct TimestampedEvent {
-    pub at: Timestamp,
-    #[serde(flatten)]
-    pub event: Event,
-}
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]
