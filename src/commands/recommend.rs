@@ -16,7 +16,7 @@ use crate::clock::Clock as _;
 use crate::core::exit::Exit;
 use crate::core::model::policy::parse_duration;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::recommend::{Candidate, MIN_HISTORY, Margins, WorkloadRecommendation};
+use crate::core::recommend::{Candidate, MIN_HISTORY, Margins, SkipReason, WorkloadRecommendation};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::{Export, yaml};
@@ -104,7 +104,9 @@ pub async fn compute(args: &RecommendArgs, session: &Session) -> CommandResult<R
     let recommendations = iter(candidates.into_iter().zip(&usage)).map(|(candidate, usage)| async move {
         let reference = candidate.workload.reference.clone();
         match preflight.recommend(candidate, usage, margins).await {
-            Err(PreflightFailure::NotFound(reason)) => Ok(WorkloadRecommendation::new(reference, 0, Some(reason))),
+            Err(PreflightFailure::NotFound(reason)) => {
+                Ok(WorkloadRecommendation::new(reference, 0, Some(SkipReason::Preflight(reason))))
+            }
             result => result,
         }
     });

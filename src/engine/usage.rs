@@ -64,7 +64,7 @@ impl PreflightRunner<'_> {
         let reader = UsageReader::new(targets, source, period);
         let usage =
             Box::pin(read_usage(reader, |namespace| connect(source, self.connection, namespace), progress)).await;
-        usage.map_err(|error| PreflightError::new(error.to_string()))
+        usage.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))
     }
 }
 

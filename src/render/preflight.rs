@@ -4,9 +4,10 @@ use std::fmt;
 
 use crate::core::evidence::recheck;
 use crate::core::journal::Denial;
-use crate::core::model::resources::{ResourceKey, set_flags};
+use crate::core::model::resources::{ContainerResources, ResourceKey, set_flags};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::persist::owner::ResourceSource;
 use crate::core::preflight::argo;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::ineligible::IneligibleReason;
@@ -24,6 +25,7 @@ impl fmt::Display for PreflightError {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm per variant")]
 fn message(error: &PreflightError) -> String {
     use PreflightError as E;
     match error {
@@ -32,7 +34,7 @@ fn message(error: &PreflightError) -> String {
             format!("{} {name:?} not found in namespace {namespace:?}", kind.singular())
         }
         E::MissingPermissions(missing) => missing_permissions(missing),
-        E::ResizeForbidden(message) | E::AnalysisUnusable(message) | E::Message(message) => message.clone(),
+        E::ResizeForbidden(message) | E::AnalysisUnusable(message) | E::MetricsUnavailable(message) => message.clone(),
         E::Denied { workload, revision, denial } => {
             let (run, by, at) = (denial.run, &denial.by, denial.at.strftime("%Y-%m-%d %H:%M:%SZ"));
             format!("revision {revision} is denied on {workload}: run {run} by {by} failed at {at}: {}", denial.cause)
@@ -79,7 +81,40 @@ fn message(error: &PreflightError) -> String {
         E::ReplaceBlocked { workload, budget } => format!(
             "--verify-startup=replace evicts a pod of {workload}, but PodDisruptionBudget {budget} allows no disruption"
         ),
-        E::NotAdoptable(inner) | E::WithHint(inner, _) => message(inner),
+        E::NotAdoptable(inner) => message(inner),
+        E::OperatorManaged { workload, reason } | E::AdoptionRefused { workload, reason } => {
+            format!("{workload} {reason}")
+        }
+        E::OperatorManagedType { kind, name, source: ResourceSource { by, field, of } } => format!(
+            "{kind} {name:?} cannot be resized in place: {by} writes the resources of its pods; change {field} of {of}"
+        ),
+        E::ArgoUpdateInProgress(workload) => {
+            format!("{workload} is in the middle of an update: its stable pods have an older template")
+        }
+        E::ArgoPersistUnsupported { workload, mode } => {
+            format!("--persist={} does not support Argo Rollouts such as {workload}", mode.name())
+        }
+        E::NoValidatedRun(workload) => format!("{workload} has no validated run"),
+        E::RunUnfinished { workload, run } => format!("run {run} of {workload} has not finished"),
+        E::RunNotValidated { workload, run, outcome } => {
+            format!("run {run} of {workload} did not validate its values: it ended as {outcome}")
+        }
+        E::RestoredValuesNotValidated { workload, run, .. } => {
+            format!("the pods of {workload} are back at the values of aborted run {run}, which were never validated")
+        }
+        E::PodsLackValues { workload, pod, reason, count, .. } => {
+            let reason = reason.as_ref().map_or("does not have them".to_owned(), ToString::to_string);
+            let more = if *count > 1 { format!(" (and {} more)", count - 1) } else { String::new() };
+            format!("not every pod of {workload} has the values: pod {pod} {reason}{more}")
+        }
+        E::ManagedByTool { workload, managed_by } => {
+            let (next, source) = (managed_by.next_sync(), managed_by.source());
+            let effect = format!("{next} would revert the template to the one in {source} and replace all pods");
+            format!("{workload} is managed by {managed_by}: {effect}")
+        }
+        E::ManifestSetsHoldField { workload, field } => {
+            format!("the manifest of {workload} sets {field}, so applying it would end the hold")
+        }
     }
 }
 
@@ -93,6 +128,7 @@ const USE_REPLACE: &str =
     "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
 
 /// The next steps.
+#[expect(clippy::too_many_lines, reason = "one arm per variant")]
 pub fn hints(error: &PreflightError) -> Vec<String> {
     use PreflightError as E;
     let one = |hint: &str| vec![hint.to_owned()];
@@ -148,9 +184,42 @@ pub fn hints(error: &PreflightError) -> Vec<String> {
         E::ReplaceBlocked { workload, budget } => {
             vec![format!("scale up or relax the budget: kubectl get pdb {budget} -n {}", workload.namespace)]
         }
-        E::WithHint(inner, hint) => [hints(inner), one(hint)].concat(),
-        E::NoEligiblePods { .. } | E::RestartBlocked { .. } | E::NotPersistable { .. } | E::Message(_) => Vec::new(),
+        E::ArgoUpdateInProgress(workload) => {
+            vec![format!("let it finish, or undo it, first: {}", argo::get_rollout_command(workload))]
+        }
+        E::ArgoPersistUnsupported { .. } => {
+            one("--persist=adopt puts the values into its template, and no pod is replaced")
+        }
+        E::NoValidatedRun(workload) => vec![format!("{} --set requests.cpu=VALUE", command("rollout", workload))],
+        E::RunUnfinished { workload, .. } => vec![command("status", workload), command("resume", workload)],
+        E::RunNotValidated { workload, .. } => vec![command("history", workload)],
+        E::RestoredValuesNotValidated { workload, values, .. } => {
+            vec![format!("to validate and keep them: {}", rollout_and_adopt(workload, values))]
+        }
+        E::PodsLackValues { workload, values, .. } => {
+            vec![format!("this resizes them first: {}", rollout_and_adopt(workload, values))]
+        }
+        E::ManagedByTool { workload, managed_by } => vec![
+            format!("put the validated values into {} first: {}", managed_by.source(), command("commit", workload)),
+            format!(
+                "then apply them without replacing pods: {} -- {}",
+                command("adopt", workload),
+                managed_by.command()
+            ),
+        ],
+        E::ManifestSetsHoldField { .. } => one("remove that field from the manifest first; that alone replaces no pod"),
+        E::NoEligiblePods { .. }
+        | E::RestartBlocked { .. }
+        | E::NotPersistable { .. }
+        | E::MetricsUnavailable(_)
+        | E::OperatorManaged { .. }
+        | E::OperatorManagedType { .. }
+        | E::AdoptionRefused { .. } => Vec::new(),
     }
+}
+
+fn rollout_and_adopt(workload: &WorkloadRef, values: &ContainerResources) -> String {
+    format!("{}{} --persist=adopt", command("rollout", workload), set_flags(values))
 }
 
 /// A manifest to print verbatim after the hints.
@@ -297,8 +366,11 @@ mod tests {
 
     #[test]
     fn a_wrapped_error_keeps_its_message_and_the_order_of_hints() {
-        let error = PreflightError::NotAdoptable(Box::new(PreflightError::new("message").hint("first").hint("second")));
-        assert_eq!(error.to_string(), "message");
-        assert_eq!(hints(&error), [OMIT_ADOPT, "first", "second"]);
+        let inner = PreflightError::RunUnfinished { workload: workload("").reference, run: 2 };
+        let error = PreflightError::NotAdoptable(Box::new(inner));
+        assert_eq!(error.to_string(), "run 2 of deployment/api has not finished");
+        let (status, resume) =
+            ("kubectl kapr status deployment/api -n shop", "kubectl kapr resume deployment/api -n shop");
+        assert_eq!(hints(&error), [OMIT_ADOPT, status, resume]);
     }
 }

@@ -8,7 +8,7 @@ use crate::core::journal::{Record, Run, RunStarted, Stage};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::policy::Policy;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys, set_flags};
+use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::persist::{ManagedBy, with_earlier};
@@ -16,7 +16,7 @@ use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::rollout::types::outcome::RunOutcome;
-use crate::core::status::{command, outcome_name};
+use crate::core::status::outcome_name;
 
 /// The values that all pods of a workload had when its last run ended.
 #[derive(Clone, PartialEq, Debug)]
@@ -35,16 +35,10 @@ pub struct AdoptableValues {
 
 /// The values that may be adopted now.
 pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<AdoptableValues, PreflightError> {
-    let Some(run) = &record.run else {
-        let message = format!("{workload} has no validated run");
-        return Err(
-            PreflightError::new(message).hint(format!("{} --set requests.cpu=VALUE", command("rollout", workload)))
-        );
-    };
+    let run = record.run.as_ref().ok_or_else(|| PreflightError::NoValidatedRun(workload.clone()))?;
     let (number, started) = (run.started.run, &run.started);
     let Stage::Ended { outcome, .. } = &run.stage else {
-        let message = format!("run {number} of {workload} has not finished");
-        return Err(PreflightError::new(message).hint(command("status", workload)).hint(command("resume", workload)));
+        return Err(PreflightError::RunUnfinished { workload: workload.clone(), run: number });
     };
     let (target, revision) = (started.target.clone(), started.revision.clone());
     let is_persisted = *outcome == RunOutcome::Persisted;
@@ -57,17 +51,16 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
     if let Some(values) = &restored
         && let Some(aborted) = record.unvalidated_run(values)
     {
-        let message = format!(
-            "the pods of {workload} are back at the values of aborted run {aborted}, which were never validated"
-        );
-        let again = format!("{}{} --persist=adopt", command("rollout", workload), set_flags(values));
-        return Err(PreflightError::new(message).hint(format!("to validate and keep them: {again}")));
+        return Err(PreflightError::RestoredValuesNotValidated {
+            workload: workload.clone(),
+            run: aborted,
+            values: values.clone(),
+        });
     }
     let restored = restored.and_then(|target| Recommendation::new(workload.clone(), target).ok());
     let Some(restored) = restored else {
-        let message =
-            format!("run {number} of {workload} did not validate its values: it ended as {}", outcome_name(outcome));
-        return Err(PreflightError::new(message).hint(command("history", workload)));
+        let outcome = outcome_name(outcome);
+        return Err(PreflightError::RunNotValidated { workload: workload.clone(), run: number, outcome });
     };
     let (target, revision) = (restored.containers().clone(), Revision::of(&restored));
     let start = RunStarted {
@@ -116,14 +109,16 @@ pub fn check_pods(
         is_new(&pod.uid) && !eligible.is_pending && validated.values == validated.target
     };
     let (new, outdated): (Vec<_>, Vec<_>) = outdated.partition(is_resizable);
-    let outdated = outdated.iter().map(|(pod, _)| format!("{} does not have them", pod.name));
-    let refused = plan.ineligible().map(|(pod, refusal)| format!("{} {refusal}", pod.name));
-    let lacking = outdated.chain(refused).collect::<Vec<_>>();
-    let Some(first) = lacking.first() else { return Ok(new.len()) };
-    let more = if lacking.len() > 1 { format!(" (and {} more)", lacking.len() - 1) } else { String::new() };
-    let message = format!("not every pod of {workload} has the values: pod {first}{more}");
-    let again = format!("{}{} --persist=adopt", command("rollout", workload), set_flags(&validated.values));
-    Err(PreflightError::new(message).hint(format!("this resizes them first: {again}")))
+    let ineligible = plan.ineligible().map(|(pod, reason)| (pod, Some(reason)));
+    let mut lacking = outdated.iter().map(|(pod, _)| (*pod, None)).chain(ineligible);
+    let Some((pod, reason)) = lacking.next() else { return Ok(new.len()) };
+    Err(PreflightError::PodsLackValues {
+        workload: workload.clone(),
+        values: validated.values.clone(),
+        pod: pod.name.clone(),
+        reason: reason.cloned().map(Box::new),
+        count: 1 + lacking.count(),
+    })
 }
 
 /// What a manifest that another tool applies has to set besides the run's values, and what holding the workload suspends.
@@ -152,18 +147,14 @@ pub fn check_workload(
     if let Some(objection) = template.as_ref().and_then(|template| template.owner.as_ref()?.objection(workload)) {
         return Some(objection);
     }
-    let delivery = template.and_then(|template| template.managed_by);
-    if let Some(delivery) = delivery.filter(|_| until.is_none()) {
-        return Some(managed_by_refusal(workload, delivery));
+    if let Some(managed_by) = template.and_then(|template| template.managed_by).filter(|_| until.is_none()) {
+        return Some(PreflightError::ManagedByTool { workload: workload.clone(), managed_by });
     }
     if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest()) {
-        let message = format!("the manifest of {workload} sets {field}, so applying it would end the hold");
-        return Some(
-            PreflightError::new(message).hint("remove that field from the manifest first; that alone replaces no pod"),
-        );
+        return Some(PreflightError::ManifestSetsHoldField { workload: workload.clone(), field });
     }
     match plan_adoption(snapshot, target, until) {
-        AdoptionPlan::Refused(why) => Some(PreflightError::new(format!("{workload} {why}"))),
+        AdoptionPlan::Refused(reason) => Some(PreflightError::AdoptionRefused { workload: workload.clone(), reason }),
         AdoptionPlan::Adoption(_) | AdoptionPlan::NotObserved => None,
     }
 }
@@ -185,18 +176,4 @@ pub fn early_release_warnings(workload: &WorkloadView, manager: &str) -> Vec<Str
         )
     });
     flux.into_iter().chain(helm).collect()
-}
-
-fn managed_by_refusal(workload: &WorkloadRef, delivery: ManagedBy) -> PreflightError {
-    let (next, source) = (delivery.next_sync(), delivery.source());
-    let message = format!(
-        "{workload} is managed by {delivery}: {next} would revert the template to the one in {source} and replace all pods"
-    );
-    PreflightError::new(message)
-        .hint(format!("put the validated values into {source} first: {}", command("commit", workload)))
-        .hint(format!(
-            "then apply them without replacing pods: {} -- {}",
-            command("adopt", workload),
-            delivery.command()
-        ))
 }

@@ -125,7 +125,7 @@ impl OperatorOwner {
     }
 
     pub fn objection(&self, workload: &WorkloadRef) -> Option<PreflightError> {
-        self.managed_reason().map(|belongs| PreflightError::new(format!("{workload} {belongs}")))
+        self.managed_reason().map(|reason| PreflightError::OperatorManaged { workload: workload.clone(), reason })
     }
 }
 
@@ -158,11 +158,8 @@ pub fn managed_type_error(typed: &str, name: &str) -> Option<PreflightError> {
         .iter()
         .find_map(|known| known.kinds.iter().find(|kind| is_meant(known, kind)).map(|kind| (known, kind)))?;
     let of = if known.of.is_empty() { "it" } else { known.of };
-    let message = format!(
-        "{kind} {name:?} cannot be resized in place: {} writes the resources of its pods; change {} of {of}",
-        known.by, known.field
-    );
-    Some(PreflightError::new(message))
+    let source = ResourceSource { by: known.by.to_owned(), field: known.field.to_owned(), of: of.to_owned() };
+    Some(PreflightError::OperatorManagedType { kind, name: name.to_owned(), source })
 }
 
 /// The workload's owner, if any.

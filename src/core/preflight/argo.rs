@@ -11,27 +11,16 @@ use crate::core::rollout::types::outcome::RunOutcome;
 
 /// Refuses a run during an update: the stable pods are about to be replaced, and Argo Rollouts is analyzing the canary.
 pub fn update_in_progress(workload: &WorkloadRef, plan: &Plan) -> Option<PreflightError> {
-    if workload.kind != WorkloadKind::Rollout {
-        return None;
-    }
-    let older = plan.eligible().filter(|(_, pod)| pod.warnings.contains(&PodWarning::OlderTemplate)).count();
-    let message = format!("{workload} is in the middle of an update: its stable pods have an older template");
-    (older > 0).then(|| {
-        PreflightError::new(message)
-            .hint(format!("let it finish, or undo it, first: {}", get_rollout_command(workload)))
-    })
+    let is_updating = workload.kind == WorkloadKind::Rollout
+        && plan.eligible().any(|(_, pod)| pod.warnings.contains(&PodWarning::OlderTemplate));
+    is_updating.then(|| PreflightError::ArgoUpdateInProgress(workload.clone()))
 }
 
 /// The admission policies of `--persist` match only built-in kinds.
 pub fn unsupported_persistence(workload: &WorkloadRef, persist: Persist) -> Option<PreflightError> {
-    let is_by_policy = match persist {
-        Persist::None | Persist::Adopt => false,
-        Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => true,
-    };
-    let message = format!("--persist={} does not support Argo Rollouts such as {workload}", persist.name());
-    (is_by_policy && workload.kind == WorkloadKind::Rollout).then(|| {
-        PreflightError::new(message).hint("--persist=adopt puts the values into its template, and no pod is replaced")
-    })
+    let uses_policies = matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods);
+    (uses_policies && workload.kind == WorkloadKind::Rollout)
+        .then(|| PreflightError::ArgoPersistUnsupported { workload: workload.clone(), mode: persist })
 }
 
 /// The `collisionCount` that repairs a Rollout after an adoption by an earlier version. After a rollback the hash is correct again.

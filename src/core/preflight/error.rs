@@ -11,6 +11,8 @@ use crate::core::journal::Denial;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::persist::owner::ResourceSource;
+use crate::core::persist::{ManagedBy, Persist};
 use crate::core::startup::preflight::TrialBlocker;
 
 #[derive(Clone, PartialEq, Debug)]
@@ -67,6 +69,8 @@ pub enum PreflightError {
         reason: String,
         candidates: Vec<String>,
     },
+    /// Prometheus cannot be reached or queried, for this reason.
+    MetricsUnavailable(String),
     /// The analysis could not reach a verdict, for this reason.
     AnalysisUnusable(String),
 
@@ -121,19 +125,59 @@ pub enum PreflightError {
         budget: String,
     },
 
-    /// An error that its source has already worded.
-    Message(String),
-    /// An error with one more hint.
-    WithHint(Box<Self>, String),
-}
+    /// An operator sets the workload's resources. `reason` continues a sentence that starts with the workload.
+    OperatorManaged {
+        workload: WorkloadRef,
+        reason: String,
+    },
+    /// The resource type on the command line is an operator's custom resource.
+    OperatorManagedType {
+        kind: &'static str,
+        name: String,
+        source: ResourceSource,
+    },
+    ArgoUpdateInProgress(WorkloadRef),
+    ArgoPersistUnsupported {
+        workload: WorkloadRef,
+        mode: Persist,
+    },
 
-impl PreflightError {
-    pub fn new(message: impl Into<String>) -> Self {
-        Self::Message(message.into())
-    }
-
-    #[must_use]
-    pub fn hint(self, hint: impl Into<String>) -> Self {
-        Self::WithHint(Box::new(self), hint.into())
-    }
+    NoValidatedRun(WorkloadRef),
+    RunUnfinished {
+        workload: WorkloadRef,
+        run: u32,
+    },
+    RunNotValidated {
+        workload: WorkloadRef,
+        run: u32,
+        outcome: &'static str,
+    },
+    /// A rollback restored the values of this earlier, aborted run.
+    RestoredValuesNotValidated {
+        workload: WorkloadRef,
+        run: u32,
+        values: ContainerResources,
+    },
+    /// `count` pods lack the values. `pod` is the first, with its reason if it is ineligible.
+    PodsLackValues {
+        workload: WorkloadRef,
+        values: ContainerResources,
+        pod: Box<str>,
+        reason: Option<Box<IneligibleReason>>,
+        count: usize,
+    },
+    /// The next sync or upgrade would revert an adoption.
+    ManagedByTool {
+        workload: WorkloadRef,
+        managed_by: ManagedBy,
+    },
+    ManifestSetsHoldField {
+        workload: WorkloadRef,
+        field: &'static str,
+    },
+    /// `reason` continues a sentence that starts with the workload.
+    AdoptionRefused {
+        workload: WorkloadRef,
+        reason: String,
+    },
 }

@@ -5,6 +5,7 @@
 
 mod proposal;
 mod sizing;
+mod skip;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use serde::Serialize;
 
 pub use self::sizing::Margins;
 use self::sizing::Sizing;
+pub use self::skip::SkipReason;
 use super::fleet::RequestsDelta;
 use super::journal::Record;
 use super::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass};
@@ -21,13 +23,12 @@ use super::model::recommendation::Recommendation;
 use super::model::resources::{ContainerResources, ResourceKey, Resources};
 use super::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
 use super::persist::owner;
-use super::preflight::error::PreflightError;
 use super::preflight::hpa::exclude_autoscaled;
 use super::preflight::limit_range::LimitRanges;
 use super::preflight::reversibility::forbids_memory_limit_decrease;
 use super::preflight::runtime::{HeapCheck, heap_warnings};
 use super::preflight::{PreflightReport, RunSpec, oom_denials};
-use super::usage::{UsageHistory, UsageQuery, UsageSummary, UsageTarget, WorkloadUsage, short_duration};
+use super::usage::{UsageHistory, UsageQuery, UsageSummary, UsageTarget, WorkloadUsage};
 
 /// With less data, a daily peak may be missing.
 pub const MIN_HISTORY: Duration = Duration::from_hours(24);
@@ -58,7 +59,7 @@ pub struct WorkloadRecommendation {
     pub workload: WorkloadRef,
     pub pods: usize,
     /// Why there is no recommendation. The containers may still have risks.
-    pub skipped: Option<PreflightError>,
+    pub skipped: Option<SkipReason>,
     pub containers: Vec<ContainerRecommendation>,
     /// What was left alone or could not be checked.
     pub notes: Vec<String>,
@@ -105,7 +106,7 @@ impl Candidate {
     }
 
     /// Why no history could lead to a recommendation.
-    fn refusal(&self) -> Option<PreflightError> {
+    fn refusal(&self) -> Option<SkipReason> {
         // Which values are set, and whether each request equals its limit.
         let shape = |pod: &PodView| {
             let pairs = |view: &ContainerView| {
@@ -117,16 +118,14 @@ impl Candidate {
             self.workload.template.keys().map(|name| pod.containers.get(name).map(pairs)).collect::<Vec<_>>()
         };
         let reason = match &self.pods[..] {
-            [] => Some("it has no running pods"),
-            [first, ..] if first.qos == QosClass::BestEffort => {
-                Some("it has no requests or limits (BestEffort), and a resize cannot change the QoS class")
-            }
+            [] => Some(SkipReason::NoRunningPods),
+            [first, ..] if first.qos == QosClass::BestEffort => Some(SkipReason::BestEffort),
             [first, others @ ..] => others
                 .iter()
                 .any(|pod| pod.qos != first.qos || shape(pod) != shape(first))
-                .then_some("its pods differ in their containers, in which values they set, or in which requests equal their limits"),
+                .then_some(SkipReason::PodsDiffer),
         };
-        owner::objection(&self.workload).or(reason.map(PreflightError::new))
+        owner::objection(&self.workload).map(SkipReason::Preflight).or(reason)
     }
 
     fn is_guaranteed(&self) -> bool {
@@ -156,7 +155,7 @@ impl Candidate {
         let summaries = self.workload.template.keys().map(|name| (name.clone(), self.summary(name, usage)));
         let mut draft = self.recommend_from(&summaries.collect(), usage.period.span, constraints);
         if let Some(reason) = &usage.incomplete {
-            draft.skip(PreflightError::new(reason));
+            draft.skip(SkipReason::IncompleteHistory(reason.clone()));
         }
         draft
     }
@@ -196,7 +195,7 @@ impl Candidate {
                     draft.notes.push(format!("container {name} is injected, so its values are left to its injector"));
                 }
                 Some(usage) if usage.covered < MIN_HISTORY => {
-                    let reason = too_little_data(usage, span);
+                    let reason = usage.memory_peak.map_or(SkipReason::NoHistory(span), |_| SkipReason::ShortHistory);
                     draft.notes.push(format!("container {name} is left alone: {reason}"));
                     lacks_data = Some(reason);
                 }
@@ -208,13 +207,11 @@ impl Candidate {
         }
         if let Some(reason) = lacks_data.filter(|_| draft.containers.is_empty()) {
             draft.notes.clear();
-            draft.skip(PreflightError::new(reason));
+            draft.skip(reason);
         } else if let Some(run) = constraints.record.active() {
-            draft.skip(PreflightError::new(format!("run {} has not finished", run.started.run)));
+            draft.skip(SkipReason::RunUnfinished(run.started.run));
         } else if let Some(key) = self.limit_range_violation(&draft.target(), &constraints.limit_ranges) {
-            draft.skip(PreflightError::new(format!(
-                "a LimitRange would reject or change {key} in a resize of its pods"
-            )));
+            draft.skip(SkipReason::LimitRange(key));
         }
         draft
     }
@@ -276,15 +273,8 @@ impl Candidate {
     }
 }
 
-fn too_little_data(usage: &UsageSummary, span: Duration) -> String {
-    match usage.memory_peak {
-        None => format!("Prometheus has no data for the last {}", short_duration(span)),
-        Some(_) => format!("Prometheus has less than {} of data", short_duration(MIN_HISTORY)),
-    }
-}
-
 impl WorkloadRecommendation {
-    pub fn new(workload: WorkloadRef, pods: usize, skipped: Option<PreflightError>) -> Self {
+    pub fn new(workload: WorkloadRef, pods: usize, skipped: Option<SkipReason>) -> Self {
         Self {
             workload,
             pods,
@@ -295,7 +285,7 @@ impl WorkloadRecommendation {
         }
     }
 
-    pub fn skip(&mut self, reason: PreflightError) {
+    pub fn skip(&mut self, reason: SkipReason) {
         self.skipped = Some(reason);
         for container in &mut self.containers {
             container.recommended = Resources::default();
@@ -326,7 +316,7 @@ impl WorkloadRecommendation {
     #[must_use]
     pub fn verified(mut self, report: &PreflightReport, spec: &RunSpec) -> Self {
         if let Some(error) = report.errors(spec).into_iter().next() {
-            self.skip(error);
+            self.skip(SkipReason::Preflight(error));
             return self;
         }
         self.requests_delta = RequestsDelta::of(&report.plan);

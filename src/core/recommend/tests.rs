@@ -8,6 +8,7 @@ use super::*;
 use crate::core::journal::Denial;
 use crate::core::model::pod::{ContainerTermination, PodUid};
 use crate::core::model::qos::qos_class;
+use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::plan::plan;
 use crate::core::preflight::runtime::{Heap, MaxHeap, Runtime};
@@ -180,7 +181,8 @@ fn a_denied_revision_is_withdrawn() {
     assert_eq!(fixture.draft().verified(&fixture.preflight(&spec), &spec).requests_delta.millicores, -1760);
     fixture.deny(spec.revision().full(), spec.recommendation.containers().clone());
     let verified = fixture.draft().verified(&fixture.preflight(&spec), &spec);
-    assert!(matches!(verified.skipped, Some(PreflightError::Denied { .. })) && verified.recommendation().is_none());
+    assert!(matches!(verified.skipped, Some(SkipReason::Preflight(PreflightError::Denied { .. }))));
+    assert!(verified.recommendation().is_none());
 }
 
 #[rstest]

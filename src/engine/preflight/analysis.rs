@@ -90,7 +90,7 @@ impl PreflightRunner<'_> {
         let query_failed = |error: MetricsError| refused(error.to_string());
         let mut policy = self.with_prometheus(spec, "the analysis", &mut report.notices).await?.policy.analysis;
         let metrics = connect(&policy.prometheus, self.connection, &spec.recommendation.workload.namespace);
-        let metrics = metrics.map_err(|error| PreflightError::new(error.to_string()))?;
+        let metrics = metrics.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))?;
         check_lookback(&policy, Duration::ZERO).map_err(refused)?;
         let sent_at = self.clock.now();
         let reported = metrics.time().await.map_err(query_failed)?;

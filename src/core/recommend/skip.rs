@@ -1,0 +1,47 @@
+//! The reasons why a workload or container gets no recommendation.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::MIN_HISTORY;
+use crate::core::model::resources::ResourceKey;
+use crate::core::preflight::error::PreflightError;
+use crate::core::usage::short_duration;
+
+#[derive(Clone, PartialEq, Debug)]
+pub enum SkipReason {
+    NoRunningPods,
+    BestEffort,
+    /// No single set of values preserves the QoS class of every pod.
+    PodsDiffer,
+    /// Prometheus returned only part of the history, for this reason.
+    IncompleteHistory(String),
+    /// Prometheus has no data for this period.
+    NoHistory(Duration),
+    /// The history is shorter than [`MIN_HISTORY`].
+    ShortHistory,
+    RunUnfinished(u32),
+    LimitRange(ResourceKey),
+    /// A rollout of the recommendation would be refused.
+    Preflight(PreflightError),
+}
+
+impl fmt::Display for SkipReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoRunningPods => f.write_str("it has no running pods"),
+            Self::BestEffort => {
+                f.write_str("it has no requests or limits (BestEffort), and a resize cannot change the QoS class")
+            }
+            Self::PodsDiffer => f.write_str(
+                "its pods differ in their containers, in which values they set, or in which requests equal their limits",
+            ),
+            Self::IncompleteHistory(reason) => f.write_str(reason),
+            Self::NoHistory(span) => write!(f, "Prometheus has no data for the last {}", short_duration(*span)),
+            Self::ShortHistory => write!(f, "Prometheus has less than {} of data", short_duration(MIN_HISTORY)),
+            Self::RunUnfinished(run) => write!(f, "run {run} has not finished"),
+            Self::LimitRange(key) => write!(f, "a LimitRange would reject or change {key} in a resize of its pods"),
+            Self::Preflight(error) => error.fmt(f),
+        }
+    }
+}
