@@ -15,3 +15,4 @@ pub mod revision;
 pub mod stable_hash;
 pub mod steps;
 pub mod workload;
+mod workload_kind;
