@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::error_class::ApiErrorClass;
 use super::{ClusterError, KubeCluster, errors};
-use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::{InstalledPolicy, PolicyManifest, PolicyType, Probe, TemplateResources, policy_name};
 
 /// A permanent rejection by the API server or an admission plugin.
@@ -75,8 +75,8 @@ fn policy_requests(form: PolicyType, bindings: bool) -> Calls {
 
 /// The request builder for a workload's kind and namespace.
 pub(super) fn workloads(workload: &WorkloadRef) -> Calls {
-    let (namespace, plural) = (&workload.namespace, workload.kind.singular());
-    Calls::new(format!("/apis/{}/namespaces/{namespace}/{plural}s", workload.kind.api_version()))
+    let (namespace, plural) = (&workload.namespace, workload.kind.plural());
+    Calls::new(format!("/apis/{}/namespaces/{namespace}/{plural}", workload.kind.api_version()))
 }
 
 pub(super) type BuiltRequest = Result<Request<Vec<u8>>, kube::core::request::Error>;
@@ -236,10 +236,7 @@ impl PolicyClient for KubeCluster {
 /// The pod that the workload's controller would create.
 fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, instead: Option<&TemplateResources>) -> Value {
     let template = &workload["spec"]["template"];
-    let kind = match reference.kind {
-        WorkloadKind::Deployment | WorkloadKind::Rollout => WorkloadKind::ReplicaSet,
-        kind => kind,
-    };
+    let kind = reference.kind.pod_owner();
     let mut spec = template["spec"].clone();
     for one in instead.into_iter().flat_map(|template| &template.containers) {
         let list = if one.init { "initContainers" } else { "containers" };

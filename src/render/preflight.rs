@@ -135,7 +135,7 @@ pub fn hints(error: &PreflightError) -> Vec<String> {
     match error {
         E::NamespaceNotFound(_) => one("name another one with -n; kubectl get namespaces lists them"),
         E::WorkloadNotFound(workload) => {
-            vec![format!("kubectl get {}s -n {}", workload.kind.singular(), workload.namespace)]
+            vec![format!("kubectl get {} -n {}", workload.kind.plural(), workload.namespace)]
         }
         E::MissingPermissions(missing) => permission_hints(missing),
         E::ResizeForbidden(_) => one("`kubectl kapr check` lists the missing permissions"),

@@ -121,7 +121,7 @@ pub async fn list(
     let (mut params, mut workloads) = (ListParams::default().labels(selector).limit(PAGE), Vec::new());
     loop {
         let page = api.list_metadata(&params).await;
-        let page = page.map_err(|error| ClusterError::of(format!("cannot list {}s", kind.singular()), &error))?;
+        let page = page.map_err(|error| ClusterError::of(format!("cannot list {}", kind.plural()), &error))?;
         let reference = |meta: ObjectMeta| Some(WorkloadRef { kind, namespace: meta.namespace?, name: meta.name? });
         workloads.extend(page.items.into_iter().filter_map(|item| reference(item.metadata)));
         params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());

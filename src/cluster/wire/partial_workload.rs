@@ -60,9 +60,8 @@ pub(crate) struct Status {
 }
 
 pub(crate) fn resource(kind: WorkloadKind) -> ApiResource {
-    let version = kind.api_version().rsplit('/').next().unwrap_or_default();
-    let named = GroupVersionKind::gvk(kind.group(), version, kind.name());
-    ApiResource::from_gvk_with_plural(&named, &format!("{}s", kind.singular()))
+    let gvk = GroupVersionKind::gvk(kind.group(), kind.version(), kind.name());
+    ApiResource::from_gvk_with_plural(&gvk, kind.plural())
 }
 
 pub(crate) fn api<S: Clone>(client: &Client, kind: WorkloadKind, namespace: &str) -> Api<PartialWorkload<S>> {

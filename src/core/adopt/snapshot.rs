@@ -62,14 +62,7 @@ impl WorkloadSnapshot {
     /// pods.
     pub(super) fn are_pods_updated(&self) -> bool {
         let number = |field: &str| self.workload["status"][field].as_i64().unwrap_or(0);
-        let (updated, all) = match self.kind {
-            WorkloadKind::DaemonSet => ("updatedNumberScheduled", "currentNumberScheduled"),
-            WorkloadKind::Deployment
-            | WorkloadKind::StatefulSet
-            | WorkloadKind::ReplicaSet
-            | WorkloadKind::Job
-            | WorkloadKind::Rollout => ("updatedReplicas", "replicas"),
-        };
+        let (updated, all) = self.kind.pod_count_fields();
         // A terminating pod counts in the total of a StatefulSet or DaemonSet, but never as updated.
         let covers_live_pods = !self.kind.has_replica_sets()
             && usize::try_from(number(updated)).is_ok_and(|count| count >= self.pods.len());
@@ -129,12 +122,7 @@ impl WorkloadSnapshot {
     /// The field that holds the workload, if its manifest sets it too. Applying that manifest would release the
     /// workload.
     pub fn hold_field_in_manifest(&self) -> Option<&'static str> {
-        let field = match self.kind {
-            WorkloadKind::Deployment | WorkloadKind::Rollout => "spec.paused",
-            WorkloadKind::StatefulSet => "spec.updateStrategy.rollingUpdate.partition",
-            WorkloadKind::DaemonSet => "spec.updateStrategy.type",
-            WorkloadKind::ReplicaSet | WorkloadKind::Job => return None,
-        };
+        let field = self.kind.hold_field()?;
         let meta = &self.workload["metadata"];
         let applied = meta["annotations"][LAST_APPLIED].as_str();
         let applied = applied.and_then(|text| serde_json::from_str::<Value>(text).ok());

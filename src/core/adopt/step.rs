@@ -117,11 +117,10 @@ fn release(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionW
 
 pub fn end_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
     snapshot.is_held_for(adoption).then(|| {
-        let operation = match snapshot.kind {
-            WorkloadKind::Deployment | WorkloadKind::Rollout => json!({"op": "remove", "path": "/spec/paused"}),
-            WorkloadKind::StatefulSet | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
-                json!({"op": "add", "path": "/spec/updateStrategy", "value": snapshot.strategy_without_hold(adoption)})
-            }
+        let operation = if snapshot.kind.has_replica_sets() {
+            json!({"op": "remove", "path": "/spec/paused"})
+        } else {
+            json!({"op": "add", "path": "/spec/updateStrategy", "value": snapshot.strategy_without_hold(adoption)})
         };
         patch(snapshot, vec![operation])
     })

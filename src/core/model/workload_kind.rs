@@ -17,56 +17,65 @@ pub enum WorkloadKind {
 }
 
 impl WorkloadKind {
-    /// The `apps/v1` kinds, whose templates can be edited in manifests.
-    pub const ALL: [Self; 4] = [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet];
+    pub const ALL: [Self; 6] =
+        [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout, Self::Job];
     /// The kinds that other tools recommend values for.
     pub const RECOMMENDED: [Self; 5] =
         [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout];
-    pub const GROUP: &'static str = "apps";
+    /// The built-in kinds that roll out template changes, and that a label selector finds.
+    pub const TOP_LEVEL: [Self; 3] = [Self::Deployment, Self::StatefulSet, Self::DaemonSet];
     pub const API_VERSION: &'static str = "apps/v1";
 
-    /// Parses a manifest's `kind`.
-    pub fn from_kind(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().chain([Self::Job, Self::Rollout]).find(|kind| kind.name() == name)
+    /// The kind, singular, plural, short name and `apiVersion`, as in `kubectl api-resources`.
+    const fn names(self) -> [&'static str; 5] {
+        match self {
+            Self::Deployment => ["Deployment", "deployment", "deployments", "deploy", Self::API_VERSION],
+            Self::StatefulSet => ["StatefulSet", "statefulset", "statefulsets", "sts", Self::API_VERSION],
+            Self::DaemonSet => ["DaemonSet", "daemonset", "daemonsets", "ds", Self::API_VERSION],
+            Self::ReplicaSet => ["ReplicaSet", "replicaset", "replicasets", "rs", Self::API_VERSION],
+            Self::Job => ["Job", "job", "jobs", "job", "batch/v1"],
+            Self::Rollout => ["Rollout", "rollout", "rollouts", "ro", "argoproj.io/v1alpha1"],
+        }
     }
 
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Deployment => "Deployment",
-            Self::StatefulSet => "StatefulSet",
-            Self::DaemonSet => "DaemonSet",
-            Self::ReplicaSet => "ReplicaSet",
-            Self::Job => "Job",
-            Self::Rollout => "Rollout",
-        }
+        self.names()[0]
     }
 
-    pub const fn group(self) -> &'static str {
-        match self {
-            Self::Job => "batch",
-            Self::Rollout => "argoproj.io",
-            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet => Self::GROUP,
-        }
+    pub const fn singular(self) -> &'static str {
+        self.names()[1]
+    }
+
+    pub const fn plural(self) -> &'static str {
+        self.names()[2]
     }
 
     pub const fn api_version(self) -> &'static str {
-        match self {
-            Self::Job => "batch/v1",
-            Self::Rollout => "argoproj.io/v1alpha1",
-            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet => Self::API_VERSION,
-        }
+        self.names()[4]
     }
 
-    /// The singular lower-case name, as kubectl prints it.
-    pub const fn singular(self) -> &'static str {
-        match self {
-            Self::Deployment => "deployment",
-            Self::StatefulSet => "statefulset",
-            Self::DaemonSet => "daemonset",
-            Self::ReplicaSet => "replicaset",
-            Self::Job => "job",
-            Self::Rollout => "rollout",
-        }
+    pub fn group(self) -> &'static str {
+        self.api_version().split('/').next().unwrap_or_default()
+    }
+
+    pub fn version(self) -> &'static str {
+        self.api_version().rsplit('/').next().unwrap_or_default()
+    }
+
+    /// Parses a manifest's `kind`.
+    pub fn from_kind(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+
+    /// Parses any spelling that kubectl accepts: kind, plural or short name, with or without the group.
+    pub fn parse(text: &str) -> Option<Self> {
+        let text = text.to_ascii_lowercase();
+        Self::ALL.into_iter().find(|kind| {
+            let (group, version) = (kind.group(), kind.version());
+            let suffixes = [format!(".{version}.{group}"), format!(".{group}")];
+            let resource = suffixes.iter().find_map(|suffix| text.strip_suffix(suffix)).unwrap_or(&text);
+            kind.names()[1..4].contains(&resource)
+        })
     }
 
     /// Whether it manages one ReplicaSet per template.
@@ -74,29 +83,37 @@ impl WorkloadKind {
         matches!(self, Self::Deployment | Self::Rollout)
     }
 
+    /// The kind of its pods' direct owner.
+    pub const fn pod_owner(self) -> Self {
+        if self.has_replica_sets() { Self::ReplicaSet } else { self }
+    }
+
     /// Whether a patch can merge containers by name. A custom resource has no merge keys, so its lists are replaced.
     pub const fn merges_containers(self) -> bool {
         !matches!(self, Self::Rollout)
     }
 
-    /// Parses any spelling that kubectl accepts: kind, plural or short name, with or without the group.
-    pub fn parse(text: &str) -> Option<Self> {
-        let lower = text.to_ascii_lowercase();
-        let bare = lower.strip_suffix(".v1.apps").or_else(|| lower.strip_suffix(".apps")).unwrap_or(&lower);
-        match bare {
-            "deployment" | "deployments" | "deploy" => Some(Self::Deployment),
-            "statefulset" | "statefulsets" | "sts" => Some(Self::StatefulSet),
-            "daemonset" | "daemonsets" | "ds" => Some(Self::DaemonSet),
-            "replicaset" | "replicasets" | "rs" => Some(Self::ReplicaSet),
-            "job" | "jobs" | "job.batch" | "jobs.batch" | "job.v1.batch" | "jobs.v1.batch" => Some(Self::Job),
-            "rollout"
-            | "rollouts"
-            | "ro"
-            | "rollout.argoproj.io"
-            | "rollouts.argoproj.io"
-            | "rollout.v1alpha1.argoproj.io"
-            | "rollouts.v1alpha1.argoproj.io" => Some(Self::Rollout),
-            _ => None,
+    /// Whether replacing its pods needs capacity for an additional one.
+    pub const fn may_surge(self) -> bool {
+        !matches!(self, Self::DaemonSet | Self::Job)
+    }
+
+    /// The status fields that count its updated pods and all of its pods.
+    pub const fn pod_count_fields(self) -> (&'static str, &'static str) {
+        if matches!(self, Self::DaemonSet) {
+            ("updatedNumberScheduled", "currentNumberScheduled")
+        } else {
+            ("updatedReplicas", "replicas")
+        }
+    }
+
+    /// The field that keeps a template change from replacing pods. `None` if no template change does.
+    pub const fn hold_field(self) -> Option<&'static str> {
+        match self {
+            Self::Deployment | Self::Rollout => Some("spec.paused"),
+            Self::StatefulSet => Some("spec.updateStrategy.rollingUpdate.partition"),
+            Self::DaemonSet => Some("spec.updateStrategy.type"),
+            Self::ReplicaSet | Self::Job => None,
         }
     }
 }

@@ -69,11 +69,7 @@ pub struct PolicyManifest {
 /// suffixed with a hash.
 pub fn policy_name(form: PolicyType, workload: &WorkloadRef) -> String {
     // Namespaces contain no dots, so names cannot collide.
-    fit_object_name(format!("{}-{}.{}.{}", form.prefix(), workload.namespace, plural(workload.kind), workload.name))
-}
-
-fn plural(kind: WorkloadKind) -> String {
-    format!("{}s", kind.singular())
+    fit_object_name(format!("{}-{}.{}.{}", form.prefix(), workload.namespace, workload.kind.plural(), workload.name))
 }
 
 impl PolicyManifest {
@@ -85,7 +81,7 @@ impl PolicyManifest {
             ("namespace", request.workload.namespace.clone()),
             ("kind", request.workload.kind.name().to_owned()),
             ("singular", request.workload.kind.singular().to_owned()),
-            ("resources", plural(request.workload.kind)),
+            ("resources", request.workload.kind.plural().to_owned()),
             ("workload", request.workload.name.clone()),
             ("uid", request.uid.clone()),
             ("revision", request.revision.clone()),

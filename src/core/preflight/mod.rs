@@ -471,7 +471,7 @@ pub fn persistence_uses(policy: &Policy, kind: WorkloadKind, resource: &str, is_
     match resource {
         "pods" => policy.persist == Persist::Pods,
         _ if resource.starts_with("validating") => policy.persist_warn,
-        _ => !is_namespaced || resource.strip_suffix('s') == Some(kind.singular()),
+        _ => !is_namespaced || resource == kind.plural(),
     }
 }
 

@@ -81,12 +81,11 @@ impl PreflightRunner<'_> {
     }
 
     pub(crate) async fn expect_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {
-        let own = format!("{}s", workload.kind.singular());
         let needed = permissions_for(RbacFeature::Adopt).into_iter().filter(|right| match right.resource {
             "replicasets" => workload.kind.has_replica_sets(),
             "pods" => !workload.kind.has_replica_sets(),
             "controllerrevisions" => workload.kind == WorkloadKind::DaemonSet,
-            resource => resource == own,
+            resource => resource == workload.kind.plural(),
         });
         self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), PermissionPurpose::Adopt).await
     }

@@ -5,7 +5,6 @@ use serde_json::Value;
 use super::preemption::may_preempt;
 use super::{NodeCapacity, PodResize};
 use crate::core::model::resources::{Amounts, ResourceKey};
-use crate::core::model::workload::WorkloadKind;
 use crate::core::preflight::PreflightReport;
 
 /// In a cluster with more nodes than this, the check is skipped.
@@ -17,7 +16,7 @@ impl PreflightReport {
     pub fn surge_candidate(&self) -> Option<PodResize> {
         let changes = self.plan.changes();
         let pod = changes.iter().find(|pod| pod.grows() && !may_preempt(pod))?;
-        let adds_pods = !matches!(self.workload.reference.kind, WorkloadKind::DaemonSet | WorkloadKind::Job);
+        let adds_pods = self.workload.reference.kind.may_surge();
         let adds_nodes = self.node_autoscaler.is_some() || self.nodes.iter().any(|node| node.autoscaler.is_some());
         let is_relevant = adds_pods && !adds_nodes && !self.nodes.is_empty() && self.shortages().is_empty();
         (is_relevant && !self.nodes.iter().any(|node| fits(pod, &changes, node))).then(|| pod.clone())
