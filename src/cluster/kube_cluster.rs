@@ -33,7 +33,7 @@ use super::wire::convert::{pod_view, resize_patch};
 use super::wire::partial_pod::{PartialPod, StringInterner};
 use super::wire::pods_api::PodsApi;
 use super::{
-    Cluster, ClusterError, FIELD_MANAGER, PodListing, PodWatchEvent, ResizeResponse, WORKLOAD_MANAGER, WriteMode,
+    Cluster, ClusterError, FIELD_MANAGER, PodListing, ResizeResponse, WORKLOAD_MANAGER, WatchEvent, WriteMode,
 };
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
@@ -185,7 +185,7 @@ impl Cluster for KubeCluster {
         list_pods(&api, &workload.selector, &self.names, pod_view).await
     }
 
-    fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, PodWatchEvent> {
+    fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, WatchEvent> {
         let (namespace, selector) = (&workload.reference.namespace, &workload.selector);
         // A caller that passes no list wants a fresh one, so the cache is bypassed.
         if let Some(listing) = &from

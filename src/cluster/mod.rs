@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::Arc;
 
 use futures::stream::BoxStream;
 use jiff::Timestamp;
@@ -64,7 +65,7 @@ pub trait Cluster: persist::PolicyClient + adopt::AdoptionApi + startup::Startup
     fn pods(&self, workload: &WorkloadView) -> impl Future<Output = Result<PodListing, ClusterError>> + Send;
 
     /// Watches the same pods, starting from the recent list `from` or from a new list. Ends only if access is denied.
-    fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, PodWatchEvent>;
+    fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, WatchEvent>;
 
     /// One pod, read from the server (never from a cache).
     fn pod(&self, namespace: &str, name: &str) -> impl Future<Output = Result<Option<PodView>, ClusterError>> + Send;
@@ -107,18 +108,19 @@ pub struct ResizeResponse {
     pub pod: Option<PodView>,
 }
 
-/// An event of the pod watch.
+/// An event of a watch.
 #[derive(Debug)]
-pub enum PodWatchEvent<P = PodView> {
-    /// A complete list. Pods that are not in it have been deleted.
-    Listed(Vec<P>),
-    Applied(P),
-    Deleted(PodUid),
+pub enum WatchEvent<T = PodView> {
+    /// A complete list. Objects that are not in it have been deleted.
+    Listed(Vec<T>),
+    Applied(T),
+    /// The UID of a deleted object.
+    Deleted(Arc<str>),
     /// The API server is unreachable. The watch keeps retrying.
     Disconnected(String),
-    /// The watch has connected or reconnected.
+    /// The pod watch has connected or reconnected. Other watches do not report this.
     Connected,
-    /// The user may not read pods. This ends the watch.
+    /// The user may not read the objects. This ends the pod watch; other watches keep retrying.
     Forbidden(String),
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use crate::cluster::PodWatchEvent;
+use crate::cluster::WatchEvent;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::WorkloadView;
 use crate::core::rollout::types::observation::ObservedWorkload;
@@ -46,9 +46,9 @@ impl PodCache {
         }
     }
 
-    pub(super) fn apply(&mut self, change: PodWatchEvent, now: Timestamp) {
+    pub(super) fn apply(&mut self, change: WatchEvent, now: Timestamp) {
         match change {
-            PodWatchEvent::Listed(pods) => {
+            WatchEvent::Listed(pods) => {
                 let mut before = std::mem::take(&mut self.pods);
                 self.unowned.clear();
                 self.changed = None;
@@ -66,16 +66,17 @@ impl PodCache {
                 }
                 self.listed = true;
             }
-            PodWatchEvent::Applied(pod) => self.upsert(pod),
-            PodWatchEvent::Deleted(uid) => {
+            WatchEvent::Applied(pod) => self.upsert(pod),
+            WatchEvent::Deleted(uid) => {
+                let uid = PodUid(uid);
                 self.remove(&uid);
                 self.unowned.remove(&uid);
             }
-            PodWatchEvent::Disconnected(message) => {
+            WatchEvent::Disconnected(message) => {
                 self.outage.get_or_insert((now, message));
             }
-            PodWatchEvent::Connected => self.outage = None,
-            PodWatchEvent::Forbidden(message) => self.refused = Some(message),
+            WatchEvent::Connected => self.outage = None,
+            WatchEvent::Forbidden(message) => self.refused = Some(message),
         }
     }
 

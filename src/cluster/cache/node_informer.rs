@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::runtime::watcher::Config;
@@ -13,8 +12,6 @@ use tokio::sync::OnceCell;
 
 use super::pod_watch;
 use super::reflector::Reflector;
-use crate::cluster::PodWatchEvent;
-use crate::cluster::eviction::LifecycleWatchEvent;
 use crate::cluster::resources::nodes::{node_capacity, node_pod};
 use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
 use crate::cluster::wire::pods_api::PodsApi;
@@ -81,30 +78,12 @@ impl NodeInformer {
     }
 
     fn watch(&self) -> Reflector<ScheduledPod> {
-        let pods = pod_watch::watch(
-            PodsApi::all_namespaces(&self.client),
-            String::new(),
-            StringInterner::default(),
-            scheduled_pod,
-            None,
-        );
-        let changes = pods.filter_map(|change| async move {
-            Some(match change {
-                PodWatchEvent::Listed(all) => LifecycleWatchEvent::Listed(all),
-                PodWatchEvent::Applied(one) => LifecycleWatchEvent::Applied(one),
-                PodWatchEvent::Deleted(uid) => LifecycleWatchEvent::Deleted((*uid.0).into()),
-                PodWatchEvent::Disconnected(reason) => {
-                    LifecycleWatchEvent::Disconnected { reason, is_forbidden: false }
-                }
-                PodWatchEvent::Forbidden(reason) => LifecycleWatchEvent::Disconnected { reason, is_forbidden: true },
-                PodWatchEvent::Connected => return None,
-            })
-        });
-        Reflector::new(changes.boxed())
+        let api = PodsApi::all_namespaces(&self.client);
+        Reflector::new(pod_watch::watch(api, String::new(), StringInterner::default(), scheduled_pod, None))
     }
 }
 
-fn scheduled_pod(pod: &PartialPod, names: &StringInterner) -> Option<(Box<str>, ScheduledPod)> {
+fn scheduled_pod(pod: &PartialPod, names: &StringInterner) -> Option<(Arc<str>, ScheduledPod)> {
     let node = pod.spec.as_ref()?.node_name.as_deref().map(|node| names.intern(node));
-    Some((pod.metadata.uid.clone()?, node.zip(node_pod(pod, &[])).map(Arc::new)))
+    Some((pod.metadata.uid.as_deref()?.into(), node.zip(node_pod(pod, &[])).map(Arc::new)))
 }

@@ -15,9 +15,8 @@ use crate::cluster::kube_cluster::{PodProjection, list_pods};
 use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::wire::watch_events::{Event, Events};
-use crate::cluster::{ClusterError, PodListing, PodWatchEvent};
+use crate::cluster::{ClusterError, PodListing, WatchEvent};
 use crate::core::backoff::Backoff;
-use crate::core::model::pod::PodUid;
 
 /// Retry backoff. It starts short, because a restarting API server is back within seconds.
 pub(crate) const WATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(5) };
@@ -62,7 +61,7 @@ struct Watch<P> {
     forbidden_since: Option<Instant>,
     /// Delay before the next step.
     pause: Option<Duration>,
-    queue: VecDeque<PodWatchEvent<P>>,
+    queue: VecDeque<WatchEvent<P>>,
 }
 
 /// Watches the pods that match `selector`. The first event is a complete list: `from`, or a new one.
@@ -72,7 +71,7 @@ pub(crate) fn watch<P: Send + 'static>(
     names: StringInterner,
     view: PodProjection<P>,
     from: Option<PodListing<P>>,
-) -> BoxStream<'static, PodWatchEvent<P>> {
+) -> BoxStream<'static, WatchEvent<P>> {
     let (failures, empty, forbidden_since, pause) = (0, 0, None, None);
     let (state, queue) = (State::List, VecDeque::new());
     let mut watch = Watch { api, selector, names, view, state, failures, empty, forbidden_since, pause, queue };
@@ -112,7 +111,7 @@ impl<P: Send + 'static> Watch<P> {
             Ok(listing) => self.begin(listing),
             Err(error @ ClusterError::Forbidden { .. }) => self.on_forbidden(error.to_string(), State::List),
             Err(error @ ClusterError::Unknown { .. }) => {
-                self.queue.push_back(PodWatchEvent::Disconnected(error.to_string()));
+                self.queue.push_back(WatchEvent::Disconnected(error.to_string()));
                 self.back_off();
                 State::List
             }
@@ -122,8 +121,8 @@ impl<P: Send + 'static> Watch<P> {
     /// Emits the list and continues from its version.
     fn begin(&mut self, PodListing { pods, version }: PodListing<P>) -> State {
         (self.failures, self.forbidden_since) = (0, None);
-        self.queue.push_back(PodWatchEvent::Connected);
-        self.queue.push_back(PodWatchEvent::Listed(pods));
+        self.queue.push_back(WatchEvent::Connected);
+        self.queue.push_back(WatchEvent::Listed(pods));
         State::Open { version }
     }
 
@@ -131,24 +130,24 @@ impl<P: Send + 'static> Watch<P> {
         let params = WatchParams::default().labels(&self.selector).timeout(WATCH_SECONDS);
         let opened = tokio::time::timeout(OPEN_TIMEOUT, self.api.watch(&params, &version)).await;
         let Ok(opened) = opened else {
-            self.queue.push_back(PodWatchEvent::Disconnected("timed out opening the pod watch".to_owned()));
+            self.queue.push_back(WatchEvent::Disconnected("timed out opening the pod watch".to_owned()));
             self.back_off();
             return State::Open { version };
         };
         match opened {
             Ok(events) => {
                 if self.failures > 0 {
-                    self.queue.push_back(PodWatchEvent::Connected);
+                    self.queue.push_back(WatchEvent::Connected);
                 }
                 (self.failures, self.forbidden_since) = (0, None);
                 State::Watching { version, events, opened: Instant::now() }
             }
             Err(kube::Error::Api(status)) if status.code == 410 => self.expired(),
-            Err(error @ kube::Error::Api(_)) if is_auth_error(&error) => {
+            Err(error) if is_auth_error(&error) => {
                 self.on_forbidden(crate::cluster::errors::explain(&error), State::Open { version })
             }
             Err(error) => {
-                self.queue.push_back(PodWatchEvent::Disconnected(crate::cluster::errors::explain(&error)));
+                self.queue.push_back(WatchEvent::Disconnected(crate::cluster::errors::explain(&error)));
                 self.back_off();
                 State::Open { version }
             }
@@ -166,12 +165,12 @@ impl<P: Send + 'static> Watch<P> {
             None | Some(Err(_)) => self.ended(version, opened),
             Some(Ok(Event::Applied(pod))) => {
                 update_version(&mut version, &pod);
-                self.queue.extend((self.view)(&pod, &self.names).map(PodWatchEvent::Applied));
+                self.queue.extend((self.view)(&pod, &self.names).map(WatchEvent::Applied));
                 State::Watching { version, events, opened }
             }
             Some(Ok(Event::Deleted(pod))) => {
                 update_version(&mut version, &pod);
-                self.queue.extend(pod.metadata.uid.as_deref().map(|uid| PodWatchEvent::Deleted(PodUid::new(uid))));
+                self.queue.extend(pod.metadata.uid.as_deref().map(|uid| WatchEvent::Deleted(uid.into())));
                 State::Watching { version, events, opened }
             }
             Some(Ok(Event::Bookmark(bookmark))) => {
@@ -183,7 +182,7 @@ impl<P: Send + 'static> Watch<P> {
                 if status.code == 410 {
                     return self.expired();
                 }
-                self.queue.push_back(PodWatchEvent::Disconnected(crate::cluster::errors::one_line(&status.message)));
+                self.queue.push_back(WatchEvent::Disconnected(crate::cluster::errors::one_line(&status.message)));
                 self.back_off();
                 State::List
             }
@@ -224,10 +223,10 @@ impl<P: Send + 'static> Watch<P> {
     fn on_forbidden(&mut self, reason: String, again: State) -> State {
         let since = *self.forbidden_since.get_or_insert_with(Instant::now);
         if since.elapsed() >= AUTH_GRACE_PERIOD {
-            self.queue.push_back(PodWatchEvent::Forbidden(reason));
+            self.queue.push_back(WatchEvent::Forbidden(reason));
             return State::Done;
         }
-        self.queue.push_back(PodWatchEvent::Disconnected(reason));
+        self.queue.push_back(WatchEvent::Disconnected(reason));
         self.back_off();
         again
     }
@@ -239,7 +238,7 @@ impl<P: Send + 'static> Watch<P> {
     }
 }
 
-fn is_auth_error(error: &kube::Error) -> bool {
+pub(crate) fn is_auth_error(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.code == 401)
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -14,25 +15,72 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cluster::eviction::LifecycleWatchEvent;
+use crate::cluster::WatchEvent;
 use crate::cluster::eviction::client::changes;
 
 /// Maximum wait for the initial list.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub struct Reflector<V> {
-    store: watch::Receiver<ReflectorStore<V>>,
-    started_at: Instant,
-    /// The watch task, aborted on drop.
-    _reading: JoinSet<()>,
+/// The contents of a cache.
+pub trait Store: Default + Send + Sync + 'static {
+    type Object: Send;
+
+    fn apply(&mut self, event: WatchEvent<Self::Object>);
 }
 
-struct ReflectorStore<V> {
-    /// Objects by UID.
-    objects: BTreeMap<Box<str>, V>,
-    /// Whether the cache is synced. `None` before the first response.
-    is_synced: Option<bool>,
+/// A store that one watch keeps current.
+pub struct WatchCache<S> {
+    state: watch::Sender<CacheState<S>>,
+    started_at: Instant,
+    /// Aborted on drop.
+    _task: JoinSet<()>,
 }
+
+#[derive(Default)]
+struct CacheState<S> {
+    store: S,
+    is_listed: bool,
+    is_disconnected: bool,
+}
+
+impl<S: Store> WatchCache<S> {
+    pub(crate) fn new(mut events: BoxStream<'static, WatchEvent<S::Object>>) -> Self {
+        let state = watch::Sender::new(CacheState::<S>::default());
+        let (mut task, writer) = (JoinSet::new(), state.clone());
+        task.spawn(async move {
+            while let Some(event) = events.next().await {
+                let is_forbidden = matches!(event, WatchEvent::Forbidden(_));
+                writer.send_modify(|state| {
+                    state.is_listed |= matches!(event, WatchEvent::Listed(_));
+                    state.is_disconnected = is_forbidden || matches!(event, WatchEvent::Disconnected(_));
+                    state.store.apply(event);
+                });
+                if is_forbidden {
+                    return;
+                }
+            }
+        });
+        Self { state, started_at: Instant::now(), _task: task }
+    }
+
+    /// Waits until the initial list has arrived or failed.
+    pub(super) async fn wait_for_list(&self) {
+        let _ = self.state.subscribe().wait_for(|state| state.is_listed || state.is_disconnected).await;
+    }
+
+    /// Calls `access` with the store. `None` if the store may be stale.
+    pub(super) fn if_synced<T>(&self, access: impl FnOnce(&mut S) -> T) -> Option<T> {
+        let mut result = None;
+        self.state.send_if_modified(|state| {
+            result = (state.is_listed && !state.is_disconnected).then(|| access(&mut state.store));
+            false
+        });
+        result
+    }
+}
+
+/// A cache of objects by UID.
+pub type Reflector<V> = WatchCache<BTreeMap<Arc<str>, V>>;
 
 impl<V: Clone + Send + Sync + 'static> Reflector<V> {
     pub fn of<K>(api: Api<K>, config: watcher::Config, view: fn(&K) -> Option<V>) -> Self
@@ -42,43 +90,25 @@ impl<V: Clone + Send + Sync + 'static> Reflector<V> {
         Self::new(changes(api, config, move |object| Some((object.meta().uid.as_deref()?.into(), view(object)?))))
     }
 
-    /// Builds the cache from events that pair each object with its UID.
-    pub(crate) fn new(mut changes: BoxStream<'static, LifecycleWatchEvent<(Box<str>, V)>>) -> Self {
-        let (sender, store) = watch::channel(ReflectorStore { objects: BTreeMap::new(), is_synced: None });
-        let mut reading = JoinSet::new();
-        let read = async move {
-            while let Some(change) = changes.next().await {
-                let is_final = matches!(change, LifecycleWatchEvent::Disconnected { is_forbidden: true, .. });
-                sender.send_modify(|store| store.apply(change));
-                if is_final {
-                    return;
-                }
-            }
-        };
-        reading.spawn(read);
-        Self { store, started_at: Instant::now(), _reading: reading }
-    }
-
     /// The objects that match `filter`. `None` if the cache may be stale.
     pub async fn list(&self, filter: impl Fn(&V) -> bool) -> Option<Vec<V>> {
-        let mut store = self.store.clone();
-        let _ = timeout_at(self.started_at + SYNC_TIMEOUT, store.wait_for(|store| store.is_synced.is_some())).await;
-        let store = store.borrow();
-        (store.is_synced == Some(true)).then(|| store.objects.values().filter(|one| filter(one)).cloned().collect())
+        let _ = timeout_at(self.started_at + SYNC_TIMEOUT, self.wait_for_list()).await;
+        self.if_synced(|objects| objects.values().filter(|object| filter(object)).cloned().collect())
     }
 }
 
-impl<V> ReflectorStore<V> {
-    fn apply(&mut self, change: LifecycleWatchEvent<(Box<str>, V)>) {
-        self.is_synced = Some(!matches!(change, LifecycleWatchEvent::Disconnected { .. }));
-        match change {
-            LifecycleWatchEvent::Listed(all) => {
-                self.objects.clear();
-                self.objects.extend(all);
+impl<V: Send + Sync + 'static> Store for BTreeMap<Arc<str>, V> {
+    type Object = (Arc<str>, V);
+
+    fn apply(&mut self, event: WatchEvent<Self::Object>) {
+        match event {
+            WatchEvent::Listed(objects) => {
+                self.clear();
+                self.extend(objects);
             }
-            LifecycleWatchEvent::Applied((uid, one)) => drop(self.objects.insert(uid, one)),
-            LifecycleWatchEvent::Deleted(uid) => drop(self.objects.remove(&uid)),
-            LifecycleWatchEvent::Disconnected { .. } => {}
+            WatchEvent::Applied((uid, object)) => drop(self.insert(uid, object)),
+            WatchEvent::Deleted(uid) => drop(self.remove(&uid)),
+            WatchEvent::Connected | WatchEvent::Disconnected(_) | WatchEvent::Forbidden(_) => {}
         }
     }
 }
@@ -90,25 +120,25 @@ mod tests {
 
     use super::*;
 
-    type Told = LifecycleWatchEvent<(Box<str>, u8)>;
+    type TestEvent = WatchEvent<(Arc<str>, u8)>;
 
-    fn listed() -> Told {
-        LifecycleWatchEvent::Listed(vec![("a".into(), 1), ("b".into(), 2)])
+    fn listed() -> TestEvent {
+        WatchEvent::Listed(vec![("a".into(), 1), ("b".into(), 2)])
     }
 
-    fn blind(is_forbidden: bool) -> Told {
-        LifecycleWatchEvent::Disconnected { reason: String::new(), is_forbidden }
+    fn disconnected() -> TestEvent {
+        WatchEvent::Disconnected(String::new())
     }
 
     #[rstest]
     #[case::a_silent_server(vec![], None)]
-    #[case::changes(vec![listed(), LifecycleWatchEvent::Applied(("b".into(), 3)), LifecycleWatchEvent::Deleted("a".into())], Some(vec![3]))]
-    #[case::broken(vec![listed(), blind(false)], None)]
-    #[case::relisted(vec![listed(), blind(false), LifecycleWatchEvent::Listed(Vec::new())], Some(Vec::new()))]
-    #[case::forbidden(vec![listed(), blind(true), listed()], None)]
+    #[case::changes(vec![listed(), WatchEvent::Applied(("b".into(), 3)), WatchEvent::Deleted("a".into())], Some(vec![3]))]
+    #[case::broken(vec![listed(), disconnected()], None)]
+    #[case::relisted(vec![listed(), disconnected(), WatchEvent::Listed(Vec::new())], Some(Vec::new()))]
+    #[case::forbidden(vec![listed(), WatchEvent::Forbidden(String::new()), listed()], None)]
     #[tokio::test(start_paused = true)]
-    async fn only_a_synced_cache_returns_objects(#[case] changes: Vec<Told>, #[case] want: Option<Vec<u8>>) {
-        let watched = Reflector::new(stream::iter(changes).chain(stream::pending()).boxed());
-        assert_eq!(watched.list(|_| true).await, want);
+    async fn only_a_synced_cache_returns_objects(#[case] changes: Vec<TestEvent>, #[case] want: Option<Vec<u8>>) {
+        let cache = Reflector::new(stream::iter(changes).chain(stream::pending()).boxed());
+        assert_eq!(cache.list(|_| true).await, want);
     }
 }

@@ -5,8 +5,8 @@ use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt as _};
 
-use super::LifecycleWatchEvent;
 use super::{client, convert};
+use crate::cluster::WatchEvent;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::rbac::{Permission, RbacFeature, permissions_for};
 use crate::core::eviction::objects::EvictionView;
@@ -21,11 +21,8 @@ pub struct Assignment {
 /// The responder's interface to the cluster.
 pub trait Assignments {
     /// Watches one namespace, or all if `None`. Starts with a complete list and never ends.
-    fn watch_assignments(
-        &self,
-        namespace: Option<&str>,
-        responder: &str,
-    ) -> BoxStream<'static, LifecycleWatchEvent<Assignment>>;
+    fn watch_assignments(&self, namespace: Option<&str>, responder: &str)
+    -> BoxStream<'static, WatchEvent<Assignment>>;
 }
 
 /// The kube implementation of [`Assignments`].
@@ -45,7 +42,7 @@ impl Assignments for KubeAssignments {
         &self,
         namespace: Option<&str>,
         responder: &str,
-    ) -> BoxStream<'static, LifecycleWatchEvent<Assignment>> {
+    ) -> BoxStream<'static, WatchEvent<Assignment>> {
         let api: Api<Eviction> = match namespace {
             Some(namespace) => Api::namespaced(self.watch.clone(), namespace),
             None => Api::all(self.watch.clone()),

@@ -17,8 +17,9 @@ use serde_json::{Value, json};
 
 use super::convert as views;
 use super::partial_pod;
-use super::{Lifecycle, LifecycleWatchEvent, LifecycleWriteResult, TargetPodFilter};
-use crate::cluster::cache::pod_watch::WATCH_BACKOFF;
+use super::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
+use crate::cluster::WatchEvent;
+use crate::cluster::cache::pod_watch::{WATCH_BACKOFF, is_auth_error};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::resources::pdbs::PdbList;
@@ -167,11 +168,7 @@ impl Lifecycle for KubeLifecycle {
         list(&partial_pod::api(&self.read, namespace), params, "pods", views::target_pod).await
     }
 
-    fn watch_targets(
-        &self,
-        namespace: &str,
-        selection: &TargetPodFilter,
-    ) -> BoxStream<'static, LifecycleWatchEvent<TargetPod>> {
+    fn watch_targets(&self, namespace: &str, selection: &TargetPodFilter) -> BoxStream<'static, WatchEvent<TargetPod>> {
         let mut config = watcher::Config::default().labels(&selection.labels);
         if let Some(name) = &selection.name {
             config = config.fields(&format!("metadata.name={name}"));
@@ -179,12 +176,12 @@ impl Lifecycle for KubeLifecycle {
         changes(partial_pod::api(&self.watch, namespace), config, views::target_pod)
     }
 
-    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<RequestView>> {
+    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, WatchEvent<RequestView>> {
         let api = Api::<EvictionRequest>::namespaced(self.watch.clone(), namespace);
         changes(api, watcher::Config::default(), views::request_view)
     }
 
-    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<EvictionView>> {
+    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, WatchEvent<EvictionView>> {
         let api = Api::<Eviction>::namespaced(self.watch.clone(), namespace);
         changes(api, watcher::Config::default(), views::eviction_view)
     }
@@ -237,7 +234,7 @@ pub(crate) fn changes<K, V>(
     api: Api<K>,
     config: watcher::Config,
     view: impl Fn(&K) -> Option<V> + Send + 'static,
-) -> BoxStream<'static, LifecycleWatchEvent<V>>
+) -> BoxStream<'static, WatchEvent<V>>
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
     V: Send + 'static,
@@ -252,9 +249,9 @@ where
             listed.extend(view(&object));
             None
         }
-        Ok(watcher::Event::InitDone) => Some(LifecycleWatchEvent::Listed(std::mem::take(&mut listed))),
-        Ok(watcher::Event::Apply(object)) => view(&object).map(LifecycleWatchEvent::Applied),
-        Ok(watcher::Event::Delete(object)) => Some(LifecycleWatchEvent::Deleted(object.meta().uid.clone()?.into())),
+        Ok(watcher::Event::InitDone) => Some(WatchEvent::Listed(std::mem::take(&mut listed))),
+        Ok(watcher::Event::Apply(object)) => view(&object).map(WatchEvent::Applied),
+        Ok(watcher::Event::Delete(object)) => Some(WatchEvent::Deleted(object.meta().uid.clone()?.into())),
         Err(error) => Some(disconnected(&error)),
     };
     let stream = watcher(api, config).backoff(LifecycleWatchBackoff::default()).map(change);
@@ -281,21 +278,18 @@ impl Backoff for LifecycleWatchBackoff {
     }
 }
 
-fn disconnected<T>(error: &watcher::Error) -> LifecycleWatchEvent<T> {
+fn disconnected<T>(error: &watcher::Error) -> WatchEvent<T> {
     match error {
         watcher::Error::InitialListFailed(error)
         | watcher::Error::WatchStartFailed(error)
         | watcher::Error::WatchFailed(error) => {
-            let is_forbidden = matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.code == 401);
-            LifecycleWatchEvent::Disconnected { reason: errors::explain(error), is_forbidden }
+            let reason = errors::explain(error);
+            if is_auth_error(error) { WatchEvent::Forbidden(reason) } else { WatchEvent::Disconnected(reason) }
         }
-        watcher::Error::WatchError(status) => {
-            LifecycleWatchEvent::Disconnected { reason: errors::one_line(&status.message), is_forbidden: false }
+        watcher::Error::WatchError(status) => WatchEvent::Disconnected(errors::one_line(&status.message)),
+        watcher::Error::NoResourceVersion => {
+            WatchEvent::Disconnected("the list response has no resourceVersion".to_owned())
         }
-        watcher::Error::NoResourceVersion => LifecycleWatchEvent::Disconnected {
-            reason: "the list response has no resourceVersion".to_owned(),
-            is_forbidden: false,
-        },
     }
 }
 

@@ -12,7 +12,7 @@ use std::future::Future;
 use futures::stream::BoxStream;
 
 use super::error_class::ApiErrorClass;
-use super::{ClusterError, WriteMode};
+use super::{ClusterError, WatchEvent, WriteMode};
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
@@ -47,15 +47,11 @@ pub trait Lifecycle {
     ) -> impl Future<Output = Result<Vec<TargetPod>, ClusterError>> + Send;
 
     /// Watches the selected pods, starting with a full list. The stream never ends.
-    fn watch_targets(
-        &self,
-        namespace: &str,
-        selection: &TargetPodFilter,
-    ) -> BoxStream<'static, LifecycleWatchEvent<TargetPod>>;
+    fn watch_targets(&self, namespace: &str, selection: &TargetPodFilter) -> BoxStream<'static, WatchEvent<TargetPod>>;
 
-    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<RequestView>>;
+    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, WatchEvent<RequestView>>;
 
-    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<EvictionView>>;
+    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, WatchEvent<EvictionView>>;
 
     /// Lists the namespace's `EvictionRequest`s.
     fn requests(&self, namespace: &str) -> impl Future<Output = Result<Vec<RequestView>, ClusterError>> + Send;
@@ -81,21 +77,6 @@ pub struct TargetPodFilter {
     pub labels: String,
     /// Restricts the selection to this pod name.
     pub name: Option<String>,
-}
-
-/// A watch event.
-#[derive(Clone, Debug)]
-pub enum LifecycleWatchEvent<T> {
-    /// A full list that replaces the previous state.
-    Listed(Vec<T>),
-    Applied(T),
-    /// The UID of a deleted object.
-    Deleted(Box<str>),
-    /// The API server is unreachable or rejects the watch, which keeps retrying.
-    Disconnected {
-        reason: String,
-        is_forbidden: bool,
-    },
 }
 
 /// The response to a write.

@@ -3,16 +3,17 @@
 use futures::stream::{BoxStream, StreamExt, pending};
 
 use super::EvictionSpec;
-use crate::cluster::eviction::{Lifecycle, LifecycleWatchEvent, TargetPodFilter};
+use crate::cluster::WatchEvent;
+use crate::cluster::eviction::{Lifecycle, TargetPodFilter};
 use crate::core::eviction::event::Mode;
 use crate::core::eviction::objects::{EvictionView, RequestView, TargetPod};
 
 pub(super) struct Watches {
     /// All pods in the namespace, since replacements may have any labels. Only the target if availability is not
     /// tracked.
-    pub pods: BoxStream<'static, LifecycleWatchEvent<TargetPod>>,
-    pub requests: BoxStream<'static, LifecycleWatchEvent<RequestView>>,
-    pub evictions: BoxStream<'static, LifecycleWatchEvent<EvictionView>>,
+    pub pods: BoxStream<'static, WatchEvent<TargetPod>>,
+    pub requests: BoxStream<'static, WatchEvent<RequestView>>,
+    pub evictions: BoxStream<'static, WatchEvent<EvictionView>>,
     /// Which of the three initial lists are outstanding. Nothing is written until all have arrived.
     pub unsynced: [bool; 3],
 }

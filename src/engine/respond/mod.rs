@@ -11,8 +11,9 @@ use tokio::sync::watch;
 
 use self::task::{ResponderTaskResult, ResponderTaskRunner};
 use crate::clock::Clock;
+use crate::cluster::WatchEvent;
+use crate::cluster::eviction::Lifecycle;
 use crate::cluster::eviction::assignments::{Assignment, Assignments};
-use crate::cluster::eviction::{Lifecycle, LifecycleWatchEvent};
 use crate::core::respond::event::{Event, ResponderTaskState, ResponderTotals};
 use crate::core::respond::task::is_active_responder;
 use crate::core::rollout::types::event::Level;
@@ -94,7 +95,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
     /// Forwards a watch event to the running tasks, and returns the Evictions that have no task.
     fn on_watch_event(
         &self,
-        change: LifecycleWatchEvent<Assignment>,
+        change: WatchEvent<Assignment>,
         views: &BTreeMap<Box<str>, watch::Sender<Option<Assignment>>>,
         passed: &mut BTreeSet<Box<str>>,
         last_error: &mut Option<String>,
@@ -109,7 +110,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
             }
         };
         match change {
-            LifecycleWatchEvent::Listed(all) => {
+            WatchEvent::Listed(all) => {
                 *last_error = None;
                 let there: BTreeSet<Box<str>> = all.iter().map(|one| one.eviction.uid.clone()).collect();
                 passed.retain(|uid| there.contains(uid));
@@ -120,20 +121,22 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
                     view.send_replace(None);
                 }
             }
-            LifecycleWatchEvent::Applied(assignment) => show(assignment, passed),
-            LifecycleWatchEvent::Deleted(uid) => {
-                passed.remove(&uid);
-                if let Some(view) = views.get(&uid) {
+            WatchEvent::Applied(assignment) => show(assignment, passed),
+            WatchEvent::Deleted(uid) => {
+                passed.remove(&*uid);
+                if let Some(view) = views.get(&*uid) {
                     view.send_replace(None);
                 }
             }
             // The watch keeps retrying, so warn once per reason.
-            LifecycleWatchEvent::Disconnected { reason, .. } if last_error.as_ref() != Some(&reason) => {
+            WatchEvent::Disconnected(reason) | WatchEvent::Forbidden(reason)
+                if last_error.as_ref() != Some(&reason) =>
+            {
                 let message = format!("cannot watch Evictions: {reason}");
                 tell(self.clock.now(), &Event::Notice { level: Level::Warning, message });
                 *last_error = Some(reason);
             }
-            LifecycleWatchEvent::Disconnected { .. } => {}
+            WatchEvent::Connected | WatchEvent::Disconnected(_) | WatchEvent::Forbidden(_) => {}
         }
         fresh
     }

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures::future::pending;
 use futures::stream::BoxStream;
 use kapr::clock::Clock;
-use kapr::cluster::eviction::{Lifecycle, LifecycleWatchEvent, LifecycleWriteResult, TargetPodFilter};
+use kapr::cluster::WatchEvent;
+use kapr::cluster::eviction::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
 use kapr::cluster::{ClusterError, KubeLifecycle, WriteMode};
 use kapr::core::eviction::budget::BudgetView;
 use kapr::core::eviction::event::{Event, Mode};
@@ -145,19 +146,15 @@ impl Lifecycle for CrashingLifecycle {
         self.inner.targets(namespace, selection).await
     }
 
-    fn watch_targets(
-        &self,
-        namespace: &str,
-        selection: &TargetPodFilter,
-    ) -> BoxStream<'static, LifecycleWatchEvent<TargetPod>> {
+    fn watch_targets(&self, namespace: &str, selection: &TargetPodFilter) -> BoxStream<'static, WatchEvent<TargetPod>> {
         self.inner.watch_targets(namespace, selection)
     }
 
-    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<RequestView>> {
+    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, WatchEvent<RequestView>> {
         self.inner.watch_requests(namespace)
     }
 
-    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<EvictionView>> {
+    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, WatchEvent<EvictionView>> {
         self.inner.watch_evictions(namespace)
     }
 

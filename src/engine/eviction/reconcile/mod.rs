@@ -14,8 +14,9 @@ use self::polling::{EvictionResponse, ReplicaPoll};
 use super::pod_slot::{PodSlot, object};
 use super::watches::Watches;
 use super::{CONTROLLER_TIMEOUT, EvictionEventSink, EvictionRunner, EvictionSpec};
+use crate::cluster::WatchEvent;
 use crate::cluster::error_class::ApiErrorClass;
-use crate::cluster::eviction::{Lifecycle, LifecycleWatchEvent, LifecycleWriteResult};
+use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
 use crate::core::eviction::availability::Availability;
 use crate::core::eviction::cache::EvictionCache;
 use crate::core::eviction::controller;
@@ -108,15 +109,15 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 () = until(self.spec.deadline), if self.stopped.is_none() => self.stop(EvictStopReason::TimedOut),
                 Some(response) = self.in_flight.next() => self.on_response(response),
                 Some(change) = watches.pods.next() => {
-                    watches.unsynced[0] &= !matches!(change, LifecycleWatchEvent::Listed(_));
+                    watches.unsynced[0] &= !matches!(change, WatchEvent::Listed(_));
                     self.on_pod_event(change);
                 }
                 Some(change) = watches.requests.next() => {
-                    watches.unsynced[1] &= !matches!(change, LifecycleWatchEvent::Listed(_));
+                    watches.unsynced[1] &= !matches!(change, WatchEvent::Listed(_));
                     self.on_object_event(change, EvictionCache::replace_requests, EvictionCache::update_request, |request| &request.target.uid);
                 }
                 Some(change) = watches.evictions.next() => {
-                    watches.unsynced[2] &= !matches!(change, LifecycleWatchEvent::Listed(_));
+                    watches.unsynced[2] &= !matches!(change, WatchEvent::Listed(_));
                     self.on_object_event(change, EvictionCache::replace_evictions, EvictionCache::update_eviction, |eviction| &eviction.target.uid);
                 }
                 () = until(wake) => {}
@@ -336,10 +337,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
     }
 
-    fn on_pod_event(&mut self, change: LifecycleWatchEvent<TargetPod>) {
+    fn on_pod_event(&mut self, change: WatchEvent<TargetPod>) {
         let now = self.runner.clock.now();
         match change {
-            LifecycleWatchEvent::Listed(pods) => {
+            WatchEvent::Listed(pods) => {
                 self.on_reconnected();
                 self.availability.replace(&pods, |uid| self.pods.contains_key(uid));
                 let gone = self.pods.keys().filter(|uid| !pods.iter().any(|pod| pod.target.uid == **uid)).cloned();
@@ -349,19 +350,21 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 }
                 self.pods.values_mut().for_each(|slot| slot.dirty = true);
             }
-            LifecycleWatchEvent::Applied(pod) => {
+            WatchEvent::Applied(pod) => {
                 self.availability.update(&pod);
                 self.update_pod(pod, now);
             }
-            LifecycleWatchEvent::Deleted(uid) => {
-                let uid = PodUid::new(&uid);
+            WatchEvent::Deleted(uid) => {
+                let uid = PodUid(uid);
                 self.availability.remove(&uid);
                 if let Some(slot) = self.pods.get_mut(&uid) {
                     self.cache.remove_pod(&uid, now);
                     slot.dirty = true;
                 }
             }
-            LifecycleWatchEvent::Disconnected { reason, is_forbidden } => self.on_disconnected(&reason, is_forbidden),
+            WatchEvent::Connected => self.on_reconnected(),
+            WatchEvent::Disconnected(reason) => self.on_disconnected(&reason, false),
+            WatchEvent::Forbidden(reason) => self.on_disconnected(&reason, true),
         }
     }
 
@@ -377,27 +380,29 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     fn on_object_event<T>(
         &mut self,
-        change: LifecycleWatchEvent<T>,
+        change: WatchEvent<T>,
         list: fn(&mut EvictionCache, Vec<T>),
         see: fn(&mut EvictionCache, T),
         about: fn(&T) -> &PodUid,
     ) {
         match change {
-            LifecycleWatchEvent::Listed(all) => {
+            WatchEvent::Listed(all) => {
                 self.on_reconnected();
                 list(&mut self.cache, all);
                 self.pods.values_mut().for_each(|slot| slot.dirty = true);
             }
-            LifecycleWatchEvent::Applied(object) => {
+            WatchEvent::Applied(object) => {
                 let uid = about(&object).clone();
                 see(&mut self.cache, object);
                 self.pods.get_mut(&uid).into_iter().for_each(|slot| slot.dirty = true);
             }
-            LifecycleWatchEvent::Deleted(uid) => {
+            WatchEvent::Deleted(uid) => {
                 let pod = self.cache.mark_deleted(&uid);
                 pod.and_then(|pod| self.pods.get_mut(&pod)).into_iter().for_each(|slot| slot.dirty = true);
             }
-            LifecycleWatchEvent::Disconnected { reason, is_forbidden } => self.on_disconnected(&reason, is_forbidden),
+            WatchEvent::Connected => self.on_reconnected(),
+            WatchEvent::Disconnected(reason) => self.on_disconnected(&reason, false),
+            WatchEvent::Forbidden(reason) => self.on_disconnected(&reason, true),
         }
     }
 

@@ -7,7 +7,7 @@ use super::{
     WORKLOAD_POLL_INTERVAL, lost_to_unknown_holder,
 };
 use crate::clock::DualInstant;
-use crate::cluster::{Cluster, ClusterError, PodWatchEvent};
+use crate::cluster::{Cluster, ClusterError, WatchEvent};
 use crate::core::lease::format_holder;
 use crate::core::rollout::types::observation::{Command, ResizePatchResult};
 use crate::core::rollout::types::outcome::StopReason;
@@ -72,8 +72,8 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         }
     }
 
-    pub(super) fn handle_pod_change(&mut self, change: PodWatchEvent) {
-        if !matches!(change, PodWatchEvent::Disconnected(_)) {
+    pub(super) fn handle_pod_change(&mut self, change: WatchEvent) {
+        if !matches!(change, WatchEvent::Disconnected(_)) {
             self.probe.mark_reachable();
         }
         self.cache.apply(change, self.runner.clock.now());
@@ -89,7 +89,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         {
             self.pods = self.runner.cluster.watch(&workload, None);
             let message = format!("no pod updates were processed for {}s; relisting pods", gap.as_secs());
-            self.cache.apply(PodWatchEvent::Disconnected(message), since);
+            self.cache.apply(WatchEvent::Disconnected(message), since);
             self.listing_until = Some(Instant::now() + RELIST_GRACE);
         }
     }

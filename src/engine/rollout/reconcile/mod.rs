@@ -26,7 +26,7 @@ use super::periodic_task::PeriodicTask;
 use super::preemptions::PreemptionTracker;
 use super::runner::{RunRequest, Runner};
 use crate::clock::DualInstant;
-use crate::cluster::{Cluster, ClusterError, PodListing, PodWatchEvent};
+use crate::cluster::{Cluster, ClusterError, PodListing, WatchEvent};
 use crate::core::eviction::objects::Target;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -103,7 +103,7 @@ enum Input {
 struct ReconcileLoop<'a, C, S> {
     runner: &'a Runner<'a, C, S>,
     reference: WorkloadRef,
-    pods: BoxStream<'static, PodWatchEvent>,
+    pods: BoxStream<'static, WatchEvent>,
     /// Signals.
     commands: mpsc::UnboundedReceiver<Command>,
     cache: PodCache,
