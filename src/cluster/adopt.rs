@@ -10,8 +10,8 @@ use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, Precond
 use kube::core::{Request as Calls, Resource as _};
 use serde_json::Value;
 
+use super::cache::pod_watch::list_pods;
 use super::error_class::ApiErrorClass;
-use super::kube_cluster::list_pods;
 use super::persist::{get, send_json, workloads as calls};
 use super::resources::workloads;
 use super::wire::convert::pod_view;

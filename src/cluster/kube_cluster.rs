@@ -30,7 +30,7 @@ use super::resources::preemptions;
 use super::resources::workloads;
 use super::service_client::{ServiceClient, ServiceInfo};
 use super::wire::convert::{pod_view, resize_patch};
-use super::wire::partial_pod::{PartialPod, StringInterner};
+use super::wire::partial_pod::StringInterner;
 use super::wire::pods_api::PodsApi;
 use super::{
     Cluster, ClusterError, FIELD_MANAGER, PodListing, ResizeResponse, WORKLOAD_MANAGER, WatchEvent, WriteMode,
@@ -41,10 +41,6 @@ use crate::core::preflight::ineligible::IneligibleReason;
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::rollout::types::effect::Resize;
 use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
-
-/// Size of the first page of a pod list. Later pages are smaller if they would exceed `PAGE_BYTES`.
-const PAGE: u32 = 500;
-const PAGE_BYTES: usize = 2_500_000;
 
 const SERVICES_TTL: std::time::Duration = std::time::Duration::from_mins(10);
 
@@ -182,7 +178,7 @@ impl Cluster for KubeCluster {
 
     async fn pods(&self, workload: &WorkloadView) -> Result<PodListing, ClusterError> {
         let api = PodsApi::new(&self.read, &workload.reference.namespace);
-        list_pods(&api, &workload.selector, &self.names, pod_view).await
+        pod_watch::list_pods(&api, &workload.selector, &self.names, pod_view).await
     }
 
     fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, WatchEvent> {
@@ -271,37 +267,6 @@ impl Cluster for KubeCluster {
         let strictest =
             budgets.min_by_key(|(allowed, budget)| (*allowed, !matches!(budget, DisruptionBudget::NeverAllows { .. })));
         Ok(strictest.map_or(DisruptionBudget::Unlimited, |(_, budget)| budget))
-    }
-}
-
-/// Projects a pod to the fields that the caller keeps.
-pub(super) type PodProjection<P> = fn(&PartialPod, &StringInterner) -> Option<P>;
-
-/// Lists pods in pages and returns the `resourceVersion` to watch from. Each page is decoded while the next is fetched.
-pub(super) async fn list_pods<P: Send + 'static>(
-    api: &PodsApi,
-    selector: &str,
-    names: &StringInterner,
-    view: PodProjection<P>,
-) -> Result<PodListing<P>, ClusterError> {
-    let first = ListParams::default().labels(selector).limit(PAGE);
-    let failed = |error: kube::Error| ClusterError::of("cannot list pods", &error);
-    let mut pods = Vec::new();
-    let mut page = api.page(&first).await.map_err(failed)?;
-    let parts = u32::try_from(page.bytes().div_ceil(PAGE_BYTES)).unwrap_or(PAGE).max(1);
-    let later = first.limit(PAGE.div_ceil(parts));
-    loop {
-        let head = page.head().map_err(failed)?;
-        let names = names.clone();
-        let read = move || Ok(page.pods()?.iter().filter_map(|pod| view(pod, &names)).collect::<Vec<_>>());
-        let Some(token) = head.next.filter(|token| !token.is_empty()) else {
-            pods.extend(read().map_err(failed)?);
-            return Ok(PodListing { pods, version: head.resource_version.unwrap_or_default() });
-        };
-        let next = later.clone().continue_token(&token);
-        let (next, read) = tokio::join!(api.page(&next), tokio::task::spawn_blocking(read));
-        pods.extend(read.expect("decoding a page does not panic").map_err(failed)?);
-        page = next.map_err(failed)?;
     }
 }
 

@@ -1,5 +1,6 @@
 //! Watches, informers and caches.
 
+pub mod list_watch;
 pub mod node_informer;
 pub mod pod_informer;
 pub mod pod_watch;

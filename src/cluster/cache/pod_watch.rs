@@ -7,11 +7,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, StreamExt};
-use kube::api::WatchParams;
+use kube::api::{ListParams, WatchParams};
 use tokio::time::Instant;
 
 use crate::cluster::client::auth_grace::AUTH_GRACE_PERIOD;
-use crate::cluster::kube_cluster::{PodProjection, list_pods};
 use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::wire::watch_events::{Event, Events};
@@ -246,5 +245,40 @@ fn update_version(version: &mut String, pod: &PartialPod) {
     if let Some(latest) = &pod.metadata.resource_version {
         version.clear();
         version.push_str(latest);
+    }
+}
+
+/// Size of the first page of a pod list. Later pages are smaller if they would exceed `PAGE_BYTES`.
+const PAGE: u32 = 500;
+const PAGE_BYTES: usize = 2_500_000;
+
+/// Projects a pod to the fields that the caller keeps.
+pub(crate) type PodProjection<P> = fn(&PartialPod, &StringInterner) -> Option<P>;
+
+/// Lists pods in pages and returns the `resourceVersion` to watch from. Each page is decoded while the next is fetched.
+pub(crate) async fn list_pods<P: Send + 'static>(
+    api: &PodsApi,
+    selector: &str,
+    names: &StringInterner,
+    view: PodProjection<P>,
+) -> Result<PodListing<P>, ClusterError> {
+    let first = ListParams::default().labels(selector).limit(PAGE);
+    let failed = |error: kube::Error| ClusterError::of("cannot list pods", &error);
+    let mut pods = Vec::new();
+    let mut page = api.page(&first).await.map_err(failed)?;
+    let parts = u32::try_from(page.bytes().div_ceil(PAGE_BYTES)).unwrap_or(PAGE).max(1);
+    let later = first.limit(PAGE.div_ceil(parts));
+    loop {
+        let head = page.head().map_err(failed)?;
+        let names = names.clone();
+        let read = move || Ok(page.pods()?.iter().filter_map(|pod| view(pod, &names)).collect::<Vec<_>>());
+        let Some(token) = head.next.filter(|token| !token.is_empty()) else {
+            pods.extend(read().map_err(failed)?);
+            return Ok(PodListing { pods, version: head.resource_version.unwrap_or_default() });
+        };
+        let next = later.clone().continue_token(&token);
+        let (next, read) = tokio::join!(api.page(&next), tokio::task::spawn_blocking(read));
+        pods.extend(read.expect("decoding a page does not panic").map_err(failed)?);
+        page = next.map_err(failed)?;
     }
 }

@@ -15,8 +15,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use super::list_watch::changes;
 use crate::cluster::WatchEvent;
-use crate::cluster::eviction::client::changes;
 
 /// Maximum wait for the initial list.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,8 +9,9 @@ use base64::Engine as _;
 use http::Uri;
 use kube::config::{AuthInfo, Cluster, KubeconfigError, LoadDataError};
 
-use super::connection::{ConnectError, ConnectOptions};
 use super::environment::Environment;
+use super::error::ConnectError;
+use super::options::ConnectOptions;
 use super::{credentials, kubeconfig, proxy, tls};
 use crate::cluster::errors;
 

@@ -5,149 +5,19 @@
 //! terminal.
 
 use std::fmt;
-use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::config::{self, ResolvedConfig};
 use super::environment::Environment;
+pub use super::error::ConnectError;
 use super::exec_plugin;
+pub use super::middleware::Invocation;
 use super::middleware::{ClientMode, Hooks, Middleware, Rebuild};
+pub use super::options::{ConnectOptions, Impersonation};
 use super::transport;
 use crate::core::model::recommendation::is_valid_name;
-
-/// kubectl's connection flags. An unset field means kubectl's default.
-#[derive(Clone)]
-pub struct ConnectOptions {
-    pub kubeconfig: Option<PathBuf>,
-    pub context: Option<String>,
-    pub cluster: Option<String>,
-    pub user: Option<String>,
-    pub namespace: Option<String>,
-    pub server: Option<String>,
-    pub token: Option<String>,
-    pub certificate_authority: Option<PathBuf>,
-    pub client_certificate: Option<PathBuf>,
-    pub client_key: Option<PathBuf>,
-    pub insecure_skip_tls_verify: Option<bool>,
-    pub tls_server_name: Option<String>,
-    pub impersonate: Impersonation,
-    /// Timeout of each request other than a watch. `None` disables it.
-    pub request_timeout: Option<Duration>,
-    pub disable_compression: Option<bool>,
-}
-
-impl ConnectOptions {
-    /// kubectl has no default and hangs on a dead VPN. 30 s exceeds every response time seen from a loaded API server.
-    pub const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-}
-
-impl Default for ConnectOptions {
-    fn default() -> Self {
-        Self {
-            kubeconfig: None,
-            context: None,
-            cluster: None,
-            user: None,
-            namespace: None,
-            server: None,
-            token: None,
-            certificate_authority: None,
-            client_certificate: None,
-            client_key: None,
-            insecure_skip_tls_verify: None,
-            tls_server_name: None,
-            impersonate: Impersonation::default(),
-            request_timeout: Some(Self::DEFAULT_REQUEST_TIMEOUT),
-            disable_compression: None,
-        }
-    }
-}
-
-impl fmt::Debug for ConnectOptions {
-    /// Omits the token.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConnectOptions")
-            .field("kubeconfig", &self.kubeconfig)
-            .field("context", &self.context)
-            .field("cluster", &self.cluster)
-            .field("user", &self.user)
-            .field("namespace", &self.namespace)
-            .field("server", &self.server)
-            .field("token", &self.token.as_ref().map(|_| "…"))
-            .field("impersonate", &self.impersonate)
-            .field("request_timeout", &self.request_timeout)
-            .finish_non_exhaustive()
-    }
-}
-
-/// `--as` and related flags.
-#[derive(Clone, Debug, Default)]
-pub struct Impersonation {
-    pub user: Option<String>,
-    pub groups: Vec<String>,
-    pub uid: Option<String>,
-    /// Key-value pairs in flag order. A key may repeat.
-    pub extras: Vec<(String, String)>,
-}
-
-/// The command's identity in the audit log, and its callbacks.
-#[derive(Clone, Default)]
-pub struct Invocation {
-    /// The `Kubectl-Command` header, such as `kubectl kapr rollout`.
-    pub command: String,
-    /// The `Kubectl-Session` header: the run ID, or a unique ID for commands without a run.
-    pub session: String,
-    pub hooks: Hooks,
-}
-
-/// A failure to set up a connection. Each message names the object at fault and what was expected.
-#[derive(Debug, thiserror::Error)]
-pub enum ConnectError {
-    #[error("kubeconfig {} does not exist", path.display())]
-    KubeconfigMissing { path: PathBuf },
-    #[error("kubeconfig {} is a directory, not a file", path.display())]
-    KubeconfigIsDirectory { path: PathBuf },
-    #[error("cannot read kubeconfig {}", path.display())]
-    KubeconfigUnreadable { path: PathBuf, source: io::Error },
-    #[error("kubeconfig {} is not valid: {reason}", path.display())]
-    KubeconfigInvalid { path: PathBuf, reason: String },
-    #[error("no kubeconfig found: set KUBECONFIG, or pass --kubeconfig or --server")]
-    NoKubeconfig,
-    #[error("no current context is set in {files}; pass --context (known contexts: {known})")]
-    NoCurrentContext { files: String, known: String },
-    #[error("{what} \"{name}\" does not exist; known {what}s: {known}")]
-    Unknown { what: &'static str, name: String, known: String },
-    #[error("{what} \"{name}\" in kubeconfig {} is not valid: {reason}", path.display())]
-    BadEntry { what: &'static str, name: String, path: PathBuf, reason: String },
-    #[error("{owner} has both {one} and {other}; only one of them can be used")]
-    ConflictingFields { owner: String, one: &'static str, other: &'static str },
-    #[error("namespace {name:?} is not a valid name: lower-case letters, digits and '-' only, at most 63 characters")]
-    BadNamespace { name: String },
-    #[error("cluster \"{cluster}\" has no server address")]
-    NoServer { cluster: String },
-    #[error("server address \"{server}\" is not a URL of the form https://HOST:PORT")]
-    BadServer { server: String },
-    #[error("{origin} is \"{proxy}\", which is not an http, https or socks5 URL")]
-    Proxy { origin: &'static str, proxy: String },
-    #[error("cannot read the {what} {}", path.display())]
-    File { what: &'static str, path: PathBuf, source: io::Error },
-    #[error("the {what} of {owner} {reason}")]
-    BadData { what: &'static str, owner: String, reason: String },
-    #[error("cannot get the credentials of {user}: {reason}")]
-    Credentials { user: String, reason: String },
-    #[error("cannot use the service account of this pod: {reason}")]
-    InCluster { reason: String },
-    #[error("cannot create a client for {server}: {reason}")]
-    Client { server: String, reason: String },
-    #[error("the kubeconfig now points to {now} instead of {was}; rerun the command if that is intended")]
-    ServerChanged { was: String, now: String },
-    #[error("this connection wraps an existing client and cannot reconnect")]
-    NotRebuildable,
-}
 
 /// The clients for one cluster, user and namespace.
 #[derive(Clone)]

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use kube::config::AuthInfo;
 
-use super::connection::{ConnectError, ConnectOptions, Impersonation};
+use super::error::ConnectError;
+use super::options::{ConnectOptions, Impersonation};
 
 /// Applies flag overrides. Each flag replaces only its own field: with `--token`, the kubeconfig's client certificate
 /// is still sent, and the server authenticates by the certificate.

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use kube::config::{AuthInfo, Cluster};
 use serde::Deserialize;
 
-use super::connection::{ConnectError, ConnectOptions};
 use super::environment::Environment;
+use super::error::ConnectError;
 use super::kubeconfig_entries::{KubeconfigEntries, NamedEntry};
+use super::options::ConnectOptions;
 
 /// The merged kubeconfig files.
 #[derive(Debug, Default)]

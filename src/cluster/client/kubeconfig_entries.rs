@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::connection::ConnectError;
+use super::error::ConnectError;
 use crate::core::did_you_mean::nearest;
 
 #[derive(Deserialize)]

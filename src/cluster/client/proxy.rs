@@ -7,8 +7,8 @@ use http::Uri;
 use ipnet::IpNet;
 use percent_encoding::percent_decode_str;
 
-use super::connection::ConnectError;
 use super::environment::Environment;
+use super::error::ConnectError;
 
 /// The proxy for `server`, or `None` for a direct connection.
 ///

@@ -5,8 +5,9 @@ use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt as _};
 
-use super::{client, convert};
+use super::convert;
 use crate::cluster::WatchEvent;
+use crate::cluster::cache::list_watch::changes;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::rbac::{Permission, RbacFeature, permissions_for};
 use crate::core::eviction::objects::EvictionView;
@@ -49,7 +50,7 @@ impl Assignments for KubeAssignments {
         };
         // The controller labels an Eviction with each of its requesters and responders.
         let selector = format!("{responder} in (responder,requester-responder)");
-        client::changes(api, watcher::Config::default().labels(&selector), |eviction: &Eviction| {
+        changes(api, watcher::Config::default().labels(&selector), |eviction: &Eviction| {
             let namespace = eviction.namespace().unwrap_or_default().into();
             Some(Assignment { namespace, eviction: convert::eviction_view(eviction)? })
         })

@@ -1,25 +1,20 @@
 //! [`Lifecycle`] implemented with kube. The client retries reads; writes are sent once.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
-use std::time::Duration;
 
-use futures::stream::{BoxStream, StreamExt};
+use futures::stream::BoxStream;
 use k8s_openapi::api::lifecycle::v1alpha1::{Eviction, EvictionRequest};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::Status;
-use kube::runtime::WatchStreamExt as _;
-use kube::runtime::utils::Backoff;
-use kube::runtime::watcher::{self, watcher};
-use kube::{Api, Client, Resource};
-use serde::de::DeserializeOwned;
+use kube::runtime::watcher;
+use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use super::convert as views;
 use super::partial_pod;
 use super::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
 use crate::cluster::WatchEvent;
-use crate::cluster::cache::pod_watch::{WATCH_BACKOFF, is_auth_error};
+use crate::cluster::cache::list_watch::{changes, list};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::resources::pdbs::PdbList;
@@ -207,90 +202,6 @@ impl Lifecycle for KubeLifecycle {
 
 fn apply(manager: &str, takes_over: bool) -> PatchParams {
     PatchParams { force: takes_over, ..PatchParams::apply(manager) }
-}
-
-/// Lists all objects of a kind, with pagination.
-pub(crate) async fn list<K, V>(
-    api: &Api<K>,
-    mut params: ListParams,
-    what: &str,
-    view: impl Fn(&K) -> Option<V>,
-) -> Result<Vec<V>, ClusterError>
-where
-    K: Clone + DeserializeOwned + Debug,
-{
-    let mut all = Vec::new();
-    loop {
-        let page = api.list(&params).await.map_err(|error| ClusterError::of(format!("cannot list {what}"), &error))?;
-        all.extend(page.items.iter().filter_map(&view));
-        match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => params = params.continue_token(&token),
-            None => return Ok(all),
-        }
-    }
-}
-
-pub(crate) fn changes<K, V>(
-    api: Api<K>,
-    config: watcher::Config,
-    view: impl Fn(&K) -> Option<V> + Send + 'static,
-) -> BoxStream<'static, WatchEvent<V>>
-where
-    K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
-    V: Send + 'static,
-{
-    let mut listed = Vec::new();
-    let change = move |event: watcher::Result<watcher::Event<K>>| match event {
-        Ok(watcher::Event::Init) => {
-            listed = Vec::new();
-            None
-        }
-        Ok(watcher::Event::InitApply(object)) => {
-            listed.extend(view(&object));
-            None
-        }
-        Ok(watcher::Event::InitDone) => Some(WatchEvent::Listed(std::mem::take(&mut listed))),
-        Ok(watcher::Event::Apply(object)) => view(&object).map(WatchEvent::Applied),
-        Ok(watcher::Event::Delete(object)) => Some(WatchEvent::Deleted(object.meta().uid.clone()?.into())),
-        Err(error) => Some(disconnected(&error)),
-    };
-    let stream = watcher(api, config).backoff(LifecycleWatchBackoff::default()).map(change);
-    stream.filter_map(|change| async move { change }).boxed()
-}
-
-/// [`WATCH_BACKOFF`] in the form that kube takes.
-#[derive(Default)]
-struct LifecycleWatchBackoff(u32);
-
-impl Iterator for LifecycleWatchBackoff {
-    type Item = Duration;
-
-    fn next(&mut self) -> Option<Duration> {
-        let pause = WATCH_BACKOFF.delay(self.0);
-        self.0 += 1;
-        Some(pause)
-    }
-}
-
-impl Backoff for LifecycleWatchBackoff {
-    fn reset(&mut self) {
-        self.0 = 0;
-    }
-}
-
-fn disconnected<T>(error: &watcher::Error) -> WatchEvent<T> {
-    match error {
-        watcher::Error::InitialListFailed(error)
-        | watcher::Error::WatchStartFailed(error)
-        | watcher::Error::WatchFailed(error) => {
-            let reason = errors::explain(error);
-            if is_auth_error(error) { WatchEvent::Forbidden(reason) } else { WatchEvent::Disconnected(reason) }
-        }
-        watcher::Error::WatchError(status) => WatchEvent::Disconnected(errors::one_line(&status.message)),
-        watcher::Error::NoResourceVersion => {
-            WatchEvent::Disconnected("the list response has no resourceVersion".to_owned())
-        }
-    }
 }
 
 fn request_result(response: kube::Result<EvictionRequest>) -> LifecycleWriteResult {

@@ -1,7 +1,7 @@
 //! The RBAC permissions for each eviction mode.
 
 use crate::cluster::rbac::{Permission, RbacFeature, permissions_for};
-use crate::core::eviction::event::Mode;
+use crate::core::eviction::mode::Mode;
 
 /// The permissions that `mode` requires. Drive mode includes those of request mode.
 pub fn permissions_to_evict(mode: Mode) -> Vec<Permission> {

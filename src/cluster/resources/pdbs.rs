@@ -9,7 +9,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
 use super::workloads;
-use crate::cluster::eviction::client::list;
+use crate::cluster::cache::list_watch::list;
 use crate::cluster::{ClusterError, errors};
 use crate::core::eviction::budget::BudgetView;
 

@@ -6,7 +6,7 @@ use super::loss_warnings::{MAX_NAMES, names};
 use crate::cluster::resources::pdbs::PdbList;
 use crate::commands::session::Session;
 use crate::core::eviction::budget::{BudgetBlock, BudgetView, budget_block};
-use crate::core::eviction::event::Mode;
+use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::render::term::text;
 

@@ -8,7 +8,7 @@ use crate::cluster::eviction::{Lifecycle, TargetPodFilter};
 use crate::cluster::{Cluster as _, KubeLifecycle};
 use crate::commands::args::workload;
 use crate::commands::session::Session;
-use crate::core::eviction::event::Mode;
+use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ControllerRef, Target, TargetPod};
 use crate::core::eviction::replacements;
 use crate::core::eviction::selection;

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::budget::BudgetView;
+use super::mode::Mode;
 use super::objects::ResponderView;
 use super::outcome::EvictResult;
 use crate::core::model::pod::PodUid;
@@ -32,32 +33,6 @@ pub enum Event {
     },
     /// The last event.
     Result(Box<EvictResult>),
-}
-
-/// How evictions are driven.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Mode {
-    /// kapr creates requests, and the cluster's controllers process them.
-    Request,
-    /// kapr also acts as the controllers.
-    Drive,
-    /// kapr calls the eviction subresource directly, without the lifecycle API.
-    Api,
-}
-
-/// The first Kubernetes minor version with eviction controllers.
-const CONTROLLERS_SINCE_MINOR: u32 = 38;
-
-impl Mode {
-    /// The initial mode. Kubernetes 1.37 has the API but no controllers; if some run there anyway, kapr yields to them.
-    pub const fn initial(is_served: bool, minor: u32, may_drive: bool) -> Self {
-        match (is_served, may_drive) {
-            (false, _) => Self::Api,
-            (true, true) if minor < CONTROLLERS_SINCE_MINOR => Self::Drive,
-            (true, _) => Self::Request,
-        }
-    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

@@ -13,6 +13,7 @@ pub mod evictor;
 pub mod in_memory;
 pub mod job;
 pub mod metadata;
+pub mod mode;
 pub mod objects;
 pub mod order;
 pub mod outcome;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::event::Mode;
+use super::mode::Mode;
 use crate::core::exit::Exit;
 use crate::core::model::pod::PodUid;
 

@@ -15,7 +15,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::clock::Clock;
-use crate::core::eviction::event::{Event, Mode};
+use crate::core::eviction::event::Event;
+use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::Target;
 use crate::core::eviction::outcome::EvictStopReason;
 

@@ -5,7 +5,7 @@ use futures::stream::{BoxStream, StreamExt, pending};
 use super::EvictionSpec;
 use crate::cluster::WatchEvent;
 use crate::cluster::eviction::{Lifecycle, TargetPodFilter};
-use crate::core::eviction::event::Mode;
+use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{EvictionView, RequestView, TargetPod};
 
 pub(super) struct Watches {

@@ -26,7 +26,7 @@ use crate::cluster::resources::quotas::quotas;
 use crate::cluster::resources::{node_autoscalers, pod_config};
 use crate::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle, WriteMode};
 use crate::core::analysis::auto;
-use crate::core::eviction::event::Mode;
+use crate::core::eviction::mode::Mode;
 use crate::core::journal::{Append, Record, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};

@@ -5,7 +5,7 @@ use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::{Cluster as _, KubeLifecycle};
-use crate::core::eviction::event::Mode;
+use crate::core::eviction::mode::Mode;
 use crate::core::evidence::preflight::SafetyChecks;
 use crate::core::evidence::recheck::unhealthy_pods;
 use crate::core::journal::Record;

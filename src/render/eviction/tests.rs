@@ -4,7 +4,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{Plain, Summary, Tree};
 use crate::core::eviction::budget::BudgetView;
-use crate::core::eviction::event::{Blocked, Event, Mode, PodEvent, PodState, Started};
+use crate::core::eviction::event::{Blocked, Event, PodEvent, PodState, Started};
+use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::{EVICTOR, EVICTOR_PRIORITY, Responder};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};

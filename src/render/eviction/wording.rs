@@ -6,7 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
-use crate::core::eviction::event::{Blocked, Mode, PodEvent, PodState};
+use crate::core::eviction::event::{Blocked, PodEvent, PodState};
+use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
 use crate::core::time::{after, elapsed};

@@ -21,7 +21,7 @@ use tower::BoxError;
 pub(crate) use self::messages::is_stream;
 use self::messages::{clone_request, is_complete, is_review, set_header};
 use super::auth_grace::AuthGrace;
-use super::connection::{ConnectError, Invocation};
+use super::error::ConnectError;
 use super::limiter::{ConcurrencyLimiter, bypasses_limiter, is_retryable, retry_delay};
 use super::response_cache;
 use super::warnings;
@@ -33,6 +33,16 @@ pub type Rebuild = Box<dyn Fn() -> BoxFuture<'static, Result<kube::Client, Conne
 
 /// A callback.
 pub type Hook<T> = Arc<dyn Fn(&T) + Send + Sync>;
+
+/// The command's identity in the audit log, and its callbacks.
+#[derive(Clone, Default)]
+pub struct Invocation {
+    /// The `Kubectl-Command` header, such as `kubectl kapr rollout`.
+    pub command: String,
+    /// The `Kubectl-Session` header: the run ID, or a unique ID for commands without a run.
+    pub session: String,
+    pub hooks: Hooks,
+}
 
 /// Callbacks for request side effects. They may be called from any task and must not block.
 #[derive(Clone, Default)]

@@ -7,7 +7,7 @@ use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
 use k8s_openapi::jiff::Timestamp;
 use kapr::cluster::KubeLifecycle;
 use kapr::cluster::client::connection::Connection;
-use kapr::core::eviction::event::Mode;
+use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::{EvictResult, EvictStopReason};
 use kapr::core::model::pod::PodUid;

@@ -6,7 +6,7 @@ use kapr::clock::SystemClock;
 use kapr::cluster::KubeLifecycle;
 use kapr::cluster::client::connection::{ConnectOptions, Connection, Invocation};
 use kapr::cluster::client::environment::Environment;
-use kapr::core::eviction::event::Mode;
+use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::Outcome;
 use kapr::core::model::pod::PodUid;

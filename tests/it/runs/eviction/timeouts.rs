@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use kapr::cluster::KubeLifecycle;
 use kapr::cluster::client::connection::Connection;
-use kapr::core::eviction::event::{Event, Mode, PodEvent, PodState};
+use kapr::core::eviction::event::{Event, PodEvent, PodState};
+use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome};
 use kapr::core::model::pod::PodUid;

@@ -1,0 +1,29 @@
+//! The eviction modes.
+
+use serde::Serialize;
+
+/// How evictions are driven.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    /// kapr creates requests, and the cluster's controllers process them.
+    Request,
+    /// kapr also acts as the controllers.
+    Drive,
+    /// kapr calls the eviction subresource directly, without the lifecycle API.
+    Api,
+}
+
+/// The first Kubernetes minor version with eviction controllers.
+const CONTROLLERS_SINCE_MINOR: u32 = 38;
+
+impl Mode {
+    /// The initial mode. Kubernetes 1.37 has the API but no controllers; if some run there anyway, kapr yields to them.
+    pub const fn initial(is_served: bool, minor: u32, may_drive: bool) -> Self {
+        match (is_served, may_drive) {
+            (false, _) => Self::Api,
+            (true, true) if minor < CONTROLLERS_SINCE_MINOR => Self::Drive,
+            (true, _) => Self::Request,
+        }
+    }
+}
