@@ -21,8 +21,9 @@ use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::metrics::{Metrics as _, MetricsErrorKind, Prometheus, connect};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, TIMEOUT};
+use super::cluster::Cluster;
 use crate::metrics::{SandboxTransport, by_url};
+use crate::support::eventually::eventually;
 
 const LOOKBACK: Duration = Duration::from_secs(30);
 
@@ -101,16 +102,12 @@ async fn wait(
     prometheus: &Prometheus,
     predicate: impl Fn(&BTreeMap<String, SampleState>) -> bool,
 ) -> (Timestamp, BTreeMap<String, SampleState>) {
-    let mut last = BTreeMap::new();
-    for _ in 0..TIMEOUT.as_secs() {
+    eventually("the expected sample states", async || {
         let end = now(prometheus).await;
-        last = states(cluster, prometheus, end).await;
-        if predicate(&last) {
-            return (end, last);
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-    panic!("timed out waiting for the expected states: {last:?}");
+        let states = states(cluster, prometheus, end).await;
+        predicate(&states).then_some((end, states))
+    })
+    .await
 }
 
 /// The value of `work-0`.
@@ -193,16 +190,13 @@ pub async fn prometheus_after_a_restart(cluster: &Cluster) {
     cluster.resize("work-0", &patch).await.expect("the resize is accepted");
     wait(cluster, &prometheus, |states| states["work-0"] == SampleState::Restarted).await;
     // The restarted container gets its own series after the next scrape.
-    for _ in 0..TIMEOUT.as_secs() {
+    eventually("a series for the restarted container", async || {
         let answer = prometheus.query_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
         let periods = answer.series.iter().filter(|series| &*series.labels.metric == "container_cpu_cfs_periods_total");
         let ids = periods.map(|series| &series.labels.id).collect::<std::collections::BTreeSet<_>>();
-        if ids.len() == 2 {
-            return;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-    panic!("the restarted container has no series of its own");
+        (ids.len() == 2).then_some(())
+    })
+    .await;
 }
 
 /// A host-network pod can forward to Prometheus on the node's address. The sandbox has no port-forward.

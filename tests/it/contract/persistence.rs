@@ -1,8 +1,6 @@
 //! The effect of kapr's admission policies on other clients' writes. A real API server evaluates their CEL; the
 //! sandbox's emulation must give the same results.
 
-use std::time::Duration;
-
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::core::persist::{Persist, PersistDecision, PersistRequest, PolicyManifest, TemplateResources, decide};
 use serde_json::{Value, json};
@@ -132,31 +130,27 @@ pub async fn new_pods_get_the_values(cluster: &Cluster) {
     let path = cluster.pod_path("");
     let path = path.trim_end_matches('/');
     let mut draft = None;
-    for _ in 0..600 {
+    let pod = eventually("a pod that was created with the values", async || {
         let pods = cluster.send("GET", path, "application/json", &Value::Null).await.expect("a list");
-        let pods = pods["items"].as_array().unwrap().clone();
-        let alive = pods.into_iter().find(|pod| pod["metadata"]["deletionTimestamp"].is_null());
-        let Some(pod) = alive else {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            continue;
-        };
+        let pod =
+            pods["items"].as_array().unwrap().iter().find(|pod| pod["metadata"]["deletionTimestamp"].is_null())?;
         if draft.is_none() {
-            let owner = pod["metadata"]["ownerReferences"][0]["uid"].as_str().unwrap().to_owned();
-            let made = drafts(cluster, &created, Some(&pod), &owner).pop().unwrap();
-            create(cluster, &made).await;
-            draft = Some(made);
+            let owner = pod["metadata"]["ownerReferences"][0]["uid"].as_str().unwrap();
+            let policy = drafts(cluster, &created, Some(pod), owner).pop().unwrap();
+            create(cluster, &policy).await;
+            draft = Some(policy);
         }
-        let block = pod["spec"]["containers"].as_array().unwrap().iter().find(|one| one["name"] == "app").unwrap();
-        if block["resources"] == want() {
-            assert_eq!(pod["metadata"]["annotations"]["kapr.dev/revision"], "7777777777");
-            remove(cluster, &draft.unwrap()).await;
-            return;
+        let containers = pod["spec"]["containers"].as_array().unwrap();
+        if containers.iter().any(|container| container["name"] == "app" && container["resources"] == want()) {
+            return Some(pod.clone());
         }
         let name = format!("{path}/{}", pod["metadata"]["name"].as_str().unwrap());
         let _ = cluster.send("DELETE", &name, "application/json", &json!({"gracePeriodSeconds": 0})).await;
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("no pod was created with the values");
+        None
+    })
+    .await;
+    assert_eq!(pod["metadata"]["annotations"]["kapr.dev/revision"], "7777777777");
+    remove(cluster, &draft.unwrap()).await;
 }
 
 /// Requests default to limits in pods, but not in templates.
