@@ -82,8 +82,8 @@ impl CommandError {
             let separator = if at == 0 { "" } else { ": " };
             // Only source snippets may span lines. Text from the cluster must not be able to start a line.
             let has_snippet = self.error.is::<SourceError>();
-            let shown = if has_snippet { clean_lines(&cause) } else { sanitize(&cause).into_owned() };
-            let _ = write!(text, "{separator}{shown}");
+            let cleaned = if has_snippet { clean_lines(&cause) } else { sanitize(&cause).into_owned() };
+            let _ = write!(text, "{separator}{cleaned}");
             printed.push_str(&cause);
         }
         text.push('\n');
@@ -145,7 +145,7 @@ impl From<PreflightError> for CommandError {
 impl From<PreflightFailure> for CommandError {
     fn from(error: PreflightFailure) -> Self {
         match error {
-            PreflightFailure::Refused(objection) | PreflightFailure::NotFound(objection) => objection.into(),
+            PreflightFailure::Refused(error) | PreflightFailure::NotFound(error) => error.into(),
             PreflightFailure::Engine(error) => error.into(),
             PreflightFailure::Failure(failure) => failure.into(),
         }
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn a_block_is_not_wrapped() {
-        let shown = CommandError::refused("no").hint("apply:").block("a: 1\nb: \u{1b}[2J\n").render(12);
-        assert_eq!(shown, "error: no\nhint: apply:\na: 1\nb: \\x1b[2J\n");
+        let error = CommandError::refused("no").hint("apply:").block("a: 1\nb: \u{1b}[2J\n").render(12);
+        assert_eq!(error, "error: no\nhint: apply:\na: 1\nb: \\x1b[2J\n");
     }
 }

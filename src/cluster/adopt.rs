@@ -64,9 +64,9 @@ impl AdoptionApi for KubeCluster {
         workload: &'a WorkloadRef,
     ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>> {
         async move {
-            let what = format!("cannot read {workload}");
-            let found = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
-            let Some(found) = found.map_err(|error| ClusterError::of(&what, &error))? else { return Ok(None) };
+            let operation = format!("cannot read {workload}");
+            let object = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
+            let Some(object) = object.map_err(|error| ClusterError::of(&operation, &error))? else { return Ok(None) };
             // Read second, so that the revision hash is at least as new as the object.
             let Some(view) = workloads::read(&self.read, workload).await? else { return Ok(None) };
             let has_sets = workload.kind.has_replica_sets();
@@ -86,7 +86,7 @@ impl AdoptionApi for KubeCluster {
                 replica_sets: sets.into_iter().filter(owned).map(ReplicaSet).collect(),
                 update_revision: view.template_hash.clone(),
                 pods: pods.into_iter().filter(|pod| view.owns(pod) && !pod.terminating).collect(),
-                workload: found,
+                workload: object,
             }))
         }
         .boxed()
@@ -94,8 +94,8 @@ impl AdoptionApi for KubeCluster {
 
     fn generation<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Option<i64>> {
         async move {
-            let found = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
-            found.ok()??["metadata"]["generation"].as_i64()
+            let object = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
+            object.ok()??["metadata"]["generation"].as_i64()
         }
         .boxed()
     }
@@ -135,8 +135,12 @@ impl AdoptionApi for KubeCluster {
                     request
                 }
                 AdoptionWrite::DeleteReplicaSet { uid, version, .. } => {
-                    let only = Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) };
-                    calls.delete(name, &DeleteParams { dry_run, preconditions: Some(only), ..DeleteParams::default() })
+                    let preconditions =
+                        Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) };
+                    calls.delete(
+                        name,
+                        &DeleteParams { dry_run, preconditions: Some(preconditions), ..DeleteParams::default() },
+                    )
                 }
             };
             let operation = format!("cannot write {} of {workload}", target_name(write));
@@ -177,8 +181,7 @@ const fn target_name(write: &AdoptionWrite) -> &'static str {
 
 async fn replica_sets(client: &Client, workload: &WorkloadRef, selector: &str) -> Result<Vec<Value>, ClusterError> {
     let calls = Calls::new(Set::url_path(&(), Some(&workload.namespace)));
-    let found = get(client, calls.list(&ListParams::default().labels(selector))).await;
-    let found =
-        found.map_err(|error| ClusterError::of(format!("cannot list the ReplicaSets of {workload}"), &error))?;
-    Ok(found.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default())
+    let list = get(client, calls.list(&ListParams::default().labels(selector))).await;
+    let list = list.map_err(|error| ClusterError::of(format!("cannot list the ReplicaSets of {workload}"), &error))?;
+    Ok(list.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default())
 }

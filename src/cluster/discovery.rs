@@ -71,9 +71,9 @@ pub async fn serves_resize(client: &kube::Client) -> Result<bool, OperationError
 pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<String>, OperationError> {
     let list = client.list_api_groups().await;
     let list = list.map_err(|error| OperationError::new("discover API groups", &error))?;
-    let Some(found) = list.groups.into_iter().find(|each| each.name == group) else { return Ok(Vec::new()) };
-    let preferred = found.preferred_version.map(|version| version.version);
-    let others = found.versions.into_iter().map(|version| version.version);
+    let Some(served_group) = list.groups.into_iter().find(|served| served.name == group) else { return Ok(Vec::new()) };
+    let preferred = served_group.preferred_version.map(|version| version.version);
+    let others = served_group.versions.into_iter().map(|version| version.version);
     let others = others.filter(|version| Some(version) != preferred.as_ref()).collect::<Vec<_>>();
     Ok(preferred.into_iter().chain(others).collect())
 }
@@ -81,7 +81,7 @@ pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<S
 /// Whether the namespace exists. `None` if the user cannot read it.
 pub async fn namespace_exists(client: &kube::Client, name: &str) -> Result<Option<bool>, OperationError> {
     match Api::<Namespace>::all(client.clone()).get_metadata_opt(name).await {
-        Ok(found) => Ok(Some(found.is_some())),
+        Ok(namespace) => Ok(Some(namespace.is_some())),
         Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
         Err(error) => Err(OperationError::new(format!("read namespace {name}"), &error)),
     }

@@ -30,31 +30,31 @@ pub enum ApiErrorClass {
 
 impl ApiErrorClass {
     pub fn of(status: &Status) -> Self {
-        let words = &*status.message;
+        let message = &*status.message;
         let details = status.details.as_ref();
         let has_cause =
             |reason: &str| details.is_some_and(|details| details.causes.iter().any(|cause| cause.reason == reason));
         let is_about = |kind: &str| details.is_some_and(|details| details.kind == kind);
-        if words.starts_with("admission webhook ") && words.contains(" denied the request")
-            || words.contains("AdmissionPolicy '") && words.contains(" denied request")
-            || words.contains("is forbidden: exceeded quota: ")
-            || words.contains("is forbidden: failed quota: ")
+        if message.starts_with("admission webhook ") && message.contains(" denied the request")
+            || message.contains("AdmissionPolicy '") && message.contains(" denied request")
+            || message.contains("is forbidden: exceeded quota: ")
+            || message.contains("is forbidden: failed quota: ")
         {
             return Self::Denied;
         }
-        if words.contains("failed calling webhook ") {
+        if message.contains("failed calling webhook ") {
             return Self::WebhookUnavailable;
         }
         if has_cause("NamespaceTerminating") || is_about("namespaces") && status.code == 404 {
             return Self::NamespaceTerminating;
         }
-        if has_cause("FieldValueTooLong") || status.code == 413 || words.contains("request is too large") {
+        if has_cause("FieldValueTooLong") || status.code == 413 || message.contains("request is too large") {
             return Self::TooLarge;
         }
         match status.code {
             401 => Self::Unauthorized,
             // Only the authorizer's message names the user and the verb.
-            403 if words.contains("User \"") && words.contains(" cannot ") => Self::Unauthorized,
+            403 if message.contains("User \"") && message.contains(" cannot ") => Self::Unauthorized,
             403 => Self::Denied,
             404 => Self::NotFound,
             // Concurrent creates conflicted while updating the quota's usage.
@@ -82,10 +82,10 @@ mod tests {
     /// A webhook chooses its own status code. The messages in these tests are from Kubernetes 1.37.
     #[rstest]
     fn a_webhook_denial_is_recognized_with_any_code(#[values(400, 401, 403, 409, 422, 429, 500)] code: u16) {
-        let words = "admission webhook \"team.example.com\" denied the request: label team is required";
-        assert_eq!(ApiErrorClass::of(&status(code, words, &json!({}))), ApiErrorClass::Denied);
-        let words = "admission webhook \"team.example.com\" denied the request without explanation";
-        assert_eq!(ApiErrorClass::of(&status(code, words, &json!({}))), ApiErrorClass::Denied);
+        let message = "admission webhook \"team.example.com\" denied the request: label team is required";
+        assert_eq!(ApiErrorClass::of(&status(code, message, &json!({}))), ApiErrorClass::Denied);
+        let message = "admission webhook \"team.example.com\" denied the request without explanation";
+        assert_eq!(ApiErrorClass::of(&status(code, message, &json!({}))), ApiErrorClass::Denied);
     }
 
     #[rstest]
@@ -93,8 +93,8 @@ mod tests {
         let denial =
             "ValidatingAdmissionPolicy 'team' with binding 'team' denied request: every object needs the label team";
         let details = json!({"name": "x", "kind": "configmaps", "causes": [{"message": denial}]});
-        let words = format!("configmaps \"x\" is forbidden: {denial}");
-        assert_eq!(ApiErrorClass::of(&status(code, &words, &details)), ApiErrorClass::Denied);
+        let message = format!("configmaps \"x\" is forbidden: {denial}");
+        assert_eq!(ApiErrorClass::of(&status(code, &message, &details)), ApiErrorClass::Denied);
     }
 
     #[rstest]
@@ -139,10 +139,10 @@ mod tests {
     #[case::overloaded(503, "apiserver not ready", json!({}), ApiErrorClass::UnknownOutcome)]
     fn classifies_api_errors(
         #[case] code: u16,
-        #[case] words: &str,
+        #[case] message: &str,
         #[case] details: Value,
         #[case] expected: ApiErrorClass,
     ) {
-        assert_eq!(ApiErrorClass::of(&status(code, words, &details)), expected);
+        assert_eq!(ApiErrorClass::of(&status(code, message, &details)), expected);
     }
 }

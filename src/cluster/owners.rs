@@ -25,16 +25,16 @@ pub async fn object(
 ) -> Option<Value> {
     let (client, resource) = (&connection.read, ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)));
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace.unwrap_or("argocd"), &resource);
-    let mut found = api.get_opt(name).await.ok().flatten();
-    if found.is_none() && namespace.is_none() {
-        let named = ListParams::default().fields(&format!("metadata.name={name}"));
-        let mut all = Api::<DynamicObject>::all_with(client.clone(), &resource).list(&named).await.ok()?.items;
-        found = all.pop().filter(|_| all.is_empty());
+    let mut object = api.get_opt(name).await.ok().flatten();
+    if object.is_none() && namespace.is_none() {
+        let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
+        let mut all = Api::<DynamicObject>::all_with(client.clone(), &resource).list(&by_name).await.ok()?.items;
+        object = all.pop().filter(|_| all.is_empty());
     }
-    found.map(|found| {
+    object.map(|object| {
         json!(DynamicObject {
             types: Some(TypeMeta { api_version: resource.api_version, kind: resource.kind }),
-            ..found
+            ..object
         })
     })
 }

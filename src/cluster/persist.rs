@@ -35,12 +35,12 @@ pub trait PolicyClient: Send + Sync {
     fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources>;
 
     /// Dry-runs the creation of a pod from the template and returns it after admission. `owner` is the UID of its
-    /// controller; `instead` overrides the template's resource blocks.
+    /// controller; `overrides` overrides the template's resource blocks.
     fn dry_run_create_pod<'a>(
         &'a self,
         workload: &'a WorkloadRef,
         owner: &'a str,
-        instead: Option<&'a TemplateResources>,
+        overrides: Option<&'a TemplateResources>,
     ) -> AdmissionFuture<'a, TemplateResources>;
 
     /// The kapr policies of one workload, or of all.
@@ -58,15 +58,15 @@ pub trait PolicyClient: Send + Sync {
     fn put<'a>(&'a self, draft: &'a PolicyManifest) -> AdmissionFuture<'a, ()>;
 
     /// Deletes a binding, then its policy. Missing objects are ignored.
-    fn remove<'a>(&'a self, form: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>>;
+    fn remove<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>>;
 }
 
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by=kubectl-kapr";
 
 /// The request builder for policies of this type, or for their bindings.
-fn policy_requests(form: PolicyType, bindings: bool) -> Calls {
-    let kind = match form {
+fn policy_requests(policy_type: PolicyType, bindings: bool) -> Calls {
+    let kind = match policy_type {
         PolicyType::Template | PolicyType::Pods => "mutatingadmissionpolic",
         PolicyType::Warning => "validatingadmissionpolic",
     };
@@ -88,7 +88,7 @@ pub(super) async fn send_json(client: &Client, request: BuiltRequest) -> kube::R
 /// `None` on 404, including when the server does not serve the resource.
 pub(super) async fn get(client: &Client, request: BuiltRequest) -> kube::Result<Option<Value>> {
     match send_json(client, request).await {
-        Ok(found) => Ok(Some(found)),
+        Ok(object) => Ok(Some(object)),
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
         Err(error) => Err(error),
     }
@@ -124,9 +124,9 @@ impl PolicyClient for KubeCluster {
         workload: &'a WorkloadRef,
     ) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>> {
         async move {
-            let found = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
-            let found = found.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
-            Ok(found.as_ref().and_then(TemplateResources::of))
+            let object = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
+            let object = object.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
+            Ok(object.as_ref().and_then(TemplateResources::of))
         }
         .boxed()
     }
@@ -150,14 +150,14 @@ impl PolicyClient for KubeCluster {
         &'a self,
         workload: &'a WorkloadRef,
         owner: &'a str,
-        instead: Option<&'a TemplateResources>,
+        overrides: Option<&'a TemplateResources>,
     ) -> AdmissionFuture<'a, TemplateResources> {
         async move {
             let operation = format!("cannot dry-run a new pod of {workload}");
-            let found = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
-            let found = found.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
-            let Some(found) = found else { return Ok(Err(AdmissionRejection(format!("{workload} is gone")))) };
-            let body = serde_json::to_vec(&pod(&found, workload, owner, instead)).expect("JSON values serialize");
+            let object = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
+            let object = object.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
+            let Some(object) = object else { return Ok(Err(AdmissionRejection(format!("{workload} is gone")))) };
+            let body = serde_json::to_vec(&pod(&object, workload, owner, overrides)).expect("JSON values serialize");
             let calls = Calls::new(Pod::url_path(&(), Some(&workload.namespace)));
             let request = calls.create(&PostParams { dry_run: true, ..PostParams::default() }, body);
             let response = split_rejection(&operation, send_json(&self.read, request).await)?;
@@ -171,16 +171,17 @@ impl PolicyClient for KubeCluster {
         workload: Option<&'a WorkloadRef>,
     ) -> BoxFuture<'a, Result<Vec<InstalledPolicy>, ClusterError>> {
         async move {
-            let found = match workload {
+            let policies = match workload {
                 Some(workload) => workload_policies(&self.read, workload).await,
                 None => {
                     try_join_all(
-                        [PolicyType::Template, PolicyType::Warning].map(|form| list_policies(&self.read, form)),
+                        [PolicyType::Template, PolicyType::Warning]
+                            .map(|policy_type| list_policies(&self.read, policy_type)),
                     )
                     .await
                 }
             };
-            Ok(found
+            Ok(policies
                 .map_err(|e| ClusterError::of("cannot read admission policies", &e))?
                 .into_iter()
                 .flatten()
@@ -194,7 +195,7 @@ impl PolicyClient for KubeCluster {
             self.has_informers(&workload.namespace)
                 && list_policies(&self.read, PolicyType::Template)
                     .await
-                    .is_ok_and(|all| all.iter().all(|one| one.workload != *workload))
+                    .is_ok_and(|all| all.iter().all(|policy| policy.workload != *workload))
         }
         .boxed()
     }
@@ -220,12 +221,12 @@ impl PolicyClient for KubeCluster {
         .boxed()
     }
 
-    fn remove<'a>(&'a self, form: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
+    fn remove<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         async move {
             for bindings in [true, false] {
-                let request = policy_requests(form, bindings).delete(name, &kube::api::DeleteParams::default());
+                let request = policy_requests(policy_type, bindings).delete(name, &kube::api::DeleteParams::default());
                 let removed = get(&self.write, request).await;
-                removed.map_err(|e| ClusterError::of(format!("cannot remove {} {name}", form.kind()), &e))?;
+                removed.map_err(|e| ClusterError::of(format!("cannot remove {} {name}", policy_type.kind()), &e))?;
             }
             Ok(())
         }
@@ -234,20 +235,20 @@ impl PolicyClient for KubeCluster {
 }
 
 /// The pod that the workload's controller would create.
-fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, instead: Option<&TemplateResources>) -> Value {
+fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, overrides: Option<&TemplateResources>) -> Value {
     let template = &workload["spec"]["template"];
     let kind = reference.kind.pod_owner();
     let mut spec = template["spec"].clone();
-    for one in instead.into_iter().flat_map(|template| &template.containers) {
-        let list = if one.init { "initContainers" } else { "containers" };
-        spec[list][one.position]["resources"] = json!(one.block);
+    for container in overrides.into_iter().flat_map(|template| &template.containers) {
+        let list = if container.init { "initContainers" } else { "containers" };
+        spec[list][container.position]["resources"] = json!(container.block);
     }
     // The StatefulSet controller adds these volumes itself.
     for claim in workload["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {
         let name = &claim["metadata"]["name"];
         let volume = json!({"name": name, "persistentVolumeClaim": {"claimName": name}});
         let mut volumes = spec["volumes"].as_array().cloned().unwrap_or_default();
-        volumes.retain(|one| one["name"] != *name);
+        volumes.retain(|volume| volume["name"] != *name);
         volumes.push(volume);
         spec["volumes"] = volumes.into();
     }
@@ -269,23 +270,29 @@ fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, instead: Option<&
 
 /// A warning policy never exists alone, so it is only fetched if a mutating policy exists.
 async fn workload_policies(client: &Client, workload: &WorkloadRef) -> kube::Result<Vec<Vec<InstalledPolicy>>> {
-    let mut found =
-        try_join_all([PolicyType::Template, PolicyType::Pods].map(|form| get_policy(client, form, workload))).await?;
-    if found.iter().any(|policies| !policies.is_empty()) {
-        found.push(get_policy(client, PolicyType::Warning, workload).await?);
+    let mut policies = try_join_all(
+        [PolicyType::Template, PolicyType::Pods].map(|policy_type| get_policy(client, policy_type, workload)),
+    )
+    .await?;
+    if policies.iter().any(|policies| !policies.is_empty()) {
+        policies.push(get_policy(client, PolicyType::Warning, workload).await?);
     }
-    Ok(found)
+    Ok(policies)
 }
 
-async fn get_policy(client: &Client, form: PolicyType, workload: &WorkloadRef) -> kube::Result<Vec<InstalledPolicy>> {
-    let name = policy_name(form, workload);
-    let policy = match get(client, policy_requests(form, false).get(&name, &GetParams::default())).await {
+async fn get_policy(
+    client: &Client,
+    policy_type: PolicyType,
+    workload: &WorkloadRef,
+) -> kube::Result<Vec<InstalledPolicy>> {
+    let name = policy_name(policy_type, workload);
+    let policy = match get(client, policy_requests(policy_type, false).get(&name, &GetParams::default())).await {
         // Only `--persist-warn` needs permission to read these.
-        Err(kube::Error::Api(status)) if form == PolicyType::Warning && status.is_forbidden() => None,
-        found => found?,
+        Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => None,
+        objects => objects?,
     };
     let Some(policy) = policy else { return Ok(Vec::new()) };
-    let bound = match get(client, policy_requests(form, true).get(&name, &GetParams::default())).await {
+    let bound = match get(client, policy_requests(policy_type, true).get(&name, &GetParams::default())).await {
         // If the binding cannot be read, assume that the policy is bound.
         Err(kube::Error::Api(status)) if status.is_forbidden() => true,
         binding => binding?.is_some(),
@@ -293,23 +300,24 @@ async fn get_policy(client: &Client, form: PolicyType, workload: &WorkloadRef) -
     Ok(InstalledPolicy::of(&policy, bound).into_iter().collect())
 }
 
-async fn list_policies(client: &Client, form: PolicyType) -> kube::Result<Vec<InstalledPolicy>> {
+async fn list_policies(client: &Client, policy_type: PolicyType) -> kube::Result<Vec<InstalledPolicy>> {
     let params = ListParams::default().labels(MANAGED_BY);
-    let read = |bindings| get(client, policy_requests(form, bindings).list(&params));
-    let found = futures::try_join!(read(false), read(true));
-    let (policies, bindings) = match found {
-        Err(kube::Error::Api(status)) if form == PolicyType::Warning && status.is_forbidden() => (None, None),
-        found => found?,
+    let read = |bindings| get(client, policy_requests(policy_type, bindings).list(&params));
+    let lists = futures::try_join!(read(false), read(true));
+    let (policies, bindings) = match lists {
+        Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => (None, None),
+        lists => lists?,
     };
     let items = |list: Option<Value>| list.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default();
     let bound = items(bindings)
         .iter()
-        .filter_map(|one| one["spec"]["policyName"].as_str().map(str::to_owned))
+        .filter_map(|binding| binding["spec"]["policyName"].as_str().map(str::to_owned))
         .collect::<Vec<_>>();
     let read = |mut policy: Value| {
         // List items omit their kind.
-        policy["kind"] = form.kind().into();
-        let is_bound = policy["metadata"]["name"].as_str().is_some_and(|name| bound.iter().any(|one| one == name));
+        policy["kind"] = policy_type.kind().into();
+        let is_bound =
+            policy["metadata"]["name"].as_str().is_some_and(|name| bound.iter().any(|bound_name| bound_name == name));
         InstalledPolicy::of(&policy, is_bound)
     };
     Ok(items(policies).into_iter().filter_map(read).collect())

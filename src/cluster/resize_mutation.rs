@@ -20,12 +20,13 @@ pub(super) fn find_mutation(pod: &PodView, resize: &Resize) -> Option<ResizeMuta
     // If another client also wrote to the pod, only the keys in this patch are compared.
     let is_only_write = pod.generation <= resize.generation + 1;
     resize.expected.iter().find_map(|(name, expected)| {
-        let has = pod.containers.get(name.as_str())?.desired;
+        let actual = pod.containers.get(name.as_str())?.desired;
         let patched = resize.changes.get(name).copied().unwrap_or_default();
-        let differs =
-            |key: &ResourceKey| has.get(*key) != expected.get(*key) && (is_only_write || patched.get(*key).is_some());
-        let key = ResourceKey::ALL.into_iter().find(differs)?;
-        Some(ResizeMutation { container: name.clone(), key, actual: has.get(key), expected: expected.get(key) })
+        let is_changed = |key: &ResourceKey| {
+            actual.get(*key) != expected.get(*key) && (is_only_write || patched.get(*key).is_some())
+        };
+        let key = ResourceKey::ALL.into_iter().find(is_changed)?;
+        Some(ResizeMutation { container: name.clone(), key, actual: actual.get(key), expected: expected.get(key) })
     })
 }
 
@@ -40,16 +41,18 @@ impl ResizeMutation {
     pub(super) fn message(&self, mode: WriteMode, mutator: &str) -> String {
         let Self { container, key, actual, expected } = self;
         let show = |value: &Option<u64>| value.map_or_else(|| "none".to_owned(), |value| key.exact(value));
-        let (is, wanted) = (show(actual), show(expected));
+        let (actual_text, expected_text) = (show(actual), show(expected));
         match (mode, expected) {
             (WriteMode::DryRun, None) => {
-                format!("{mutator} would add {key}={is} to container {container}, which cannot be removed")
+                format!("{mutator} would add {key}={actual_text} to container {container}, which cannot be removed")
             }
             (WriteMode::DryRun, Some(_)) => {
-                format!("container {container} {key} would become {is}, not {wanted}: {mutator} changes it")
+                format!(
+                    "container {container} {key} would become {actual_text}, not {expected_text}: {mutator} changes it"
+                )
             }
             (WriteMode::Real, _) => {
-                format!("container {container} {key} became {is}, not {wanted}: {mutator} changed it")
+                format!("container {container} {key} became {actual_text}, not {expected_text}: {mutator} changed it")
             }
         }
     }
@@ -84,7 +87,7 @@ mod tests {
         let before = pod(&[("app", "requests.cpu=70m,requests.memory=8Mi")]);
         let resize = Resize::new(&before, containers(&[("app", "requests.cpu=30m")]), &Resources::default());
         let mutated = PodView { generation, ..pod(&[("app", response)]) };
-        let found = find_mutation(&mutated, &resize).map(|found| found.message(WriteMode::Real, "the policy"));
-        assert_eq!(found.as_deref(), want);
+        let message = find_mutation(&mutated, &resize).map(|mutation| mutation.message(WriteMode::Real, "the policy"));
+        assert_eq!(message.as_deref(), want);
     }
 }

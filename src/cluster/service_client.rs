@@ -108,7 +108,7 @@ impl ServiceClient {
     ) -> Result<(String, u16), ServiceError> {
         let api = Api::<Service>::namespaced(self.client.clone(), namespace);
         let service = api.get_opt(name).await.map_err(|error| service_error(&error))?;
-        let not_there = |what: String| ServiceError::NotFound(what);
+        let not_there = |message: String| ServiceError::NotFound(message);
         let spec = service.and_then(|service| service.spec);
         let spec = spec.ok_or_else(|| not_there(format!("there is no service {namespace}/{name}")))?;
         let ports = spec.ports.unwrap_or_default();
@@ -116,8 +116,9 @@ impl ServiceClient {
             None => ports.len() == 1,
             Some(port) => candidate.name.as_deref() == Some(port) || candidate.port.to_string() == port,
         };
-        let found = ports.iter().find(is_requested_port);
-        let found = found.ok_or_else(|| not_there(format!("service {namespace}/{name} has no such port")))?;
+        let matching_port = ports.iter().find(is_requested_port);
+        let matching_port =
+            matching_port.ok_or_else(|| not_there(format!("service {namespace}/{name} has no such port")))?;
         let selector = spec.selector.unwrap_or_default();
         let labels = selector.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
         if labels.is_empty() {
@@ -131,7 +132,7 @@ impl ServiceClient {
             .into_iter()
             .find(|pod| pod.metadata.deletion_timestamp.is_none() && pod.data["status"]["phase"] == "Running");
         let pod = running.ok_or_else(|| not_there(format!("no running pod behind service {namespace}/{name}")))?;
-        let number = target_port(&pod, found);
+        let number = target_port(&pod, matching_port);
         let number = number.ok_or_else(|| not_there(format!("no pod port for service {namespace}/{name}")))?;
         Ok((pod.metadata.name.unwrap_or_default(), number))
     }

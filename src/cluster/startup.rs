@@ -112,11 +112,11 @@ impl KubeCluster {
 
     fn pod_response(&self, pod: &Value) -> kube::Result<Response> {
         let condition = |kind: &str, status: &str, field: &str| {
-            let found = pod["status"]["conditions"]
+            let condition = pod["status"]["conditions"]
                 .as_array()?
                 .iter()
-                .find(|one| one["type"] == kind && one["status"] == status);
-            found?[field].as_str().map(errors::one_line)
+                .find(|condition| condition["type"] == kind && condition["status"] == status);
+            condition?[field].as_str().map(errors::one_line)
         };
         let reason = pod["status"]["reason"].as_str().map(str::to_owned);
         if let Some(reason) = reason.or_else(|| condition("DisruptionTarget", "True", "reason")) {

@@ -69,10 +69,10 @@ struct ExportItem {
 
 pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     let paths = values_paths(&args.values_path)?;
-    let ask = args.source.is_empty()
+    let needs_cluster = args.source.is_empty()
         || args.source.from.is_some()
         || (args.format == Format::Json6902 && args.manifest.is_none());
-    let session = if ask { Some(Session::open(kube, output, "export").await?) } else { None };
+    let session = if needs_cluster { Some(Session::open(kube, output, "export").await?) } else { None };
     let mut all = match &session {
         Some(session) if args.source.is_empty() => vec![validated(args, session).await?],
         Some(session) => from_sources(args, &session.load_context(), Some(session)).await?,
@@ -83,24 +83,24 @@ pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         return Err(CommandError::usage(message).hint("name the workload as TYPE/NAME"));
     }
     let replaces = matches!(args.format, Format::Kustomize | Format::Strategic | Format::Ssa);
-    let mut workloads = all.iter().map(|one| &one.recommendation.workload);
+    let mut workloads = all.iter().map(|item| &item.recommendation.workload);
     if let Some(workload) = workloads.find(|workload| replaces && !workload.kind.merges_containers()) {
         let message = format!("in this format the patch would replace all containers of {workload}");
         return Err(CommandError::usage(message).hint("--format=json6902 changes only the values"));
     }
-    for one in &mut all {
+    for item in &mut all {
         if let (Some(session), true) = (&session, args.format != Format::Recommendation) {
-            drop_injected_sidecars(session, &mut one.recommendation).await?;
+            drop_injected_sidecars(session, &mut item.recommendation).await?;
         }
-        one.template = match (&args.manifest, &session) {
+        item.template = match (&args.manifest, &session) {
             // This format does not depend on the template.
             _ if args.format == Format::Recommendation => None,
-            (Some(file), _) => Some(from_file(file, one, kube.namespace.is_none())?),
-            (None, Some(session)) => Some(from_cluster(session, &one.recommendation).await?),
+            (Some(file), _) => Some(from_file(file, item, kube.namespace.is_none())?),
+            (None, Some(session)) => Some(from_cluster(session, &item.recommendation).await?),
             (None, None) => None,
         };
     }
-    if args.format == Format::Kustomize && all.iter().any(|one| one.template.is_none()) {
+    if args.format == Format::Kustomize && all.iter().any(|item| item.template.is_none()) {
         write_stderr("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
     }
     print(&text(args.format, &all, &paths))?;
@@ -113,10 +113,10 @@ async fn from_sources(
     session: Option<&Session>,
 ) -> CommandResult<Vec<ExportItem>> {
     let recommendations = args.source.read(scope, session).await?;
-    let selected = recommendations.into_iter().map(|one| {
-        let revision = Revision::of(&one.recommendation);
-        let header_lines = vec![format!("{}: revision {revision} from {}", one.recommendation.workload, one.origin)];
-        ExportItem { recommendation: one.recommendation, advice: one.advice, header_lines, template: None }
+    let selected = recommendations.into_iter().map(|item| {
+        let revision = Revision::of(&item.recommendation);
+        let header_lines = vec![format!("{}: revision {revision} from {}", item.recommendation.workload, item.origin)];
+        ExportItem { recommendation: item.recommendation, advice: item.advice, header_lines, template: None }
     });
     Ok(selected.collect())
 }
@@ -130,23 +130,23 @@ async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<Export
     let record = read_workload_record(session, &workload).await?.record;
     let (recommendation, run) = validated_values(&workload, &record)?;
     warn_if_unhealthy(session, &workload, &record).await;
-    let when = run.at.strftime("%Y-%m-%d %H:%M:%SZ");
+    let started_at = run.at.strftime("%Y-%m-%d %H:%M:%SZ");
     let (number, revision) = (run.started.run, &run.started.revision);
     let header_lines =
-        vec![format!("{workload}: revision {revision}, validated by run {number} of {} at {when}", run.by)];
+        vec![format!("{workload}: revision {revision}, validated by run {number} of {} at {started_at}", run.by)];
     Ok(ExportItem { recommendation, advice: None, header_lines, template: None })
 }
 
-fn from_file(file: &str, one: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
+fn from_file(file: &str, item: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
     let text = super::inject::read(file)?;
-    let injection = Injection { recommendation: &one.recommendation, any_namespace, advice: one.advice.as_ref() };
+    let injection = Injection { recommendation: &item.recommendation, any_namespace, advice: item.advice.as_ref() };
     if let Some(fitted) = fit_to_manifest(&text, &injection).map_err(|error| diagnostic(error, file, &text))? {
-        one.recommendation = fitted;
+        item.recommendation = fitted;
     }
-    let recommendation = &one.recommendation;
-    let found =
+    let recommendation = &item.recommendation;
+    let layout =
         TemplateLayout::find(&text, recommendation, any_namespace).map_err(|error| diagnostic(error, file, &text))?;
-    found.ok_or_else(|| CommandError::usage(format!("{file} has no manifest of {}", recommendation.workload)))
+    layout.ok_or_else(|| CommandError::usage(format!("{file} has no manifest of {}", recommendation.workload)))
 }
 
 async fn from_cluster(session: &Session, recommendation: &Recommendation) -> CommandResult<TemplateLayout> {
@@ -157,9 +157,9 @@ async fn from_cluster(session: &Session, recommendation: &Recommendation) -> Com
             .hint("pass --manifest FILE to read a file instead")
     })?;
     // A position in a single line of JSON is not useful.
-    let found =
+    let layout =
         TemplateLayout::find(&text, recommendation, false).map_err(|error| CommandError::refused(error.text))?;
-    found.ok_or_else(|| {
+    layout.ok_or_else(|| {
         CommandError::from_message(Exit::Unexpected, format!("the API server did not return {workload}"))
     })
 }
@@ -168,7 +168,7 @@ pub fn diagnostic(error: InputError, name: &str, text: &str) -> CommandError {
     crate::source::SourceError::from(Box::new(error.in_source(name, text))).into()
 }
 
-pub fn values_paths(given: &[String]) -> CommandResult<BTreeMap<String, String>> {
+pub fn values_paths(args: &[String]) -> CommandResult<BTreeMap<String, String>> {
     let read = |text: &String| match text.split_once('=') {
         Some((name, path)) if !name.is_empty() && path.split('.').all(|key| !key.is_empty()) => {
             Ok((name.to_owned(), path.to_owned()))
@@ -177,20 +177,20 @@ pub fn values_paths(given: &[String]) -> CommandResult<BTreeMap<String, String>>
             Err(CommandError::usage(format!("--values-path {text:?}: write CONTAINER=PATH, such as app=web.resources")))
         }
     };
-    given.iter().map(read).collect()
+    args.iter().map(read).collect()
 }
 
 fn text(format: Format, all: &[ExportItem], paths: &BTreeMap<String, String>) -> String {
-    let exports = all.iter().map(|one| Export {
-        recommendation: &one.recommendation,
-        template: one.template.as_ref(),
-        header_lines: &one.header_lines,
+    let exports = all.iter().map(|item| Export {
+        recommendation: &item.recommendation,
+        template: item.template.as_ref(),
+        header_lines: &item.header_lines,
     });
     let exports = exports.collect::<Vec<_>>();
     if format == Format::Kustomize {
         let usage = "Save this as kustomization.yaml in a directory, and list that directory under components:.";
-        let about = exports.iter().flat_map(|export| export.header_lines.to_vec()).collect::<Vec<_>>();
-        let heads = exports.first().map(|first| Export { header_lines: &about, ..*first }.header(usage));
+        let header = exports.iter().flat_map(|export| export.header_lines.to_vec()).collect::<Vec<_>>();
+        let heads = exports.first().map(|first| Export { header_lines: &header, ..*first }.header(usage));
         return heads.unwrap_or_default() + &yaml(&component(&exports));
     }
     let texts = exports.iter().map(|export| {

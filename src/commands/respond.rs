@@ -63,7 +63,7 @@ fn parse_name(text: &str) -> Result<String, &'static str> {
         has_plain_ends && key.len() <= 63 && key.chars().all(|c| is_plain(c) || "-._".contains(c))
     };
     match text.split_once('/') {
-        Some((domain, _)) if ["k8s.io", "kubernetes.io"].iter().any(|own| is_within(domain, own)) => {
+        Some((domain, _)) if ["k8s.io", "kubernetes.io"].iter().any(|reserved| is_within(domain, reserved)) => {
             Err("domains of k8s.io and kubernetes.io are reserved for Kubernetes itself")
         }
         Some((domain, key)) if is_valid_name(domain, 253) && is_key(key) => Ok(text.to_owned()),
@@ -91,10 +91,10 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
             .hint("requires Kubernetes 1.37 or later with that API and the EvictionRequestAPI feature gate enabled"));
     }
     let namespace = (!args.all_namespaces).then(|| session.connection.namespace.clone());
-    let place = namespace.as_deref().unwrap_or_default();
-    session.preflight().require_permissions(place, &responder_permissions(), PermissionPurpose::Run).await?;
+    let scope = namespace.as_deref().unwrap_or_default();
+    session.preflight().require_permissions(scope, &responder_permissions(), PermissionPurpose::Run).await?;
     let screen = session.screen(reporter);
-    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
     let signals = tokio::spawn(forward(close, screen.clone()));
     let responder = Responder {
         name: &args.name,
@@ -106,8 +106,8 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
         selector: args.selector.clone(),
         context: session.connection.context.clone(),
     };
-    let tell = |at: Timestamp, event: &Event| screen.event(at, event);
-    let mut totals = Box::pin(responder.respond(closing, &tell)).await;
+    let report = |at: Timestamp, event: &Event| screen.event(at, event);
+    let mut totals = Box::pin(responder.respond(shutdown, &report)).await;
     let signal = signals.await.unwrap_or(2);
     let exit = if signal == 2 { Exit::Interrupted } else { Exit::Terminated };
     totals.exit_code = exit.code();

@@ -37,41 +37,45 @@ pub fn validated_values<'a>(
 /// Drops injected sidecars, which are not in the workload's manifest. Returns the workload if it exists.
 pub async fn drop_injected_sidecars(
     session: &Session,
-    one: &mut Recommendation,
+    recommendation: &mut Recommendation,
 ) -> CommandResult<Option<WorkloadView>> {
-    let Some(found) = session.find(&one.workload).await? else { return Ok(None) };
-    let mut wanted = one.containers().clone();
-    if wanted.keys().all(|name| found.template.contains_key(name)) {
-        return Ok(Some(found));
+    let Some(view) = session.find(&recommendation.workload).await? else { return Ok(None) };
+    let mut target = recommendation.containers().clone();
+    if target.keys().all(|name| view.template.contains_key(name)) {
+        return Ok(Some(view));
     }
-    let added = injected(session, &found).await?;
-    let names = wanted.keys().filter(|name| added.contains_key(*name)).cloned().collect::<Vec<_>>();
+    let added = injected(session, &view).await?;
+    let names = target.keys().filter(|name| added.contains_key(*name)).cloned().collect::<Vec<_>>();
     if names.is_empty() {
-        return Ok(Some(found));
+        return Ok(Some(view));
     }
-    let (workload, names) = (&found.reference, names.join(", "));
+    let (workload, names) = (&view.reference, names.join(", "));
     let message = format!(
         "the template of {workload} has no {names}: it is injected into each new pod, for example by a service mesh"
     );
-    wanted.retain(|name, _| !added.contains_key(name));
-    if wanted.is_empty() {
+    target.retain(|name, _| !added.contains_key(name));
+    if target.is_empty() {
         return Err(CommandError::refused(message).hint("set its resources in the injector's configuration"));
     }
     write_stderr(&format!("left out: {message}; set its resources there\n"));
-    *one = Recommendation::new(workload.clone(), wanted).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
-    Ok(Some(found))
+    *recommendation =
+        Recommendation::new(workload.clone(), target).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+    Ok(Some(view))
 }
 
 /// Adds the requests that the API server would otherwise default to the new limits, as `adopt` does.
 pub async fn add_defaulted_requests(
     session: &Session,
     workload: &WorkloadView,
-    one: &mut Recommendation,
+    recommendation: &mut Recommendation,
 ) -> CommandResult<()> {
     let pods = session.cluster.cached_pods(workload).await?;
-    let values =
-        with_live_requests(one.containers().clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
-    *one = Recommendation::new(one.workload.clone(), values)
+    let values = with_live_requests(
+        recommendation.containers().clone(),
+        &workload.template,
+        pods.iter().filter(|pod| workload.owns(pod)),
+    );
+    *recommendation = Recommendation::new(recommendation.workload.clone(), values)
         .map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     Ok(())
 }

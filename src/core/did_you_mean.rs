@@ -3,18 +3,18 @@
 /// Longer words are unlikely to be typos, and edit distance is quadratic.
 const MAX_WORD: usize = 64;
 
-/// The closest of `known` to `word`, ignoring case, within an edit distance of a third of its length (at least 1). The
+/// The closest of `known` to `input`, ignoring case, within an edit distance of a third of its length (at least 1). The
 /// first wins a tie.
-pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    if word.is_empty() || word.chars().count() > MAX_WORD {
+pub fn nearest<'a>(input: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    if input.is_empty() || input.chars().count() > MAX_WORD {
         return None;
     }
-    let typed = word.to_lowercase();
-    let allowed = (typed.chars().count() / 3).max(1);
+    let lowercase = input.to_lowercase();
+    let allowed = (lowercase.chars().count() / 3).max(1);
     known
         .into_iter()
         .filter(|known| known.chars().count() <= MAX_WORD)
-        .map(|known| (strsim::osa_distance(&typed, &known.to_lowercase()), known))
+        .map(|known| (strsim::osa_distance(&lowercase, &known.to_lowercase()), known))
         .filter(|(distance, _)| *distance <= allowed)
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, known)| known)
@@ -35,8 +35,8 @@ mod tests {
     #[case("CPU", Some("cpu"))]
     #[case("x", None)]
     #[case("", None)]
-    fn resource_names(#[case] word: &str, #[case] want: Option<&str>) {
-        assert_eq!(nearest(word, ["cpu", "memory"]), want);
+    fn resource_names(#[case] input: &str, #[case] want: Option<&str>) {
+        assert_eq!(nearest(input, ["cpu", "memory"]), want);
     }
 
     proptest! {

@@ -50,8 +50,9 @@ impl LeaseView {
 
     /// `last seen 3h 5m ago`, for a holder that may have died.
     pub fn last_seen(&self, now: Timestamp) -> Option<String> {
-        let whole = |silent: Duration| Duration::from_secs(silent.as_secs().next_multiple_of(60));
-        self.expired_age(now).map(|silent| format!("last seen {} ago", humantime::format_duration(whole(silent))))
+        let whole_seconds = |silent: Duration| Duration::from_secs(silent.as_secs().next_multiple_of(60));
+        self.expired_age(now)
+            .map(|silent| format!("last seen {} ago", humantime::format_duration(whole_seconds(silent))))
     }
 }
 
@@ -99,12 +100,12 @@ impl LeaseWatch {
 
 /// Formats `user@host:pid:uuid` as `user@host (pid 4711)`.
 pub fn format_holder(holder: &str) -> String {
-    split_identity(holder).map_or_else(|| holder.to_owned(), |(who, pid)| format!("{who} (pid {pid})"))
+    split_identity(holder).map_or_else(|| holder.to_owned(), |(operator, pid)| format!("{operator} (pid {pid})"))
 }
 
 /// The holder's `user@host`, which is the operator name in the record.
 pub fn operator_of(holder: &str) -> &str {
-    split_identity(holder).map_or(holder, |(who, _)| who)
+    split_identity(holder).map_or(holder, |(operator, _)| operator)
 }
 
 /// Splits off `user@host` and the pid. The user name may contain colons.

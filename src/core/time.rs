@@ -28,8 +28,8 @@ fn nanoseconds(duration: Duration) -> i64 {
 
 impl ConnectedInstant {
     /// The instant after this much connected time.
-    pub fn after_start(seen: Duration) -> Self {
-        Self(nanoseconds(seen))
+    pub fn after_start(connected_time: Duration) -> Self {
+        Self(nanoseconds(connected_time))
     }
 
     /// How long ago `since` was.
@@ -44,8 +44,8 @@ impl ConnectedInstant {
 
     /// Converts to wall-clock time, given that `now` corresponds to `wall`.
     pub fn to_wall_time(self, now: Self, wall: Timestamp) -> Timestamp {
-        let away = SignedDuration::from_nanos(self.0.saturating_sub(now.0));
-        wall.checked_add(away).unwrap_or(Timestamp::MAX)
+        let remaining = SignedDuration::from_nanos(self.0.saturating_sub(now.0));
+        wall.checked_add(remaining).unwrap_or(Timestamp::MAX)
     }
 }
 

@@ -99,9 +99,9 @@ impl Journal {
         let is_bookkeeping = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
         let is_incidental = |entry: &Entry| matches!(entry, Entry::SupersedeRequested { .. } | Entry::Persisted { .. });
         let entries = &append.entries;
-        let may = !entries.iter().any(is_incidental)
+        let can_skip = !entries.iter().any(is_incidental)
             && (self.record.active().is_none() || !entries.iter().all(is_bookkeeping));
-        self.record.had_secrets && may
+        self.record.had_secrets && can_skip
     }
 
     fn mark_redacted(&mut self) {
@@ -187,8 +187,8 @@ impl Journal {
         let stored = store.read(&self.subject).await?;
         // If the record equals the expected result, our write succeeded and its response was lost.
         let mut with_ours = self.record.clone().append(append.clone()).ok();
-        if let Some(ours) = &mut with_ours {
-            ours.had_secrets = stored.record.had_secrets;
+        if let Some(merged) = &mut with_ours {
+            merged.had_secrets = stored.record.had_secrets;
         }
         if with_ours.as_ref() == Some(&stored.record) {
             if !stored.record.had_secrets {
@@ -200,7 +200,7 @@ impl Journal {
         if stored.version == self.version {
             return Ok(Some(AppendResult::Lost));
         }
-        Ok(Some(self.merge_read(stored)).filter(|taken| *taken != AppendResult::Done))
+        Ok(Some(self.merge_read(stored)).filter(|result| *result != AppendResult::Done))
     }
 
     /// Whether the record existed and no longer does.
@@ -239,10 +239,10 @@ fn only_lease_free_changes(before: &Record, now: &Record) -> bool {
 }
 
 /// The outcome without its persistence state, which any process may update.
-fn before_persistence(ending: &RunOutcome) -> RunOutcome {
-    match ending {
+fn before_persistence(outcome: &RunOutcome) -> RunOutcome {
+    match outcome {
         RunOutcome::ValidatedAwaitingPersistence | RunOutcome::Persisted => RunOutcome::ValidatedWithoutPersistence,
-        ending => ending.clone(),
+        outcome => outcome.clone(),
     }
 }
 

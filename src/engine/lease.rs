@@ -269,8 +269,10 @@ mod tests {
             claim: LeaseClaim<'_>,
             holder: &str,
         ) -> Result<String, StoreError> {
-            let (LeaseClaim::Acquire(seen) | LeaseClaim::Renew(seen)) = claim else { unreachable!("it was read") };
-            self.change(Some(seen), Some(holder))
+            let (LeaseClaim::Acquire(version) | LeaseClaim::Renew(version)) = claim else {
+                unreachable!("it was read")
+            };
+            self.change(Some(version), Some(holder))
         }
 
         async fn release_lease(&self, _: &RecordOwner, version: &str) -> Result<(), StoreError> {

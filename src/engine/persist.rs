@@ -31,7 +31,7 @@ pub async fn install_policies(policies: &dyn PolicyClient, request: &PersistRequ
     let until = Instant::now() + ACTIVATION_TIMEOUT;
     loop {
         match attempt(policies, request).await {
-            Ok(kept) => return kept,
+            Ok(outcome) => return outcome,
             // Every write is idempotent.
             Err(ClusterError::Unknown { .. }) if Instant::now() < until => tokio::time::sleep(RETRY_DELAY).await,
             Err(error) => return fail(policies, request, error.to_string()).await,
@@ -67,9 +67,9 @@ async fn attempt(policies: &dyn PolicyClient, request: &PersistRequest) -> Resul
             return Ok(fail(policies, request, message).await);
         }
     }
-    let carried =
+    let is_in_template =
         drafts.iter().any(|draft| draft.form == PolicyType::Template && template.has_blocks(&draft.blocks.want));
-    Ok(if carried { PersistOutcome::InTemplate } else { PersistOutcome::Pending })
+    Ok(if is_in_template { PersistOutcome::InTemplate } else { PersistOutcome::Pending })
 }
 
 /// Cleans up after a failure, because an unverified policy might become active later.
@@ -92,8 +92,8 @@ async fn verify_active(
     match (draft.form, draft.owners.first()) {
         (PolicyType::Warning, _) | (PolicyType::Pods, None) => Ok(Ok(())),
         (PolicyType::Template, _) => {
-            let ask = || probe(policies, workload, &draft.blocks);
-            probe_until(ask, |response| persist::shows_want(response, want, &draft.revision)).await
+            let send_probe = || probe(policies, workload, &draft.blocks);
+            probe_until(send_probe, |response| persist::shows_want(response, want, &draft.revision)).await
         }
         (PolicyType::Pods, Some(owner)) => {
             probe_until(|| policies.dry_run_create_pod(workload, owner, None), |response| response.has_blocks(want))
@@ -115,25 +115,25 @@ fn probe<'a>(policies: &'a dyn PolicyClient, workload: &'a WorkloadRef, blocks: 
 
 /// Probes until the responses satisfy `shows`. Returns `AdmissionRejection` on timeout.
 async fn probe_until<'a>(
-    ask: impl Fn() -> ProbeFuture<'a>,
+    send_probe: impl Fn() -> ProbeFuture<'a>,
     shows: impl Fn(&TemplateResources) -> bool,
 ) -> Result<Result<(), AdmissionRejection>, ClusterError> {
     let until = Instant::now() + ACTIVATION_TIMEOUT;
-    let mut seen = 0;
+    let mut successes = 0;
     loop {
-        match ask().await? {
-            Ok(response) if shows(&response) => seen += 1,
-            Ok(_) => seen = 0,
+        match send_probe().await? {
+            Ok(response) if shows(&response) => successes += 1,
+            Ok(_) => successes = 0,
             Err(refused) => return Ok(Err(refused)),
         }
-        if seen >= REQUIRED_MATCHES {
+        if successes >= REQUIRED_MATCHES {
             return Ok(Ok(()));
         }
         if Instant::now() >= until {
             let message = format!("dry runs did not show the change within {}s", ACTIVATION_TIMEOUT.as_secs());
             return Ok(Err(AdmissionRejection(message)));
         }
-        if seen == 0 {
+        if successes == 0 {
             tokio::time::sleep(PROBE_INTERVAL).await;
         }
     }
@@ -166,13 +166,13 @@ pub async fn remove_pending_policy(
     }
     let template = policies.template(workload).await?;
     // The next `kubectl rollout undo` drops the opt-out, which would reactivate the policy.
-    let waits = |policy: &&InstalledPolicy| {
+    let is_pending = |policy: &&InstalledPolicy| {
         matches!(
             PolicyRole::of(policy, template.as_ref()),
             PolicyRole::Waiting | PolicyRole::Serving | PolicyRole::OptedOut
         )
     };
-    let Some(waiting) = installed.iter().find(waits) else { return Ok(None) };
+    let Some(waiting) = installed.iter().find(is_pending) else { return Ok(None) };
     if waiting.form == PolicyType::Pods {
         // The template policy sorts first, so if there is one, it only holds existing values and can stay.
         policies.remove(PolicyType::Pods, &waiting.name).await?;
@@ -242,14 +242,14 @@ pub async fn remove_policies(
     for policy in &installed {
         policies.remove(policy.form, &policy.name).await?;
     }
-    let acted = installed.iter().find(|policy| policy.form == PolicyType::Template && policy.bound);
-    if let Some(blocks) = acted.and_then(|policy| policy.blocks.as_ref())
+    let applied = installed.iter().find(|policy| policy.form == PolicyType::Template && policy.bound);
+    if let Some(blocks) = applied.and_then(|policy| policy.blocks.as_ref())
         && policies.template(workload).await?.is_some()
     {
         let base = blocks.base();
-        let seen =
+        let is_active =
             probe_until(|| probe(policies, workload, blocks), |response| persist::shows_base(response, &base)).await?;
-        if let Err(AdmissionRejection(reason)) = seen {
+        if let Err(AdmissionRejection(reason)) = is_active {
             let operation = format!("cannot verify removal of the admission policy of {workload}");
             return Err(ClusterError::Unknown { operation, reason });
         }

@@ -135,7 +135,7 @@ impl PodCache {
 
     /// Updates the workload, and adopts cached pods whose owners are now known.
     pub(super) fn update_workload(&mut self, observed: Option<WorkloadView>) {
-        let gone = |why: &str| ObservedWorkload::Gone(why.to_owned());
+        let gone = |reason: &str| ObservedWorkload::Gone(reason.to_owned());
         let observed = match observed {
             None => gone("the workload was deleted"),
             Some(workload) if workload.uid != self.uid => gone("the workload was deleted and recreated"),

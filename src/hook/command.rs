@@ -65,16 +65,16 @@ impl Hook for Command {
         // The shell exits before its children, which may still be cleaning up.
         let rest = stopped_at.get().map_or(Duration::ZERO, |at| GRACE.saturating_sub(at.elapsed()));
         let gone = tokio::time::timeout(rest, group.wait_empty());
-        let words = async {
+        let read_output = async {
             match last {
                 Some(last) => last,
                 None => tokio::time::timeout(rest.max(OUTPUT_DRAIN_TIMEOUT), reading)
                     .await
                     .ok()
-                    .and_then(|(_, aside)| aside),
+                    .and_then(|(_, last_stderr)| last_stderr),
             }
         };
-        let (_, last) = tokio::join!(gone, words);
+        let (_, last) = tokio::join!(gone, read_output);
         ended(status, last)
     }
 }
@@ -92,16 +92,16 @@ impl Command {
     }
 }
 
-/// Maps the exit status to a result. `aside` is the last line on stderr.
-fn ended(status: std::io::Result<ExitStatus>, aside: Option<String>) -> HookResult {
-    let (outcome, what) = match status {
+/// Maps the exit status to a result. `last_stderr` is the last line on stderr.
+fn ended(status: std::io::Result<ExitStatus>, last_stderr: Option<String>) -> HookResult {
+    let (outcome, summary) = match status {
         Ok(status) if status.success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
         Ok(status) if status.code() == Some(EX_TEMPFAIL) => (HookOutcome::Retry, "temporary failure".to_owned()),
         Ok(status) if status.code().is_none() => (HookOutcome::Retry, format!("the command was killed: {status}")),
         Ok(status) => (HookOutcome::Declined, format!("declined with {status}")),
         Err(error) => (HookOutcome::Retry, format!("cannot get the command's exit status: {error}")),
     };
-    let message = aside.map_or(what.clone(), |aside| format!("{what}: {aside}"));
+    let message = last_stderr.map_or(summary.clone(), |last_stderr| format!("{summary}: {last_stderr}"));
     HookResult { outcome, message }
 }
 
@@ -115,8 +115,9 @@ async fn read(
     let (mut lines, mut buffer, mut last) = (Lines::default(), [0; 4096], None);
     loop {
         let count = stream.read(&mut buffer).await.unwrap_or(0);
-        let whole = if count == 0 { lines.flush().into_iter().collect() } else { lines.push(&buffer[..count]) };
-        for text in whole {
+        let complete_lines =
+            if count == 0 { lines.flush().into_iter().collect() } else { lines.push(&buffer[..count]) };
+        for text in complete_lines {
             last = Some(text.clone());
             let _ = output.send(HookLine { text, local_only });
         }

@@ -44,12 +44,12 @@ impl Endpoint {
         let status = response.status();
         let (mut lines, mut last) = (Lines::default(), None);
         loop {
-            let (whole, is_end) = match response.chunk().await {
+            let (complete_lines, is_end) = match response.chunk().await {
                 Ok(Some(bytes)) => (lines.push(&bytes), false),
                 Ok(None) => (lines.flush().into_iter().collect(), true),
                 Err(error) => return later(format!("the response was interrupted: {}", error.without_url())),
             };
-            for text in whole {
+            for text in complete_lines {
                 last = Some(text.clone());
                 let _ = output.send(HookLine { text, local_only: !status.is_success() });
             }
@@ -78,12 +78,12 @@ impl Hook for Endpoint {
 
 /// Maps the response status to a result.
 fn ended(status: StatusCode, last: Option<String>) -> HookResult {
-    let (outcome, what) = match status {
+    let (outcome, summary) = match status {
         status if status.is_success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
         StatusCode::TOO_MANY_REQUESTS | StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => {
             (HookOutcome::Retry, format!("temporary failure ({status})"))
         }
         status => (HookOutcome::Declined, format!("declined with {status}")),
     };
-    HookResult { outcome, message: last.map_or(what.clone(), |last| format!("{what}: {last}")) }
+    HookResult { outcome, message: last.map_or(summary.clone(), |last| format!("{summary}: {last}")) }
 }

@@ -12,15 +12,15 @@ pub(super) struct Lines {
 impl Lines {
     /// Returns the non-empty lines that these bytes complete.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Vec<String> {
-        let mut whole = Vec::new();
+        let mut complete_lines = Vec::new();
         for byte in bytes {
             match byte {
-                b'\n' | b'\r' => whole.extend(self.flush()),
+                b'\n' | b'\r' => complete_lines.extend(self.flush()),
                 byte if self.partial.len() < MAX_LINE_LEN => self.partial.push(*byte),
                 _ => {}
             }
         }
-        whole
+        complete_lines
     }
 
     /// Returns the unterminated last line.

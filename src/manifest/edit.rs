@@ -32,15 +32,15 @@ pub fn read(container: &Node) -> Result<Resources, InputError> {
 
 /// Reads a map of `requests` and `limits`.
 pub fn read_block(block: &Node) -> Result<Resources, InputError> {
-    let mut have = Resources::default();
+    let mut current = Resources::default();
     for (part, keys) in PARTS {
         let Some(amounts) = field(block, part)? else { continue };
         for key in keys {
             let text = field(amounts, name(key))?.and_then(Node::text);
-            have.set(key, text.and_then(|text| parse(key, text)));
+            current.set(key, text.and_then(|text| parse(key, text)));
         }
     }
-    Ok(have)
+    Ok(current)
 }
 
 fn parse(key: ResourceKey, text: &str) -> Option<u64> {
@@ -143,9 +143,9 @@ impl Writer<'_> {
         // Additions go last, because after an empty value both edits start at the same offset.
         let (mut edits, mut new) = (Vec::new(), Vec::new());
         for &(key, value) in values {
-            let shown = key.exact(value);
+            let text = key.exact(value);
             let Some(entry) = part.value.entry(name(key)) else {
-                let entry = format!("{}: {}", quote_if_json(name(key), json), quote_if_json(&shown, json));
+                let entry = format!("{}: {}", quote_if_json(name(key), json), quote_if_json(&text, json));
                 new.push(self.append(&part.value, &entry));
                 continue;
             };
@@ -154,12 +154,12 @@ impl Writer<'_> {
                 Value::Scalar { style: Quotes::Block, .. } | Value::List { .. } | Value::Map { .. } | Value::Alias => {
                     return Err(InputError::at(entry.value.place, format!("{key} is not a single-line scalar")));
                 }
-                Value::Null => edits.push(self.replace_empty(entry, &quote_if_json(&shown, json))),
+                Value::Null => edits.push(self.replace_empty(entry, &quote_if_json(&text, json))),
                 Value::Scalar { style, .. } => {
                     let text = match style {
-                        Quotes::Single => format!("'{shown}'"),
-                        Quotes::Double => format!("\"{shown}\""),
-                        Quotes::None | Quotes::Block => quote_if_json(&shown, json),
+                        Quotes::Single => format!("'{text}'"),
+                        Quotes::Double => format!("\"{text}\""),
+                        Quotes::None | Quotes::Block => quote_if_json(&text, json),
                     };
                     edits.push(Edit { bytes: entry.value.bytes.clone(), text });
                 }
@@ -196,12 +196,12 @@ impl Writer<'_> {
             return Ok(self.append(container, &entry));
         };
         let one_line = |entry: &&Entry| matches!(&entry.value.value, Value::Scalar { style, text } if *style != Quotes::Block && !text.contains('\n'));
-        let behind =
+        let anchor =
             ["image", "name"].iter().find_map(|name| entries.iter().find(|e| e.name() == *name).filter(one_line));
-        let behind = behind.ok_or_else(|| InputError::at(container.place, "this container has no single-line name"))?;
+        let anchor = anchor.ok_or_else(|| InputError::at(container.place, "this container has no single-line name"))?;
         let indent = column(container);
         let text = block_below(&["resources"], changes, indent, self.newline());
-        Ok(self.new_line(behind.value.bytes.end, indent, &text))
+        Ok(self.new_line(anchor.value.bytes.end, indent, &text))
     }
 
     /// Appends an entry to a non-empty map.

@@ -37,32 +37,32 @@ impl TemplateLayout {
     /// Locates the recommended containers in the workload's manifest; `None` if the text does not contain it.
     pub fn find(text: &str, recommendation: &Recommendation, any_namespace: bool) -> Result<Option<Self>, InputError> {
         for document in parse(text)? {
-            let mut found = workloads(&document).into_iter();
-            if let Some(found) = found.find(|found| found.is(&recommendation.workload, any_namespace)) {
-                return Self::of(&found, recommendation).map(Some);
+            let mut candidates = workloads(&document).into_iter();
+            if let Some(workload) = candidates.find(|workload| workload.is(&recommendation.workload, any_namespace)) {
+                return Self::of(&workload, recommendation).map(Some);
             }
         }
         Ok(None)
     }
 
-    fn of(found: &WorkloadNode<'_>, recommendation: &Recommendation) -> Result<Self, InputError> {
-        let there = containers(found)?;
+    fn of(workload: &WorkloadNode<'_>, recommendation: &Recommendation) -> Result<Self, InputError> {
+        let present = containers(workload)?;
         let mut slots = BTreeMap::new();
-        for (name, wanted) in recommendation.containers() {
-            let container = container_named(found, &there, name)?;
-            checked_resources(container, wanted)?;
+        for (name, values) in recommendation.containers() {
+            let container = container_named(workload, &present, name)?;
+            checked_resources(container, values)?;
             let block = field(container.node, "resources")?;
-            let has = |part| block.and_then(|block| block.get(part)).is_some_and(is_map);
+            let has_section = |part| block.and_then(|block| block.get(part)).is_some_and(is_map);
             let slot = Slot {
                 list: container.list,
                 index: container.index,
                 resources: block.is_some_and(is_map),
-                requests: has("requests"),
-                limits: has("limits"),
+                requests: has_section("requests"),
+                limits: has_section("limits"),
             };
             slots.insert(name.clone(), slot);
         }
-        let spec = found.node.get("spec").and_then(|spec| spec.get("template")?.get("spec"));
+        let spec = workload.node.get("spec").and_then(|spec| spec.get("template")?.get("spec"));
         let names = |list| {
             let items = spec.and_then(|spec| spec.get(list)).map(Node::items).unwrap_or_default();
             let names = items.iter().map(|item| item.get("name").and_then(Node::text).unwrap_or_default().to_owned());
@@ -133,10 +133,10 @@ impl Export<'_> {
 
     /// The entries of one container list, in the template's order if it is known.
     fn list(&self, list: &'static str, others: UnchangedContainers) -> Vec<Json> {
-        let wanted = self.recommendation.containers();
-        let entry = |name: &String| entry(name, wanted.get(name));
+        let target = self.recommendation.containers();
+        let entry = |name: &String| entry(name, target.get(name));
         let Some(template) = self.template else {
-            return if list == "containers" { wanted.keys().map(entry).collect() } else { Vec::new() };
+            return if list == "containers" { target.keys().map(entry).collect() } else { Vec::new() };
         };
         let order = template.order.get(list).map(Vec::as_slice).unwrap_or_default();
         let is_here = |name: &String| template.slots.get(name).is_some_and(|slot| slot.list == list);
@@ -147,22 +147,22 @@ impl Export<'_> {
     /// A JSON patch (RFC 6902). It tests each container's name first, so it fails as a whole if the order has changed.
     pub fn operations(&self, template: &TemplateLayout) -> Json {
         let mut operations = Vec::new();
-        for (name, wanted) in self.recommendation.containers() {
+        for (name, values) in self.recommendation.containers() {
             let Some(slot) = template.slots.get(name) else { continue };
             let at = format!("/spec/template/spec/{}/{}", slot.list, slot.index);
             operations.push(json!({"op": "test", "path": format!("{at}/name"), "value": name}));
             let mut add = |path: &str, value: Json| {
                 operations.push(json!({"op": "add", "path": format!("{at}/resources{path}"), "value": value}));
             };
-            let all = block(wanted);
+            let all = block(values);
             if !slot.resources {
                 add("", all);
                 continue;
             }
-            for (part, there) in [("requests", slot.requests), ("limits", slot.limits)] {
+            for (part, is_present) in [("requests", slot.requests), ("limits", slot.limits)] {
                 match all.get(part).and_then(Json::as_object) {
                     None => {}
-                    Some(amounts) if there => {
+                    Some(amounts) if is_present => {
                         amounts.iter().for_each(|(key, value)| add(&format!("/{part}/{key}"), value.clone()));
                     }
                     Some(amounts) => add(&format!("/{part}"), json!(amounts)),
@@ -177,10 +177,10 @@ impl Export<'_> {
     pub fn values(&self, paths: &BTreeMap<String, String>) -> Json {
         let containers = self.recommendation.containers();
         let mut root = json!({});
-        for (name, wanted) in containers {
-            let usual = if containers.len() == 1 { "resources".to_owned() } else { format!("{name}.resources") };
-            let path = paths.get(name).unwrap_or(&usual);
-            let inner = path.rsplit('.').fold(block(wanted), |value, key| json!({key: value}));
+        for (name, values) in containers {
+            let default_path = if containers.len() == 1 { "resources".to_owned() } else { format!("{name}.resources") };
+            let path = paths.get(name).unwrap_or(&default_path);
+            let inner = path.rsplit('.').fold(block(values), |value, key| json!({key: value}));
             merge(&mut root, inner);
         }
         root
@@ -233,9 +233,9 @@ fn entry(name: &str, values: Option<&Resources>) -> Json {
 }
 
 /// The `requests` and `limits` maps, with quantities as strings.
-fn block(wanted: &Resources) -> Json {
+fn block(values: &Resources) -> Json {
     let mut block = json!({});
-    for (key, value) in wanted.present() {
+    for (key, value) in values.present() {
         if let Some((part, resource)) = key.path().split_once('.') {
             block[part][resource] = json!(key.exact(value));
         }

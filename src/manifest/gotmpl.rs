@@ -39,7 +39,8 @@ pub fn masked(text: &str) -> String {
 pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
     let (masked, templated) = mask(text);
     let edits = path::edits(&masked, path, shape, values)?;
-    let overlaps = |bytes: &Range<usize>| templated.iter().any(|one| one.start < bytes.end && bytes.start < one.end);
+    let overlaps =
+        |bytes: &Range<usize>| templated.iter().any(|range| range.start < bytes.end && bytes.start < range.end);
     if edits.iter().any(|edit| overlaps(&edit.bytes)) {
         return Err(InputError { place: None, text: format!("{} is set by a template action", path::dotted(path)) });
     }

@@ -65,10 +65,10 @@ impl InjectedChange {
 
 /// The workloads in a text. `namespace` applies to those without one.
 pub fn workload_refs(text: &str, namespace: &str) -> Result<Vec<WorkloadRef>, InputError> {
-    let reference = |found: WorkloadNode<'_>| WorkloadRef {
-        kind: found.kind,
-        namespace: found.namespace.unwrap_or(namespace).to_owned(),
-        name: found.name.to_owned(),
+    let reference = |workload: WorkloadNode<'_>| WorkloadRef {
+        kind: workload.kind,
+        namespace: workload.namespace.unwrap_or(namespace).to_owned(),
+        name: workload.name.to_owned(),
     };
     Ok(parse(text)?.iter().flat_map(workloads).map(reference).collect())
 }
@@ -81,8 +81,8 @@ pub fn is_function_input(text: &str) -> bool {
 /// Writes each recommendation into the manifests of its workload.
 pub fn inject(text: &str, injections: &[Injection<'_>]) -> Result<Injected, InputError> {
     let documents = parse(text)?;
-    let mut found = vec![false; injections.len()];
-    let mut made = InjectionState::default();
+    let mut matched = vec![false; injections.len()];
+    let mut state = InjectionState::default();
     for document in &documents {
         let writer = Writer { text, document };
         for workload in workloads(document) {
@@ -93,12 +93,12 @@ pub fn inject(text: &str, injections: &[Injection<'_>]) -> Result<Injected, Inpu
             if let Some((_, other)) = matching.next() {
                 return Err(ambiguous_namespace(&workload, injection, other));
             }
-            found[index] = true;
-            write(&writer, &workload, injection, &mut made)?;
+            matched[index] = true;
+            write(&writer, &workload, injection, &mut state)?;
         }
     }
-    let InjectionState { edits, changes, skipped, applied } = made;
-    Ok(Injected { text: apply(text, edits), changes, found, skipped, applied })
+    let InjectionState { edits, changes, skipped, applied } = state;
+    Ok(Injected { text: apply(text, edits), changes, found: matched, skipped, applied })
 }
 
 #[derive(Default)]
@@ -113,7 +113,7 @@ fn write(
     writer: &Writer<'_>,
     workload: &WorkloadNode<'_>,
     injection: &Injection<'_>,
-    made: &mut InjectionState,
+    state: &mut InjectionState,
 ) -> Result<(), InputError> {
     let present = containers(workload)?;
     let reference = format!("{}/{}", workload.kind.singular(), workload.name);
@@ -125,21 +125,21 @@ fn write(
     let fitted = applicable_values(&present, injection);
     for gone in injection.recommendation.containers().keys().filter(|name| !fitted.contains_key(*name)) {
         let reason = InputError::at(workload.node.place, "the manifest has no such container");
-        made.skipped.push(left_out(gone, reason));
+        state.skipped.push(left_out(gone, reason));
     }
-    for (name, wanted) in &fitted {
+    for (name, values) in &fitted {
         // A container that the user named must exist.
         let container = container_named(workload, &present, name)?;
-        match write_one(writer, workload, container, wanted) {
+        match write_one(writer, workload, container, values) {
             Ok((before, changed, edits)) => {
-                made.applied += 1;
-                made.edits.extend(edits);
+                state.applied += 1;
+                state.edits.extend(edits);
                 if !changed.is_empty() {
                     let (workload, container) = (reference.clone(), name.clone());
-                    made.changes.push(InjectedChange { workload, container, before, changed });
+                    state.changes.push(InjectedChange { workload, container, before, changed });
                 }
             }
-            Err(reason) => made.skipped.push(left_out(name, reason)),
+            Err(reason) => state.skipped.push(left_out(name, reason)),
         }
     }
     Ok(())
@@ -150,10 +150,10 @@ fn write_one(
     writer: &Writer<'_>,
     workload: &WorkloadNode<'_>,
     container: &ContainerNode<'_>,
-    wanted: &Resources,
+    values: &Resources,
 ) -> Result<(Resources, Resources, Vec<Edit>), InputError> {
-    let before = checked_resources(container, wanted)?;
-    let changed = wanted.changes_from(&before);
+    let before = checked_resources(container, values)?;
+    let changed = values.changes_from(&before);
     let edits = if changed.is_empty() { Vec::new() } else { edits(writer, workload, container, &changed)? };
     Ok((before, changed, edits))
 }
@@ -177,49 +177,49 @@ fn edits(
 
 /// The recommended values that apply to these containers.
 fn applicable_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -> ContainerResources {
-    let wanted = injection.recommendation.containers();
-    let Some(advice) = injection.advice else { return wanted.clone() };
+    let target = injection.recommendation.containers();
+    let Some(advice) = injection.advice else { return target.clone() };
     // An unreadable container is reported later, when it is edited.
-    let has =
+    let current =
         |container: &ContainerNode<'_>| (container.name.to_owned(), edit::read(container.node).unwrap_or_default());
-    advice.adapt(wanted, &present.iter().map(has).collect())
+    advice.adapt(target, &present.iter().map(current).collect())
 }
 
 /// A recommender's output restricted to what applies to the manifest; `None` if the workload is not in the text.
 pub fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<Option<Recommendation>, InputError> {
     let workload = &injection.recommendation.workload;
     for document in parse(text)? {
-        let mut found = workloads(&document).into_iter();
-        let Some(found) = found.find(|found| found.is(workload, injection.any_namespace)) else { continue };
-        let fitted = applicable_values(&containers(&found)?, injection);
-        let made = Recommendation::new(workload.clone(), fitted);
-        return made.map(Some).map_err(|error| InputError::at(found.node.place, error.to_string()));
+        let mut candidates = workloads(&document).into_iter();
+        let Some(node) = candidates.find(|node| node.is(workload, injection.any_namespace)) else { continue };
+        let fitted = applicable_values(&containers(&node)?, injection);
+        let adapted = Recommendation::new(workload.clone(), fitted);
+        return adapted.map(Some).map_err(|error| InputError::at(node.node.place, error.to_string()));
     }
     Ok(None)
 }
 
-/// The container's current resources. Fails if `wanted` would put a request above its limit.
-pub(super) fn checked_resources(container: &ContainerNode<'_>, wanted: &Resources) -> Result<Resources, InputError> {
+/// The container's current resources. Fails if `values` would put a request above its limit.
+pub(super) fn checked_resources(container: &ContainerNode<'_>, values: &Resources) -> Result<Resources, InputError> {
     let before = edit::read(container.node)?;
-    match above_limit(container.name, &before, wanted) {
+    match above_limit(container.name, &before, values) {
         Some(text) => Err(InputError::at(container.node.place, text)),
         None => Ok(before),
     }
 }
 
-/// The error message if applying `wanted` would put a request above its limit.
-pub fn above_limit(container: &str, before: &Resources, wanted: &Resources) -> Option<String> {
-    let after = before.overlaid(wanted);
+/// The error message if applying `values` would put a request above its limit.
+pub fn above_limit(container: &str, before: &Resources, values: &Resources) -> Option<String> {
+    let after = before.overlaid(values);
     let (request, limit) = after.request_above_limit()?;
     let show = |key: ResourceKey| after.get(key).map(|value| key.exact(value)).unwrap_or_default();
     let (name, low, high) = (quote(container), show(request), show(limit));
     Some(format!("container {name}: {request} would be {low} and {limit} {high}; recommend both"))
 }
 
-fn ambiguous_namespace(workload: &WorkloadNode<'_>, one: &Injection<'_>, other: &Injection<'_>) -> InputError {
-    let (one, other) = (&one.recommendation.workload.namespace, &other.recommendation.workload.namespace);
+fn ambiguous_namespace(workload: &WorkloadNode<'_>, first: &Injection<'_>, other: &Injection<'_>) -> InputError {
+    let (first, other) = (&first.recommendation.workload.namespace, &other.recommendation.workload.namespace);
     let text = format!(
-        "{} {} has no namespace, and recommendations exist for both {one} and {other}",
+        "{} {} has no namespace, and recommendations exist for both {first} and {other}",
         workload.kind,
         quote(workload.name)
     );

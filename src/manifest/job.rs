@@ -51,8 +51,8 @@ impl FleetJob<'_> {
 
     fn config_maps(&self) -> Vec<Json> {
         let mut parts = vec![(0, serde_json::Map::new())];
-        for (index, one) in self.recommendations.iter().enumerate() {
-            let (key, text) = (format!("{index}.yaml"), yaml(one));
+        for (index, recommendation) in self.recommendations.iter().enumerate() {
+            let (key, text) = (format!("{index}.yaml"), yaml(recommendation));
             let bytes = json!({&key: text}).to_string().len();
             if parts.last().is_some_and(|(size, _)| size + bytes > MAX_DATA_BYTES) {
                 parts.push((0, serde_json::Map::new()));

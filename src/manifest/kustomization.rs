@@ -52,7 +52,7 @@ const LISTS: [&str; 3] = ["patchesStrategicMerge", "patches", "patchesJson6902"]
 pub fn read(text: &str) -> Result<Kustomization, InputError> {
     let documents = parse(text)?;
     let Some(root) = documents.first().map(|document| &document.root) else { return Ok(Kustomization::default()) };
-    let word = |name| root.get(name).and_then(Node::text).map(str::to_owned);
+    let field = |name| root.get(name).and_then(Node::text).map(str::to_owned);
     let items = |name| root.get(name).map(Node::items).unwrap_or_default().iter();
     let list = |name| items(name).filter_map(Node::text).map(str::to_owned);
     let mut strings = BTreeSet::new();
@@ -63,9 +63,9 @@ pub fn read(text: &str) -> Result<Kustomization, InputError> {
     Ok(Kustomization {
         resources: list("resources").chain(list("bases")).collect(),
         components: list("components").collect(),
-        prefix: word("namePrefix").unwrap_or_default(),
-        suffix: word("nameSuffix").unwrap_or_default(),
-        namespace: word("namespace"),
+        prefix: field("namePrefix").unwrap_or_default(),
+        suffix: field("nameSuffix").unwrap_or_default(),
+        namespace: field("namespace"),
         patches: LISTS.into_iter().flat_map(items).filter_map(patch).collect(),
         strings,
     })
@@ -76,17 +76,17 @@ fn is_data(entry: &Entry) -> bool {
     ["annotations", "commonAnnotations", "literals", "patch", "repo", "valuesInline"].contains(&entry.name())
 }
 
-fn collect(node: &Node, words: &mut BTreeSet<String>) {
-    words.extend(node.text().filter(|text| !text.contains('\n')).map(str::to_owned));
-    node.items().iter().for_each(|item| collect(item, words));
-    node.entries().iter().filter(|entry| !is_data(entry)).for_each(|entry| collect(&entry.value, words));
+fn collect(node: &Node, strings: &mut BTreeSet<String>) {
+    strings.extend(node.text().filter(|text| !text.contains('\n')).map(str::to_owned));
+    node.items().iter().for_each(|item| collect(item, strings));
+    node.entries().iter().filter(|entry| !is_data(entry)).for_each(|entry| collect(&entry.value, strings));
 }
 
 fn patch(node: &Node) -> Option<PatchEntry> {
     let target = node.get("target").map(|target| {
-        let word = |name| target.get(name).and_then(Node::text).map(str::to_owned);
+        let field = |name| target.get(name).and_then(Node::text).map(str::to_owned);
         let has_selector = ["labelSelector", "annotationSelector"].iter().any(|name| target.get(name).is_some());
-        PatchTarget { kind: word("kind"), name: word("name"), namespace: word("namespace"), has_selector }
+        PatchTarget { kind: field("kind"), name: field("name"), namespace: field("namespace"), has_selector }
     });
     // `patchesStrategicMerge` mixes paths and inline patches.
     let is_path = |text: &&str| !text.contains('\n') && !text.trim_start().starts_with('{');
@@ -103,23 +103,23 @@ pub fn with_patch(text: &str, file: &str) -> Result<String, InputError> {
     let Some(document) = documents.first() else { return Ok(format!("{text}patches:\n- path: {file}\n")) };
     let (writer, root, line) = (Writer { text, document }, &document.root, format!("- path: {file}"));
     let json = uses_json_style(root);
-    let one = format!("{{{}: {}}}", quote_if_json("path", json), quote_if_json(file, json));
+    let patch_entry = format!("{{{}: {}}}", quote_if_json("path", json), quote_if_json(file, json));
     let edit = match root.entry("patches") {
         None if matches!(root.value, Value::Map { flow: true, .. }) => {
-            writer.append(root, &format!("{}: [{one}]", quote_if_json("patches", json)))
+            writer.append(root, &format!("{}: [{patch_entry}]", quote_if_json("patches", json)))
         }
         None => writer.append(root, &format!("patches:{}{line}", writer.newline())),
         Some(entry) => match (entry.value.items(), &entry.value.value) {
             ([.., last], Value::List { flow: true, .. }) => {
                 let end = last.end().unwrap_or(last.bytes.end);
-                Edit { bytes: end..end, text: format!(", {one}") }
+                Edit { bytes: end..end, text: format!(", {patch_entry}") }
             }
             ([first, ..], _) => {
                 let before = text[..first.bytes.start].rsplit('\n').next().unwrap_or_default();
                 let indent = before.len() - before.trim_start().len();
                 writer.new_line(entry.value.end().unwrap_or(entry.value.bytes.end), indent, &line)
             }
-            ([], Value::List { .. } | Value::Null) => writer.replace_empty(entry, &format!("[{one}]")),
+            ([], Value::List { .. } | Value::Null) => writer.replace_empty(entry, &format!("[{patch_entry}]")),
             ([], _) => return Err(InputError::at(entry.value.place, "expected a list of patches")),
         },
     };

@@ -57,9 +57,9 @@ pub fn dotted(path: &[Segment]) -> String {
 /// Each document as JSON, indexed like [`Segment::Document`], with aliases resolved. An invalid document is `null`.
 pub fn json_documents(text: &str) -> Vec<Json> {
     let read = |text| {
-        let most = usize::MAX;
+        let max = usize::MAX;
         let budget = serde_saphyr::budget! {
-            max_depth: 200, max_events: most, max_nodes: most, max_total_scalar_bytes: most, enforce_alias_anchor_ratio: false,
+            max_depth: 200, max_events: max, max_nodes: max, max_total_scalar_bytes: max, enforce_alias_anchor_ratio: false,
         };
         let options = serde_saphyr::options! {
             budget: budget, with_snippet: false, strict_booleans: true, duplicate_keys: DuplicateKeyPolicy::LastWins,
@@ -74,15 +74,18 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     let missing = || InputError { place: None, text: format!("{} does not exist", dotted(path)) };
     let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
     let parsed = parse(text)?;
-    let range = documents(text).get(*index).map(|piece| piece.start..=piece.start + piece.text.len());
+    let range = documents(text).get(*index).map(|document| document.start..=document.start + document.text.len());
     let document = range.and_then(|range| parsed.iter().find(|document| range.contains(&document.root.bytes.start)));
     // Only the keys after the last list or block scalar can be created.
     let fixed = path.iter().rposition(|segment| !matches!(segment, Segment::Key(_))).map_or(0, |at| at + 1);
     let fixed = if shape == Shape::Container { path.len() } else { fixed };
     let keys = path[fixed..].iter().map(|segment| dotted(std::slice::from_ref(segment))).collect::<Vec<_>>();
     let keys = keys.iter().map(String::as_str).collect::<Vec<_>>();
-    let Some(document) = document.filter(|one| one.root.value != Value::Null && !one.root.is_empty_map()) else {
-        let empty_map = document.filter(|one| one.root.is_empty_map()).map(|one| one.root.bytes.clone());
+    let Some(document) =
+        document.filter(|document| document.root.value != Value::Null && !document.root.is_empty_map())
+    else {
+        let empty_map =
+            document.filter(|document| document.root.is_empty_map()).map(|document| document.root.bytes.clone());
         let is_alone = fixed == 0 && parsed.len() <= 1;
         return is_alone.then(|| vec![first_entry(text, empty_map, &keys, shape, values)]).ok_or_else(missing);
     };

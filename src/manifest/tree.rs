@@ -116,15 +116,15 @@ impl Node {
 /// The non-empty documents of a text.
 pub fn parse(text: &str) -> Result<Vec<Document>, InputError> {
     let mut all = Vec::new();
-    for piece in documents(text) {
-        let mut builder = Builder { start: piece.start, ..Builder::default() };
-        for event in Parser::new_from_str(piece.text) {
+    for document in documents(text) {
+        let mut builder = Builder { start: document.start, ..Builder::default() };
+        for event in Parser::new_from_str(document.text) {
             let (event, span) = event.map_err(|error| {
                 let mark = error.marker();
-                let place = piece.to_absolute(SourceSpan { line: mark.line(), column: mark.col() + 1, width: 1 });
-                InputError::at(place, format!("not valid YAML: {}", clean(&error.info())))
+                let location = document.to_absolute(SourceSpan { line: mark.line(), column: mark.col() + 1, width: 1 });
+                InputError::at(location, format!("not valid YAML: {}", clean(&error.info())))
             })?;
-            builder.take(event, span, &piece)?;
+            builder.take(event, span, &document)?;
         }
         all.extend(builder.root.map(|root| Document { root, aliased_anchors: builder.referred }));
     }
@@ -148,13 +148,13 @@ struct OpenCollection {
 }
 
 impl Builder {
-    fn take(&mut self, event: Event<'_>, span: Span, piece: &Piece<'_>) -> Result<(), InputError> {
+    fn take(&mut self, event: Event<'_>, span: Span, document: &Piece<'_>) -> Result<(), InputError> {
         let bytes = span.byte_range().unwrap_or_default();
         let bytes = self.start + bytes.start..self.start + bytes.end;
         let (start, end) = (span.start, span.end);
         let width = if start.line() == end.line() { end.col().saturating_sub(start.col()).max(1) } else { 1 };
-        let place = piece.to_absolute(SourceSpan { line: start.line(), column: start.col() + 1, width });
-        let node = |anchor, value| Node { place, bytes: bytes.clone(), anchor, value };
+        let location = document.to_absolute(SourceSpan { line: start.line(), column: start.col() + 1, width });
+        let node = |anchor, value| Node { place: location, bytes: bytes.clone(), anchor, value };
         match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let plain = style == ScalarStyle::Plain && tag.is_none();

@@ -37,48 +37,48 @@ impl WorkloadNode<'_> {
 
 /// The workloads of a document, in text order.
 pub fn workloads(document: &Document) -> Vec<WorkloadNode<'_>> {
-    let mut found = Vec::new();
-    collect(&document.root, &mut found);
-    found
+    let mut workloads = Vec::new();
+    collect(&document.root, &mut workloads);
+    workloads
 }
 
-fn collect<'a>(node: &'a Node, found: &mut Vec<WorkloadNode<'a>>) {
-    let word = |name| node.get(name).and_then(Node::text).unwrap_or_default();
-    let (version, kind) = (word("apiVersion"), word("kind"));
+fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {
+    let field = |name| node.get(name).and_then(Node::text).unwrap_or_default();
+    let (version, kind) = (field("apiVersion"), field("kind"));
     let in_list = (version == "v1" && kind.ends_with("List")) || is_resource_list(node);
     if in_list || (version == WorkloadKind::API_VERSION && kind.ends_with("List")) {
         for item in node.get("items").map(Node::items).unwrap_or_default() {
-            collect(item, found);
+            collect(item, workloads);
         }
     }
     let Some(kind) = WorkloadKind::from_kind(kind).filter(|kind| kind.api_version() == version) else { return };
     let Some(metadata) = node.get("metadata") else { return };
     let text = |name| metadata.get(name).and_then(Node::text);
     if let Some(name) = text("name") {
-        found.push(WorkloadNode { kind, name, namespace: text("namespace"), node });
+        workloads.push(WorkloadNode { kind, name, namespace: text("namespace"), node });
     }
 }
 
 /// Whether the node is the input of a KRM function.
 pub fn is_resource_list(node: &Node) -> bool {
-    let word = |name| node.get(name).and_then(Node::text).unwrap_or_default();
-    word("kind") == "ResourceList" && word("apiVersion").starts_with("config.kubernetes.io/")
+    let field = |name| node.get(name).and_then(Node::text).unwrap_or_default();
+    field("kind") == "ResourceList" && field("apiVersion").starts_with("config.kubernetes.io/")
 }
 
 /// The containers and sidecars of a workload's template.
-pub fn containers<'a>(found: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
-    let mut all = all_containers(found)?;
+pub fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
+    let mut all = all_containers(workload)?;
     let is_sidecar = |node: &Node| node.get("restartPolicy").and_then(Node::text) == Some("Always");
     all.retain(|container| container.list == "containers" || is_sidecar(container.node));
     Ok(all)
 }
 
 /// All containers, including ordinary init containers.
-fn all_containers<'a>(found: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
-    let mut node = found.node;
+fn all_containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
+    let mut node = workload.node;
     for (name, path) in [("spec", "spec"), ("template", "spec.template"), ("spec", "spec.template.spec")] {
         let below = field(node, name)?;
-        node = below.ok_or_else(|| InputError::at(node.place, format!("{} has no {path}", quote(found.name))))?;
+        node = below.ok_or_else(|| InputError::at(node.place, format!("{} has no {path}", quote(workload.name))))?;
     }
     let mut all = Vec::new();
     for list in ["containers", "initContainers"] {
@@ -93,18 +93,18 @@ fn all_containers<'a>(found: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>
 
 /// The container with that name, or an error that lists the others.
 pub fn container_named<'a, 'b>(
-    found: &WorkloadNode<'_>,
-    there: &'b [ContainerNode<'a>],
+    workload: &WorkloadNode<'_>,
+    present: &'b [ContainerNode<'a>],
     name: &str,
 ) -> Result<&'b ContainerNode<'a>, InputError> {
-    there.iter().find(|container| container.name == name).ok_or_else(|| {
-        let names = there.iter().map(|container| container.name).collect::<Vec<_>>();
+    present.iter().find(|container| container.name == name).ok_or_else(|| {
+        let names = present.iter().map(|container| container.name).collect::<Vec<_>>();
         let hint = match nearest(name, names.iter().copied()) {
-            Some(near) => format!("did you mean {}?", quote(near)),
+            Some(closest) => format!("did you mean {}?", quote(closest)),
             None => format!("it has {}", names.iter().map(|name| quote(name)).collect::<Vec<_>>().join(", ")),
         };
-        let text = format!("{} {} has no container {}; {hint}", found.kind, quote(found.name), quote(name));
-        InputError::at(found.node.place, text)
+        let text = format!("{} {} has no container {}; {hint}", workload.kind, quote(workload.name), quote(name));
+        InputError::at(workload.node.place, text)
     })
 }
 
@@ -116,9 +116,9 @@ pub fn field<'a>(node: &'a Node, name: &str) -> Result<Option<&'a Node>, InputEr
             "cannot edit through a merge key (<<); replace it with its fields",
         ));
     }
-    let mut same = node.entries().iter().filter(|entry| entry.name() == name);
-    let first = same.next();
-    if let Some(second) = same.next() {
+    let mut matching = node.entries().iter().filter(|entry| entry.name() == name);
+    let first = matching.next();
+    if let Some(second) = matching.next() {
         return Err(InputError::at(second.key.place, format!("duplicate field {}", quote(name))));
     }
     match first.map(|entry| &entry.value) {

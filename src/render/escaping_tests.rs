@@ -52,26 +52,26 @@ fn hostile() -> impl Strategy<Value = String> {
 
 /// `lines` must accept every output line.
 #[track_caller]
-fn check(what: &str, shown: &str, lines: impl Fn(&str) -> bool) {
+fn check(label: &str, output: &str, lines: impl Fn(&str) -> bool) {
     for never in FORBIDDEN {
-        assert!(!shown.contains(never), "{what}: {never:?} in {shown:?}");
+        assert!(!output.contains(never), "{label}: {never:?} in {output:?}");
     }
-    let odd =
-        shown.chars().find(|c| !matches!(c, '\n' | '\r' | '\x1b') && text::sanitize(&c.to_string()) != c.to_string());
-    assert_eq!(odd, None, "{what}: {shown:?}");
-    for line in shown.lines() {
-        assert!(!line.starts_with("FORGED") && lines(line), "{what}: {line:?}");
+    let control_char =
+        output.chars().find(|c| !matches!(c, '\n' | '\r' | '\x1b') && text::sanitize(&c.to_string()) != c.to_string());
+    assert_eq!(control_char, None, "{label}: {output:?}");
+    for line in output.lines() {
+        assert!(!line.starts_with("FORGED") && lines(line), "{label}: {line:?}");
     }
 }
 
 /// Also forbids all escape sequences.
 #[track_caller]
-fn check_plain(what: &str, shown: &str) {
-    assert!(!shown.contains(['\x1b', '\r']), "{what}: {shown:?}");
-    check(what, shown, |_| true);
+fn check_plain(label: &str, output: &str) {
+    assert!(!output.contains(['\x1b', '\r']), "{label}: {output:?}");
+    check(label, output, |_| true);
 }
 
-fn poison_cause(cause: &mut Cause, bad: &str) {
+fn poison_cause(cause: &mut Cause, payload: &str) {
     match cause {
         Cause::Infeasible { pod, message }
         | Cause::DeferredTooLong { pod, message, .. }
@@ -79,30 +79,30 @@ fn poison_cause(cause: &mut Cause, bad: &str) {
         | Cause::ResizeFailed { pod, message }
         | Cause::Refused { pod, message }
         | Cause::NamespaceLimit { pod, message }
-        | Cause::Diverged { pod, message } => (*pod, *message) = (bad.into(), bad.into()),
-        Cause::ResizeTimeout { pod, state, .. } => (*pod, *state) = (bad.into(), bad.into()),
-        Cause::NotSent { pod, .. } | Cause::NotReady { pod, .. } => *pod = bad.into(),
+        | Cause::Diverged { pod, message } => (*pod, *message) = (payload.into(), payload.into()),
+        Cause::ResizeTimeout { pod, state, .. } => (*pod, *state) = (payload.into(), payload.into()),
+        Cause::NotSent { pod, .. } | Cause::NotReady { pod, .. } => *pod = payload.into(),
         Cause::Unhealthy { pod, container, message }
         | Cause::StartupFailed(StartupFailure { pod, container, message }) => {
-            (*pod, *container, *message) = (bad.into(), bad.into(), bad.into());
+            (*pod, *container, *message) = (payload.into(), payload.into(), payload.into());
         }
         Cause::Analysis { evaluator, message, query, .. } => {
-            (*evaluator, *message, *query) = (bad.into(), bad.into(), bad.into());
+            (*evaluator, *message, *query) = (payload.into(), payload.into(), payload.into());
         }
-        Cause::Inconclusive { evaluator, message } => (*evaluator, *message) = (bad.into(), bad.into()),
+        Cause::Inconclusive { evaluator, message } => (*evaluator, *message) = (payload.into(), payload.into()),
         Cause::NoPodsLeft { message } | Cause::WorkloadGone { message } | Cause::StartupInconclusive { message } => {
-            *message = bad.into();
+            *message = payload.into();
         }
-        Cause::Preempted { pods } => *pods = vec![bad.into()],
-        Cause::Requested { by } => *by = bad.into(),
+        Cause::Preempted { pods } => *pods = vec![payload.into()],
+        Cause::Requested { by } => *by = payload.into(),
     }
 }
 
-fn poison_reason(reason: &mut WaitReason, bad: &str) {
+fn poison_reason(reason: &mut WaitReason, payload: &str) {
     match reason {
         WaitReason::Resizing { pod, message, .. }
         | WaitReason::Deferred { pod, message, .. }
-        | WaitReason::Restoring { pod, message, .. } => (*pod, *message) = (bad.into(), bad.into()),
+        | WaitReason::Restoring { pod, message, .. } => (*pod, *message) = (payload.into(), payload.into()),
         WaitReason::Readiness { pod, .. }
         | WaitReason::Boosted { pod, .. }
         | WaitReason::Settling { pod }
@@ -111,13 +111,15 @@ fn poison_reason(reason: &mut WaitReason, bad: &str) {
         | WaitReason::Startup { pod }
         | WaitReason::TrialDeletion { pod }
         | WaitReason::Replacement { pod } => {
-            *pod = bad.into();
+            *pod = payload.into();
         }
-        WaitReason::Lease { workload, holder } => (*workload, *holder) = (bad.into(), bad.into()),
-        WaitReason::Budget { name } => *name = bad.into(),
-        WaitReason::ApiServer { message } | WaitReason::MetricsRetry { message, .. } => *message = bad.into(),
-        WaitReason::SecondMeasurement { evaluator } => *evaluator = bad.into(),
-        WaitReason::RepeatMeasurement { evaluator, message } => (*evaluator, *message) = (bad.into(), bad.into()),
+        WaitReason::Lease { workload, holder } => (*workload, *holder) = (payload.into(), payload.into()),
+        WaitReason::Budget { name } => *name = payload.into(),
+        WaitReason::ApiServer { message } | WaitReason::MetricsRetry { message, .. } => *message = payload.into(),
+        WaitReason::SecondMeasurement { evaluator } => *evaluator = payload.into(),
+        WaitReason::RepeatMeasurement { evaluator, message } => {
+            (*evaluator, *message) = (payload.into(), payload.into())
+        }
         WaitReason::Metrics
         | WaitReason::StayingReady { .. }
         | WaitReason::Pause
@@ -132,94 +134,96 @@ fn poison_reason(reason: &mut WaitReason, bad: &str) {
 }
 
 /// Replaces every free-text field of an event.
-fn poison_event(event: &mut Event, bad: &str) {
+fn poison_event(event: &mut Event, payload: &str) {
     match event {
         Event::Started(started) => {
-            started.workload.name = bad.into();
-            started.workload.namespace = bad.into();
-            started.context = Some(bad.into());
-            started.operator = bad.into();
+            started.workload.name = payload.into();
+            started.workload.namespace = payload.into();
+            started.context = Some(payload.into());
+            started.operator = payload.into();
             for refused in &mut started.ineligible {
-                (refused.name, refused.message) = (bad.into(), bad.into());
+                (refused.name, refused.message) = (payload.into(), payload.into());
             }
             for blocks in [&mut started.target, &mut started.template].into_iter().chain(&mut started.baselines) {
-                *blocks = std::mem::take(blocks).into_values().map(|block| (bad.to_owned(), block)).collect();
+                *blocks = std::mem::take(blocks).into_values().map(|block| (payload.to_owned(), block)).collect();
             }
         }
-        Event::StepStarted { pods, .. } => pods.iter_mut().for_each(|pod| *pod = bad.into()),
+        Event::StepStarted { pods, .. } => pods.iter_mut().for_each(|pod| *pod = payload.into()),
         Event::Pod(pod) => {
-            pod.name = format!("{bad}{}", pod.name).into();
-            (pod.node, pod.message) = (Some(bad.into()), bad.into());
+            pod.name = format!("{payload}{}", pod.name).into();
+            (pod.node, pod.message) = (Some(payload.into()), payload.into());
         }
-        Event::RollbackStarted { cause, .. } => poison_cause(cause, bad),
-        Event::AnalysisStarted { evaluators, .. } => evaluators.iter_mut().for_each(|name| *name = bad.into()),
+        Event::RollbackStarted { cause, .. } => poison_cause(cause, payload),
+        Event::AnalysisStarted { evaluators, .. } => evaluators.iter_mut().for_each(|name| *name = payload.into()),
         Event::Measured { measurement, .. } => {
-            (measurement.evaluator, measurement.query) = (bad.into(), bad.into());
-            measurement.remarks.push(bad.into());
+            (measurement.evaluator, measurement.query) = (payload.into(), payload.into());
+            measurement.remarks.push(payload.into());
             for pod in &mut measurement.pods {
-                (pod.sample.name, pod.sample.container) = (bad.into(), bad.into());
+                (pod.sample.name, pod.sample.container) = (payload.into(), payload.into());
             }
         }
         Event::Waiting { on } => {
             if let Some(on) = on {
-                poison_reason(&mut on.reason, bad);
+                poison_reason(&mut on.reason, payload);
             }
         }
-        Event::Notice { message, .. } => *message = bad.into(),
+        Event::Notice { message, .. } => *message = payload.into(),
         Event::Result(result) => {
             match &mut result.conclusion {
                 Conclusion::Ended(RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause }) => {
-                    poison_cause(cause, bad);
+                    poison_cause(cause, payload);
                 }
-                Conclusion::Ended(RunOutcome::Aborted { by }) => *by = bad.into(),
+                Conclusion::Ended(RunOutcome::Aborted { by }) => *by = payload.into(),
                 Conclusion::Stopped(StopReason::Inconclusive { evaluator, message }) => {
-                    (*evaluator, *message) = (bad.into(), bad.into());
+                    (*evaluator, *message) = (payload.into(), payload.into());
                 }
                 Conclusion::Stopped(
                     StopReason::Refused { message } | StopReason::LostLease { holder: message, .. },
                 ) => {
-                    *message = bad.into();
+                    *message = payload.into();
                 }
                 Conclusion::Ended(_) | Conclusion::Stopped(_) => {}
             }
-            result.workload.name = bad.into();
-            result.workload.namespace = bad.into();
+            result.workload.name = payload.into();
+            result.workload.namespace = payload.into();
             for pod in &mut result.pods {
-                (pod.name, pod.message) = (bad.into(), bad.into());
+                (pod.name, pod.message) = (payload.into(), payload.into());
             }
-            result.new_pod_values =
-                std::mem::take(&mut result.new_pod_values).into_values().map(|block| (bad.to_owned(), block)).collect();
-            result.next.iter_mut().for_each(|next| *next = format!("kubectl kapr status deployment/{bad}"));
+            result.new_pod_values = std::mem::take(&mut result.new_pod_values)
+                .into_values()
+                .map(|block| (payload.to_owned(), block))
+                .collect();
+            result.next.iter_mut().for_each(|next| *next = format!("kubectl kapr status deployment/{payload}"));
         }
         Event::StepAtTarget { .. } | Event::StepPassed { .. } => {}
     }
 }
 
-fn endings(bad: &str) -> Vec<Conclusion> {
+fn endings(payload: &str) -> Vec<Conclusion> {
     vec![
-        Conclusion::Stopped(StopReason::Refused { message: bad.into() }),
-        Conclusion::Stopped(StopReason::LostLease { holder: bad.into(), takeover: Some(bad.into()) }),
-        Conclusion::Stopped(StopReason::SupersedeRequested { by: bad.into() }),
-        Conclusion::Ended(RunOutcome::Aborted { by: bad.into() }),
-        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { by: bad.into() } }),
+        Conclusion::Stopped(StopReason::Refused { message: payload.into() }),
+        Conclusion::Stopped(StopReason::LostLease { holder: payload.into(), takeover: Some(payload.into()) }),
+        Conclusion::Stopped(StopReason::SupersedeRequested { by: payload.into() }),
+        Conclusion::Ended(RunOutcome::Aborted { by: payload.into() }),
+        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { by: payload.into() } }),
     ]
 }
 
-fn poisoned(bad: &str) -> Vec<EventScript> {
+fn poisoned(payload: &str) -> Vec<EventScript> {
     let mut all = vec![
         event_fixtures::healthy(),
         event_fixtures::deferred(),
         event_fixtures::rolled_back(),
         event_fixtures::many(40),
     ];
-    for conclusion in endings(bad) {
+    for conclusion in endings(payload) {
         let mut script = EventScript::begin(2, "100%");
         script.good_step(0);
         script.result(conclusion, 7, &["kubectl kapr resume"]);
         all.push(script);
     }
     for script in &mut all {
-        script.events.iter_mut().for_each(|(_, event)| poison_event(event, bad));
+        script.events.iter_mut().for_each(|(_, event)| poison_event(event, payload));
     }
     all
 }
@@ -238,29 +242,29 @@ fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, 
 }
 
 /// Replaces every string in a record write, as long as it still deserializes.
-fn poison_append(append: &Append, bad: &str) -> Append {
+fn poison_append(append: &Append, payload: &str) -> Append {
     const STRUCTURE: [&str; 3] = ["uid", "workloadUid", "revision"];
-    fn paths(value: &Value, at: &str, found: &mut Vec<String>) {
+    fn paths(value: &Value, at: &str, collected: &mut Vec<String>) {
         match value {
-            Value::String(_) => found.push(at.to_owned()),
+            Value::String(_) => collected.push(at.to_owned()),
             Value::Array(items) => {
-                items.iter().enumerate().for_each(|(n, item)| paths(item, &format!("{at}/{n}"), found));
+                items.iter().enumerate().for_each(|(n, item)| paths(item, &format!("{at}/{n}"), collected));
             }
             Value::Object(fields) => fields
                 .iter()
                 .filter(|(name, _)| !STRUCTURE.contains(&name.as_str()))
-                .for_each(|(name, field)| paths(field, &format!("{at}/{name}"), found)),
+                .for_each(|(name, field)| paths(field, &format!("{at}/{name}"), collected)),
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
     }
-    let container = json!({ bad: 0 }).as_object().and_then(|one| one.keys().next().cloned()).unwrap();
+    let container = json!({ payload: 0 }).as_object().and_then(|object| object.keys().next().cloned()).unwrap();
     let text = serde_json::to_string(append).unwrap();
     let text = text.replace("\"app\":", &format!("{}:", Value::from(container)));
     let mut value: Value = serde_json::from_str(&text).unwrap();
-    let mut found = Vec::new();
-    paths(&value, "", &mut found);
-    for path in found {
-        let before = std::mem::replace(value.pointer_mut(&path).unwrap(), bad.into());
+    let mut collected = Vec::new();
+    paths(&value, "", &mut collected);
+    for path in collected {
+        let before = std::mem::replace(value.pointer_mut(&path).unwrap(), payload.into());
         if serde_json::from_value::<Append>(value.clone()).is_err() {
             *value.pointer_mut(&path).unwrap() = before;
         }
@@ -268,52 +272,59 @@ fn poison_append(append: &Append, bad: &str) -> Append {
     serde_json::from_value(value).unwrap()
 }
 
-fn poison_pods(pods: &mut [PodView], bad: &str) {
+fn poison_pods(pods: &mut [PodView], payload: &str) {
     for pod in pods {
-        pod.name = bad.into();
-        pod.node = Some(bad.into());
+        pod.name = payload.into();
+        pod.node = Some(payload.into());
         for condition in [&mut pod.resize_pending, &mut pod.resize_in_progress].into_iter().flatten() {
-            (condition.reason, condition.message) = (bad.into(), bad.into());
+            (condition.reason, condition.message) = (payload.into(), payload.into());
         }
         pod.containers = std::mem::take(&mut pod.containers)
             .iter()
-            .map(|(name, view)| (if &**name == "app" { bad.into() } else { name.clone() }, view.clone()))
+            .map(|(name, view)| (if &**name == "app" { payload.into() } else { name.clone() }, view.clone()))
             .collect();
     }
 }
 
 /// The output of the read-only commands for a record and its pods.
-fn pages(builder: &RecordBuilder, mut pods: Vec<PodView>, bad: &str, now: Timestamp) -> Vec<(&'static str, String)> {
-    let appends = builder.written.iter().map(|append| poison_append(append, bad));
+fn pages(
+    builder: &RecordBuilder,
+    mut pods: Vec<PodView>,
+    payload: &str,
+    now: Timestamp,
+) -> Vec<(&'static str, String)> {
+    let appends = builder.written.iter().map(|append| poison_append(append, payload));
     let record = Record::replay(CompactedHistory::default(), appends).unwrap();
-    poison_pods(&mut pods, bad);
+    poison_pods(&mut pods, payload);
     let holder =
-        LeaseHolder::Held { identity: format!("{bad}:1:2"), since: Some(now), renewed: None, expired_age: None };
+        LeaseHolder::Held { identity: format!("{payload}:1:2"), since: Some(now), renewed: None, expired_age: None };
     let mut status = record_fixtures::build_status(record.clone(), pods.clone(), holder.clone(), now);
-    status.workload.name = bad.into();
-    status.workload.namespace = bad.into();
-    status.gone = Some(bad.into());
-    let view = workload::StatusView { context: Some(bad), status: &status, now };
+    status.workload.name = payload.into();
+    status.workload.namespace = payload.into();
+    status.gone = Some(payload.into());
+    let view = workload::StatusView { context: Some(payload), status: &status, now };
     let entries = history_entries(&record, &holder, now);
     let mut reference = record_fixtures::reference();
-    reference.name = bad.into();
+    reference.name = payload.into();
     let mut workload = record_fixtures::workload();
     workload.reference = reference.clone();
-    let target = record_fixtures::containers(&[(bad, "requests.cpu=25m")]);
+    let target = record_fixtures::containers(&[(payload, "requests.cpu=25m")]);
     let spec = testing::run_spec(&reference, &target);
     let mut report = testing::preflight_report(workload, &pods, &spec);
-    let (node, refused) =
-        (ResizePatchResult::NodeCapacity { message: bad.into() }, ResizePatchResult::Refused { message: bad.into() });
+    let (node, refused) = (
+        ResizePatchResult::NodeCapacity { message: payload.into() },
+        ResizePatchResult::Refused { message: payload.into() },
+    );
     report.dry_runs =
-        [node, refused].map(|response| DryRunResult { pod: bad.into(), pods: vec![0, 1], response }).into();
+        [node, refused].map(|response| DryRunResult { pod: payload.into(), pods: vec![0, 1], response }).into();
     let denial = record.compacted.denied.values().next().cloned();
     report.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
-    let planned = plan::PlanView { context: Some(bad), decided: &spec, facts: &report };
-    let listed = [Ok(record.clone()), Err(bad.to_owned())].map(|record| list::StatusRow {
-        context: Some(bad.to_owned()),
+    let planned = plan::PlanView { context: Some(payload), decided: &spec, facts: &report };
+    let listed = [Ok(record.clone()), Err(payload.to_owned())].map(|record| list::StatusRow {
+        context: Some(payload.to_owned()),
         workload: reference.clone(),
         record,
-        holder: LeaseHolder::Unknown(bad.into()),
+        holder: LeaseHolder::Unknown(payload.into()),
     });
     let mut pages = vec![
         ("denied", history::denied_table(&record, true, usize::MAX, now)),
@@ -323,7 +334,7 @@ fn pages(builder: &RecordBuilder, mut pods: Vec<PodView>, bad: &str, now: Timest
         pages.push(("status", workload::table(&view, wide, columns)));
         pages.push(("history", history::table(&entries, wide, columns, now)));
         pages.push(("plan", plan::table(&planned, wide, columns)));
-        pages.extend(entries.iter().map(|one| ("detail", history::detail(&reference, one, &record, columns, now))));
+        pages.extend(entries.iter().map(|entry| ("detail", history::detail(&reference, entry, &record, columns, now))));
     }
     pages
 }
@@ -346,14 +357,14 @@ fn extreme_value() -> impl Strategy<Value = Value> {
     ]
 }
 
-fn every_path(value: &Value, at: &str, found: &mut Vec<String>) {
-    found.push(at.to_owned());
+fn every_path(value: &Value, at: &str, collected: &mut Vec<String>) {
+    collected.push(at.to_owned());
     match value {
         Value::Array(items) => {
-            items.iter().enumerate().for_each(|(n, item)| every_path(item, &format!("{at}/{n}"), found));
+            items.iter().enumerate().for_each(|(n, item)| every_path(item, &format!("{at}/{n}"), collected));
         }
         Value::Object(fields) => {
-            fields.iter().for_each(|(name, field)| every_path(field, &format!("{at}/{name}"), found));
+            fields.iter().for_each(|(name, field)| every_path(field, &format!("{at}/{name}"), collected));
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }

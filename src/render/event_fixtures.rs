@@ -112,10 +112,10 @@ impl EventScript {
 
     pub fn step(&mut self, step: usize) -> std::ops::Range<usize> {
         let first = if step == 0 { 0 } else { self.steps[step - 1].of(self.pods) };
-        let wanted = self.steps[step].of(self.pods);
-        let pods = (first..wanted).map(Self::name).collect();
-        self.emit(Event::StepStarted { step, share: self.steps[step], wanted, eligible: self.pods, pods });
-        first..wanted
+        let desired = self.steps[step].of(self.pods);
+        let pods = (first..desired).map(Self::name).collect();
+        self.emit(Event::StepStarted { step, share: self.steps[step], wanted: desired, eligible: self.pods, pods });
+        first..desired
     }
 
     pub fn wait(&mut self, reason: Option<WaitReason>, until: Option<i64>) {
@@ -156,8 +156,8 @@ impl EventScript {
     }
 
     pub fn result(&mut self, conclusion: Conclusion, exit_code: u8, next: &[&str]) {
-        let touched = self.states.iter().enumerate().filter(|(_, (state, _))| *state != PodState::Chosen);
-        let pods = touched.map(|(pod, (state, message))| PodResult {
+        let affected = self.states.iter().enumerate().filter(|(_, (state, _))| *state != PodState::Chosen);
+        let pods = affected.map(|(pod, (state, message))| PodResult {
             name: Self::name(pod),
             uid: format!("uid-{pod}").into(),
             state: *state,

@@ -47,8 +47,8 @@ pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
     page.field("workload", &text::sanitize(&view.workload.to_string()));
     page.field("state", &state(view));
     if let Some(Validated { started, .. }) = view.record.validated() {
-        let has = if view.template.has(&started.target) { "has" } else { "does not have" };
-        page.field("template", &format!("{has} {}", wording::values(&started.target)));
+        let verb = if view.template.has(&started.target) { "has" } else { "does not have" };
+        page.field("template", &format!("{verb} {}", wording::values(&started.target)));
     }
     if let Some(next) = &view.pending_revision {
         page.field("proof", &format!("a dry-run update wrote revision {} into the template", text::sanitize(next)));
@@ -56,9 +56,9 @@ pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
     for PolicyWithRole { installed, role } in &view.policies {
         let age = installed.created_at.map_or_else(String::new, |at| format!(", {} ago", text::age_at(at, view.now)));
         let (name, by) = (text::sanitize(&installed.name), text::sanitize(&installed.by));
-        let (what, revision) = (form(installed.form), text::sanitize(&installed.revision));
+        let (label, revision) = (form(installed.form), text::sanitize(&installed.revision));
         page.gap();
-        page.field("policy", &format!("{name} ({what}), revision {revision}, by {by}{age}"));
+        page.field("policy", &format!("{name} ({label}), revision {revision}, by {by}{age}"));
         page.field("", role.description());
     }
     if let Some(reason) = &view.read_error {
@@ -90,8 +90,8 @@ fn state(view: &PersistView<'_>) -> String {
     }
 }
 
-const fn form(form: PolicyType) -> &'static str {
-    match form {
+const fn form(policy_type: PolicyType) -> &'static str {
+    match policy_type {
         PolicyType::Template => "template",
         PolicyType::Pods => "pods",
         PolicyType::Warning => "warning",
@@ -156,7 +156,7 @@ fn policy_json(policy: &PolicyWithRole) -> Value {
 
 pub fn json(view: &PersistView<'_>) -> Value {
     let target = view.record.validated().map(|run| &run.started.target);
-    let has = |target: &ContainerResources| view.template.has(target);
+    let is_in_template = |target: &ContainerResources| view.template.has(target);
     json!({
         "kind": "Persist",
         "workload": view.workload,
@@ -165,7 +165,7 @@ pub fn json(view: &PersistView<'_>) -> Value {
         }),
         "persistence": view.record.compacted.persistence,
         "target": target,
-        "templateHasValues": target.map(has),
+        "templateHasValues": target.map(is_in_template),
         "templateRevision": view.template.revision,
         "nextChangeBrings": view.pending_revision,
         "policies": view.policies.iter().map(policy_json).collect::<Vec<_>>(),

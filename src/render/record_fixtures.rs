@@ -56,14 +56,14 @@ pub fn workload() -> WorkloadView {
 
 /// Pods with the template's values, named as a ReplicaSet names them.
 pub fn pods(count: usize) -> Vec<PodView> {
-    let one = |n: usize| {
+    let build_pod = |n: usize| {
         let mut pod = testing::pod(&[("app", "requests.cpu=20m,requests.memory=64Mi,limits.memory=64Mi")]);
         (pod.name, pod.uid) = (EventScript::name(n), PodUid::new(&format!("uid-{n:04}")));
         pod.node = Some(format!("worker-{}", n % 7).into());
         pod.created_at = Some(at(0));
         pod
     };
-    (0..count).map(one).collect()
+    (0..count).map(build_pod).collect()
 }
 
 /// Sets the target in the pod's spec and status.
@@ -128,13 +128,13 @@ impl RecordBuilder {
     pub fn select(&mut self, step: usize, pods: &[PodView]) {
         let names = self.record.run.as_ref().unwrap().started.target.clone();
         let baselines = vec![pods[0].desired_of(names.keys())];
-        let taken = pods.iter().map(|pod| SelectedPod {
+        let selected = pods.iter().map(|pod| SelectedPod {
             uid: pod.uid.clone(),
             name: pod.name.clone(),
             baseline: 0,
             restarts: BTreeMap::new(),
         });
-        let pods = taken.collect::<Vec<_>>();
+        let pods = selected.collect::<Vec<_>>();
         self.write(vec![Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }]);
     }
 
@@ -147,9 +147,9 @@ impl RecordBuilder {
         self.write(vec![Entry::Passed { step }]);
     }
 
-    pub fn end(&mut self, ending: RunOutcome, not_restored: &[&str]) {
+    pub fn end(&mut self, outcome: RunOutcome, not_restored: &[&str]) {
         let not_restored = not_restored.iter().map(|name| (*name).into()).collect();
-        self.write(vec![Entry::Ended { ending, not_restored, preempted: Vec::new() }]);
+        self.write(vec![Entry::Ended { ending: outcome, not_restored, preempted: Vec::new() }]);
     }
 }
 

@@ -26,7 +26,7 @@ pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     };
     match (progress, output) {
         (Some(progress), Some(output)) => Box::new(TeeReporter(progress, output)),
-        (Some(one), None) | (None, Some(one)) => one,
+        (Some(subject), None) | (None, Some(subject)) => subject,
         (None, None) => Box::new(Plain { to: Sink::new(Box::new(io::sink())) }),
     }
 }
@@ -37,12 +37,12 @@ struct Plain {
 
 impl Reporter<Event> for Plain {
     fn event(&mut self, at: Timestamp, event: &Event) {
-        let (word, line) = match event {
+        let (label, line) = match event {
             Event::Listening { responder, context, namespace, selector } => {
-                let place = namespace.as_ref().map_or("all namespaces".to_owned(), |name| format!("namespace {name}"));
+                let scope = namespace.as_ref().map_or("all namespaces".to_owned(), |name| format!("namespace {name}"));
                 let context = context.as_ref().map_or(String::new(), |context| format!(", context {context}"));
-                let which = if selector.is_empty() { String::new() } else { format!(", pods {selector}") };
-                ("respond", format!("as {responder} in {place}{context}{which}"))
+                let filter = if selector.is_empty() { String::new() } else { format!(", pods {selector}") };
+                ("respond", format!("as {responder} in {scope}{context}{filter}"))
             }
             Event::Turn(task) => ("pod", task_message(task)),
             Event::Notice { level: Level::Info, message } => ("info", message.clone()),
@@ -50,7 +50,7 @@ impl Reporter<Event> for Plain {
             Event::Result(totals) => ("result", totals_message(totals)),
         };
         let line = text::sanitize(&line);
-        self.to.write(&text::log_line(at, word, &line));
+        self.to.write(&text::log_line(at, label, &line));
     }
 
     fn finish(&mut self) -> io::Result<()> {
@@ -59,7 +59,7 @@ impl Reporter<Event> for Plain {
 }
 
 fn task_message(event: &ResponderTaskEvent) -> String {
-    let word = match event.state {
+    let label = match event.state {
         ResponderTaskState::Started => "started",
         ResponderTaskState::Working => "",
         ResponderTaskState::Retrying => "retrying",
@@ -68,8 +68,8 @@ fn task_message(event: &ResponderTaskEvent) -> String {
         ResponderTaskState::Stopped => "stopped",
     };
     // The message may already start with this word.
-    let word = if event.message.starts_with(word) { "" } else { word };
-    let parts = [word, &event.message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
+    let label = if event.message.starts_with(label) { "" } else { label };
+    let parts = [label, &event.message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
     format!("{}/{}: {parts}", event.namespace, event.target.name)
 }
 

@@ -103,10 +103,10 @@ mod tests {
 
     #[test]
     fn identifiers_repeat_with_the_seed_and_have_the_form_of_a_uuid() {
-        let (mut one, mut two) = (Ids::new(7), Ids::new(7));
-        let uid = one.uid();
+        let (mut first, mut two) = (Ids::new(7), Ids::new(7));
+        let uid = first.uid();
         assert_eq!(uid, two.uid());
-        assert_ne!(uid, one.uid());
+        assert_ne!(uid, first.uid());
         let parts: Vec<usize> = uid.split('-').map(str::len).collect();
         assert_eq!(parts, [8, 4, 4, 4, 12]);
         assert_eq!(uid.as_bytes()[14], b'4');

@@ -17,14 +17,14 @@ pub(super) fn nanos(text: &str) -> Option<i128> {
         return None;
     }
     let mantissa: i128 = format!("0{whole}{fraction}").parse().ok()?;
-    let down = 10i128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    let up = scale.nanos()?;
-    let (up, down) = match up {
-        Factor::Times(n) => (n, down),
-        Factor::Over(n) => (1, down.checked_mul(n)?),
+    let divisor = 10i128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    let factor = scale.nanos()?;
+    let (multiplier, divisor) = match factor {
+        Factor::Times(n) => (n, divisor),
+        Factor::Over(n) => (1, divisor.checked_mul(n)?),
     };
-    let value = mantissa.checked_mul(up)?;
-    let rounded = (value + down - 1) / down;
+    let value = mantissa.checked_mul(multiplier)?;
+    let rounded = (value + divisor - 1) / divisor;
     Some(if negative { -rounded } else { rounded })
 }
 
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn canonical_form_matches_the_api_server() {
-        for (sent, answered) in [
+        for (sent, expected) in [
             ("1000m", "1"),
             ("1500m", "1500m"),
             ("0.1", "100m"),
@@ -175,10 +175,10 @@ mod tests {
             ("0.5Ki", "512"),
             ("-5m", "-5m"),
         ] {
-            assert_eq!(canonical(sent).as_deref(), Some(answered), "{sent}");
+            assert_eq!(canonical(sent).as_deref(), Some(expected), "{sent}");
         }
-        for wrong in ["abc", "", "1.2.3", "1x", "--1", "m"] {
-            assert_eq!(canonical(wrong), None, "{wrong}");
+        for invalid in ["abc", "", "1.2.3", "1x", "--1", "m"] {
+            assert_eq!(canonical(invalid), None, "{invalid}");
         }
     }
 

@@ -91,8 +91,8 @@ pub(super) fn aggregate(spec: &Value, section: &str) -> Amounts {
 }
 
 /// The pod-level requests where set, else `otherwise`.
-pub(super) fn pod_level_requests(own: &Value, otherwise: Amounts) -> Amounts {
-    let of = |resource| amount(own, "requests", resource).unwrap_or_else(|| otherwise.get(resource));
+pub(super) fn pod_level_requests(pod_level: &Value, otherwise: Amounts) -> Amounts {
+    let of = |resource| amount(pod_level, "requests", resource).unwrap_or_else(|| otherwise.get(resource));
     Amounts { cpu: of("cpu"), memory: of("memory") }
 }
 
@@ -107,11 +107,11 @@ pub(super) fn pod_requests(spec: &Value) -> Amounts {
 pub(super) fn qos(spec: &Value) -> &'static str {
     let (mut any, mut guaranteed) = (false, true);
     let containers = ["containers", "initContainers"].into_iter().filter_map(|field| spec[field].as_array()).flatten();
-    let whole = Some(spec).filter(|spec| pod_resources::is_set(spec));
-    for one in whole.into_iter().chain(containers.filter(|_| whole.is_none())) {
+    let pod_level = Some(spec).filter(|spec| pod_resources::is_set(spec));
+    for holder in pod_level.into_iter().chain(containers.filter(|_| pod_level.is_none())) {
         for resource in ["cpu", "memory"] {
-            let request = amount(&one["resources"], "requests", resource).filter(|a| *a > 0);
-            let limit = amount(&one["resources"], "limits", resource).filter(|a| *a > 0);
+            let request = amount(&holder["resources"], "requests", resource).filter(|a| *a > 0);
+            let limit = amount(&holder["resources"], "limits", resource).filter(|a| *a > 0);
             any |= request.is_some() || limit.is_some();
             guaranteed &= limit.is_some() && request == limit;
         }

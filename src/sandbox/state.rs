@@ -249,17 +249,17 @@ impl SandboxState {
             return;
         }
         let Some(object) = after.or(before) else { return };
-        let place = StorageRef { id: kind.id, key: key_of(object) };
+        let reference = StorageRef { id: kind.id, key: key_of(object) };
         for uid in old.difference(&new) {
             if let Some(set) = self.owned.get_mut(uid) {
-                set.remove(&place);
+                set.remove(&reference);
                 if set.is_empty() {
                     self.owned.remove(uid);
                 }
             }
         }
         for uid in new.difference(&old) {
-            self.owned.entry(uid.clone()).or_default().insert(place.clone());
+            self.owned.entry(uid.clone()).or_default().insert(reference.clone());
         }
     }
 
@@ -278,9 +278,9 @@ impl SandboxState {
                 }
             }
             Some(pod) => {
-                let news =
+                let relevant_fields =
                     |o: &Value| (o["spec"]["nodeName"].clone(), o["metadata"]["generation"].clone(), is_deleting(o));
-                if before.map(news) != Some(news(pod)) {
+                if before.map(relevant_fields) != Some(relevant_fields(pod)) {
                     self.queue(Work::Pod(key.clone()));
                 }
             }
@@ -293,10 +293,10 @@ impl SandboxState {
                 continue;
             };
             let health = health(pod);
-            let tally = self.tallies.entry(owner.clone()).or_default();
-            tally.alive = tally.alive.saturating_add_signed(if health.alive { sign } else { 0 });
-            tally.ready = tally.ready.saturating_add_signed(if health.alive && health.ready { sign } else { 0 });
-            if *tally == OwnedPodCounts::default() {
+            let counts = self.tallies.entry(owner.clone()).or_default();
+            counts.alive = counts.alive.saturating_add_signed(if health.alive { sign } else { 0 });
+            counts.ready = counts.ready.saturating_add_signed(if health.alive && health.ready { sign } else { 0 });
+            if *counts == OwnedPodCounts::default() {
                 self.tallies.remove(&owner);
             }
         }

@@ -88,10 +88,10 @@ async fn a_resize_shows_the_old_resources_under_the_new_generation_first() {
     let sandbox = with_web(1, SandboxConfig::default()).await;
     let (pods, pod) = first_pod(&sandbox).await;
     let name = pod.metadata.name.expect("a name");
-    let answer = pods.patch_resize(&name, &PatchParams::default(), &cpu("200m")).await.expect("a resize");
-    assert_eq!(answer.metadata.generation, Some(2));
-    let seen = |v: &ClusterSnapshot| status(v, &name)["observedGeneration"] == 2;
-    let view = sandbox.wait_until(MINUTE, seen).await.expect("the kubelet sees it");
+    let response = pods.patch_resize(&name, &PatchParams::default(), &cpu("200m")).await.expect("a resize");
+    assert_eq!(response.metadata.generation, Some(2));
+    let observed_generation = |v: &ClusterSnapshot| status(v, &name)["observedGeneration"] == 2;
+    let view = sandbox.wait_until(MINUTE, observed_generation).await.expect("the kubelet sees it");
     let early = status(&view, &name);
     assert_eq!(early["conditions"][0]["type"], "PodResizeInProgress");
     assert_eq!(early["containerStatuses"][0]["resources"]["requests"]["cpu"], "100m");
@@ -146,7 +146,7 @@ async fn a_crash_after_a_resize_recovers_on_rollback() {
 async fn the_interceptor_fails_drops_and_counts() {
     let sandbox = with_web(1, SandboxConfig::default()).await;
     sandbox.clear_requests();
-    sandbox.intercept(Some(Arc::new(|phase, seen| match (phase, seen.method.as_str()) {
+    sandbox.intercept(Some(Arc::new(|phase, request| match (phase, request.method.as_str()) {
         (Phase::Before, "PATCH") => Fault::Error(StatusError::new(503, "ServiceUnavailable", "later")),
         (Phase::After(_), "GET") => Fault::Drop,
         _ => Fault::None,
@@ -164,9 +164,9 @@ async fn the_same_seed_gives_the_same_names() {
     let names = |view: ClusterSnapshot| -> Vec<Value> {
         view.list("pods", "default").iter().map(|p| p["metadata"]["uid"].clone()).collect()
     };
-    let one = names(with_web(3, SandboxConfig::default()).await.view());
+    let first = names(with_web(3, SandboxConfig::default()).await.view());
     let two = names(with_web(3, SandboxConfig::default()).await.view());
-    assert_eq!((one.len(), &one), (3, &two));
+    assert_eq!((first.len(), &first), (3, &two));
 }
 
 /// No controller may scan all pods for each pod, and generated name collisions must not lose pods.
@@ -176,7 +176,7 @@ async fn thousands_of_pods_in_one_workload() {
     let sandbox = with_web(0, SandboxConfig { nodes, watch_window: 50_000, ..SandboxConfig::default() }).await;
     let real = std::time::Instant::now();
     sandbox.apply_yaml(&deployment(2_000)).await.expect("the Deployment is created");
-    let up = async {
+    let scale_up = async {
         let deployments: Api<k8s_openapi::api::apps::v1::Deployment> = Api::default_namespaced(sandbox.client());
         loop {
             let web = deployments.get("web").await.expect("the deployment");
@@ -186,7 +186,7 @@ async fn thousands_of_pods_in_one_workload() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(MINUTE, up).await.expect("every pod becomes ready");
+    tokio::time::timeout(MINUTE, scale_up).await.expect("every pod becomes ready");
     let started = real.elapsed();
     let (pods, pod) = first_pod(&sandbox).await;
     let listed = real.elapsed().saturating_sub(started);
@@ -253,14 +253,14 @@ async fn resize_with_preemption(
 #[tokio::test(start_paused = true)]
 async fn on_1_38_a_resize_preempts_lower_priority_pods() {
     let (new, old) = (Version::V1_38, Version::V1_37);
-    let one = [("low", "1400m", "low")];
-    assert_eq!(resize_with_preemption(new, "high", &one, "").await, (vec!["a-first".to_owned()], Value::Null));
-    let both = vec!["a-first".to_owned(), "low".to_owned()];
-    assert_eq!(resize_with_preemption(old, "high", &one, "").await, (both.clone(), "Deferred".into()));
-    assert_eq!(resize_with_preemption(new, "patient", &one, "").await, (both.clone(), "Deferred".into()));
+    let single = [("low", "1400m", "low")];
+    assert_eq!(resize_with_preemption(new, "high", &single, "").await, (vec!["a-first".to_owned()], Value::Null));
+    let expected = vec!["a-first".to_owned(), "low".to_owned()];
+    assert_eq!(resize_with_preemption(old, "high", &single, "").await, (expected.clone(), "Deferred".into()));
+    assert_eq!(resize_with_preemption(new, "patient", &single, "").await, (expected.clone(), "Deferred".into()));
     assert_eq!(
-        resize_with_preemption(new, "low", &one, "").await,
-        (both, "Deferred".into()),
+        resize_with_preemption(new, "low", &single, "").await,
+        (expected, "Deferred".into()),
         "equal priority is not preempted"
     );
     // No preemption if the resize would not fit even without the low-priority pod.
@@ -296,8 +296,8 @@ async fn admission_can_mutate_a_resize() {
     let name = pod.metadata.name.expect("a name");
     for dry_run in [true, false] {
         let params = PatchParams { dry_run, ..PatchParams::default() };
-        let answer = pods.patch_resize(&name, &params, &cpu("30m")).await.expect("a resize");
-        let requests = answer.spec.expect("a spec").containers[0].resources.clone().and_then(|r| r.requests);
+        let response = pods.patch_resize(&name, &params, &cpu("30m")).await.expect("a resize");
+        let requests = response.spec.expect("a spec").containers[0].resources.clone().and_then(|r| r.requests);
         assert_eq!(requests.expect("requests")["cpu"].0, "50m", "dry run: {dry_run}");
     }
     let done = |v: &ClusterSnapshot| status(v, &name)["containerStatuses"][0]["resources"]["requests"]["cpu"] == "50m";

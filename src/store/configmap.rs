@@ -132,19 +132,19 @@ impl Store for KubeStore {
     }
 
     async fn read_changed(&self, owner: &RecordOwner, known: &Version) -> Result<Option<StoredRecord>, StoreError> {
-        let is_known = |found: Option<&ConfigMap>| match known {
-            Version::Absent => found.is_none(),
+        let is_known = |map: Option<&ConfigMap>| match known {
+            Version::Absent => map.is_none(),
             Version::Foreign { .. } => false,
             Version::Present { resource_version, .. } => {
-                found.and_then(|map| map.metadata.resource_version.as_ref()) == Some(resource_version)
+                map.and_then(|map| map.metadata.resource_version.as_ref()) == Some(resource_version)
             }
         };
         // The cache may lag behind `known`, so only the server can confirm a change.
         if self.cached(owner).await.is_some_and(|maps| is_known(maps.first())) {
             return Ok(None);
         }
-        let found = self.find(owner).await?;
-        if is_known(found.as_ref()) { Ok(None) } else { stored_or_none(owner, found).map(Some) }
+        let map = self.find(owner).await?;
+        if is_known(map.as_ref()) { Ok(None) } else { stored_or_none(owner, map).map(Some) }
     }
 
     async fn probe(&self, owner: &RecordOwner) -> Result<(), StoreError> {
@@ -176,8 +176,8 @@ impl Store for KubeStore {
                 let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
                 let name = object_name(&owner.workload);
                 let response = self.api(owner).patch(&name, &params, &Patch::Merge(patch)).await;
-                let kept = if fold.is_some() { &[] } else { keys.as_slice() };
-                (response, kept.iter().cloned().chain([key]).collect())
+                let retained = if fold.is_some() { &[] } else { keys.as_slice() };
+                (response, retained.iter().cloned().chain([key]).collect())
             }
         };
         let map = written.map_err(|e| write_error("cannot write the record", &e))?;
@@ -221,8 +221,8 @@ impl Store for KubeStore {
 
 impl KubeStore {
     async fn find(&self, owner: &RecordOwner) -> Result<Option<ConfigMap>, StoreError> {
-        let found = self.read_api(owner).get_opt(&object_name(&owner.workload)).await;
-        found.map_err(|e| read_error("cannot read the record", &e))
+        let map = self.read_api(owner).get_opt(&object_name(&owner.workload)).await;
+        map.map_err(|e| read_error("cannot read the record", &e))
     }
 
     async fn create(

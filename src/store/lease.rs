@@ -46,7 +46,7 @@ pub(super) async fn acquire(
     // Informational only; expiry does not depend on this timestamp.
     let now = MicroTime(Timestamp::now());
     let seconds = i32::try_from(LEASE_DURATION.as_secs()).ok();
-    let taken = LeaseSpec {
+    let acquired = LeaseSpec {
         holder_identity: Some(holder.to_owned()),
         lease_duration_seconds: seconds,
         acquire_time: Some(now.clone()),
@@ -56,12 +56,12 @@ pub(super) async fn acquire(
     };
     let written = match claim {
         LeaseClaim::New => {
-            let lease = Lease { metadata: metadata(owner), spec: Some(taken) };
+            let lease = Lease { metadata: metadata(owner), spec: Some(acquired) };
             let params = PostParams { field_manager: Some(store.field_manager.clone()), ..PostParams::default() };
             api(store, owner).create(&params, &lease).await
         }
-        LeaseClaim::Free => acquire_if_free(store, owner, &taken).await,
-        LeaseClaim::Acquire(version) => merge_patch(store, owner, version, &json!({"spec": taken})).await,
+        LeaseClaim::Free => acquire_if_free(store, owner, &acquired).await,
+        LeaseClaim::Acquire(version) => merge_patch(store, owner, version, &json!({"spec": acquired})).await,
         LeaseClaim::Renew(version) => {
             let spec = json!({"holderIdentity": holder, "leaseDurationSeconds": seconds, "renewTime": now});
             merge_patch(store, owner, version, &json!({"spec": spec})).await
@@ -76,11 +76,11 @@ pub(super) async fn acquire(
 }
 
 /// Acquires the lease only if it is free and belongs to this workload.
-async fn acquire_if_free(store: &KubeStore, owner: &RecordOwner, taken: &LeaseSpec) -> kube::Result<Lease> {
+async fn acquire_if_free(store: &KubeStore, owner: &RecordOwner, acquired: &LeaseSpec) -> kube::Result<Lease> {
     let body = json!([
         {"op": "test", "path": format!("/metadata/annotations/{}", UID.replace('/', "~1")), "value": owner.uid},
         {"op": "test", "path": "/spec/holderIdentity", "value": null},
-        {"op": "replace", "path": "/spec", "value": taken},
+        {"op": "replace", "path": "/spec", "value": acquired},
     ]);
     patch(store, owner, Patch::Json(serde_json::from_value(body).expect("a JSON patch"))).await
 }

@@ -70,29 +70,29 @@ struct Written {
 }
 
 impl Written {
-    fn append(&mut self, what: &'static str, entries: Vec<Entry>) {
+    fn append(&mut self, label: &'static str, entries: Vec<Entry>) {
         let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ann@desk.example.com".into(), entries };
-        *self.sizes.entry(what).or_default() += pack(&append).len();
+        *self.sizes.entry(label).or_default() += pack(&append).len();
         self.record = std::mem::take(&mut self.record).append(append).unwrap();
     }
 
     /// Selects every pod in four steps. One pod in ten has a restart count.
     fn steps(&mut self) {
-        let mut taken = 0;
-        for (step, wanted) in [PODS / 10, PODS / 4, PODS / 2, PODS].into_iter().enumerate() {
-            let one = |n: usize| {
+        let mut selected = 0;
+        for (step, desired) in [PODS / 10, PODS / 4, PODS / 2, PODS].into_iter().enumerate() {
+            let build_pod = |n: usize| {
                 let (uid, name) = pod(n);
                 let restarts = if n.is_multiple_of(10) { BTreeMap::from([("app".into(), 3)]) } else { BTreeMap::new() };
                 SelectedPod { uid, name, baseline: n * 7 % BLOCKS, restarts }
             };
-            let pods = (taken..wanted).map(one).collect();
-            taken = wanted;
-            self.append("taken", vec![Entry::PodsSelected { step, wanted, baselines: blocks(), pods }]);
+            let pods = (selected..desired).map(build_pod).collect();
+            selected = desired;
+            self.append("taken", vec![Entry::PodsSelected { step, wanted: desired, baselines: blocks(), pods }]);
             self.append(
                 "steps",
                 vec![Entry::AtTarget {
                     step,
-                    pods: wanted,
+                    pods: desired,
                     generations: Generations { common: 2, ..Generations::default() },
                 }],
             );
@@ -111,8 +111,9 @@ fn ten_thousand_pods_their_supersession_and_ten_runs_before_fit_into_a_config_ma
         written.steps();
         let undone = Cause::Infeasible { pod: pod(2).1, message: format!("no room in run {run}") };
         written.append("before", vec![Entry::Denied { revision: revision(run), cause: undone }]);
-        let ending = RunOutcome::RolledBack { cause: cause.clone() };
-        written.append("before", vec![Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() }]);
+        let outcome = RunOutcome::RolledBack { cause: cause.clone() };
+        written
+            .append("before", vec![Entry::Ended { ending: outcome, not_restored: Vec::new(), preempted: Vec::new() }]);
         folded = written.record.compact(run + 1, Timestamp::UNIX_EPOCH);
         written.record = Record::replay(folded.clone(), []).unwrap();
     }
@@ -125,9 +126,9 @@ fn ten_thousand_pods_their_supersession_and_ten_runs_before_fit_into_a_config_ma
     let baselines = written.record.active().unwrap().baselines();
     // Three consecutive supersessions must store the earlier run's baseline only once.
     for run in 12..=14 {
-        let kept = written.record.snapshot();
-        assert_eq!(Record::replay(kept.clone(), []).unwrap(), written.record);
-        written.sizes = BTreeMap::from([("folded", pack(&kept).len())]);
+        let snapshot = written.record.snapshot();
+        assert_eq!(Record::replay(snapshot.clone(), []).unwrap(), written.record);
+        written.sizes = BTreeMap::from([("folded", pack(&snapshot).len())]);
         written.append("started", vec![started(run, Some(run - 1))]);
         written.steps();
         assert_eq!(written.record.active().unwrap().superseded_targets.len(), run as usize - 11);

@@ -131,7 +131,7 @@ impl Source {
 
 fn sources() -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut found = Vec::new();
+    let mut files = Vec::new();
     let mut folders = ["src", "tests", "benches", "examples"].map(|name| root.join(name)).to_vec();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).into_iter().flatten() {
@@ -140,13 +140,13 @@ fn sources() -> Vec<Source> {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = fs::read_to_string(&path).unwrap();
-                found.push(Source { path: path.strip_prefix(root).unwrap().to_owned(), text });
+                files.push(Source { path: path.strip_prefix(root).unwrap().to_owned(), text });
             }
         }
     }
-    assert!(found.len() > 100, "only {} files found: is this the right folder?", found.len());
-    found.sort_by(|a, b| a.path.cmp(&b.path));
-    found
+    assert!(files.len() > 100, "only {} files found: is this the right folder?", files.len());
+    files.sort_by(|a, b| a.path.cmp(&b.path));
+    files
 }
 
 /// Whether `line` contains `word` as a whole identifier.
@@ -208,14 +208,14 @@ fn libraries_stay_in_their_layers() {
     for source in sources() {
         let Some(layer) = source.layer() else { continue };
         for (line, code) in source.code() {
-            for (word, layers, why) in ONLY_IN {
+            for (word, layers, reason) in ONLY_IN {
                 if !layers.contains(&layer) && has_word(code, word) {
-                    violations.push(source.violation(line, format!("`{word}` in {layer}: {why}")));
+                    violations.push(source.violation(line, format!("`{word}` in {layer}: {reason}")));
                 }
             }
-            for (_, words, why) in NEVER_IN.iter().filter(|(name, ..)| *name == layer) {
-                for word in words.iter().filter(|word| has_word(code, word)) {
-                    violations.push(source.violation(line, format!("`{word}` in {layer}: {why}")));
+            for (_, banned, reason) in NEVER_IN.iter().filter(|(name, ..)| *name == layer) {
+                for word in banned.iter().filter(|word| has_word(code, word)) {
+                    violations.push(source.violation(line, format!("`{word}` in {layer}: {reason}")));
                 }
             }
         }
@@ -247,8 +247,8 @@ fn no_debugging_leftovers() {
     let mut violations = Vec::new();
     for source in sources().iter().filter(|source| !is_this_file(source)) {
         for (line, code) in source.code() {
-            for (word, why) in NEVER.iter().filter(|(word, _)| code.contains(word)) {
-                violations.push(source.violation(line, format!("`{word}`: {why}")));
+            for (word, reason) in NEVER.iter().filter(|(word, _)| code.contains(word)) {
+                violations.push(source.violation(line, format!("`{word}`: {reason}")));
             }
         }
     }
@@ -263,7 +263,7 @@ fn tests_do_not_sleep() {
     for source in sources().iter().filter(|source| source.layer().is_none() && !is_this_file(source)) {
         // Benchmarks measure time, and the fault-injecting proxy is slow on purpose.
         let slow_on_purpose = source.path.starts_with("benches") || source.path.ends_with("proxy.rs");
-        let paused = ["start_paused = true", "start_paused(true)"].iter().any(|words| source.text.contains(words));
+        let paused = ["start_paused = true", "start_paused(true)"].iter().any(|marker| source.text.contains(marker));
         if paused || slow_on_purpose {
             continue;
         }
@@ -273,8 +273,9 @@ fn tests_do_not_sleep() {
             let indent = |line: &str| line.len() - line.trim_start().len();
             // The loop that contains the line is the nearest one that is indented less.
             let in_loop = above.iter().rev().any(|line| {
-                let words = line.trim_start();
-                indent(line) < indent(code) && ["loop", "while ", "for "].iter().any(|word| words.starts_with(word))
+                let statement = line.trim_start();
+                indent(line) < indent(code)
+                    && ["loop", "while ", "for "].iter().any(|keyword| statement.starts_with(keyword))
             });
             if !in_loop {
                 violations.push(source.violation(index + 1, "a sleep outside of a loop that waits for a condition"));

@@ -41,14 +41,14 @@ async fn the_server_authenticates_and_impersonates() {
 }
 
 /// Polls, because a new binding can take seconds to reach the authorizer.
-async fn wait_missing(kubeconfig: &std::path::Path, namespace: &str, user: &str, wanted: &[&str]) {
+async fn wait_missing(kubeconfig: &std::path::Path, namespace: &str, user: &str, expected: &[&str]) {
     let end = std::time::Instant::now() + std::time::Duration::from_secs(30);
     loop {
-        let found = missing(kubeconfig, namespace, user).await;
-        if found == wanted {
+        let actual = missing(kubeconfig, namespace, user).await;
+        if actual == expected {
             return;
         }
-        assert!(std::time::Instant::now() < end, "{user} lacks {found:?} instead of {wanted:?}");
+        assert!(std::time::Instant::now() < end, "{user} lacks {actual:?} instead of {expected:?}");
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }
 }

@@ -103,8 +103,8 @@ async fn stopping_a_command_sends_sigterm(#[case] script: &str) {
         stop.send(()).unwrap();
         assert_eq!(lines.recv().await.unwrap().text, "undone");
     };
-    let both = async { tokio::join!(work, stopping) };
-    tokio::time::timeout(Duration::from_secs(30), both).await.expect("long before the sleep is over");
+    let joined = async { tokio::join!(work, stopping) };
+    tokio::time::timeout(Duration::from_secs(30), joined).await.expect("long before the sleep is over");
 }
 
 #[rstest]
@@ -122,8 +122,8 @@ async fn http_status_codes(
     let server = MockServer::start().await;
     let pod = serde_json::json!({"pod": {"namespace": "shop", "name": "web-1", "uid": "u-1", "labels": {"app": "web"}},
         "eviction": "pod-1-web-1", "responder": "acme.io/x", "attempt": 2});
-    let answer = ResponseTemplate::new(status).set_body_string(body);
-    Mock::given(method("POST")).and(body_partial_json(pod)).respond_with(answer).mount(&server).await;
+    let response = ResponseTemplate::new(status).set_body_string(body);
+    Mock::given(method("POST")).and(body_partial_json(pod)).respond_with(response).mount(&server).await;
     let (ended, lines) = run(&Endpoint::new(&server.uri()).unwrap()).await;
     assert_eq!(ended, HookResult { outcome, message: message.to_owned() });
     assert_eq!(lines.len(), body.lines().count());

@@ -128,17 +128,17 @@ fn members(archive: &Path) -> Vec<Member> {
         let digits = std::str::from_utf8(bytes).unwrap().trim_matches(['\0', ' ']);
         u32::from_str_radix(digits, 8).unwrap()
     };
-    let mut found = Vec::new();
+    let mut files = Vec::new();
     let mut at = 0;
     while tar[at] != 0 {
         let head = &tar[at..at + 512];
         let name = std::str::from_utf8(&head[..100]).unwrap().trim_end_matches('\0').to_owned();
         let size = octal(&head[124..136]) as usize;
         let content = tar[at + 512..at + 512 + size].to_vec();
-        found.push(Member { name, kind: char::from(head[156]), mode: octal(&head[100..108]), content });
+        files.push(Member { name, kind: char::from(head[156]), mode: octal(&head[100..108]), content });
         at += 512 + size.div_ceil(512) * 512;
     }
-    found
+    files
 }
 
 fn pack(os: &str, folder: &Path) -> PathBuf {
@@ -173,6 +173,6 @@ fn the_archive_can_be_installed() {
 
 #[test]
 fn the_same_binary_gives_the_same_archive() {
-    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    assert_eq!(std::fs::read(pack("linux", one.path())).unwrap(), std::fs::read(pack("linux", two.path())).unwrap());
+    let (first, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    assert_eq!(std::fs::read(pack("linux", first.path())).unwrap(), std::fs::read(pack("linux", two.path())).unwrap());
 }

@@ -37,19 +37,19 @@ const CLIENTS: [&str; 2] = ["ann", "bob"];
 impl EchoFixture {
     async fn open() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let put = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
+        let write_file = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         let authority = Authority::new("authority");
         let server = authority.issue("server", &["127.0.0.1", "inside"]);
-        put("ca.crt", &authority.pem());
-        put("other.crt", &Authority::new("other").pem());
-        put("server.crt", &server.certificate);
-        put("token", "of-the-file\n");
-        put("plugin", "#!/bin/sh\ntouch \"$(dirname \"$0\")/ran\"\necho \"$1\"\n");
+        write_file("ca.crt", &authority.pem());
+        write_file("other.crt", &Authority::new("other").pem());
+        write_file("server.crt", &server.certificate);
+        write_file("token", "of-the-file\n");
+        write_file("plugin", "#!/bin/sh\ntouch \"$(dirname \"$0\")/ran\"\necho \"$1\"\n");
         let mut known = Vec::new();
         for name in CLIENTS {
             let client = authority.issue(name, &[]);
-            put(&format!("{name}.crt"), &client.certificate);
-            put(&format!("{name}.key"), &client.key);
+            write_file(&format!("{name}.crt"), &client.certificate);
+            write_file(&format!("{name}.key"), &client.key);
             known.push((CertificateDer::from_pem_slice(client.certificate.as_bytes()).unwrap(), name));
         }
         let (plain, secure) = (listen().await, listen().await);
@@ -66,8 +66,8 @@ impl EchoFixture {
                 let (acceptor, known) = (acceptor.clone(), known.clone());
                 tokio::spawn(async move {
                     let Ok(socket) = acceptor.accept(socket).await else { return };
-                    let shown = socket.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let name = known.iter().find(|(certificate, _)| Some(certificate) == shown);
+                    let certificates = socket.get_ref().1.peer_certificates().and_then(<[_]>::first);
+                    let name = known.iter().find(|(certificate, _)| Some(certificate) == certificates);
                     let name = name.map_or_else(String::new, |(_, name)| format!(" {name}"));
                     answer(socket, format!("https{name}")).await;
                 });
@@ -98,16 +98,16 @@ async fn listen() -> TcpListener {
 
 async fn answer(socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, client: String) {
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
-        let seen = format!("{client}{}", seen(request.headers()));
-        async move { Ok::<_, std::convert::Infallible>(Response::new(Full::new(Bytes::from(seen)))) }
+        let summary = format!("{client}{}", seen(request.headers()));
+        async move { Ok::<_, std::convert::Infallible>(Response::new(Full::new(Bytes::from(summary)))) }
     });
     // A client disconnect is not an error.
     let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service).await;
 }
 
 fn seen(headers: &HeaderMap) -> String {
-    let mut seen = String::new();
-    for (name, word) in [
+    let mut summary = String::new();
+    for (name, label) in [
         ("authorization", " "),
         ("impersonate-user", " as "),
         ("impersonate-group", " in "),
@@ -115,11 +115,11 @@ fn seen(headers: &HeaderMap) -> String {
         ("impersonate-extra-l", " l="),
     ] {
         for value in headers.get_all(name) {
-            seen.push_str(word);
-            seen.push_str(value.to_str().unwrap());
+            summary.push_str(label);
+            summary.push_str(value.to_str().unwrap());
         }
     }
-    seen
+    summary
 }
 
 /// The server's echo of kapr's request, or kapr's error.
@@ -140,8 +140,8 @@ fn by_kubectl(dir: &Path, files: &[std::path::PathBuf], args: &str) -> Option<Re
     let mut command = Command::new(kubectl);
     command.args(["get", "--raw", "/who"]).args(args.split_whitespace()).current_dir(dir).stdin(Stdio::null());
     command.env("HOME", dir).env("KUBECONFIG", std::env::join_paths(files).unwrap());
-    let skipped = |why: &str| {
-        writeln!(std::io::stderr(), "skipped: {why} (KAPR_TEST_KUBECTL names another one)").unwrap();
+    let skipped = |reason: &str| {
+        writeln!(std::io::stderr(), "skipped: {reason} (KAPR_TEST_KUBECTL names another one)").unwrap();
         None
     };
     let output = match command.output() {
@@ -151,35 +151,37 @@ fn by_kubectl(dir: &Path, files: &[std::path::PathBuf], args: &str) -> Option<Re
     let text = |bytes| String::from_utf8(bytes).unwrap();
     match text(output.stderr) {
         _ if output.status.success() => Some(Ok(text(output.stdout))),
-        said if said.contains("unknown flag") => skipped("this kubectl is too old for the flag"),
-        said => Some(Err(said)),
+        stderr if stderr.contains("unknown flag") => skipped("this kubectl is too old for the flag"),
+        stderr => Some(Err(stderr)),
     }
 }
 
 /// Expects the same result from kapr and kubectl. `refused: TEXT` expects both to fail, and kapr's error to contain
 /// TEXT.
 async fn assert_parity(contents: &[&str], args: &str, expected: &str) {
-    let place = EchoFixture::open().await;
-    let put = |(i, content): (usize, &&str)| {
-        let path = place.dir.path().join(format!("config-{i}"));
-        std::fs::write(&path, place.fill(content)).unwrap();
+    let fixture = EchoFixture::open().await;
+    let write_file = |(i, content): (usize, &&str)| {
+        let path = fixture.dir.path().join(format!("config-{i}"));
+        std::fs::write(&path, fixture.fill(content)).unwrap();
         path
     };
-    let files: Vec<_> = contents.iter().enumerate().map(put).collect();
-    let args = place.fill(args);
-    let agrees = |who: &str, got: &Result<String, String>| match (expected.strip_prefix("refused: "), got) {
-        (None, Ok(seen)) => assert_eq!(seen, expected, "{who}"),
-        (Some(words), Err(output)) => assert!(who == "kubectl" || output.contains(words), "{who}: {output}"),
-        _ => panic!("{who}: {got:?} instead of {expected}"),
+    let files: Vec<_> = contents.iter().enumerate().map(write_file).collect();
+    let args = fixture.fill(args);
+    let agrees = |client: &str, got: &Result<String, String>| match (expected.strip_prefix("refused: "), got) {
+        (None, Ok(actual)) => assert_eq!(actual, expected, "{client}"),
+        (Some(fragment), Err(output)) => {
+            assert!(client == "kubectl" || output.contains(fragment), "{client}: {output}")
+        }
+        _ => panic!("{client}: {got:?} instead of {expected}"),
     };
     let runs_plugin = expected.contains("of-the-plugin");
     agrees("kapr", &by_kapr(&files, &args).await);
-    assert_eq!(place.ran(), runs_plugin, "kapr and the plugin");
-    let dir = place.dir.path().to_owned();
+    assert_eq!(fixture.ran(), runs_plugin, "kapr and the plugin");
+    let dir = fixture.dir.path().to_owned();
     let by_kubectl = tokio::task::spawn_blocking(move || by_kubectl(&dir, &files, &args)).await.unwrap();
     if let Some(got) = by_kubectl {
         agrees("kubectl", &got);
-        assert_eq!(place.ran(), runs_plugin, "kubectl and the plugin");
+        assert_eq!(fixture.ran(), runs_plugin, "kubectl and the plugin");
     }
 }
 

@@ -53,14 +53,15 @@ fn with_a_restart(#[values("1.37", "1.34")] version: &str) {
 
 #[rstest]
 fn a_memory_limit_below_use_and_back(#[values("1.37", "1.34")] version: &str) {
-    let down = read(version, "hungry", &want("50m", "40Mi"));
-    assert_eq!(down, "Foreign Pending InProgress Failed Foreign Foreign");
-    let back = read(version, "hungry", &want("50m", "128Mi"));
-    assert_eq!(back, "Applied Foreign Foreign Foreign Pending Applied");
+    let lowered = read(version, "hungry", &want("50m", "40Mi"));
+    assert_eq!(lowered, "Foreign Pending InProgress Failed Foreign Foreign");
+    let restored = read(version, "hungry", &want("50m", "128Mi"));
+    assert_eq!(restored, "Applied Foreign Foreign Foreign Pending Applied");
     let failed = captured_statuses(version, "hungry").into_iter().map(|view| classify(&view, &want("50m", "40Mi")));
-    let words = failed.filter_map(|state| if let ResizeState::Failed(words) = state { Some(words) } else { None });
-    for words in words {
-        assert!(words.contains("below current usage"), "{words}");
+    let messages =
+        failed.filter_map(|state| if let ResizeState::Failed(message) = state { Some(message) } else { None });
+    for message in messages {
+        assert!(message.contains("below current usage"), "{message}");
     }
 }
 

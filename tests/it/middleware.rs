@@ -52,11 +52,11 @@ async fn requests_carry_identity_and_audit_headers() {
     let server = answering(ResponseTemplate::new(200).set_body_json(pod())).await;
     let invocation =
         Invocation { command: "kubectl kapr rollout".to_owned(), session: "first".to_owned(), hooks: Hooks::default() };
-    let front = TlsTerminator::start(*server.address()).await;
+    let tls = TlsTerminator::start(*server.address()).await;
     let dir = tempfile::tempdir().unwrap();
     let authority = dir.path().join("ca.crt");
-    std::fs::write(&authority, front.authority.pem()).unwrap();
-    let mut options = options(&format!("https://{}", front.address));
+    std::fs::write(&authority, tls.authority.pem()).unwrap();
+    let mut options = options(&format!("https://{}", tls.address));
     options.certificate_authority = Some(authority);
     options.token = Some("s3cret".to_owned());
     options.impersonate = Impersonation {
@@ -70,9 +70,9 @@ async fn requests_carry_identity_and_audit_headers() {
     connection.set_session("run-4");
     pods(&connection.write).get("web-0").await.unwrap();
 
-    let seen = server.received_requests().await.unwrap();
+    let received = server.received_requests().await.unwrap();
     let values = |at: usize, name: &str| -> Vec<String> {
-        seen[at].headers.get_all(name).iter().map(|value| value.to_str().unwrap().to_owned()).collect()
+        received[at].headers.get_all(name).iter().map(|value| value.to_str().unwrap().to_owned()).collect()
     };
     assert_eq!(values(0, "user-agent"), [concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION"))]);
     assert_eq!(values(0, "kubectl-command"), ["kubectl kapr rollout"]);
@@ -215,11 +215,11 @@ async fn each_warning_is_reported_once() {
         .append_header("Warning", r#"299 - "unknown field \"x\"""#)
         .append_header("Warning", r#"299 - "v1 Old is deprecated", 299 - "and another""#);
     let server = answering(template).await;
-    let heard = Arc::new(Mutex::new(Vec::new()));
+    let warnings = Arc::new(Mutex::new(Vec::new()));
     let traced = Arc::new(Mutex::new(Vec::new()));
-    let (hear, trace) = (Arc::clone(&heard), Arc::clone(&traced));
+    let (warning_sink, trace) = (Arc::clone(&warnings), Arc::clone(&traced));
     let hooks = Hooks {
-        warning: Some(Arc::new(move |text: &str| hear.lock().unwrap().push(text.to_owned()))),
+        warning: Some(Arc::new(move |text: &str| warning_sink.lock().unwrap().push(text.to_owned()))),
         request: Some(Arc::new(move |request: &kapr::cluster::client::middleware::RequestTrace| {
             trace.lock().unwrap().push(request.to_string());
         })),
@@ -230,7 +230,7 @@ async fn each_warning_is_reported_once() {
     let connection = open(options, Invocation { hooks, ..Invocation::default() }).await;
     pods(&connection.read).get("web-0").await.unwrap();
     pods(&connection.write).get("web-0").await.unwrap();
-    assert_eq!(*heard.lock().unwrap(), ["unknown field \"x\"", "v1 Old is deprecated", "and another"]);
+    assert_eq!(*warnings.lock().unwrap(), ["unknown field \"x\"", "v1 Old is deprecated", "and another"]);
     let traced = traced.lock().unwrap();
     assert_eq!(traced.len(), 2);
     let start = format!("GET {}/api/v1/namespaces/shop/pods/web-0 200 OK in ", server.uri());
@@ -254,8 +254,8 @@ async fn an_html_response_is_reported_as_a_web_page() {
 
 #[tokio::test]
 async fn clock_skew_comes_from_the_date_header() {
-    let ahead = jiff::Timestamp::now() + jiff::SignedDuration::from_mins(5);
-    let date = jiff::fmt::rfc2822::DateTimePrinter::new().timestamp_to_rfc9110_string(&ahead).unwrap();
+    let server_time = jiff::Timestamp::now() + jiff::SignedDuration::from_mins(5);
+    let date = jiff::fmt::rfc2822::DateTimePrinter::new().timestamp_to_rfc9110_string(&server_time).unwrap();
     let server = answering(ResponseTemplate::new(200).set_body_json(pod()).insert_header("Date", date)).await;
     let connection = open(options(&server.uri()), Invocation::default()).await;
     assert_eq!(connection.clock_skew(), None);
@@ -264,10 +264,10 @@ async fn clock_skew_comes_from_the_date_header() {
     assert!((skew - jiff::SignedDuration::from_mins(5)).abs() < jiff::SignedDuration::from_secs(3), "{skew}");
 }
 
-fn kubeconfig(dir: &std::path::Path, front: &TlsTerminator, user: &serde_json::Value) -> std::path::PathBuf {
+fn kubeconfig(dir: &std::path::Path, tls: &TlsTerminator, user: &serde_json::Value) -> std::path::PathBuf {
     config(
         dir,
-        &json!({"server": format!("https://{}", front.address), "certificate-authority-data": front.authority.data()}),
+        &json!({"server": format!("https://{}", tls.address), "certificate-authority-data": tls.authority.data()}),
         user,
     )
 }
@@ -296,19 +296,19 @@ async fn only_token(token: &str) -> (MockServer, TlsTerminator) {
         .respond_with(ResponseTemplate::new(401).set_body_json(unauthorized))
         .mount(&server)
         .await;
-    let front = TlsTerminator::start(*server.address()).await;
-    (server, front)
+    let tls = TlsTerminator::start(*server.address()).await;
+    (server, tls)
 }
 
 #[tokio::test]
 async fn a_401_refreshes_the_credentials() {
     let dir = tempfile::tempdir().unwrap();
-    let (server, front) = only_token("new").await;
-    let file = kubeconfig(dir.path(), &front, &json!({"token": "old"}));
+    let (server, tls) = only_token("new").await;
+    let file = kubeconfig(dir.path(), &tls, &json!({"token": "old"}));
     let options = ConnectOptions { kubeconfig: Some(file), ..ConnectOptions::default() };
     let connection = open(options, Invocation::default()).await;
     // Simulate a new login in another terminal.
-    kubeconfig(dir.path(), &front, &json!({"token": "new"}));
+    kubeconfig(dir.path(), &tls, &json!({"token": "new"}));
     pods(&connection.write).get("web-0").await.unwrap();
     pods(&connection.read).get("web-0").await.unwrap();
     assert_eq!(server.received_requests().await.unwrap().len(), 3);
@@ -317,8 +317,8 @@ async fn a_401_refreshes_the_credentials() {
 #[tokio::test]
 async fn credentials_that_stay_wrong_are_renewed_once() {
     let dir = tempfile::tempdir().unwrap();
-    let (server, front) = only_token("never").await;
-    let file = kubeconfig(dir.path(), &front, &json!({"token": "old"}));
+    let (server, tls) = only_token("never").await;
+    let file = kubeconfig(dir.path(), &tls, &json!({"token": "old"}));
     let options = ConnectOptions { kubeconfig: Some(file), ..ConnectOptions::default() };
     let connection = open(options, Invocation::default()).await;
     for _ in 0..3 {
@@ -331,8 +331,8 @@ async fn credentials_that_stay_wrong_are_renewed_once() {
 #[tokio::test]
 async fn a_refresh_rejects_a_changed_server() {
     let dir = tempfile::tempdir().unwrap();
-    let (_server, front) = only_token("new").await;
-    let file = kubeconfig(dir.path(), &front, &json!({"token": "old"}));
+    let (_server, tls) = only_token("new").await;
+    let file = kubeconfig(dir.path(), &tls, &json!({"token": "old"}));
     let options = ConnectOptions { kubeconfig: Some(file), ..ConnectOptions::default() };
     let connection = open(options, Invocation::default()).await;
     config(dir.path(), &json!({"server": "https://other:6443"}), &json!({"token": "new"}));
@@ -343,18 +343,18 @@ async fn a_refresh_rejects_a_changed_server() {
 }
 
 /// Connects with `script` as the credential plugin.
-async fn by_plugin(dir: &std::path::Path, front: &TlsTerminator, script: &str) -> Connection {
+async fn by_plugin(dir: &std::path::Path, tls: &TlsTerminator, script: &str) -> Connection {
     let user = json!({"exec": {
         "apiVersion": "client.authentication.k8s.io/v1", "command": "sh", "args": ["-c", script],
     }});
-    let kubeconfig = Some(kubeconfig(dir, front, &user));
+    let kubeconfig = Some(kubeconfig(dir, tls, &user));
     open(ConnectOptions { kubeconfig, ..ConnectOptions::default() }, Invocation::default()).await
 }
 
 #[tokio::test]
 async fn a_credential_plugin_runs_once_and_again_after_a_401_or_at_the_end() {
     let dir = tempfile::tempdir().unwrap();
-    let (server, front) = only_token("t3").await;
+    let (server, tls) = only_token("t3").await;
     let count = dir.path().join("count");
     // The first token is expired, the second is rejected and the third is valid.
     let script = format!(
@@ -364,7 +364,7 @@ async fn a_credential_plugin_runs_once_and_again_after_a_401_or_at_the_end() {
         echo "{{\"status\": {{\"token\": \"t$n\", \"expirationTimestamp\": $end}}}}""#,
         count = count.display(),
     );
-    let connection = by_plugin(dir.path(), &front, &script).await;
+    let connection = by_plugin(dir.path(), &tls, &script).await;
     let runs = || std::fs::read_to_string(&count).unwrap().lines().count();
     assert_eq!(runs(), 1);
     for _ in 0..3 {
@@ -378,7 +378,7 @@ async fn a_credential_plugin_runs_once_and_again_after_a_401_or_at_the_end() {
 #[tokio::test]
 async fn a_session_shorter_than_a_minute_is_used_to_its_end() {
     let dir = tempfile::tempdir().unwrap();
-    let (_server, front) = only_token("t1").await;
+    let (_server, tls) = only_token("t1").await;
     let count = dir.path().join("count");
     let end = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(50);
     let script = format!(
@@ -386,7 +386,7 @@ async fn a_session_shorter_than_a_minute_is_used_to_its_end() {
         echo "{{\"status\": {{\"token\": \"t$(wc -l < {count} | tr -d ' ')\", \"expirationTimestamp\": \"{end}\"}}}}""#,
         count = count.display(),
     );
-    let connection = by_plugin(dir.path(), &front, &script).await;
+    let connection = by_plugin(dir.path(), &tls, &script).await;
     pods(&connection.write).get("web-0").await.unwrap();
     assert_eq!(std::fs::read_to_string(&count).unwrap().lines().count(), 1);
 }
@@ -397,7 +397,7 @@ async fn a_given_client_is_wrapped_but_not_rebuilt() {
     let client = kube::Client::try_from(kube::Config::new(server.uri().parse().unwrap())).unwrap();
     let connection = Connection::from_client(client, "shop");
     pods(&connection.read).get("web-0").await.unwrap();
-    let seen = server.received_requests().await.unwrap();
-    assert!(seen[0].headers.contains_key("user-agent"));
+    let received = server.received_requests().await.unwrap();
+    assert!(received[0].headers.contains_key("user-agent"));
     assert!(matches!(connection.reconnect().await, Err(ConnectError::NotRebuildable)));
 }

@@ -15,11 +15,11 @@ fn damaged(texts: &'static [&'static str]) -> impl Strategy<Value = String> {
     let changes = proptest::collection::vec(change, 0..5);
     (prop::sample::select(texts), changes).prop_map(|(text, changes)| {
         let mut text = text.to_owned();
-        for (at, length, put) in changes {
+        for (at, length, replacement) in changes {
             let places = text.char_indices().map(|(at, _)| at).chain([text.len()]).collect::<Vec<_>>();
             let start = at.index(places.len());
             let end = (start + length).min(places.len() - 1);
-            text.replace_range(places[start]..places[end], &put);
+            text.replace_range(places[start]..places[end], &replacement);
         }
         text
     })

@@ -18,7 +18,7 @@ use crate::cluster::{ClusterError, WatchEvent, errors};
 pub(crate) async fn list<K, V>(
     api: &Api<K>,
     mut params: ListParams,
-    what: &str,
+    resource: &str,
     view: impl Fn(&K) -> Option<V>,
 ) -> Result<Vec<V>, ClusterError>
 where
@@ -26,7 +26,8 @@ where
 {
     let mut all = Vec::new();
     loop {
-        let page = api.list(&params).await.map_err(|error| ClusterError::of(format!("cannot list {what}"), &error))?;
+        let page =
+            api.list(&params).await.map_err(|error| ClusterError::of(format!("cannot list {resource}"), &error))?;
         all.extend(page.items.iter().filter_map(&view));
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),

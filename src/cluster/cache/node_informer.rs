@@ -51,8 +51,8 @@ impl NodeInformer {
         if self.workloads * names.len() < count && self.nodes.get().is_none() {
             return None;
         }
-        let only = Config::default().page_size(PAGE);
-        let nodes = self.nodes.get_or_init(|| Reflector::of(self.api(), only, |node| node_capacity(&json!(node))));
+        let config = Config::default().page_size(PAGE);
+        let nodes = self.nodes.get_or_init(|| Reflector::of(self.api(), config, |node| node_capacity(&json!(node))));
         let pods = (detail == NodeDetail::Pods).then(|| self.pods.get_or_init(|| self.watch()));
         let mut capacities = BTreeMap::new();
         for node in nodes.list(|node| names.contains(&node.name)).await? {

@@ -90,19 +90,19 @@ impl PodIndex {
     }
 
     /// Adds a pod to the label index and interns its labels.
-    fn index(&mut self, one: LabelledPod) -> (PodUid, LabelledPod) {
-        let alike = self.by_labels.entry(one.labels);
-        let labels = Arc::clone(alike.key());
-        alike.or_default().insert(one.pod.uid.clone());
-        (one.pod.uid.clone(), LabelledPod { labels, pod: one.pod })
+    fn index(&mut self, labelled: LabelledPod) -> (PodUid, LabelledPod) {
+        let label_set = self.by_labels.entry(labelled.labels);
+        let labels = Arc::clone(label_set.key());
+        label_set.or_default().insert(labelled.pod.uid.clone());
+        (labelled.pod.uid.clone(), LabelledPod { labels, pod: labelled.pod })
     }
 
     fn remove(&mut self, uid: &PodUid) -> Option<LabelledPod> {
-        let one = self.pods.remove(uid)?;
-        if self.by_labels.get_mut(&one.labels).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
-            self.by_labels.remove(&one.labels);
+        let labelled = self.pods.remove(uid)?;
+        if self.by_labels.get_mut(&labelled.labels).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
+            self.by_labels.remove(&labelled.labels);
         }
-        Some(one)
+        Some(labelled)
     }
 
     fn broadcast(&self, event_for: impl Fn(&Self, &PodSubscriber) -> Option<WatchEvent>) {
@@ -121,27 +121,27 @@ impl Store for PodIndex {
         match change {
             WatchEvent::Listed(all) => {
                 self.by_labels.clear();
-                self.pods = all.into_iter().map(|one| self.index(one)).collect();
+                self.pods = all.into_iter().map(|labelled| self.index(labelled)).collect();
                 self.broadcast(|index, reader| Some(WatchEvent::Listed(index.matching(&reader.selector))));
             }
-            WatchEvent::Applied(one) => {
-                let before = self.remove(&one.pod.uid);
-                let (uid, one) = self.index(one);
-                self.pods.insert(uid, one.clone());
+            WatchEvent::Applied(labelled) => {
+                let before = self.remove(&labelled.pod.uid);
+                let (uid, labelled) = self.index(labelled);
+                self.pods.insert(uid, labelled.clone());
                 self.broadcast(|_, reader| {
                     let was_picked =
-                        || before.as_ref().is_some_and(|one| selector_matches(&reader.selector, &one.labels));
-                    if selector_matches(&reader.selector, &one.labels) {
-                        Some(WatchEvent::Applied(one.pod.clone()))
+                        || before.as_ref().is_some_and(|labelled| selector_matches(&reader.selector, &labelled.labels));
+                    if selector_matches(&reader.selector, &labelled.labels) {
+                        Some(WatchEvent::Applied(labelled.pod.clone()))
                     } else {
-                        was_picked().then(|| WatchEvent::Deleted(Arc::clone(&one.pod.uid.0)))
+                        was_picked().then(|| WatchEvent::Deleted(Arc::clone(&labelled.pod.uid.0)))
                     }
                 });
             }
             WatchEvent::Deleted(uid) => {
-                let Some(one) = self.remove(&PodUid(Arc::clone(&uid))) else { return };
+                let Some(labelled) = self.remove(&PodUid(Arc::clone(&uid))) else { return };
                 self.broadcast(|_, reader| {
-                    selector_matches(&reader.selector, &one.labels).then(|| WatchEvent::Deleted(Arc::clone(&uid)))
+                    selector_matches(&reader.selector, &labelled.labels).then(|| WatchEvent::Deleted(Arc::clone(&uid)))
                 });
             }
             WatchEvent::Disconnected(message) => {
@@ -215,9 +215,9 @@ mod tests {
         let (shared, events) = informer([WatchEvent::Connected, WatchEvent::Listed(vec![web, db])]).await;
         assert_eq!(shared.pods("app=web").await.map(|pods| pods.len()), Some(1));
         let mut web = shared.watch("app=web", &[]).unwrap();
-        let mut one = shared.watch("app=web,hash=1", &[]).unwrap();
+        let mut narrow = shared.watch("app=web,hash=1", &[]).unwrap();
         assert_eq!(
-            (drain(&mut web), drain(&mut one)),
+            (drain(&mut web), drain(&mut narrow)),
             (vec!["connected".into(), "a".into()], vec!["connected".into(), "a".into()])
         );
         // A run's own list may be newer than the cache.
@@ -227,9 +227,9 @@ mod tests {
         // A relabeled pod is reported as deleted to selectors that no longer match.
         send(&events, [WatchEvent::Applied(pod("a", "app=web,hash=2")), WatchEvent::Applied(pod("b", "app=db,x=y"))])
             .await;
-        assert_eq!((drain(&mut web), drain(&mut one)), (vec!["+a".to_owned()], vec!["-a".to_owned()]));
+        assert_eq!((drain(&mut web), drain(&mut narrow)), (vec!["+a".to_owned()], vec!["-a".to_owned()]));
         send(&events, [WatchEvent::Deleted("a".into()), WatchEvent::Deleted("b".into())]).await;
-        assert_eq!((drain(&mut web), drain(&mut one)), (vec!["-a".to_owned()], Vec::new()));
+        assert_eq!((drain(&mut web), drain(&mut narrow)), (vec!["-a".to_owned()], Vec::new()));
     }
 
     #[test]

@@ -219,7 +219,7 @@ impl<P: Send + 'static> Watch<P> {
     }
 
     /// Reports a 401 or 403 as a disconnection until it outlasts the restart grace period.
-    fn on_forbidden(&mut self, reason: String, again: State) -> State {
+    fn on_forbidden(&mut self, reason: String, retry: State) -> State {
         let since = *self.forbidden_since.get_or_insert_with(Instant::now);
         if since.elapsed() >= AUTH_GRACE_PERIOD {
             self.queue.push_back(WatchEvent::Forbidden(reason));
@@ -227,7 +227,7 @@ impl<P: Send + 'static> Watch<P> {
         }
         self.queue.push_back(WatchEvent::Disconnected(reason));
         self.back_off();
-        again
+        retry
     }
 
     /// Delays the next step with exponential backoff. Queued events are emitted first.

@@ -42,22 +42,22 @@ pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<Re
     let mut selected = kubeconfig::choose(&loaded, options)?;
     override_cluster(&mut selected.cluster, options);
     let uri = server_uri(&selected.cluster, selected.cluster_name.as_deref())?;
-    let named = |what: &str, name: Option<&String>| {
-        name.map_or_else(|| "the flags".to_owned(), |name| format!("{what} \"{name}\""))
+    let describe = |entry_kind: &str, name: Option<&String>| {
+        name.map_or_else(|| "the flags".to_owned(), |name| format!("{entry_kind} \"{name}\""))
     };
     credentials::override_user(&mut selected.user, options);
-    credentials::validate_user(&selected.user, &named("user", selected.user_name.as_ref()))?;
+    credentials::validate_user(&selected.user, &describe("user", selected.user_name.as_ref()))?;
 
     let mut config = kube::Config::new(uri.clone());
     config.proxy_url = proxy::choose(&uri, selected.cluster.proxy_url.as_deref(), environment)?;
     config.default_namespace = selected.namespace.unwrap_or_else(|| "default".to_owned());
     config.disable_compression = selected.cluster.disable_compression.unwrap_or(false);
     if uri.scheme_str() == Some("https") {
-        configure_tls(&mut config, &selected.cluster, &named("cluster", selected.cluster_name.as_ref()))?;
+        configure_tls(&mut config, &selected.cluster, &describe("cluster", selected.cluster_name.as_ref()))?;
         credentials::select_credentials(&mut selected.user)?;
         if let Some(exec) = selected.user.exec.as_mut().filter(|exec| exec.provide_cluster_info) {
             let info = (&selected.cluster).try_into();
-            let owner = named("cluster", selected.cluster_name.as_ref());
+            let owner = describe("cluster", selected.cluster_name.as_ref());
             exec.cluster = Some(info.map_err(|error| kubeconfig_error(&error, &owner))?);
         }
         config.auth_info = selected.user;
@@ -79,11 +79,11 @@ pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<Re
 /// Configures server certificate verification.
 fn configure_tls(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> Result<(), ConnectError> {
     let insecure = cluster.insecure_skip_tls_verify.unwrap_or(false);
-    let both = |one, other| ConnectError::ConflictingFields { owner: owner.to_owned(), one, other };
+    let conflict = |first, other| ConnectError::ConflictingFields { owner: owner.to_owned(), one: first, other };
     match (&cluster.certificate_authority, &cluster.certificate_authority_data) {
-        (Some(_), Some(_)) => return Err(both("certificate-authority", "certificate-authority-data")),
+        (Some(_), Some(_)) => return Err(conflict("certificate-authority", "certificate-authority-data")),
         (None, None) => {}
-        _ if insecure => return Err(both("a certificate authority", "insecure-skip-tls-verify")),
+        _ if insecure => return Err(conflict("a certificate authority", "insecure-skip-tls-verify")),
         _ => {}
     }
     config.root_cert = root_certificates(cluster, owner)?;
@@ -177,8 +177,8 @@ fn server_uri(cluster: &Cluster, name: Option<&str>) -> Result<Uri, ConnectError
 fn root_certificates(cluster: &Cluster, owner: &str) -> Result<Option<Vec<Vec<u8>>>, ConnectError> {
     let pem = match (&cluster.certificate_authority_data, &cluster.certificate_authority) {
         (Some(data), _) => {
-            let bad = |_| bad_data("certificate-authority-data", owner, "is not base64");
-            base64::engine::general_purpose::STANDARD.decode(data.trim()).map_err(bad)?
+            let invalid = |_| bad_data("certificate-authority-data", owner, "is not base64");
+            base64::engine::general_purpose::STANDARD.decode(data.trim()).map_err(invalid)?
         }
         (None, Some(path)) => read_file("certificate authority", Path::new(path))?,
         (None, None) => return Ok(None),
@@ -189,12 +189,12 @@ fn root_certificates(cluster: &Cluster, owner: &str) -> Result<Option<Vec<Vec<u8
     Ok(Some(certificates.iter().map(|der| der.to_vec()).collect()))
 }
 
-fn read_file(what: &'static str, path: &Path) -> Result<Vec<u8>, ConnectError> {
-    std::fs::read(path).map_err(|source| ConnectError::File { what, path: path.to_owned(), source })
+fn read_file(field: &'static str, path: &Path) -> Result<Vec<u8>, ConnectError> {
+    std::fs::read(path).map_err(|source| ConnectError::File { what: field, path: path.to_owned(), source })
 }
 
-fn bad_data(what: &'static str, owner: &str, reason: &str) -> ConnectError {
-    ConnectError::BadData { what, owner: owner.to_owned(), reason: reason.to_owned() }
+fn bad_data(field: &'static str, owner: &str, reason: &str) -> ConnectError {
+    ConnectError::BadData { what: field, owner: owner.to_owned(), reason: reason.to_owned() }
 }
 
 fn redacted_url(uri: &Uri) -> String {
@@ -243,7 +243,7 @@ pub(crate) fn connect_error(error: &kube::Error, target: &ResolvedConfig) -> Con
 }
 
 fn kubeconfig_error(error: &KubeconfigError, owner: &str) -> ConnectError {
-    let (what, data) = match error {
+    let (field, data) = match error {
         KubeconfigError::LoadClientCertificate(data) => ("client certificate", data),
         KubeconfigError::LoadClientKey(data) => ("client key", data),
         KubeconfigError::LoadCertificateAuthority(data) => ("certificate authority", data),
@@ -251,12 +251,12 @@ fn kubeconfig_error(error: &KubeconfigError, owner: &str) -> ConnectError {
     };
     match data {
         LoadDataError::ReadFile(source, path) => ConnectError::File {
-            what,
+            what: field,
             path: path.clone(),
             source: source.raw_os_error().map_or_else(|| source.kind().into(), std::io::Error::from_raw_os_error),
         },
-        LoadDataError::DecodeBase64(_) => bad_data(what, owner, "is not base64"),
-        LoadDataError::NoBase64DataOrFile => bad_data(what, owner, "is missing"),
+        LoadDataError::DecodeBase64(_) => bad_data(field, owner, "is not base64"),
+        LoadDataError::NoBase64DataOrFile => bad_data(field, owner, "is missing"),
     }
 }
 

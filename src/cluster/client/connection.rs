@@ -157,13 +157,14 @@ fn rebuild(options: &ConnectOptions, environment: &Environment, first: &Resolved
     let mut options = options.clone();
     options.context.clone_from(&first.context);
     let (environment, hooks) = (environment.clone(), hooks.clone());
-    let was = first.server_url.clone();
+    let original_server = first.server_url.clone();
     Box::new(move || {
-        let (options, environment, hooks, was) = (options.clone(), environment.clone(), hooks.clone(), was.clone());
+        let (options, environment, hooks, original_server) =
+            (options.clone(), environment.clone(), hooks.clone(), original_server.clone());
         Box::pin(async move {
             let target = config::resolve(&options, &environment)?;
-            if target.server_url != was {
-                return Err(ConnectError::ServerChanged { was, now: target.server_url });
+            if target.server_url != original_server {
+                return Err(ConnectError::ServerChanged { was: original_server, now: target.server_url });
             }
             make_client(&target, &environment, &hooks).await
         })

@@ -57,17 +57,17 @@ pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
         ),
         (certificate && user.client_key.is_some(), "client-key", user.client_key_data.is_some(), "client-key-data"),
     ];
-    for (has_one, one, has_other, other) in conflicts {
+    for (has_one, field, has_other, other) in conflicts {
         if has_one && has_other {
-            return Err(ConnectError::ConflictingFields { owner: owner.to_owned(), one, other });
+            return Err(ConnectError::ConflictingFields { owner: owner.to_owned(), one: field, other });
         }
     }
     let has_impersonation_details = user.impersonate_uid.is_some()
         || user.impersonate_groups.as_ref().is_some_and(|groups| !groups.is_empty())
         || user.impersonate_user_extra.as_ref().is_some_and(|extras| !extras.is_empty());
     if has_impersonation_details && user.impersonate.is_none() {
-        let (what, reason) = ("impersonation", "names no user (--as)".to_owned());
-        return Err(ConnectError::BadData { what, owner: owner.to_owned(), reason });
+        let (field, reason) = ("impersonation", "names no user (--as)".to_owned());
+        return Err(ConnectError::BadData { what: field, owner: owner.to_owned(), reason });
     }
     Ok(())
 }

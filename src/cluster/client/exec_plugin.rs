@@ -207,9 +207,9 @@ mod tests {
         let reason = run_exec_plugin(&mut absent, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"no-such-plugin\" is not installed (install sh)");
 
-        let mut asking = user("");
-        asking.exec.as_mut().unwrap().interactive_mode = Some(ExecInteractiveMode::Always);
-        let reason = run_exec_plugin(&mut asking, &Environment::default(), None).await.unwrap_err();
+        let mut interactive_user = user("");
+        interactive_user.exec.as_mut().unwrap().interactive_mode = Some(ExecInteractiveMode::Always);
+        let reason = run_exec_plugin(&mut interactive_user, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" is interactive, but stdin is not a terminal");
     }
 
@@ -222,8 +222,8 @@ mod tests {
         assert_eq!(*calls.lock().unwrap(), [true, false]);
 
         let mut waiting = user("exec sleep 1000");
-        let nobody = Environment::default();
-        let logging_in = run_exec_plugin(&mut waiting, &nobody, Some(&hook));
+        let non_interactive = Environment::default();
+        let logging_in = run_exec_plugin(&mut waiting, &non_interactive, Some(&hook));
         let given_up = tokio::time::timeout(std::time::Duration::from_millis(1), logging_in);
         assert!(given_up.await.is_err());
         assert_eq!(*calls.lock().unwrap(), [true, false, true, false]);

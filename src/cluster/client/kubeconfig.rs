@@ -69,8 +69,8 @@ impl MergedKubeconfig {
     /// The first file to set a value or define a name wins. Entries are not merged, and empty values are ignored.
     fn add(&mut self, path: &Path) -> Result<(), ConnectError> {
         for document in read(path)? {
-            let named = document.current_context.filter(|name| !name.is_empty());
-            self.current_context = self.current_context.take().or(named);
+            let current_context = document.current_context.filter(|name| !name.is_empty());
+            self.current_context = self.current_context.take().or(current_context);
             self.contexts.add(document.contexts, path);
             self.clusters.add(document.clusters, path);
             self.users.add(document.users, path);
@@ -243,12 +243,12 @@ users:
 
     fn chosen(contents: &[&str], options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
         let dir = tempfile::tempdir().unwrap();
-        let put = |(i, content): (usize, &&str)| {
+        let write_file = |(i, content): (usize, &&str)| {
             let path = dir.path().join(i.to_string());
             std::fs::write(&path, content).unwrap();
             path
         };
-        let kubeconfig = Some(contents.iter().enumerate().map(put).collect());
+        let kubeconfig = Some(contents.iter().enumerate().map(write_file).collect());
         choose(&load(options, &Environment { kubeconfig, ..Environment::default() })?, options)
     }
 
@@ -297,8 +297,8 @@ users:
         assert!(
             chosen(&[&dangling.replace("cluster: one", "cluster: gone")], &plain).unwrap().cluster.server.is_none()
         );
-        let named = with(|o| (o.server, o.user) = (Some("http://127.0.0.1:1".into()), Some("gone".into())));
-        assert!(chosen(&[ONE], &named).is_err());
+        let explicit = with(|o| (o.server, o.user) = (Some("http://127.0.0.1:1".into()), Some("gone".into())));
+        assert!(chosen(&[ONE], &explicit).is_err());
     }
 
     fn sentence(content: Option<&str>) -> String {
@@ -335,8 +335,8 @@ users:
 
     #[test]
     fn a_token_in_a_broken_file_is_not_shown() {
-        let shown = sentence(Some("users:\n- name: a\n  user: {token: s3cret, token: s3cret"));
-        assert!(!shown.contains("s3cret"), "{shown}");
+        let message = sentence(Some("users:\n- name: a\n  user: {token: s3cret, token: s3cret"));
+        assert!(!message.contains("s3cret"), "{message}");
     }
 
     #[test]
@@ -344,7 +344,7 @@ users:
         let options = with(|o| o.server = Some("http://127.0.0.1:1".into()));
         let loaded = load(&options, &Environment::default()).unwrap();
         assert!(choose(&loaded, &options).unwrap().context.is_none());
-        let none = ConnectOptions::default();
-        assert!(matches!(choose(&loaded, &none), Err(ConnectError::NoKubeconfig)));
+        let defaults = ConnectOptions::default();
+        assert!(matches!(choose(&loaded, &defaults), Err(ConnectError::NoKubeconfig)));
     }
 }

@@ -31,8 +31,8 @@ struct Entry {
 const LISTED_NAMES: usize = 12;
 
 impl KubeconfigEntries {
-    pub fn add(&mut self, named: Option<Vec<NamedEntry>>, file: &Path) {
-        for NamedEntry { name, entry } in named.into_iter().flatten() {
+    pub fn add(&mut self, entries: Option<Vec<NamedEntry>>, file: &Path) {
+        for NamedEntry { name, entry } in entries.into_iter().flatten() {
             self.0.entry(name).or_insert(Entry { content: entry.unwrap_or_default(), file: file.to_owned() });
         }
     }
@@ -45,12 +45,13 @@ impl KubeconfigEntries {
     /// Parses an entry. A missing entry yields the default unless it is `required`.
     pub fn find<T: DeserializeOwned + Default>(
         &self,
-        what: &'static str,
+        entry_kind: &'static str,
         name: &str,
         required: bool,
     ) -> Result<T, ConnectError> {
         let Some(entry) = self.0.get(name) else {
-            let unknown = || ConnectError::Unknown { what, name: name.to_owned(), known: self.known_names(name) };
+            let unknown =
+                || ConnectError::Unknown { what: entry_kind, name: name.to_owned(), known: self.known_names(name) };
             return if required { Err(unknown()) } else { Ok(T::default()) };
         };
         let content = normalize(entry.content.clone(), entry.file.parent().unwrap_or(Path::new("")));
@@ -59,21 +60,21 @@ impl KubeconfigEntries {
             let reason = error.to_string();
             let reason = reason.rsplit_once("expected ").map_or("it cannot be read", |(_, expected)| expected);
             let reason = format!("expected {reason}");
-            ConnectError::BadEntry { what, name: name.to_owned(), path: entry.file.clone(), reason }
+            ConnectError::BadEntry { what: entry_kind, name: name.to_owned(), path: entry.file.clone(), reason }
         })
     }
 
-    /// The names for an error message. A long list is truncated and starts with the closest match to `like`.
-    pub fn known_names(&self, like: &str) -> String {
+    /// The names for an error message. A long list is truncated and starts with the closest match to `requested`.
+    pub fn known_names(&self, requested: &str) -> String {
         let mut names: Vec<&str> = self.names().collect();
-        let more = names.len().saturating_sub(LISTED_NAMES);
-        match more {
+        let omitted = names.len().saturating_sub(LISTED_NAMES);
+        match omitted {
             0 if names.is_empty() => "none".to_owned(),
             0 => names.join(", "),
             _ => {
-                let near = nearest(like, names.iter().copied());
-                names.sort_by_key(|name| Some(*name) != near);
-                format!("{} and {more} more", names[..LISTED_NAMES].join(", "))
+                let closest = nearest(requested, names.iter().copied());
+                names.sort_by_key(|name| Some(*name) != closest);
+                format!("{} and {omitted} more", names[..LISTED_NAMES].join(", "))
             }
         }
     }

@@ -175,9 +175,12 @@ mod tests {
     }
 
     fn chosen(server: &str, kubeconfig: Option<&str>, https_proxy: &str, no_proxy: &str) -> Option<String> {
-        let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let environment =
-            Environment { https_proxy: some(https_proxy), no_proxy: some(no_proxy), ..Environment::default() };
+        let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let environment = Environment {
+            https_proxy: non_empty(https_proxy),
+            no_proxy: non_empty(no_proxy),
+            ..Environment::default()
+        };
         choose(&server.parse().unwrap(), kubeconfig, &environment).unwrap().map(|uri| uri.to_string())
     }
 

@@ -76,7 +76,7 @@ where
         tls(config)?
     };
     let upgrading = hyper(connector.clone(), &tls, config, false)?;
-    let usual = if http2 { hyper(connector.clone(), &tls, config, true)? } else { upgrading.clone() };
+    let default_client = if http2 { hyper(connector.clone(), &tls, config, true)? } else { upgrading.clone() };
     // Watches get their own connection. Queued behind many responses, a watch falls behind and the server closes it.
     let streaming = if http2 { hyper(connector, &tls, config, true)? } else { upgrading.clone() };
     let send = tower::service_fn(move |request: Request<Body>| {
@@ -85,7 +85,7 @@ where
         } else if is_stream(&request) {
             &streaming
         } else {
-            &usual
+            &default_client
         };
         client.clone().oneshot(request)
     });

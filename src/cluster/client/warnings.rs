@@ -2,17 +2,17 @@
 
 /// Parses a comma-separated list of `299 - "text"` entries. Malformed entries are skipped.
 pub fn parse_warnings(header: &str) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut warnings = Vec::new();
     let mut rest = header;
     while let Some(start) = rest.find('"') {
         let (text, after) = quoted(&rest[start + 1..]);
         let is_warning = rest[..start].trim_start_matches([',', ' ']).split(' ').next() == Some("299");
         if is_warning && !text.is_empty() {
-            found.push(text);
+            warnings.push(text);
         }
         rest = skip_date(after);
     }
-    found
+    warnings
 }
 
 /// Parses a quoted string, starting after its opening quote. Returns its content and the remaining text.

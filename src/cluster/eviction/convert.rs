@@ -102,8 +102,9 @@ fn containers_ended(pod: &Pod) -> Option<Timestamp> {
     let end = |status: &ContainerStatus| status.state.as_ref()?.terminated.as_ref()?.finished_at;
     let statuses = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
     let statuses = statuses.collect::<Vec<_>>();
-    let ends = names.map(|name| statuses.iter().find(|status| status.name == *name).and_then(|status| end(status)));
-    ends.collect::<Option<Vec<_>>>()?.into_iter().max()
+    let terminations =
+        names.map(|name| statuses.iter().find(|status| status.name == *name).and_then(|status| end(status)));
+    terminations.collect::<Option<Vec<_>>>()?.into_iter().max()
 }
 
 fn conditions(all: Option<&Vec<KubeCondition>>) -> Conditions {
@@ -173,7 +174,7 @@ pub(crate) fn eviction_view(eviction: &Eviction) -> Option<EvictionView> {
 fn responders(eviction: &Eviction) -> Vec<ResponderView> {
     let Some(status) = &eviction.status else { return Vec::new() };
     let reports = status.responders.as_deref().unwrap_or_default();
-    let one = |target: &k8s_openapi::api::lifecycle::v1alpha1::TargetResponder| {
+    let convert = |target: &k8s_openapi::api::lifecycle::v1alpha1::TargetResponder| {
         let report = reports.iter().find(|report| report.name == target.name);
         let time = |pick: fn(&ResponderStatus) -> Option<&Time>| report.and_then(pick).map(|time| time.0);
         ResponderView {
@@ -193,7 +194,7 @@ fn responders(eviction: &Eviction) -> Vec<ResponderView> {
             message: text(report.and_then(|report| report.message.as_ref())),
         }
     };
-    status.target_responders.iter().flatten().map(one).collect()
+    status.target_responders.iter().flatten().map(convert).collect()
 }
 
 /// The field managers that own the responder states or the evictor's message.
@@ -259,7 +260,7 @@ pub(crate) fn metadata_json(frame: &EvictionMetadata, guard: Option<Value>) -> V
 }
 
 fn conditions_json(conditions: &Conditions) -> Value {
-    let one = |kind: &str, condition: &Option<Condition>| {
+    let condition_json = |kind: &str, condition: &Option<Condition>| {
         let condition = condition.as_ref()?;
         Some(json!({
             "type": kind,
@@ -269,8 +270,8 @@ fn conditions_json(conditions: &Conditions) -> Value {
             "lastTransitionTime": time(condition.since),
         }))
     };
-    let both = [one("Failed", &conditions.failed), one("TargetEvicted", &conditions.evicted)];
-    both.into_iter().flatten().collect()
+    let entries = [condition_json("Failed", &conditions.failed), condition_json("TargetEvicted", &conditions.evicted)];
+    entries.into_iter().flatten().collect()
 }
 
 /// The controller's part of an Eviction's status.
@@ -280,8 +281,9 @@ pub(crate) fn status_json(eviction: &EvictionObjectRef, progress: &EvictionStatu
         "conditions": conditions_json(&progress.conditions),
     });
     if !progress.requesters.is_empty() {
-        let one = |requester: &Requester| json!({"name": &*requester.name, "intent": intent_word(requester.intent)});
-        status["requesters"] = progress.requesters.iter().map(one).collect();
+        let requester_json =
+            |requester: &Requester| json!({"name": &*requester.name, "intent": intent_word(requester.intent)});
+        status["requesters"] = progress.requesters.iter().map(requester_json).collect();
     }
     if !progress.responders.is_empty() {
         let responders = progress.responders.iter();

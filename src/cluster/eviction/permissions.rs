@@ -5,18 +5,18 @@ use crate::core::eviction::mode::Mode;
 
 /// The permissions that `mode` requires. Drive mode includes those of request mode.
 pub fn permissions_to_evict(mode: Mode) -> Vec<Permission> {
-    let asks = |permission: &Permission| {
+    let is_for_requester = |permission: &Permission| {
         let reads = ["get", "list", "watch"].contains(&permission.verb);
         permission.subresource.is_empty()
             && (permission.resource == "evictionrequests" || (permission.resource == "evictions" && reads))
     };
     let deletes = |permission: &Permission| permission.resource == "pods" && permission.subresource == "eviction";
-    let sees = |permission: &Permission| permission.resource == "pods" && permission.subresource.is_empty();
+    let reads_pods = |permission: &Permission| permission.resource == "pods" && permission.subresource.is_empty();
     let needed = |permission: &Permission| match mode {
-        Mode::Request => sees(permission) || asks(permission),
+        Mode::Request => reads_pods(permission) || is_for_requester(permission),
         // The remaining permissions only add detail to the output.
-        Mode::Drive => sees(permission) || deletes(permission) || permission.group == "lifecycle.k8s.io",
-        Mode::Api => sees(permission) || deletes(permission),
+        Mode::Drive => reads_pods(permission) || deletes(permission) || permission.group == "lifecycle.k8s.io",
+        Mode::Api => reads_pods(permission) || deletes(permission),
     };
     permissions_for(RbacFeature::Evict).into_iter().filter(needed).collect()
 }

@@ -26,16 +26,16 @@ struct Status {
 /// `None` if the Rollout or its CRD does not exist.
 pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
     let namespace = &reference.namespace;
-    let found = get(client, workloads(reference).get(&reference.name, &GetParams::default())).await;
-    let found = found.and_then(|found| found.map(decode).transpose());
-    let Some(mut found) = found.map_err(|error| read_error(reference, &error))? else { return Ok(None) };
-    if let Some(of) = found.spec.workload_ref.take_if(|of| of.kind == WorkloadKind::Deployment.name()) {
+    let rollout = get(client, workloads(reference).get(&reference.name, &GetParams::default())).await;
+    let rollout = rollout.and_then(|json| json.map(decode).transpose());
+    let Some(mut rollout) = rollout.map_err(|error| read_error(reference, &error))? else { return Ok(None) };
+    if let Some(of) = rollout.spec.workload_ref.take_if(|of| of.kind == WorkloadKind::Deployment.name()) {
         let deployments = api::<partial_workload::Status>(client, WorkloadKind::Deployment, namespace);
         let deployment = deployments.get_opt(&of.name).await.map_err(|error| read_error(reference, &error))?;
-        found.spec.template = deployment.and_then(|found| found.spec.template);
+        rollout.spec.template = deployment.and_then(|deployment| deployment.spec.template);
     }
-    let view = view(reference, &found);
-    let status = found.status.unwrap_or_default();
+    let view = view(reference, &rollout);
+    let status = rollout.status.unwrap_or_default();
     let sets = list_replica_sets(client, &view).await?;
     let is_stable = |set: &&ReplicaSetInfo| status.stable.is_none() || set.template_hash == status.stable;
     let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();

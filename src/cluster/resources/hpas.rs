@@ -19,8 +19,8 @@ pub async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<H
         let target = &hpa.spec.scale_target_ref;
         target.kind == reference.kind.name() && target.name == reference.name
     };
-    let found = list.items.into_iter().filter(is_ours).map(hpa_view);
-    Ok(found.filter(|scaler| !scaler.targets.is_empty()).collect())
+    let hpas = list.items.into_iter().filter(is_ours).map(hpa_view);
+    Ok(hpas.filter(|hpa| !hpa.targets.is_empty()).collect())
 }
 
 fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
@@ -42,7 +42,7 @@ fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
 fn utilization_target(metric: &MetricSpec, now: &[MetricStatus]) -> Option<UtilizationTarget> {
     let (name, container, target) = match (&metric.resource, &metric.container_resource) {
         (Some(pod), _) => (&pod.name, None, &pod.target),
-        (_, Some(one)) => (&one.name, Some(one.container.clone()), &one.target),
+        (_, Some(metric)) => (&metric.name, Some(metric.container.clone()), &metric.target),
         _ => return None,
     };
     let key = match name.as_str() {
@@ -54,7 +54,9 @@ fn utilization_target(metric: &MetricSpec, now: &[MetricStatus]) -> Option<Utili
     let used = now.iter().find_map(|status| {
         let current = match (&status.resource, &status.container_resource) {
             (Some(pod), _) if container.is_none() && pod.name == *name => &pod.current,
-            (_, Some(one)) if container.as_ref() == Some(&one.container) && one.name == *name => &one.current,
+            (_, Some(metric)) if container.as_ref() == Some(&metric.container) && metric.name == *name => {
+                &metric.current
+            }
             _ => return None,
         };
         used(current)

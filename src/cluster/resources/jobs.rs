@@ -29,9 +29,9 @@ const DEFAULT_BACKOFF_LIMIT: i32 = 6;
 /// Returns `None` if the Job does not exist.
 pub async fn read(client: &Client, namespace: &str, name: &str) -> Result<Option<JobView>, ClusterError> {
     let api = Api::<Object<Spec, Status>>::namespaced_with(client.clone(), namespace, &resource(WorkloadKind::Job));
-    let found = api.get_opt(name).await;
-    let found = found.map_err(|error| ClusterError::of(format!("cannot read job {name}"), &error))?;
-    Ok(found.map(view))
+    let job = api.get_opt(name).await;
+    let job = job.map_err(|error| ClusterError::of(format!("cannot read job {name}"), &error))?;
+    Ok(job.map(view))
 }
 
 fn view(job: Object<Spec, Status>) -> JobView {

@@ -30,12 +30,12 @@ fn mutator_names(policies: &Value, webhooks: &Value) -> String {
 }
 
 fn matches_resize(rules: &Value) -> bool {
-    let has =
-        |list_of: &Value, names: &[&str]| list(list_of).any(|one| one.as_str().is_some_and(|n| names.contains(&n)));
+    let contains_any =
+        |list_of: &Value, names: &[&str]| list(list_of).any(|item| item.as_str().is_some_and(|n| names.contains(&n)));
     list(rules).any(|rule| {
-        has(&rule["apiGroups"], &["", "*"])
-            && has(&rule["operations"], &["UPDATE", "*"])
-            && has(&rule["resources"], &["pods/resize", "pods/*", "*/resize", "*/*"])
+        contains_any(&rule["apiGroups"], &["", "*"])
+            && contains_any(&rule["operations"], &["UPDATE", "*"])
+            && contains_any(&rule["resources"], &["pods/resize", "pods/*", "*/resize", "*/*"])
     })
 }
 

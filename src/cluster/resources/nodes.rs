@@ -89,11 +89,11 @@ impl NodeCapacityCache {
 /// Lists PDBs in all namespaces, falling back to `namespace`.
 async fn budgets(client: &Client, namespace: &str) -> Vec<PodDisruptionBudget> {
     let all = ListParams::default();
-    let found = match Api::<PodDisruptionBudget>::all(client.clone()).list(&all).await {
-        Ok(found) => Ok(found),
+    let budgets = match Api::<PodDisruptionBudget>::all(client.clone()).list(&all).await {
+        Ok(budgets) => Ok(budgets),
         Err(_) => Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace).list(&all).await,
     };
-    found.map(|found| found.items).unwrap_or_default()
+    budgets.map(|budgets| budgets.items).unwrap_or_default()
 }
 
 async fn read_node(
@@ -109,26 +109,26 @@ async fn read_node(
     if detail == NodeDetail::Allocatable {
         return node.await;
     }
-    let here = ListParams::default().fields(&format!("spec.nodeName={name}"));
+    let on_node = ListParams::default().fields(&format!("spec.nodeName={name}"));
     let all = PodsApi::all_namespaces(client);
-    let (node, everywhere) = tokio::join!(node, all.list(&here));
+    let (node, everywhere) = tokio::join!(node, all.list(&on_node));
     let node = node?;
     let has_all_pods = everywhere.is_ok();
     let pods = match everywhere {
         Ok(pods) => pods,
         // Fall back to the namespace if the user cannot list pods cluster-wide.
-        Err(_) => PodsApi::new(client, namespace).list(&here).await.ok()?,
+        Err(_) => PodsApi::new(client, namespace).list(&on_node).await.ok()?,
     };
-    let mut tenants = pods.items.iter().flatten().filter_map(|pod| node_pod(pod, budgets)).collect::<Vec<_>>();
+    let mut node_pods = pods.items.iter().flatten().filter_map(|pod| node_pod(pod, budgets)).collect::<Vec<_>>();
     if detail == NodeDetail::Preemption {
         let nominated = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
-        let nominated = all.list(&nominated).await.ok().and_then(|found| found.items).unwrap_or_default();
+        let nominated = all.list(&nominated).await.ok().and_then(|page| page.items).unwrap_or_default();
         let nominated = nominated.iter().filter_map(|pod| node_pod(pod, &[]));
-        tenants.extend(nominated.map(|tenant| NodePod { is_nominated: true, ..tenant }));
+        node_pods.extend(nominated.map(|pod| NodePod { is_nominated: true, ..pod }));
     }
     let allowed = |budget: &PodDisruptionBudget| budget.status.as_ref().and_then(|status| status.disruptions_allowed);
     let budgets = budgets.iter().map(|budget| allowed(budget).unwrap_or_default().into()).collect();
-    Some(NodeCapacity { pods: tenants, has_all_pods, budgets, ..node })
+    Some(NodeCapacity { pods: node_pods, has_all_pods, budgets, ..node })
 }
 
 /// Converts a node, without its pods.
@@ -170,9 +170,10 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
         let status = all.into_iter().flatten().find(|status| status.name == container.name);
         let requested = requests(&container.resources);
         let granted = status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts);
-        let has = status.map(|status| requests(&status.resources));
-        let given = granted.unwrap_or_default().combine(has.unwrap_or_default(), u64::max);
-        let requests = if is_deferred && !given.is_empty() { given } else { requested.combine(given, u64::max) };
+        let actual = status.map(|status| requests(&status.resources));
+        let allocated = granted.unwrap_or_default().combine(actual.unwrap_or_default(), u64::max);
+        let requests =
+            if is_deferred && !allocated.is_empty() { allocated } else { requested.combine(allocated, u64::max) };
         Resources { requests, limits: Amounts::default() }
     };
     let (statuses, init) = status
@@ -182,8 +183,8 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
     });
     let main = spec.containers.iter().flatten().map(|container| (ContainerRole::Regular, block(container, statuses)));
     let together = effective_resources(init_containers.chain(main)).requests;
-    let own = requests(&spec.resources);
-    let requested = Amounts { cpu: own.cpu.or(together.cpu), memory: own.memory.or(together.memory) };
+    let pod_level = requests(&spec.resources);
+    let requested = Amounts { cpu: pod_level.cpu.or(together.cpu), memory: pod_level.memory.or(together.memory) };
     let overhead = spec.overhead.as_ref().map(Quantities::amounts).unwrap_or_default();
     let meta = &pod.metadata;
     Some(NodePod {

@@ -13,14 +13,15 @@ use crate::cluster::ClusterError;
 pub async fn pod(client: &Client, namespace: &str, name: &str) -> Result<Option<Value>, ClusterError> {
     // Untyped, because a deserialization error could quote environment variables.
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
-    let found = api.get_opt(name).await.map_err(|error| ClusterError::of(format!("cannot read pod {name}"), &error))?;
-    Ok(found.map(|found| json!(found)))
+    let object =
+        api.get_opt(name).await.map_err(|error| ClusterError::of(format!("cannot read pod {name}"), &error))?;
+    Ok(object.map(|object| json!(object)))
 }
 
 /// A `ConfigMap`'s data. `None` if it does not exist; `Some(None)` if it is unreadable.
 pub async fn config_map(client: &Client, namespace: &str, name: &str) -> Option<Option<BTreeMap<String, String>>> {
     match Api::<ConfigMap>::namespaced(client.clone(), namespace).get_opt(name).await {
-        Ok(found) => found.map(|found| Some(found.data.unwrap_or_default())),
+        Ok(object) => object.map(|object| Some(object.data.unwrap_or_default())),
         Err(_) => Some(None),
     }
 }

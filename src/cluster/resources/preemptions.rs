@@ -41,7 +41,7 @@ pub(crate) async fn preempted(
         Err(kube::Error::Api(status)) if status.code == 403 => {
             Api::<Event>::namespaced(client.clone(), namespace).list(&params).await
         }
-        answer => answer,
+        response => response,
     };
     let events = events.map_err(|error| ClusterError::of("cannot list preemption events", &error))?;
     Ok(events.items.iter().filter(|event| fits(event)).map(victim).collect())

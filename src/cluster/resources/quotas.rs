@@ -15,8 +15,8 @@ use crate::core::preflight::capacity::QuotaUsage;
 /// to the server dry run.
 pub async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> {
     let api = Api::<ResourceQuota>::namespaced(client.clone(), namespace);
-    let Ok(found) = api.list(&ListParams::default()).await else { return Vec::new() };
-    let quotas = found.items.into_iter().filter_map(|quota| {
+    let Ok(quotas) = api.list(&ListParams::default()).await else { return Vec::new() };
+    let quotas = quotas.items.into_iter().filter_map(|quota| {
         let spec = quota.spec?;
         let counts_all = |scope: &String| matches!(scope.as_str(), "NotTerminating" | "NotBestEffort");
         let status = quota.status.unwrap_or_default();

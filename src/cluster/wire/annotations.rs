@@ -58,19 +58,19 @@ impl<'de> Visitor<'de> for AnnotationsVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Annotations, A::Error> {
-        let mut found = Annotations::default();
+        let mut annotations = Annotations::default();
         while let Some(key) = map.next_key::<Cow<'de, str>>()? {
             if key == CPU_BOOST_ANNOTATION {
-                found.boosted.extend(boosted(&map.next_value::<Cow<'de, str>>()?));
+                annotations.boosted.extend(boosted(&map.next_value::<Cow<'de, str>>()?));
                 continue;
             }
             map.next_value::<IgnoredAny>()?;
-            found.is_mirror |= key == MIRROR;
-            found.boosted.extend(key.strip_prefix(VPA_BOOST_PREFIX).map(Into::into));
+            annotations.is_mirror |= key == MIRROR;
+            annotations.boosted.extend(key.strip_prefix(VPA_BOOST_PREFIX).map(Into::into));
         }
-        found.boosted.sort();
-        found.boosted.dedup();
-        Ok(found)
+        annotations.boosted.sort();
+        annotations.boosted.dedup();
+        Ok(annotations)
     }
 }
 
@@ -90,8 +90,8 @@ mod tests {
     #[case::unparsable(CPU_BOOST_ANNOTATION, json!("soon"), &[])]
     fn detects_startup_boosts(#[case] key: &str, #[case] value: serde_json::Value, #[case] want: &[&str]) {
         let text = json!({"note": "y", key: value}).to_string();
-        let found: Annotations = serde_json::from_str(&text).unwrap();
-        assert_eq!(found.boosted.iter().map(|name| &**name).collect::<Vec<_>>(), want);
-        assert!(!found.is_mirror);
+        let annotations: Annotations = serde_json::from_str(&text).unwrap();
+        assert_eq!(annotations.boosted.iter().map(|name| &**name).collect::<Vec<_>>(), want);
+        assert!(!annotations.is_mirror);
     }
 }

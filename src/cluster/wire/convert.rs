@@ -103,8 +103,8 @@ fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
     let view = |position: usize, container: &Container, role: ContainerRole, statuses: &[ContainerStatus]| {
         let status = statuses.iter().find(|status| status.name == container.name);
         let is_boosted = boosted.contains(&container.name);
-        let seen = ContainerView { position, is_boosted, ..container_view(container, role, status) };
-        (names.intern(&container.name), seen)
+        let view = ContainerView { position, is_boosted, ..container_view(container, role, status) };
+        (names.intern(&container.name), view)
     };
     let init_containers =
         spec.init_containers.as_deref().unwrap_or_default().iter().enumerate().map(|(at, container)| {
@@ -178,11 +178,11 @@ pub(crate) fn template_resources(spec: &Spec) -> ContainerResources {
 /// same name (422 `field is immutable`).
 pub fn resize_patch(resize: &Resize) -> Value {
     let list = |names: &[String]| {
-        let one = |name: &String| {
+        let container_patch = |name: &String| {
             let changes = resize.changes.get(name)?;
             Some(json!({"name": name, "resources": resources_json(changes)}))
         };
-        names.iter().filter_map(one).collect::<Vec<Value>>()
+        names.iter().filter_map(container_patch).collect::<Vec<Value>>()
     };
     let mut lists = BTreeMap::from([("containers", list(&resize.regular)), ("initContainers", list(&resize.sidecars))]);
     lists.retain(|_, containers| !containers.is_empty());
@@ -197,9 +197,9 @@ pub fn resize_patch(resize: &Resize) -> Value {
 pub fn resources_json(block: &Resources) -> Value {
     let mut out = serde_json::Map::new();
     for (key, value) in block.present() {
-        let (half, resource) = key.path().split_once('.').expect("every path has two parts");
-        let half = out.entry(half).or_insert_with(|| json!({}));
-        half[resource] = json!(key.exact(value));
+        let (section, resource) = key.path().split_once('.').expect("every path has two parts");
+        let values = out.entry(section).or_insert_with(|| json!({}));
+        values[resource] = json!(key.exact(value));
     }
     Value::Object(out)
 }

@@ -229,8 +229,10 @@ impl PartialResources {
     }
 
     pub(crate) fn fractions(&self) -> FractionalBytes {
-        let has = |side: &Option<Quantities>| side.as_ref().and_then(|side| side.memory).is_some_and(|(_, has)| has);
-        FractionalBytes { requests: has(&self.requests), limits: has(&self.limits) }
+        let has_fraction = |side: &Option<Quantities>| {
+            side.as_ref().and_then(|side| side.memory).is_some_and(|(_, is_fractional)| is_fractional)
+        };
+        FractionalBytes { requests: has_fraction(&self.requests), limits: has_fraction(&self.limits) }
     }
 }
 
@@ -239,12 +241,12 @@ impl PartialResources {
 pub struct StringInterner(Arc<Mutex<BTreeSet<Arc<str>>>>);
 
 impl StringInterner {
-    pub(crate) fn intern(&self, word: &str) -> Arc<str> {
+    pub(crate) fn intern(&self, text: &str) -> Arc<str> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(same) = known.get(word) {
-            return Arc::clone(same);
+        if let Some(interned) = known.get(text) {
+            return Arc::clone(interned);
         }
-        let new = Arc::<str>::from(word);
+        let new = Arc::<str>::from(text);
         known.insert(Arc::clone(&new));
         new
     }

@@ -91,9 +91,9 @@ fn truncated() -> Error {
 
 fn take<'de>(rest: &mut &'de [u8], count: u64) -> Result<&'de [u8], Error> {
     let count = usize::try_from(count).map_err(Error::custom)?;
-    let (taken, left) = rest.split_at_checked(count).ok_or_else(truncated)?;
+    let (head, left) = rest.split_at_checked(count).ok_or_else(truncated)?;
     *rest = left;
-    Ok(taken)
+    Ok(head)
 }
 
 fn varint(rest: &mut &[u8]) -> Result<u64, Error> {
@@ -103,10 +103,10 @@ fn varint(rest: &mut &[u8]) -> Result<u64, Error> {
         return Ok((*byte).into());
     }
     let mut value = 0;
-    for place in 0..10 {
+    for index in 0..10 {
         let (byte, left) = rest.split_first().ok_or_else(truncated)?;
         *rest = left;
-        value |= u64::from(byte & 0x7f) << (7 * place);
+        value |= u64::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
             return Ok(value);
         }
@@ -135,13 +135,13 @@ fn next<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Error> {
 
 /// Finds a field by number, with a linear scan.
 fn find(message: &[u8], field_number: u32) -> Result<Option<Raw<'_>>, Error> {
-    let (mut rest, mut found) = (message, None);
+    let (mut rest, mut last_value) = (message, None);
     while let Some((number, value)) = next(&mut rest)? {
         if number == field_number {
-            found = Some(value);
+            last_value = Some(value);
         }
     }
-    Ok(found)
+    Ok(last_value)
 }
 
 fn time(message: &[u8]) -> Result<Timestamp, Error> {
@@ -181,7 +181,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let Self { kind, raw, more } = self;
+        let Self { kind, raw, more: remaining } = self;
         match kind {
             Kind::Text => visitor.visit_borrowed_str(raw.text()?),
             Kind::Number | Kind::Bool => {
@@ -195,8 +195,12 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
             Kind::Quantity => visitor.visit_borrowed_str(find(raw.bytes(), 1)?.map_or(Ok(""), Raw::text)?),
             Kind::Time => visitor.visit_string(time(raw.bytes())?.to_string()),
             Kind::Message(fields) => visitor.visit_map(Message { fields, rest: raw.bytes(), next: None }),
-            Kind::List(kind) => visitor.visit_seq(RepeatedAccess { kind: *kind, first: Some(raw), more, value: raw }),
-            Kind::Map(kind) => visitor.visit_map(RepeatedAccess { kind: *kind, first: Some(raw), more, value: raw }),
+            Kind::List(kind) => {
+                visitor.visit_seq(RepeatedAccess { kind: *kind, first: Some(raw), more: remaining, value: raw })
+            }
+            Kind::Map(kind) => {
+                visitor.visit_map(RepeatedAccess { kind: *kind, first: Some(raw), more: remaining, value: raw })
+            }
         }
     }
 
@@ -266,8 +270,8 @@ impl<'de> MapAccess<'de> for Message<'de> {
         let value =
             seed.deserialize(Value { kind, raw, more: Some(RemainingElements { number, rest: &mut self.rest }) })?;
         // Skip the remaining elements of a repeated field that the visitor ignored.
-        let mut more = RemainingElements { number, rest: &mut self.rest };
-        while more.next()?.is_some() {}
+        let mut remaining = RemainingElements { number, rest: &mut self.rest };
+        while remaining.next()?.is_some() {}
         Ok(value)
     }
 }
@@ -284,7 +288,7 @@ struct RepeatedAccess<'a, 'de> {
 impl<'de> RepeatedAccess<'_, 'de> {
     fn next(&mut self) -> Result<Option<Raw<'de>>, Error> {
         match (self.first.take(), &mut self.more) {
-            (None, Some(more)) => more.next(),
+            (None, Some(remaining)) => remaining.next(),
             (first, _) => Ok(first),
         }
     }
@@ -344,11 +348,11 @@ mod tests {
     #[test]
     fn protobuf_and_json_give_the_same_node_usage() {
         let (page, json): (Page, Page) = (read(PODS, PAGE).unwrap(), serde_json::from_slice(AS_JSON).unwrap());
-        let tenants =
+        let node_pods =
             |page: Page| page.items.unwrap().iter().map(|pod| node_pod(pod, &[]).unwrap()).collect::<Vec<_>>();
-        let tenants = (tenants(page), tenants(json));
-        assert_eq!(tenants.0, tenants.1);
-        assert!(tenants.0.iter().all(|tenant| tenant.requests.cpu.is_some() && tenant.name.starts_with("fix/")));
+        let decoded = (node_pods(page), node_pods(json));
+        assert_eq!(decoded.0, decoded.1);
+        assert!(decoded.0.iter().all(|pod| pod.requests.cpu.is_some() && pod.name.starts_with("fix/")));
     }
 
     #[test]

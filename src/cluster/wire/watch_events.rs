@@ -34,8 +34,8 @@ pub(crate) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: b
             if let Some(event) = event.map_err(kube::Error::SerdeError)? {
                 return Ok(Some((event, (body, buffer))));
             }
-            let Some(more) = body.try_next().await? else { return Ok(None) };
-            buffer.extend_from_slice(&more);
+            let Some(chunk) = body.try_next().await? else { return Ok(None) };
+            buffer.extend_from_slice(&chunk);
         }
     });
     events.boxed()
@@ -101,8 +101,8 @@ mod tests {
     const FRAMES: &[u8] = include_bytes!("../../../tests/fixtures/wire/events.pb");
     const LINES: &[u8] = include_bytes!("../../../tests/fixtures/wire/events.jsonl");
 
-    async fn told(bytes: &'static [u8], piece: usize, is_protobuf: bool) -> Vec<String> {
-        let body = stream::iter(bytes.chunks(piece).map(|piece| Ok(Bytes::from(piece)))).boxed();
+    async fn told(bytes: &'static [u8], chunk_size: usize, is_protobuf: bool) -> Vec<String> {
+        let body = stream::iter(bytes.chunks(chunk_size).map(|chunk| Ok(Bytes::from(chunk)))).boxed();
         let short = |event| match event {
             Ok(Event::Applied(pod)) => format!("+{}", pod.metadata.name.unwrap()),
             Ok(Event::Deleted(pod)) => format!("-{}", pod.metadata.name.unwrap()),
@@ -115,12 +115,12 @@ mod tests {
 
     #[rstest]
     #[tokio::test]
-    async fn events_are_decoded_at_any_chunk_size(#[values(1, 700, 100_000)] piece: usize) {
+    async fn events_are_decoded_at_any_chunk_size(#[values(1, 700, 100_000)] chunk_size: usize) {
         let all = ["+one", "+one", "-one", "version", "410"];
         for (bytes, is_protobuf) in [(FRAMES, true), (LINES, false)] {
-            assert_eq!(told(bytes, piece, is_protobuf).await, all);
-            assert_eq!(told(&bytes[..bytes.len() - 1], piece, is_protobuf).await, all[..4]);
-            assert_eq!(told(bytes, piece, !is_protobuf).await, ["unreadable"]);
+            assert_eq!(told(bytes, chunk_size, is_protobuf).await, all);
+            assert_eq!(told(&bytes[..bytes.len() - 1], chunk_size, is_protobuf).await, all[..4]);
+            assert_eq!(told(bytes, chunk_size, !is_protobuf).await, ["unreadable"]);
         }
     }
 }

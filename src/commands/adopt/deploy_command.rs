@@ -50,15 +50,15 @@ impl<'a> DeployCommand<'a> {
         let signals =
             tokio::spawn(handle_signals(self.stop.clone(), self.is_running.subscribe(), self.command_line.clone()));
         let ended = match select(work, Box::pin(self.run_when_held(gates))).await {
-            Either::Left((ends, brings)) => {
-                let is_adopted = ends.iter().all(|end| matches!(end, Ok(Exit::Done)));
+            Either::Left((results, deploy)) => {
+                let is_adopted = results.iter().all(|end| matches!(end, Ok(Exit::Done)));
                 if *self.is_running.borrow() && !is_adopted {
-                    let words = &self.command_line;
+                    let argv = &self.command_line;
                     warn(&[format!(
-                        "the workloads are released, but `{words}` is still running: what it applies now replaces the pods"
+                        "the workloads are released, but `{argv}` is still running: what it applies now replaces the pods"
                     )]);
                 }
-                (ends, brings.await)
+                (results, deploy.await)
             }
             Either::Right((deployed, work)) => (self.finish_with_notice(work).await, deployed),
         };
@@ -69,7 +69,7 @@ impl<'a> DeployCommand<'a> {
     /// Finishes `work`. Some commands only trigger a sync, so a longer wait is explained.
     async fn finish_with_notice(&self, work: impl Future<Output = Vec<CommandResult>> + Unpin) -> Vec<CommandResult> {
         match select(work, Box::pin(tokio::time::sleep(WAIT_NOTICE_DELAY))).await {
-            Either::Left((ends, _)) => ends,
+            Either::Left((results, _)) => results,
             Either::Right(((), work)) => {
                 if !self.command_line.is_empty() && self.stop.borrow().is_none() {
                     write_stderr(&format!(
@@ -113,21 +113,21 @@ impl<'a> DeployCommand<'a> {
         if let Some(signal) = *self.stop.borrow() {
             return Ok(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
         }
-        let words = &self.command_line;
+        let argv = &self.command_line;
         if !deployed? {
             warn(&[format!(
-                "`{words}` was not run: a workload could not be held, so its pods would have been replaced"
+                "`{argv}` was not run: a workload could not be held, so its pods would have been replaced"
             )]);
             return Ok(Exit::Done);
         }
         let mut exit = Exit::Done;
-        for (session, reference, had) in settled.iter().filter(|_| !self.command.is_empty()) {
-            let workload = session.find(reference).await?.filter(|now| !now.new_pods_have(had));
+        for (session, reference, pods_before) in settled.iter().filter(|_| !self.command.is_empty()) {
+            let workload = session.find(reference).await?.filter(|now| !now.new_pods_have(pods_before));
             let Some(workload) = workload else { continue };
-            let now = restrict_to_keys(&workload.template, had);
-            let changes = changes(&now, std::slice::from_ref(had), "→").join("; ");
+            let now = restrict_to_keys(&workload.template, pods_before);
+            let changes = changes(&now, std::slice::from_ref(pods_before), "→").join("; ");
             warn(&[format!(
-                "`{words}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
+                "`{argv}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
             )]);
             exit = Exit::PartiallyDone;
         }
@@ -137,11 +137,11 @@ impl<'a> DeployCommand<'a> {
 
 /// The first signal releases all workloads, but only after the command has ended: a manifest applied later would
 /// replace the pods. The second signal exits at once.
-async fn handle_signals(stop: watch::Sender<Option<i32>>, mut runs: watch::Receiver<bool>, words: String) {
+async fn handle_signals(stop: watch::Sender<Option<i32>>, mut runs: watch::Receiver<bool>, exit_message: String) {
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
     if *runs.borrow() {
-        write_stderr(&format!("stopping when `{words}` has ended; a second signal stops at once\n"));
+        write_stderr(&format!("stopping when `{exit_message}` has ended; a second signal stops at once\n"));
     }
     let ended = async { drop(runs.wait_for(|runs| !runs).await) };
     let second = match select(Box::pin(ended), Box::pin(signals.next())).await {

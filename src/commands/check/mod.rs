@@ -243,17 +243,17 @@ fn skew_check(skew: SignedDuration) -> Check {
 
 /// Finds plugins that shadow a subcommand: for `kubectl kapr rollout`, kubectl tries `kubectl-kapr-rollout` first.
 fn shadowing_plugins(path: impl Iterator<Item = PathBuf>) -> BTreeSet<PathBuf> {
-    let mut found = BTreeSet::new();
+    let mut plugins = BTreeSet::new();
     for directory in path {
         let Ok(entries) = std::fs::read_dir(directory) else { continue };
         for entry in entries.flatten() {
             let name = entry.file_name();
             if name.to_string_lossy().starts_with("kubectl-kapr-") && is_executable(&entry.path()) {
-                found.insert(entry.path());
+                plugins.insert(entry.path());
             }
         }
     }
-    found
+    plugins
 }
 
 #[cfg(unix)]
@@ -267,12 +267,12 @@ fn is_executable(path: &Path) -> bool {
     path.is_file()
 }
 
-fn shadow_check(found: &BTreeSet<PathBuf>) -> Check {
+fn shadow_check(plugins: &BTreeSet<PathBuf>) -> Check {
     const ID: &str = "plugin-shadowed";
-    if found.is_empty() {
+    if plugins.is_empty() {
         return Check::pass(ID, "no other plugin shadows a kapr subcommand");
     }
-    let files: Vec<String> = found.iter().map(|path| path.display().to_string()).collect();
+    let files: Vec<String> = plugins.iter().map(|path| path.display().to_string()).collect();
     let text = format!("kubectl runs {} instead of the kapr subcommand of that name", files.join(", "));
     Check::warn(ID, text, "remove it from PATH, or put a flag first: kubectl kapr -n NAMESPACE ...")
 }
@@ -311,21 +311,21 @@ mod tests {
     #[test]
     fn only_executables_with_our_prefix_shadow() {
         let dir = tempfile::tempdir().unwrap();
-        let put = |name: &str, mode: u32| {
+        let create_file = |name: &str, mode: u32| {
             use std::os::unix::fs::PermissionsExt as _;
             let path = dir.path().join(name);
             std::fs::write(&path, "").unwrap();
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
             path
         };
-        put("kubectl-kapr", 0o755);
-        put("kubectl-kapr-notes", 0o644);
-        put("kubectl-other", 0o755);
-        let shadow = put("kubectl-kapr-rollout", 0o755);
+        create_file("kubectl-kapr", 0o755);
+        create_file("kubectl-kapr-notes", 0o644);
+        create_file("kubectl-other", 0o755);
+        let shadow = create_file("kubectl-kapr-rollout", 0o755);
         let path = [dir.path().to_owned(), "/no/such/folder".into()];
-        let found = shadowing_plugins(path.into_iter());
-        assert_eq!(found, BTreeSet::from([shadow.clone()]));
-        let check = shadow_check(&found);
+        let plugins = shadowing_plugins(path.into_iter());
+        assert_eq!(plugins, BTreeSet::from([shadow.clone()]));
+        let check = shadow_check(&plugins);
         assert_eq!(check.status, Status::Warn);
         assert!(check.text.contains(&shadow.display().to_string()));
     }

@@ -62,7 +62,7 @@ pub(crate) async fn permissions_group(
 async fn absent_groups(connection: &Connection) -> Vec<&'static str> {
     let mut absent = Vec::new();
     for group in ["lifecycle.k8s.io", "autoscaling.k8s.io"] {
-        if !served_versions(&connection.read, group).await.is_ok_and(|found| !found.is_empty()) {
+        if !served_versions(&connection.read, group).await.is_ok_and(|versions| !versions.is_empty()) {
             absent.push(group);
         }
     }
@@ -92,16 +92,16 @@ fn feature_checks(purpose: RbacFeature, denied: &[Permission], namespace: &str) 
         return checks;
     }
     let hint = format!("`kubectl kapr check -n {namespace} --grant={name}` prints the RBAC manifests");
-    let named = |permissions: &[Permission]| {
+    let describe = |permissions: &[Permission]| {
         by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
     };
     if !required.is_empty() {
-        let text = format!("you may not {name} in namespace {namespace}: no permission to {}", named(&required));
+        let text = format!("you may not {name} in namespace {namespace}: no permission to {}", describe(&required));
         vec![Check::warn(id, text, hint)]
     } else if !denied.is_empty() {
         let text = format!(
             "you may {name} in namespace {namespace}, but with limitations: no permission to {}",
-            named(denied)
+            describe(denied)
         );
         vec![Check::warn(id, text, hint)]
     } else {
@@ -124,11 +124,11 @@ fn missing_check(text: &str, permission: Permission) -> Check {
 fn by_resource(permissions: &[Permission]) -> Vec<(String, Permission)> {
     let mut lines: Vec<(Vec<&str>, Permission)> = Vec::new();
     for permission in permissions {
-        let same = |other: &Permission| {
+        let is_same_resource = |other: &Permission| {
             (other.group, other.resource_path(), other.required)
                 == (permission.group, permission.resource_path(), permission.required)
         };
-        match lines.iter_mut().find(|(_, first)| same(first)) {
+        match lines.iter_mut().find(|(_, first)| is_same_resource(first)) {
             Some((verbs, _)) => verbs.push(permission.verb),
             None => lines.push((vec![permission.verb], *permission)),
         }
@@ -141,10 +141,10 @@ mod tests {
     use super::super::Status;
     use super::*;
 
-    fn some(purpose: RbacFeature, wanted: &[&str]) -> Vec<Permission> {
+    fn some(purpose: RbacFeature, names: &[&str]) -> Vec<Permission> {
         permissions_for(purpose)
             .into_iter()
-            .filter(|permission| wanted.contains(&permission.to_string().as_str()))
+            .filter(|permission| names.contains(&permission.to_string().as_str()))
             .collect()
     }
 

@@ -38,87 +38,88 @@ pub fn namespaces() -> Vec<CompletionCandidate> {
 }
 
 /// `deployment/web` and the like, for `TYPE/NAME`.
-pub fn workloads(typed: &OsStr) -> Vec<CompletionCandidate> {
-    matching_prefix(from_cluster(names::workloads), &typed.to_string_lossy())
+pub fn workloads(prefix: &OsStr) -> Vec<CompletionCandidate> {
+    matching_prefix(from_cluster(names::workloads), &prefix.to_string_lossy())
 }
 
 /// Pods and workloads, for `evict`.
-pub fn pods(typed: &OsStr) -> Vec<CompletionCandidate> {
-    let both = async |connection: Connection| {
+pub fn pods(prefix: &OsStr) -> Vec<CompletionCandidate> {
+    let pods_and_workloads = async |connection: Connection| {
         let (mut pods, workloads) = tokio::join!(names::pods(connection.clone()), names::workloads(connection));
         pods.extend(workloads);
         pods
     };
-    matching_prefix(from_cluster(both), &typed.to_string_lossy())
+    matching_prefix(from_cluster(pods_and_workloads), &prefix.to_string_lossy())
 }
 
 /// `app=`, then `app=requests.cpu=`, for `--set`.
-pub fn values(typed: &OsStr) -> Vec<CompletionCandidate> {
-    let typed = typed.to_string_lossy();
+pub fn values(prefix: &OsStr) -> Vec<CompletionCandidate> {
+    let prefix = prefix.to_string_lossy();
     let containers = async |connection: Connection| {
-        let words = std::env::args().skip_while(|word| word != "--").skip(2).collect::<Vec<_>>();
-        let Some(workload) = find_workload(&words, &connection.namespace) else { return Vec::new() };
+        let args = std::env::args().skip_while(|arg| arg != "--").skip(2).collect::<Vec<_>>();
+        let Some(workload) = find_workload(&args, &connection.namespace) else { return Vec::new() };
         names::containers(&connection, &workload).await.unwrap_or_default()
     };
-    let containers = if typed.contains('=') { Vec::new() } else { from_cluster(containers) };
-    candidates(set_completions(&typed, &containers))
+    let containers = if prefix.contains('=') { Vec::new() } else { from_cluster(containers) };
+    candidates(set_completions(&prefix, &containers))
 }
 
 /// The workload on the command line.
-fn find_workload(words: &[String], namespace: &str) -> Option<WorkloadRef> {
-    let found = |words: &[String]| parse(words, namespace).ok();
-    words.windows(1).find_map(found).or_else(|| words.windows(2).find_map(found))
+fn find_workload(args: &[String], namespace: &str) -> Option<WorkloadRef> {
+    let parse_workload = |args: &[String]| parse(args, namespace).ok();
+    args.windows(1).find_map(parse_workload).or_else(|| args.windows(2).find_map(parse_workload))
 }
 
 /// Completes a `--set` value: first a container, then each unused key.
-fn set_completions(typed: &str, containers: &[String]) -> Vec<String> {
+fn set_completions(input: &str, containers: &[String]) -> Vec<String> {
     let keys = ResourceKey::ALL.map(ResourceKey::path);
-    let begins_with_key = typed.split('=').next().is_some_and(|word| keys.contains(&word));
-    let container = if begins_with_key { None } else { typed.find('=') };
-    let start = typed.rfind(',').or(container).map_or(0, |at| at + 1);
-    let (before, word) = typed.split_at(start);
-    let free = keys.into_iter().filter(|key| !before.contains(&format!("{key}=")) && key.starts_with(word));
-    let named = containers.iter().map(String::as_str).filter(|name| name.starts_with(word)).collect::<Vec<_>>();
-    let next = if named.is_empty() { free.collect() } else { named };
+    let begins_with_key = input.split('=').next().is_some_and(|key| keys.contains(&key));
+    let container = if begins_with_key { None } else { input.find('=') };
+    let start = input.rfind(',').or(container).map_or(0, |at| at + 1);
+    let (before, partial) = input.split_at(start);
+    let free = keys.into_iter().filter(|key| !before.contains(&format!("{key}=")) && key.starts_with(partial));
+    let container_names =
+        containers.iter().map(String::as_str).filter(|name| name.starts_with(partial)).collect::<Vec<_>>();
+    let next = if container_names.is_empty() { free.collect() } else { container_names };
     next.into_iter().map(|next| format!("{before}{next}=")).collect()
 }
 
 /// Filters names by the typed prefix. A typed alias is kept (`deploy/` completes to `deploy/web`), because shells
 /// discard candidates with a different prefix.
-fn matching_prefix(names: Vec<String>, typed: &str) -> Vec<CompletionCandidate> {
-    let kind = typed.split('/').next().unwrap_or_default();
+fn matching_prefix(names: Vec<String>, prefix: &str) -> Vec<CompletionCandidate> {
+    let kind = prefix.split('/').next().unwrap_or_default();
     let is_meant = |full: &str| match WorkloadKind::parse(kind) {
         Some(kind) => kind.singular() == full,
         None => full == "pod" && ["po", "pods"].contains(&kind),
     };
     let spell = |name: String| match name.split_once('/') {
-        Some((full, rest)) if !full.starts_with(kind) && is_meant(full) || typed.contains('/') && is_meant(full) => {
+        Some((full, rest)) if !full.starts_with(kind) && is_meant(full) || prefix.contains('/') && is_meant(full) => {
             format!("{kind}/{rest}")
         }
         _ => name,
     };
-    candidates(names.into_iter().map(spell).filter(|name| name.starts_with(typed)).collect())
+    candidates(names.into_iter().map(spell).filter(|name| name.starts_with(prefix)).collect())
 }
 
 fn candidates(names: Vec<String>) -> Vec<CompletionCandidate> {
     names.into_iter().map(CompletionCandidate::new).collect()
 }
 
-fn from_kubeconfig(which: impl FnOnce(MergedKubeconfig) -> KubeconfigEntries) -> Vec<CompletionCandidate> {
+fn from_kubeconfig(select: impl FnOnce(MergedKubeconfig) -> KubeconfigEntries) -> Vec<CompletionCandidate> {
     let loaded = kubeconfig::load(&typed(std::env::args()), &Environment::from_process());
-    candidates(loaded.map(which).unwrap_or_default().names().map(str::to_owned).collect())
+    candidates(loaded.map(select).unwrap_or_default().names().map(str::to_owned).collect())
 }
 
 /// Timeout for cluster lookups, during which the shell is blocked.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(900);
 
-fn from_cluster<F: Future<Output = Vec<String>>>(ask: impl FnOnce(Connection) -> F) -> Vec<String> {
+fn from_cluster<F: Future<Output = Vec<String>>>(query: impl FnOnce(Connection) -> F) -> Vec<String> {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
     let lookup = async {
         let invocation = Invocation { command: "kubectl kapr completion".to_owned(), ..Invocation::default() };
         let environment = Environment { plugin_terminal: PluginTerminal::Silent, ..Environment::from_process() };
         match Connection::open(typed(std::env::args()), environment, invocation).await {
-            Ok(connection) => ask(connection).await,
+            Ok(connection) => query(connection).await,
             Err(_) => Vec::new(),
         }
     };
@@ -131,18 +132,18 @@ fn from_cluster<F: Future<Output = Vec<String>>>(ask: impl FnOnce(Connection) ->
 /// Parses the connection flags from a partial command line.
 fn typed(line: impl Iterator<Item = String>) -> ConnectOptions {
     let command = KubeFlags::augment_args(Command::new("kubectl-kapr").ignore_errors(true));
-    let words = only_flags_of(&command, line.skip_while(|word| word != "--").skip(2));
+    let args = only_flags_of(&command, line.skip_while(|arg| arg != "--").skip(2));
     let flags = command
-        .try_get_matches_from(std::iter::once("kubectl-kapr".to_owned()).chain(words))
-        .and_then(|found| KubeFlags::from_arg_matches(&found));
+        .try_get_matches_from(std::iter::once("kubectl-kapr".to_owned()).chain(args))
+        .and_then(|matches| KubeFlags::from_arg_matches(&matches));
     flags.map(|flags| flags.connect_options()).unwrap_or_default()
 }
 
 /// Keeps only the flags of `command` and their values, because clap stops at the first unknown flag.
-fn only_flags_of(command: &Command, mut words: impl Iterator<Item = String>) -> Vec<String> {
-    let mut kept = Vec::new();
-    while let Some(word) = words.next() {
-        let (name, has_value) = word.split_once('=').map_or((word.as_str(), false), |(name, _)| (name, true));
+fn only_flags_of(command: &Command, mut args: impl Iterator<Item = String>) -> Vec<String> {
+    let mut flags = Vec::new();
+    while let Some(argument) = args.next() {
+        let (name, has_value) = argument.split_once('=').map_or((argument.as_str(), false), |(name, _)| (name, true));
         let long = name.strip_prefix("--");
         let short = name.strip_prefix('-').filter(|_| long.is_none()).and_then(|rest| rest.chars().next());
         let known = command
@@ -150,11 +151,11 @@ fn only_flags_of(command: &Command, mut words: impl Iterator<Item = String>) -> 
             .find(|arg| (long.is_some() && arg.get_long() == long) || (short.is_some() && arg.get_short() == short));
         let Some(arg) = known else { continue };
         let complete = has_value || arg.is_require_equals_set() || (short.is_some() && name.len() > 2);
-        let value = if complete { None } else { words.next() };
-        kept.push(word);
-        kept.extend(value);
+        let value = if complete { None } else { args.next() };
+        flags.push(argument);
+        flags.extend(value);
     }
-    kept
+    flags
 }
 
 #[cfg(test)]
@@ -182,9 +183,10 @@ mod tests {
     #[case("sts", &["sts/db"])]
     #[case("po/", &["po/web-1"])]
     #[case("job/", &[])]
-    fn names_are_offered_as_they_are_being_typed(#[case] typed: &str, #[case] want: &[&str]) {
+    fn names_are_offered_as_they_are_being_typed(#[case] prefix: &str, #[case] want: &[&str]) {
         let names = ["deployment/web", "statefulset/db", "pod/web-1"].map(str::to_owned).to_vec();
-        let offered = matching_prefix(names, typed).iter().map(|one| one.get_value().to_owned()).collect::<Vec<_>>();
+        let offered =
+            matching_prefix(names, prefix).iter().map(|candidate| candidate.get_value().to_owned()).collect::<Vec<_>>();
         assert_eq!(offered, want);
     }
 
@@ -198,12 +200,12 @@ mod tests {
     #[case("app=requests.cpu=250m,requests.", &[], &["app=requests.cpu=250m,requests.memory="])]
     #[case("requests.cpu=1,limits.c", &[], &["requests.cpu=1,limits.cpu="])]
     fn containers_are_offered_and_then_their_keys(
-        #[case] typed: &str,
+        #[case] input: &str,
         #[case] containers: &[&str],
         #[case] want: &[&str],
     ) {
         let containers = containers.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
-        assert_eq!(set_completions(typed, &containers), want);
+        assert_eq!(set_completions(input, &containers), want);
     }
 
     #[rstest]
@@ -211,8 +213,8 @@ mod tests {
     #[case("rollout -n shop sts db --set", Some("statefulset/db"))]
     #[case("rollout --from vpa/web --set", None)]
     fn the_workload_on_the_line_is_found(#[case] line: &str, #[case] want: Option<&str>) {
-        let words = line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        assert_eq!(find_workload(&words, "shop").map(|found| found.to_string()).as_deref(), want);
+        let args = line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        assert_eq!(find_workload(&args, "shop").map(|workload| workload.to_string()).as_deref(), want);
     }
 
     #[test]

@@ -37,12 +37,12 @@ impl<S: EnvCompleter> EnvCompleter for NamesFirst<S> {
     fn write_complete(
         &self,
         command: &mut Command,
-        words: Vec<OsString>,
+        args: Vec<OsString>,
         folder: Option<&Path>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
         let mut all = Vec::new();
-        self.0.write_complete(command, words, folder, &mut all)?;
+        self.0.write_complete(command, args, folder, &mut all)?;
         out.write_all(names_first(&String::from_utf8_lossy(&all)).as_bytes())
     }
 }
@@ -51,7 +51,7 @@ impl<S: EnvCompleter> EnvCompleter for NamesFirst<S> {
 /// newlines.
 fn names_first(all: &str) -> String {
     let candidates = all.split_inclusive(['\n', '\u{b}']);
-    let names = candidates.filter(|one| !one.starts_with('-')).collect::<String>();
+    let names = candidates.filter(|candidate| !candidate.starts_with('-')).collect::<String>();
     if names.trim().is_empty() { all.to_owned() } else { names }
 }
 
@@ -79,12 +79,12 @@ impl EnvCompleter for Kubectl {
     fn write_complete(
         &self,
         command: &mut Command,
-        words: Vec<OsString>,
+        args: Vec<OsString>,
         folder: Option<&Path>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
         let mut all = Vec::new();
-        NamesFirst(Fish).write_complete(command, words, folder, &mut all)?;
+        NamesFirst(Fish).write_complete(command, args, folder, &mut all)?;
         let all = String::from_utf8_lossy(&all);
         writeln!(out, "{all}:{}", directive(&all))
     }
@@ -122,8 +122,8 @@ mod tests {
     #[test]
     fn kubectl_gets_subcommands_without_flags() {
         let mut out = Vec::new();
-        let words = ["kubectl-kapr", "ro"].map(OsString::from).to_vec();
-        Kubectl.write_complete(&mut crate::commands::command(), words, None, &mut out).unwrap();
+        let args = ["kubectl-kapr", "ro"].map(OsString::from).to_vec();
+        Kubectl.write_complete(&mut crate::commands::command(), args, None, &mut out).unwrap();
         let out = String::from_utf8(out).unwrap();
         assert!(out.starts_with("rollout\tRoll out") && out.ends_with("\n:36\n") && !out.contains("--"), "{out}");
     }

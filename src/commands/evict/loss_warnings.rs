@@ -35,15 +35,15 @@ pub(crate) fn names(pods: &[&TargetPod]) -> String {
 }
 
 fn pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
-    let those = |is_meant: fn(&TargetPod) -> bool| {
-        let meant = pods.iter().copied().filter(|pod| is_meant(pod)).collect::<Vec<_>>();
-        (!meant.is_empty()).then(|| names(&meant))
+    let names_where = |is_meant: fn(&TargetPod) -> bool| {
+        let matching = pods.iter().copied().filter(|pod| is_meant(pod)).collect::<Vec<_>>();
+        (!matching.is_empty()).then(|| names(&matching))
     };
-    let scratch =
-        those(|pod| !pod.empty_dirs.is_empty()).map(|names| format!("The data in emptyDir volumes is lost: {names}."));
-    let alone = those(|pod| pod.owner_uid.is_none())
+    let scratch = names_where(|pod| !pod.empty_dirs.is_empty())
+        .map(|names| format!("The data in emptyDir volumes is lost: {names}."));
+    let unmanaged = names_where(|pod| pod.owner_uid.is_none())
         .map(|names| format!("These pods have no controller and will not be recreated: {names}."));
-    scratch.into_iter().chain(alone).collect()
+    scratch.into_iter().chain(unmanaged).collect()
 }
 
 fn job_failure_warning(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option<String> {

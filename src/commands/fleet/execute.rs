@@ -48,11 +48,11 @@ impl Reporter for MemberReporter {
 
 pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
     let (started, is_dry) = (options.started(&all), options.is_dry_run);
-    let Some(first) = all.first().map(|one| one.target.session) else {
+    let Some(first) = all.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
     let (began, screen) = (first.clock.now(), first.screen(fleet::reporter));
-    let contexts = all.iter().map(|one| one.member.context.as_deref()).collect::<Vec<_>>();
+    let contexts = all.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
     let waves = options.waves.map_or_else(|| vec![0; all.len()], |waves| waves.of(&contexts));
     let clusters = contexts.iter().collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>();
     let cluster = |context| clusters.iter().position(|known| **known == context).unwrap_or_default();
@@ -60,7 +60,7 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
         waves.iter().zip(&contexts).map(|(wave, context)| ScheduleSlot { wave: *wave, cluster: cluster(*context) });
     let mut fleet = FleetScheduler::new(places, started.parallel, started.max_failed.of(all.len()));
     screen.report_now(&FleetEvent::Started(started));
-    let mut outcomes = all.iter().map(|one| one.outcome.clone()).collect::<Vec<_>>();
+    let mut outcomes = all.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
     for member in 0..all.len() {
         if outcomes[member].is_none() {
             outcomes[member] = promotion_blocker(member, &all, &waves, &outcomes);
@@ -76,15 +76,15 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
         screen.during(schedule(&all, &waves, &mut fleet, &screen, &mut outcomes)).await;
     }
     let not_run = |member: &FleetMember| {
-        let (exit, word) = if is_dry { (Exit::ChangesPending, "planned") } else { (Exit::Refused, "not tried") };
-        WorkloadOutcome::new(exit, word, member.main_warning().filter(|_| is_dry).unwrap_or_default())
+        let (exit, label) = if is_dry { (Exit::ChangesPending, "planned") } else { (Exit::Refused, "not tried") };
+        WorkloadOutcome::new(exit, label, member.main_warning().filter(|_| is_dry).unwrap_or_default())
     };
     let items = all.into_iter().zip(outcomes);
-    let items = items.map(|(one, outcome)| {
-        let outcome = outcome.unwrap_or_else(|| not_run(&one.member));
+    let items = items.map(|(surveyed, outcome)| {
+        let outcome = outcome.unwrap_or_else(|| not_run(&surveyed.member));
         let counts = is_dry || outcome.exit_code == 0;
-        let requests_delta = if counts { one.member.requests_delta } else { RequestsDelta::default() };
-        FleetItem { member: FleetMember { requests_delta, ..one.member }, outcome }
+        let requests_delta = if counts { surveyed.member.requests_delta } else { RequestsDelta::default() };
+        FleetItem { member: FleetMember { requests_delta, ..surveyed.member }, outcome }
     });
     let items = items.collect::<Vec<_>>();
     let requests_delta = items.iter().fold(RequestsDelta::default(), |sum, item| sum.plus(item.member.requests_delta));

@@ -41,9 +41,9 @@ impl CredentialGuard<'_> {
     /// Passes if the user has named or confirmed each credential together with its destination, now or earlier.
     pub fn authorize(self, source: &PrometheusSource, origin: &str) -> CommandResult<()> {
         let uses = |source| credential_uses(source, self.named, &self.session.connection.server_url);
-        let (all, named) = (uses(source), self.named.map(uses).unwrap_or_default());
-        let untrusted = all.iter().filter(|one| !named.contains(one) && !TRUSTED.contains(one));
-        let credentials = untrusted.map(|one| one.credential.as_str()).collect::<Vec<_>>().join(", ");
+        let (all, explicit) = (uses(source), self.named.map(uses).unwrap_or_default());
+        let untrusted = all.iter().filter(|usage| !explicit.contains(usage) && !TRUSTED.contains(usage));
+        let credentials = untrusted.map(|usage| usage.credential.as_str()).collect::<Vec<_>>().join(", ");
         if let Some(first) = all.first().filter(|_| !credentials.is_empty()) {
             let unverified = if source.insecure_skip_tls_verify { " without TLS verification" } else { "" };
             let transfer = format!("{credentials} from this machine to {}{unverified}", first.destination);
@@ -56,7 +56,7 @@ impl CredentialGuard<'_> {
                 .hint(format!("if you trust this destination, add: {flags}")));
             }
         }
-        if let Some(error) = all.iter().filter_map(|one| TRUSTED.insert(one).err()).next_back() {
+        if let Some(error) = all.iter().filter_map(|usage| TRUSTED.insert(usage).err()).next_back() {
             (self.warn)(&[format!(
                 "cannot write to ~/.kube/kapr, so resume will need the Prometheus flags again: {error}"
             )]);

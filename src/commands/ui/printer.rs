@@ -35,7 +35,7 @@ pub fn document<'a, D: Into<Document<'a>>>(
         OutputFormat::JsonPath(template) => {
             let text = jsonpath::print(template, &value().into().to_value());
             text.map(|text| Some(escape_controls(&text)))
-                .map_err(|why| CommandError::usage(format!("-o jsonpath: {why}")))
+                .map_err(|reason| CommandError::usage(format!("-o jsonpath: {reason}")))
         }
         OutputFormat::Table | OutputFormat::Wide | OutputFormat::Name | OutputFormat::Html | OutputFormat::Markdown => {
             Ok(None)

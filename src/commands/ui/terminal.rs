@@ -32,14 +32,14 @@ impl Terminal {
     }
 
     /// Suspends or resumes the live view.
-    pub fn set_suspended(&self, lent: bool) {
+    pub fn set_suspended(&self, is_suspended: bool) {
         let mut state = self.lock();
-        if lent && state.drawn {
+        if is_suspended && state.drawn {
             // Write errors mean that the terminal is gone, so there is nothing to restore.
             let _ = state.to.write_all(RESTORE.as_bytes()).and_then(|()| state.to.flush());
             state.drawn = false;
         }
-        state.suspended = lent;
+        state.suspended = is_suspended;
     }
 }
 

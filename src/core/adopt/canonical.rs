@@ -120,17 +120,17 @@ fn default_pull_policy(fields: &Map<String, Value>) -> &'static str {
 }
 
 /// The path of the first field that differs, such as `.spec.containers[0].env`.
-pub(super) fn difference(one: &Value, other: &Value) -> Option<String> {
-    match (one, other) {
-        (Value::Object(ones), Value::Object(others)) => {
-            let mut keys = ones.keys().chain(others.keys());
-            keys.find_map(|key| Some(format!(".{key}{}", difference(&one[key], &other[key])?)))
+pub(super) fn difference(left: &Value, other: &Value) -> Option<String> {
+    match (left, other) {
+        (Value::Object(left_fields), Value::Object(others)) => {
+            let mut keys = left_fields.keys().chain(others.keys());
+            keys.find_map(|key| Some(format!(".{key}{}", difference(&left[key], &other[key])?)))
         }
-        (Value::Array(ones), Value::Array(others)) if ones.len() == others.len() => {
-            let mut pairs = ones.iter().zip(others).enumerate();
-            pairs.find_map(|(index, (one, other))| Some(format!("[{index}]{}", difference(one, other)?)))
+        (Value::Array(left_items), Value::Array(others)) if left_items.len() == others.len() => {
+            let mut pairs = left_items.iter().zip(others).enumerate();
+            pairs.find_map(|(index, (left, other))| Some(format!("[{index}]{}", difference(left, other)?)))
         }
-        _ => (one != other).then(String::new),
+        _ => (left != other).then(String::new),
     }
 }
 
@@ -156,12 +156,12 @@ mod tests {
     #[case::empty_struct(json!({"securityContext": {}}), json!({}), Some(".securityContext"))]
     #[case::root(json!({"securityContext": {"runAsUser": 0}}), json!({"securityContext": {}}), Some(".securityContext.runAsUser"))]
     fn containers_are_compared_as_the_controller_does(
-        #[case] one: Value,
+        #[case] left: Value,
         #[case] other: Value,
         #[case] want: Option<&str>,
     ) {
-        let [one, other] = [one, other].map(|container| canonical(json!({"spec": {"containers": [container]}})));
-        assert_eq!(difference(&one, &other), want.map(|path| format!(".spec.containers[0]{path}")));
+        let [left, other] = [left, other].map(|container| canonical(json!({"spec": {"containers": [container]}})));
+        assert_eq!(difference(&left, &other), want.map(|path| format!(".spec.containers[0]{path}")));
     }
 
     #[test]

@@ -46,12 +46,12 @@ pub fn plan_adoption(
 /// Plans to undo a finished adoption. `None` if the template no longer has its values.
 pub fn plan_undo(earlier: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionPlan> {
     let template = snapshot.template().filter(|template| has_resources(template, &earlier.desired))?;
-    if let Some(delivery) = template.managed_by {
-        let source = delivery.source();
-        let why = format!(
-            "is managed by {delivery}: revert the change in {source} and apply it under `kubectl kapr adopt`, which keeps the pods"
+    if let Some(managed_by) = template.managed_by {
+        let source = managed_by.source();
+        let reason = format!(
+            "is managed by {managed_by}: revert the change in {source} and apply it under `kubectl kapr adopt`, which keeps the pods"
         );
-        return Some(AdoptionPlan::Refused(why));
+        return Some(AdoptionPlan::Refused(reason));
     }
     Some(match plan_change(snapshot, earlier.previous.clone(), earlier.desired.clone(), None) {
         AdoptionPlan::Adoption(undo) => AdoptionPlan::Adoption(Box::new(Adoption { is_undo: true, ..*undo })),
@@ -65,8 +65,8 @@ fn plan_change(
     previous: BTreeMap<String, ResourceBlock>,
     manifest_deadline: Option<Timestamp>,
 ) -> AdoptionPlan {
-    if let Some(why) = unsupported_strategy(snapshot) {
-        return AdoptionPlan::Refused(format!("{why}; change its manifest instead, which replaces the pods"));
+    if let Some(reason) = unsupported_strategy(snapshot) {
+        return AdoptionPlan::Refused(format!("{reason}; change its manifest instead, which replaces the pods"));
     }
     if snapshot.kind.has_replica_sets() && snapshot.is_held() {
         let resume = if snapshot.kind == WorkloadKind::Rollout {
@@ -79,8 +79,8 @@ fn plan_change(
     if !snapshot.is_observed() {
         return AdoptionPlan::NotObserved;
     }
-    if let Some(why) = rollout_in_progress(snapshot, &previous) {
-        return AdoptionPlan::Refused(why);
+    if let Some(reason) = rollout_in_progress(snapshot, &previous) {
+        return AdoptionPlan::Refused(reason);
     }
     let (template_digest, strategy) = (snapshot.template_digest(&desired), snapshot.strategy().clone());
     let exact_digest = Some(exact_template_digest(snapshot.kind, &snapshot.workload["spec"]["template"], &desired));
@@ -94,7 +94,7 @@ fn plan_change(
         is_undo: false,
     };
     match argo::mismatch(snapshot, &adoption).or_else(|| stalled_partition(snapshot)) {
-        Some(why) => AdoptionPlan::Refused(why),
+        Some(reason) => AdoptionPlan::Refused(reason),
         None => AdoptionPlan::Adoption(Box::new(adoption)),
     }
 }
@@ -121,25 +121,25 @@ fn stalled_partition(snapshot: &WorkloadSnapshot) -> Option<String> {
 }
 
 /// Refuses a rollout in progress: pods of an older template would count as up to date.
-fn rollout_in_progress(snapshot: &WorkloadSnapshot, touched: &BTreeMap<String, ResourceBlock>) -> Option<String> {
+fn rollout_in_progress(snapshot: &WorkloadSnapshot, changed: &BTreeMap<String, ResourceBlock>) -> Option<String> {
     match snapshot.kind {
         WorkloadKind::Deployment => {
-            let (template, digest) = (snapshot.template()?, snapshot.template_digest(touched));
+            let (template, digest) = (snapshot.template()?, snapshot.template_digest(changed));
             let has_one_replica_set = snapshot.active_replica_sets().count() <= 1;
             let is_current =
-                snapshot.current_replica_set().is_none_or(|set| set.has_template(&template, &digest, touched));
-            let why = "has a rollout in progress: `kubectl rollout status` waits for it";
-            (!has_one_replica_set || !is_current).then(|| why.to_owned())
+                snapshot.current_replica_set().is_none_or(|set| set.has_template(&template, &digest, changed));
+            let reason = "has a rollout in progress: `kubectl rollout status` waits for it";
+            (!has_one_replica_set || !is_current).then(|| reason.to_owned())
         }
         WorkloadKind::Rollout => {
-            let why = "is in the middle of an update: `kubectl argo rollouts status` waits for it";
-            (!argo::is_fully_promoted(snapshot)).then(|| why.to_owned())
+            let reason = "is in the middle of an update: `kubectl argo rollouts status` waits for it";
+            (!argo::is_fully_promoted(snapshot)).then(|| reason.to_owned())
         }
         WorkloadKind::StatefulSet | WorkloadKind::DaemonSet => {
             let older = snapshot.outdated_pods().map(|pod| &*pod.name).collect::<Vec<_>>();
             let first = older.first()?;
-            let more = if older.len() > 1 { format!(" and {} more", older.len() - 1) } else { String::new() };
-            let why = match (
+            let others = if older.len() > 1 { format!(" and {} more", older.len() - 1) } else { String::new() };
+            let reason = match (
                 snapshot.strategy()["type"].as_str(),
                 snapshot.strategy()["rollingUpdate"]["partition"].as_i64(),
             ) {
@@ -147,7 +147,7 @@ fn rollout_in_progress(snapshot: &WorkloadSnapshot, touched: &BTreeMap<String, R
                 (_, Some(1..)) => "its partition excludes them",
                 _ => "`kubectl rollout status` waits for the rollout",
             };
-            Some(format!("has pods of an older template ({first}{more}): {why}"))
+            Some(format!("has pods of an older template ({first}{others}): {reason}"))
         }
         WorkloadKind::ReplicaSet | WorkloadKind::Job => {
             Some("does not roll out template changes: put the values into its manifest".to_owned())

@@ -136,8 +136,8 @@ impl WorkloadSnapshot {
         TemplateResources::of(&self.workload)
     }
 
-    pub(super) fn template_digest(&self, touched: &BTreeMap<String, ResourceBlock>) -> String {
-        template_digest(&self.workload["spec"]["template"], touched)
+    pub(super) fn template_digest(&self, changed: &BTreeMap<String, ResourceBlock>) -> String {
+        template_digest(&self.workload["spec"]["template"], changed)
     }
 
     /// ReplicaSets with desired or existing pods.
@@ -179,48 +179,49 @@ impl ReplicaSet {
         &self,
         template: &TemplateResources,
         rest_of_it: &str,
-        touched: &BTreeMap<String, ResourceBlock>,
+        changed: &BTreeMap<String, ResourceBlock>,
     ) -> bool {
-        self.differs_only_in_resources(rest_of_it, touched) && self.has_resources_of(template, touched)
+        self.differs_only_in_resources(rest_of_it, changed) && self.has_resources_of(template, changed)
     }
 
     pub(super) fn differs_only_in_resources(
         &self,
         rest_of_it: &str,
-        touched: &BTreeMap<String, ResourceBlock>,
+        changed: &BTreeMap<String, ResourceBlock>,
     ) -> bool {
-        template_digest(&self.0["spec"]["template"], touched) == rest_of_it
+        template_digest(&self.0["spec"]["template"], changed) == rest_of_it
     }
 
     pub(super) fn has_resources_of(
         &self,
         template: &TemplateResources,
-        touched: &BTreeMap<String, ResourceBlock>,
+        changed: &BTreeMap<String, ResourceBlock>,
     ) -> bool {
-        let own = TemplateResources::of(&self.0);
-        let same = |name: &String| match (own.as_ref().and_then(|own| own.get(name)), template.get(name)) {
-            (Some(own), Some(block)) => own.is_same(block),
+        let current = TemplateResources::of(&self.0);
+        let is_same = |name: &String| match (current.as_ref().and_then(|current| current.get(name)), template.get(name))
+        {
+            (Some(current), Some(block)) => current.is_same(block),
             _ => false,
         };
-        touched.keys().all(same)
+        changed.keys().all(is_same)
     }
 }
 
 /// Whether `object` has the dotted path `field`, with `prefix` before each key.
 fn has_field(object: &Value, field: &str, prefix: &str) -> bool {
-    let found = field.split('.').try_fold(object, |object, key| object.get(format!("{prefix}{key}")));
-    found.is_some_and(|value| !value.is_null())
+    let value = field.split('.').try_fold(object, |object, key| object.get(format!("{prefix}{key}")));
+    value.is_some_and(|value| !value.is_null())
 }
 
 /// A template without the resources of these containers, and without the label that the Deployment controller adds.
-pub(super) fn without_resources(template: &Value, touched: &BTreeMap<String, ResourceBlock>) -> Value {
+pub(super) fn without_resources(template: &Value, changed: &BTreeMap<String, ResourceBlock>) -> Value {
     let mut rest = template.clone();
     if let Some(labels) = rest.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
         labels.remove(HASH);
     }
     for list in ["/spec/containers", "/spec/initContainers"] {
         for container in rest.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            if container["name"].as_str().is_some_and(|name| touched.contains_key(name)) {
+            if container["name"].as_str().is_some_and(|name| changed.contains_key(name)) {
                 container["resources"] = json!({});
             }
         }
@@ -229,17 +230,17 @@ pub(super) fn without_resources(template: &Value, touched: &BTreeMap<String, Res
 }
 
 /// A digest of [`without_resources`] that ignores empty fields.
-pub(super) fn template_digest(template: &Value, touched: &BTreeMap<String, ResourceBlock>) -> String {
-    digest(without_empty_fields(without_resources(template, touched)))
+pub(super) fn template_digest(template: &Value, changed: &BTreeMap<String, ResourceBlock>) -> String {
+    digest(without_empty_fields(without_resources(template, changed)))
 }
 
 /// A digest of [`without_resources`] that changes whenever the workload's controller would see a change.
 pub(super) fn exact_template_digest(
     kind: WorkloadKind,
     template: &Value,
-    touched: &BTreeMap<String, ResourceBlock>,
+    changed: &BTreeMap<String, ResourceBlock>,
 ) -> String {
-    let mut rest = without_resources(template, touched);
+    let mut rest = without_resources(template, changed);
     // Some API server versions write `creationTimestamp: null`.
     if let Some(metadata) = rest.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("creationTimestamp");

@@ -75,9 +75,9 @@ pub fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionSt
         return settle(adoption, snapshot, &template);
     }
     if !is_otherwise_unchanged || !has_resources(&template, &adoption.previous) {
-        let what =
+        let change =
             if is_otherwise_unchanged { "the resources to other values" } else { "more than the validated values" };
-        return release_for_rollout(adoption, snapshot, format!("its manifest changes {what}"));
+        return release_for_rollout(adoption, snapshot, format!("its manifest changes {change}"));
     }
     match (adoption.manifest_deadline, snapshot.is_held()) {
         // The tool that applied the template would apply it again, so it stays.
@@ -88,10 +88,10 @@ pub fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionSt
         }
         (Some(_), false) => AdoptionStep::Write(vec![patch(snapshot, vec![hold(snapshot)])]),
         (None, is_held) => {
-            let holds = (!is_held).then(|| hold(snapshot));
+            let hold_operation = (!is_held).then(|| hold(snapshot));
             AdoptionStep::Write(vec![patch(
                 snapshot,
-                holds.into_iter().chain(resource_operations(&template, &adoption.desired)).collect(),
+                hold_operation.into_iter().chain(resource_operations(&template, &adoption.desired)).collect(),
             )])
         }
     }
@@ -126,8 +126,8 @@ pub fn end_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<Adop
     })
 }
 
-pub(super) fn release_for_rollout(adoption: &Adoption, snapshot: &WorkloadSnapshot, why: String) -> AdoptionStep {
-    release(adoption, snapshot).map_or(AdoptionStep::NormalRollout(why), |write| AdoptionStep::Write(vec![write]))
+pub(super) fn release_for_rollout(adoption: &Adoption, snapshot: &WorkloadSnapshot, reason: String) -> AdoptionStep {
+    release(adoption, snapshot).map_or(AdoptionStep::NormalRollout(reason), |write| AdoptionStep::Write(vec![write]))
 }
 
 pub(super) fn finish(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
@@ -152,16 +152,16 @@ fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateR
 
 /// The Deployment controller finds its ReplicaSet by comparing templates.
 fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
-    let touched = &adoption.desired;
+    let changed = &adoption.desired;
     let digest = &adoption.template_digest;
     let Some(current) = snapshot.current_replica_set() else { return finish(adoption, snapshot) };
     if snapshot.active_replica_sets().count() > 1 && !snapshot.is_held() {
         return AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned());
     }
-    if snapshot.active_replica_sets().count() > 1 || !current.differs_only_in_resources(digest, touched) {
+    if snapshot.active_replica_sets().count() > 1 || !current.differs_only_in_resources(digest, changed) {
         return release_for_rollout(adoption, snapshot, "its pods belong to another template".to_owned());
     }
-    let is_settled = current.has_template(template, digest, touched);
+    let is_settled = current.has_template(template, digest, changed);
     if !snapshot.is_held() {
         return if is_settled {
             finish(adoption, snapshot)
@@ -169,10 +169,10 @@ fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, templat
             AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned())
         };
     }
-    let is_duplicate = |set: &&ReplicaSet| set.name() != current.name() && set.has_template(template, digest, touched);
+    let is_duplicate = |set: &&ReplicaSet| set.name() != current.name() && set.has_template(template, digest, changed);
     let mut writes = snapshot.replica_sets.iter().filter(is_duplicate).map(delete_replica_set).collect::<Vec<_>>();
     if !is_settled {
-        let Some(write) = copy_resources(current, template, touched, None) else { return finish(adoption, snapshot) };
+        let Some(write) = copy_resources(current, template, changed, None) else { return finish(adoption, snapshot) };
         writes.push(write);
     }
     if !writes.is_empty() {
@@ -185,10 +185,10 @@ fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, templat
 pub(super) fn copy_resources(
     set: &ReplicaSet,
     template: &TemplateResources,
-    touched: &BTreeMap<String, ResourceBlock>,
+    changed: &BTreeMap<String, ResourceBlock>,
     extra_operation: Option<Value>,
 ) -> Option<AdoptionWrite> {
-    let resources = touched.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
+    let resources = changed.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
     patch_set(set, &resources, extra_operation)
 }
 
@@ -197,10 +197,10 @@ fn patch_set(
     desired: &BTreeMap<String, ResourceBlock>,
     extra_operation: Option<Value>,
 ) -> Option<AdoptionWrite> {
-    let own = TemplateResources::of(&set.0)?;
+    let current = TemplateResources::of(&set.0)?;
     let patch = with_resource_version(
         set.meta("resourceVersion"),
-        resource_operations(&own, desired).chain(extra_operation).collect(),
+        resource_operations(&current, desired).chain(extra_operation).collect(),
     );
     Some(AdoptionWrite::ReplicaSet { name: set.name().to_owned(), patch })
 }

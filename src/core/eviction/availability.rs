@@ -128,9 +128,9 @@ impl Availability {
     }
 
     /// Sets a workload's desired replicas; `None` if they cannot be read.
-    pub fn set_desired(&mut self, controller: &ControllerRef, wanted: Option<usize>) {
+    pub fn set_desired(&mut self, controller: &ControllerRef, replicas: Option<usize>) {
         if let Some(group) = self.workloads.get_mut(controller) {
-            group.desired = wanted;
+            group.desired = replicas;
         }
     }
 
@@ -171,9 +171,9 @@ impl Availability {
 
     /// The unavailable counts while these pods are being evicted.
     pub fn unavailable<'a>(&self, leaving: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
-        let mut away = UnavailablePods { missing: self.missing(), ..UnavailablePods::default() };
-        leaving.for_each(|uid| away.add(self.reduces_availability(uid)));
-        away
+        let mut unavailable = UnavailablePods { missing: self.missing(), ..UnavailablePods::default() };
+        leaving.for_each(|uid| unavailable.add(self.reduces_availability(uid)));
+        unavailable
     }
 }
 

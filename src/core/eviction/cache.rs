@@ -134,9 +134,9 @@ impl EvictionCache {
 
     /// Replaces the requests with a full list.
     pub fn replace_requests(&mut self, requests: Vec<RequestView>) {
-        let there = requests.iter().map(|request| request.uid.clone()).collect::<BTreeSet<_>>();
+        let listed = requests.iter().map(|request| request.uid.clone()).collect::<BTreeSet<_>>();
         let known = self.requests.values().flatten().map(|request| request.uid.clone());
-        let gone = known.filter(|uid| !there.contains(uid)).collect::<Vec<_>>();
+        let gone = known.filter(|uid| !listed.contains(uid)).collect::<Vec<_>>();
         for uid in &gone {
             self.remove_unlisted(uid);
         }
@@ -147,9 +147,9 @@ impl EvictionCache {
 
     /// Replaces the `Eviction`s with a full list.
     pub fn replace_evictions(&mut self, evictions: Vec<EvictionView>) {
-        let there = evictions.iter().map(|eviction| eviction.uid.clone()).collect::<BTreeSet<_>>();
+        let listed = evictions.iter().map(|eviction| eviction.uid.clone()).collect::<BTreeSet<_>>();
         let known = self.evictions.values().flatten().map(|eviction| eviction.uid.clone());
-        let gone = known.filter(|uid| !there.contains(uid)).collect::<Vec<_>>();
+        let gone = known.filter(|uid| !listed.contains(uid)).collect::<Vec<_>>();
         for uid in &gone {
             self.remove_unlisted(uid);
         }

@@ -85,18 +85,21 @@ pub const AWAITING_FINAL_REPORT: &str = "Target is evicted, but waiting for the 
 impl EvictionVerdict {
     /// The `Failed` and `TargetEvicted` values that the evictionrequest-controller writes.
     fn condition_values(&self) -> (ConditionValue, ConditionValue) {
-        let one = |holds: bool, reason: &str, message: &str| (holds, reason.into(), message.into());
-        let failed = |reason: &str, message: &str| (one(true, reason, message), one(false, "EvictionFailed", ""));
+        let condition = |is_true: bool, reason: &str, message: &str| (is_true, reason.into(), message.into());
+        let failed =
+            |reason: &str, message: &str| (condition(true, reason, message), condition(false, "EvictionFailed", ""));
         match self {
             Self::Awaiting { message: AWAITING_FINAL_REPORT } => {
-                (one(false, "AwaitingEviction", ""), one(false, "AwaitingEviction", AWAITING_FINAL_REPORT))
+                (condition(false, "AwaitingEviction", ""), condition(false, "AwaitingEviction", AWAITING_FINAL_REPORT))
             }
             Self::Awaiting { message } => {
-                (one(false, "AwaitingEviction", message), one(false, "AwaitingEviction", message))
+                (condition(false, "AwaitingEviction", message), condition(false, "AwaitingEviction", message))
             }
-            Self::Deleted => (one(false, "Succeeded", ""), one(true, "PodDeleted", "Target pod has been deleted.")),
+            Self::Deleted => {
+                (condition(false, "Succeeded", ""), condition(true, "PodDeleted", "Target pod has been deleted."))
+            }
             Self::Terminal => {
-                (one(false, "Succeeded", ""), one(true, "PodTerminal", "Pod has reached terminal state."))
+                (condition(false, "Succeeded", ""), condition(true, "PodTerminal", "Pod has reached terminal state."))
             }
             Self::Canceled => failed("CanceledDueToNoRequesters", "No active requesters with eviction intent."),
             Self::NoFurtherResponder => {

@@ -49,7 +49,7 @@ pub fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionA
             duplicate(eviction, observation)
         }
     });
-    let progress = progress.fold(EvictionAction::nothing(), |all, one| all.or(|| one));
+    let progress = progress.fold(EvictionAction::nothing(), |all, action| all.or(|| action));
     progress.or(|| sync_request_status(relevant, invalid.as_ref(), observation))
 }
 
@@ -60,13 +60,13 @@ pub fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
         !request.deleting && request.observed_generation.is_none_or(|observed| observed < request.generation)
     });
     let open = observation.evictions.iter().filter(|eviction| !eviction.is_final());
-    let waits = |active: &ResponderView| {
+    let should_wait = |active: &ResponderView| {
         let is_silent_evictor = &*active.name == EVICTOR && active.heartbeat_at.is_none();
         active.completed_at.is_some() || is_silent_evictor
     };
     let mut open = open.peekable();
     let is_ours = open.peek().is_some() && other_drivers(observation).is_empty();
-    unanswered || is_ours || open.filter_map(EvictionView::active).any(waits)
+    unanswered || is_ours || open.filter_map(EvictionView::active).any(should_wait)
 }
 
 /// The `Eviction` that represents the pod: a successful one, else the oldest in progress, else the latest failed one.
@@ -165,10 +165,11 @@ fn next_transition(
     is_wanted: bool,
 ) -> Transition {
     let now = observation.now;
-    let active = responders.iter().position(|turn| turn.state == ResponderState::Active);
+    let active = responders.iter().position(|responder| responder.state == ResponderState::Active);
     let is_complete = eviction.active().is_some_and(|responder| responder.completed_at.is_some());
     if observation.pod.is_terminated() {
-        let ending = if observation.pod.pod().is_some() { EvictionVerdict::Terminal } else { EvictionVerdict::Deleted };
+        let verdict =
+            if observation.pod.pod().is_some() { EvictionVerdict::Terminal } else { EvictionVerdict::Deleted };
         let deadline = after(observation.terminated_at.unwrap_or(now), FINAL_REPORT_TIMEOUT);
         if let Some(active) = active {
             if !is_complete && now < deadline {
@@ -181,7 +182,7 @@ fn next_transition(
             responders[active].state =
                 if is_complete { ResponderState::Completed } else { ResponderState::Interrupted };
         }
-        return Transition { responders, verdict: ending, wake_at: None };
+        return Transition { responders, verdict, wake_at: None };
     }
     if !is_wanted {
         if let Some(active) = active {
@@ -199,7 +200,7 @@ fn next_transition(
         }
         responders[active].state = if is_complete { ResponderState::Completed } else { ResponderState::Interrupted };
     }
-    let verdict = match responders.iter_mut().find(|turn| turn.state == ResponderState::Inactive) {
+    let verdict = match responders.iter_mut().find(|responder| responder.state == ResponderState::Inactive) {
         Some(next) => {
             (next.state, next.started_at) = (ResponderState::Active, Some(now));
             wake_at = Some(after(now, HEARTBEAT_DEADLINE));

@@ -48,8 +48,8 @@ pub struct Evictor {
 impl Evictor {
     /// The next write, if the evictor is active.
     pub fn next(&self, target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
-        let turn = observation.evictions.iter().find_map(|eviction| Some((eviction, active_entry(eviction)?)));
-        let Some((eviction, entry)) = turn else { return EvictionAction::nothing() };
+        let active = observation.evictions.iter().find_map(|eviction| Some((eviction, active_entry(eviction)?)));
+        let Some((eviction, entry)) = active else { return EvictionAction::nothing() };
         let report = |message: String, expected_at, completed_at| {
             let heartbeat_at = entry.last_heartbeat().max(Some(observation.now));
             let name = entry.name.clone();
@@ -80,8 +80,8 @@ impl Evictor {
                 EvictionAction::wait_until(heartbeat_due)
             }
             PodPresence::Gone | PodPresence::Present(_) => {
-                if let Some(owed) = &self.pending_message {
-                    return report(owed.clone(), None, None);
+                if let Some(pending) = &self.pending_message {
+                    return report(pending.clone(), None, None);
                 }
                 if self.next_try.is_none_or(|at| at <= observation.now) {
                     return EvictionAction::write(Write::Evict(target.clone()));
@@ -99,8 +99,8 @@ impl Evictor {
     #[must_use]
     pub fn observe(self, observation: &EvictionObservation<'_>) -> Self {
         let entry = observation.evictions.iter().find_map(active_entry);
-        let is_reported = |owed: &String| entry.is_some_and(|entry| **owed == *entry.message);
-        Self { pending_message: self.pending_message.filter(|owed| !is_reported(owed)), ..self }
+        let is_reported = |pending: &String| entry.is_some_and(|entry| **pending == *entry.message);
+        Self { pending_message: self.pending_message.filter(|pending| !is_reported(pending)), ..self }
     }
 
     /// Handles the response to an eviction attempt.

@@ -26,8 +26,8 @@ pub fn new_metadata(target: &Target, observation: &EvictionObservation<'_>) -> E
 pub fn updated_metadata(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> Option<EvictionMetadata> {
     let labels = labels(observation, Some(eviction));
     let owners = owners(observation.requests, &eviction.owners);
-    let own = |value: &String| [REQUESTER, BOTH].contains(&value.as_str());
-    let stale = eviction.labels.iter().any(|(key, value)| own(value) && labels.get(key) != Some(value));
+    let is_requester = |value: &String| [REQUESTER, BOTH].contains(&value.as_str());
+    let stale = eviction.labels.iter().any(|(key, value)| is_requester(value) && labels.get(key) != Some(value));
     let missing = labels.iter().any(|(key, value)| eviction.labels.get(key) != Some(value));
     if !stale && !missing && owners.len() == eviction.owners.len() {
         return None;
@@ -68,12 +68,12 @@ fn owners(requests: &[RequestView], existing: &[Owner]) -> Vec<Owner> {
 /// `pod-N-POD`, with `N` above that of every `Eviction` of this name pattern in the namespace, whatever its target.
 fn next_name(pod: &str, cache: &EvictionCache) -> Box<str> {
     let name = |number: u64| {
-        let whole = format!("pod-{number}-{pod}");
-        whole[..whole.len().min(MAX_NAME_LEN)].trim_end_matches(['-', '.']).to_owned()
+        let full_name = format!("pod-{number}-{pod}");
+        full_name[..full_name.len().min(MAX_NAME_LEN)].trim_end_matches(['-', '.']).to_owned()
     };
-    let number = |taken: &str| {
-        let number = taken.strip_prefix("pod-")?.split('-').next()?.parse::<u64>().ok()?;
-        (name(number) == taken).then_some(number)
+    let number = |existing: &str| {
+        let number = existing.strip_prefix("pod-")?.split('-').next()?.parse::<u64>().ok()?;
+        (name(number) == existing).then_some(number)
     };
     let last = cache.evictions().filter_map(|eviction| number(&eviction.name)).max().unwrap_or(0);
     name(last + 1).into()

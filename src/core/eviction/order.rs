@@ -19,8 +19,8 @@ pub struct Responder {
 }
 
 /// A pod's responders and the evictor, in activation order.
-pub fn in_order(own: &[Responder]) -> Vec<Responder> {
-    let mut all = own.to_vec();
+pub fn in_order(declared: &[Responder]) -> Vec<Responder> {
+    let mut all = declared.to_vec();
     if !all.iter().any(|responder| &*responder.name == EVICTOR) {
         all.push(Responder { name: EVICTOR.into(), priority: EVICTOR_PRIORITY });
     }
@@ -45,8 +45,8 @@ mod tests {
     use super::*;
 
     fn order(list: &[(&str, i32)]) -> Vec<String> {
-        let own = list.iter().map(|(name, priority)| Responder { name: (*name).into(), priority: *priority });
-        in_order(&own.collect::<Vec<_>>()).into_iter().map(|responder| responder.name.into()).collect()
+        let declared = list.iter().map(|(name, priority)| Responder { name: (*name).into(), priority: *priority });
+        in_order(&declared.collect::<Vec<_>>()).into_iter().map(|responder| responder.name.into()).collect()
     }
 
     #[rstest]
@@ -64,7 +64,7 @@ mod tests {
         &[("b.foo.com/x", 5000), ("a-foo.com/x", 5000), ("foo.com/x", 5000), ("foo-a.com/x", 5000)],
         &["a-foo.com/x", "foo.com/x", "b.foo.com/x", "foo-a.com/x"]
     )]
-    fn orders(#[case] own: &[(&str, i32)], #[case] expected: &[&str]) {
-        assert_eq!(order(own), [expected, &[EVICTOR]].concat());
+    fn orders(#[case] declared: &[(&str, i32)], #[case] expected: &[&str]) {
+        assert_eq!(order(declared), [expected, &[EVICTOR]].concat());
     }
 }

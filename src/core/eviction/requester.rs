@@ -129,10 +129,10 @@ impl PodEviction {
 
     /// Withdraws the eviction, unless it is already withdrawn or finished.
     #[must_use]
-    pub fn withdraw(self, why: &str, now: Timestamp) -> Self {
+    pub fn withdraw(self, reason: &str, now: Timestamp) -> Self {
         match self.desired {
             DesiredEviction::Queued | DesiredEviction::Evict => {
-                Self { desired: DesiredEviction::Withdraw { reason: why.to_owned(), since: now }, ..self }
+                Self { desired: DesiredEviction::Withdraw { reason: reason.to_owned(), since: now }, ..self }
             }
             DesiredEviction::Withdraw { .. } | DesiredEviction::Finished(_) => self,
         }
@@ -168,26 +168,32 @@ impl PodEviction {
             self.driving = None;
             yielded_to = Some(other.manager);
         }
-        let own = observation.requests.iter().find(|request| request.name == self.request_name);
+        let request = observation.requests.iter().find(|request| request.name == self.request_name);
         let next = match self.desired.clone() {
             DesiredEviction::Queued => EvictionAction::nothing(),
-            DesiredEviction::Finished(_) => self.clean_up(own, observation),
-            DesiredEviction::Evict => self.reconcile_evict(own, observation),
-            DesiredEviction::Withdraw { reason, since } => self.reconcile_withdraw(own, &reason, since, observation),
+            DesiredEviction::Finished(_) => self.clean_up(request, observation),
+            DesiredEviction::Evict => self.reconcile_evict(request, observation),
+            DesiredEviction::Withdraw { reason, since } => {
+                self.reconcile_withdraw(request, &reason, since, observation)
+            }
         };
         EvictionStep { eviction: self, next, yielded_to }
     }
 
-    fn reconcile_evict(&mut self, own: Option<&RequestView>, observation: &EvictionObservation<'_>) -> EvictionAction {
+    fn reconcile_evict(
+        &mut self,
+        request: Option<&RequestView>,
+        observation: &EvictionObservation<'_>,
+    ) -> EvictionAction {
         if observation.pod.is_terminated() {
-            return self.await_deletion(own, observation);
+            return self.await_deletion(request, observation);
         }
-        if self.is_withdrawn_externally(own, observation) {
-            let why = "its eviction request was withdrawn externally".to_owned();
-            self.desired = DesiredEviction::Withdraw { reason: why.clone(), since: observation.now };
-            return self.reconcile_withdraw(own, &why, observation.now, observation);
+        if self.is_withdrawn_externally(request, observation) {
+            let reason = "its eviction request was withdrawn externally".to_owned();
+            self.desired = DesiredEviction::Withdraw { reason: reason.clone(), since: observation.now };
+            return self.reconcile_withdraw(request, &reason, observation.now, observation);
         }
-        let Some(own) = own else {
+        let Some(request) = request else {
             let (name, target) = (self.request_name.clone(), self.target.clone());
             return EvictionAction::write(Write::CreateRequest(NewRequest {
                 name,
@@ -195,33 +201,37 @@ impl PodEviction {
                 requester: REQUESTER.into(),
             }));
         };
-        if own.deleting {
+        if request.deleting {
             // An earlier process was deleting it. Wait, then create a new one.
             return EvictionAction::nothing();
         }
-        if own.intent == Intent::Withdrawn {
-            return set_intent(own, Intent::Eviction);
+        if request.intent == Intent::Withdrawn {
+            return set_intent(request, Intent::Eviction);
         }
-        self.request_uid = Some(own.uid.clone());
-        if let Some(message) = invalid_reason(own, observation) {
+        self.request_uid = Some(request.uid.clone());
+        if let Some(message) = invalid_reason(request, observation) {
             self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
-            return self.delete_own_request(own);
+            return self.delete_own_request(request);
         }
         self.next_driver_write(observation)
     }
 
     /// Whether our request was deleted or withdrawn externally. That is how users stop an eviction, so it is not
     /// recreated.
-    fn is_withdrawn_externally(&self, own: Option<&RequestView>, observation: &EvictionObservation<'_>) -> bool {
-        let Some(asked) = &self.request_uid else { return false };
-        match own {
-            Some(own) => own.uid == *asked && !own.wants_eviction(),
-            None => observation.cache.was_deleted(asked),
+    fn is_withdrawn_externally(&self, request: Option<&RequestView>, observation: &EvictionObservation<'_>) -> bool {
+        let Some(request_uid) = &self.request_uid else { return false };
+        match request {
+            Some(request) => request.uid == *request_uid && !request.wants_eviction(),
+            None => observation.cache.was_deleted(request_uid),
         }
     }
 
     /// Waits for a terminated pod to be reported as evicted and for its object to be deleted.
-    fn await_deletion(&mut self, own: Option<&RequestView>, observation: &EvictionObservation<'_>) -> EvictionAction {
+    fn await_deletion(
+        &mut self,
+        request: Option<&RequestView>,
+        observation: &EvictionObservation<'_>,
+    ) -> EvictionAction {
         let over_at = observation.terminated_at.unwrap_or(observation.now);
         let since = elapsed(over_at, observation.now);
         let is_reported =
@@ -254,14 +264,14 @@ impl PodEviction {
             return last;
         }
         self.desired = DesiredEviction::Finished(outcome);
-        own.map_or(EvictionAction::nothing(), |own| self.delete_own_request(own))
+        request.map_or(EvictionAction::nothing(), |request| self.delete_own_request(request))
     }
 
     /// Withdraws the request, waits for the responders to be canceled, then deletes the request.
     fn reconcile_withdraw(
         &mut self,
-        own: Option<&RequestView>,
-        why: &str,
+        request: Option<&RequestView>,
+        reason: &str,
         since: Timestamp,
         observation: &EvictionObservation<'_>,
     ) -> EvictionAction {
@@ -270,9 +280,9 @@ impl PodEviction {
         let outcome = match observation.pod {
             PodPresence::Gone => PodEvictionOutcome::Evicted,
             PodPresence::Present(pod) if is_leaving => PodEvictionOutcome::Terminating { deadline: pod.deleting_at },
-            PodPresence::Present(_) => PodEvictionOutcome::NotEvicted { message: why.to_owned() },
+            PodPresence::Present(_) => PodEvictionOutcome::NotEvicted { message: reason.to_owned() },
         };
-        let Some(own) = own.filter(|own| !own.deleting) else {
+        let Some(request) = request.filter(|request| !request.deleting) else {
             // Try to cancel the active responder before the garbage collector deletes the Eviction.
             let canceled = self.cancel(observation);
             if canceled.write.is_none() {
@@ -281,11 +291,11 @@ impl PodEviction {
             return canceled;
         };
         let is_evicted = observation.evictions.iter().any(|eviction| eviction.conditions.is_evicted());
-        if own.intent == Intent::Eviction && !is_evicted {
-            return set_intent(own, Intent::Withdrawn);
+        if request.intent == Intent::Eviction && !is_evicted {
+            return set_intent(request, Intent::Withdrawn);
         }
         let others_want = observation.requests.iter().any(RequestView::wants_eviction);
-        let is_acknowledged = own.conditions.is_final() && own.observed_generation == Some(own.generation);
+        let is_acknowledged = request.conditions.is_final() && request.observed_generation == Some(request.generation);
         let not_started = observation.evictions.is_empty();
         if !is_evicted
             && !others_want
@@ -301,7 +311,7 @@ impl PodEviction {
             return next.or(|| EvictionAction::wait_until(after(since, WITHDRAWAL_TIMEOUT)));
         }
         self.desired = DesiredEviction::Finished(outcome);
-        self.delete_own_request(own)
+        self.delete_own_request(request)
     }
 
     /// In drive mode, cancels the active responder once no requester wants the eviction.
@@ -313,19 +323,21 @@ impl PodEviction {
         if matches!(next.write, Some(Write::UpdateStatus { .. })) { next } else { EvictionAction::nothing() }
     }
 
-    fn delete_own_request(&mut self, own: &RequestView) -> EvictionAction {
-        self.deleted_request_uid = Some(own.uid.clone());
-        delete_request(own)
+    fn delete_own_request(&mut self, request: &RequestView) -> EvictionAction {
+        self.deleted_request_uid = Some(request.uid.clone());
+        delete_request(request)
     }
 
     /// In drive mode, updates labels and the other requesters' status after our request is gone. Activating the next
     /// responder is left to the remaining requesters.
-    fn clean_up(&self, own: Option<&RequestView>, observation: &EvictionObservation<'_>) -> EvictionAction {
+    fn clean_up(&self, request: Option<&RequestView>, observation: &EvictionObservation<'_>) -> EvictionAction {
         // Retry a failed deletion.
-        if let Some(own) = own.filter(|own| !own.deleting && self.deleted_request_uid.as_ref() == Some(&own.uid)) {
-            return delete_request(own);
+        if let Some(request) =
+            request.filter(|request| !request.deleting && self.deleted_request_uid.as_ref() == Some(&request.uid))
+        {
+            return delete_request(request);
         }
-        if self.driving.is_none() || own.is_some() || observation.requests.is_empty() {
+        if self.driving.is_none() || request.is_some() || observation.requests.is_empty() {
             return EvictionAction::nothing();
         }
         let next = controller::next(&self.target, observation);
@@ -346,19 +358,19 @@ impl PodEviction {
 }
 
 /// Sets the intent without a resourceVersion precondition, since only the requester writes it.
-fn set_intent(own: &RequestView, intent: Intent) -> EvictionAction {
-    EvictionAction::write(Write::SetIntent { request: EvictionObjectRef { version: None, ..own.into() }, intent })
+fn set_intent(request: &RequestView, intent: Intent) -> EvictionAction {
+    EvictionAction::write(Write::SetIntent { request: EvictionObjectRef { version: None, ..request.into() }, intent })
 }
 
-fn delete_request(own: &RequestView) -> EvictionAction {
-    EvictionAction::write(Write::DeleteRequest { request: EvictionObjectRef { version: None, ..own.into() } })
+fn delete_request(request: &RequestView) -> EvictionAction {
+    EvictionAction::write(Write::DeleteRequest { request: EvictionObjectRef { version: None, ..request.into() } })
 }
 
 /// The reason the controllers will never evict this pod. After any other `Failed` reason they create a new `Eviction`.
-fn invalid_reason(own: &RequestView, observation: &EvictionObservation<'_>) -> Option<String> {
+fn invalid_reason(request: &RequestView, observation: &EvictionObservation<'_>) -> Option<String> {
     let failed =
-        own.conditions.failed.as_ref().filter(|failed| failed.is_true && &*failed.reason == "EvictionInvalid")?;
-    let is_current = own.observed_generation == Some(own.generation);
+        request.conditions.failed.as_ref().filter(|failed| failed.is_true && &*failed.reason == "EvictionInvalid")?;
+    let is_current = request.observed_generation == Some(request.generation);
     let none_active = observation.evictions.iter().all(super::objects::EvictionView::is_final);
     (is_current && none_active).then(|| failed.message.to_string())
 }

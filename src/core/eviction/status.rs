@@ -62,7 +62,7 @@ pub fn pod_event(
         attempts: tries.count,
         since: tries.since,
         next_try: after(tries.last, backoff_after(tries.count)),
-        message: tries.message.split_once("): ").map_or(&*tries.message, |(_, words)| words).to_owned(),
+        message: tries.message.split_once("): ").map_or(&*tries.message, |(_, detail)| detail).to_owned(),
         budgets: budgets.to_vec(),
         by_unhealthy_pod_policy: is_blocked_while_unhealthy(observation, budgets, last),
     });

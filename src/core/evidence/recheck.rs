@@ -47,9 +47,9 @@ pub fn unhealthy_pods<'a>(
             })
         })
     };
-    let mut found = pods.filter(|pod| !pod.terminating).filter_map(recheck).collect::<Vec<_>>();
-    found.sort_by(|a, b| a.pod.cmp(&b.pod));
-    found
+    let mut unhealthy = pods.filter(|pod| !pod.terminating).filter_map(recheck).collect::<Vec<_>>();
+    unhealthy.sort_by(|a, b| a.pod.cmp(&b.pod));
+    unhealthy
 }
 
 /// The recheck of the last validated run, for commands that only display it.
@@ -89,16 +89,16 @@ impl Period {
     fn of(runs: &[RunSummary], container: &str) -> Self {
         let changes = |run: &RunSummary, keys: &[ResourceKey]| {
             let value = |blocks: &ContainerResources, key: ResourceKey| blocks.get(container)?.get(key);
-            let differs = |key: &ResourceKey| {
+            let is_changed = |key: &ResourceKey| {
                 value(&run.started.target, *key)
                     .is_some_and(|new| run.baselines.iter().any(|(old, _)| value(old, *key) != Some(new)))
             };
-            keys.iter().any(differs)
+            keys.iter().any(is_changed)
         };
-        let kept = || runs.iter().filter(|run| run.outcome.cause().is_none());
+        let successful = || runs.iter().filter(|run| run.outcome.cause().is_none());
         // A later run that leaves the memory limit alone does not clear an OOM kill at that limit.
-        let first = kept().rfind(|run| changes(run, &[ResourceKey::LimitsMemory]));
-        let first = first.or_else(|| kept().rfind(|run| changes(run, &ResourceKey::ALL))).or(runs.first());
+        let first = successful().rfind(|run| changes(run, &[ResourceKey::LimitsMemory]));
+        let first = first.or_else(|| successful().rfind(|run| changes(run, &ResourceKey::ALL))).or(runs.first());
         let rolled_back = runs.iter().filter(|run| run.outcome.cause().is_some() && changes(run, &ResourceKey::ALL));
         Self {
             since: first.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),

@@ -37,8 +37,8 @@ impl Waves {
                 contexts.iter().copied().map(wave).collect()
             }
             Self::Shares(steps) => {
-                let ends = steps.shares().iter().map(|share| share.of(contexts.len())).collect::<Vec<_>>();
-                (0..contexts.len()).map(|at| ends.iter().take_while(|end| at >= **end).count()).collect()
+                let wave_ends = steps.shares().iter().map(|share| share.of(contexts.len())).collect::<Vec<_>>();
+                (0..contexts.len()).map(|at| wave_ends.iter().take_while(|end| at >= **end).count()).collect()
             }
         }
     }

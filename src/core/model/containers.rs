@@ -43,7 +43,7 @@ impl Containers {
     }
 
     fn search(&self, name: &str) -> Result<usize, usize> {
-        self.0.binary_search_by(|(own, _)| (**own).cmp(name))
+        self.0.binary_search_by(|(key, _)| (**key).cmp(name))
     }
 }
 

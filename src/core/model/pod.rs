@@ -203,14 +203,14 @@ impl PodView {
 
     /// The pod's aggregate resources, with each container's values supplied by `block`.
     pub fn footprint(&self, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
-        let one = |(name, view): (&Arc<str>, &ContainerView)| {
+        let entry = |(name, view): (&Arc<str>, &ContainerView)| {
             (view.position, view.role, block(name, view).with_implied_requests())
         };
         // Fast path for large plans: without init containers, the order does not matter.
         if !self.has_init_containers() {
-            return effective_resources(self.containers.iter().map(one).map(|(_, role, block)| (role, block)));
+            return effective_resources(self.containers.iter().map(entry).map(|(_, role, block)| (role, block)));
         }
-        let mut ordered = self.containers.iter().map(one).collect::<Vec<_>>();
+        let mut ordered = self.containers.iter().map(entry).collect::<Vec<_>>();
         ordered.sort_by_key(|(position, ..)| *position);
         effective_resources(ordered.into_iter().map(|(_, role, block)| (role, block)))
     }
@@ -222,7 +222,7 @@ impl PodView {
             return self.generation < other.generation;
         }
         match (self.resource_version.parse::<u64>(), other.resource_version.parse::<u64>()) {
-            (Ok(mine), Ok(theirs)) => mine < theirs,
+            (Ok(version), Ok(other_version)) => version < other_version,
             _ => false,
         }
     }

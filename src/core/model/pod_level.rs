@@ -13,18 +13,19 @@ pub fn after(pod: &PodView, template: &Resources, block: impl Fn(&str, &Containe
     if after.is_empty() {
         return after;
     }
-    let (now, then) = (container_totals(pod, |_, view| view.desired), container_totals(pod, block));
+    let (now, projected) = (container_totals(pod, |_, view| view.desired), container_totals(pod, block));
     for (request, limit) in ResourceKey::PAIRS {
-        let is_defaulted = |key: ResourceKey, made: Option<u64>| {
-            made.is_some() && pod.pod_level.get(key) == made && template.get(key) != made
+        let is_defaulted = |key: ResourceKey, default: Option<u64>| {
+            default.is_some() && pod.pod_level.get(key) == default && template.get(key) != default
         };
         if is_defaulted(request, now.get(request)) {
-            after.set(request, then.get(request));
+            after.set(request, projected.get(request));
         }
         // The limit is never below the request.
-        let made = |sum: &Resources, own: &Resources| Some(sum.get(limit)?.max(own.get(request).unwrap_or(0)));
-        if is_defaulted(limit, made(&now, &pod.pod_level)) {
-            after.set(limit, made(&then, &after));
+        let default_limit =
+            |sum: &Resources, pod_level: &Resources| Some(sum.get(limit)?.max(pod_level.get(request).unwrap_or(0)));
+        if is_defaulted(limit, default_limit(&now, &pod.pod_level)) {
+            after.set(limit, default_limit(&projected, &after));
         }
     }
     after
@@ -35,37 +36,39 @@ pub fn effective(pod: &PodView, template: &Resources, block: impl Fn(&str, &Cont
     pod.footprint(&block).overlaid(&after(pod, template, &block))
 }
 
-/// Checks that the containers would stay within the pod-level resources `own`.
+/// Checks that the containers would stay within the pod-level resources `pod_level`.
 pub fn check_containers_fit(
     pod: &PodView,
-    own: &Resources,
+    pod_level: &Resources,
     block: impl Fn(&str, &ContainerView) -> Resources,
 ) -> Result<(), IneligibleReason> {
     let sum = pod.footprint(&block);
     for (request, limit) in ResourceKey::PAIRS {
         for (name, view) in &pod.containers {
-            let wanted = block(name, view).get(limit);
-            refuse(Some(name), (limit, wanted), (limit, own.get(limit)))?;
+            let requested = block(name, view).get(limit);
+            refuse(Some(name), (limit, requested), (limit, pod_level.get(limit)))?;
         }
-        refuse(None, (request, sum.get(request)), (request, own.get(request)))?;
-        refuse(None, (request, sum.get(request)), (limit, own.get(limit)))?;
+        refuse(None, (request, sum.get(request)), (request, pod_level.get(request)))?;
+        refuse(None, (request, sum.get(request)), (limit, pod_level.get(limit)))?;
     }
     Ok(())
 }
 
 fn refuse(
     container: Option<&str>,
-    wanted: (ResourceKey, Option<u64>),
-    own: (ResourceKey, Option<u64>),
+    requested: (ResourceKey, Option<u64>),
+    pod_level: (ResourceKey, Option<u64>),
 ) -> Result<(), IneligibleReason> {
-    match (wanted, own) {
-        ((key, Some(wanted)), (own_key, Some(own))) if wanted > own => Err(IneligibleReason::ExceedsPodLevel {
-            container: container.map(str::to_owned),
-            key,
-            wanted,
-            own_key,
-            own,
-        }),
+    match (requested, pod_level) {
+        ((key, Some(requested)), (own_key, Some(pod_level))) if requested > pod_level => {
+            Err(IneligibleReason::ExceedsPodLevel {
+                container: container.map(str::to_owned),
+                key,
+                wanted: requested,
+                own_key,
+                own: pod_level,
+            })
+        }
         _ => Ok(()),
     }
 }
@@ -102,11 +105,11 @@ mod tests {
     )]
     #[case::one_of_two("limits.cpu=300m", "requests.cpu=25m,limits.cpu=300m", "requests.cpu=45m,limits.cpu=300m")]
     #[case::none("", "", "")]
-    fn a_resize_updates_defaulted_values(#[case] template: &str, #[case] own: &str, #[case] want: &str) {
+    fn a_resize_updates_defaulted_values(#[case] template: &str, #[case] pod_level: &str, #[case] want: &str) {
         let block = testing::block;
         let mut pod =
             testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m,limits.cpu=50m")]);
-        pod.pod_level = block(own);
+        pod.pod_level = block(pod_level);
         let small = |_: &str, view: &ContainerView| view.desired;
         let large = |name: &str, view: &ContainerView| {
             if name == "app" { block("requests.cpu=40m,limits.cpu=150m") } else { view.desired }
@@ -118,7 +121,7 @@ mod tests {
         let before = pod.containers["app"].desired;
         pod.containers.get_mut("app").unwrap().desired = block("requests.cpu=40m,limits.cpu=150m");
         let restored = |name: &str, view: &ContainerView| if name == "app" { before } else { small(name, view) };
-        assert_eq!(after(&pod, &block(template), restored), block(own));
+        assert_eq!(after(&pod, &block(template), restored), block(pod_level));
     }
 
     #[test]

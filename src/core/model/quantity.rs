@@ -65,12 +65,12 @@ impl Bytes {
 impl Bytes {
     /// Parses a quantity from a cluster object, rounding down. The flag is set if a fraction of a byte was dropped.
     pub fn parse_floor(text: &str) -> Result<(Self, bool), QuantityError> {
-        let up = Self::parse(text)?;
+        let rounded_up = Self::parse(text)?;
         let decimal = Decimal::parse(text)?;
         let divisor = 10_u128.checked_pow((-decimal.ten).max(0).unsigned_abs());
         let digits = decimal.digits.saturating_mul(1 << decimal.two);
         let has_fraction = decimal.digits > 0 && divisor.is_none_or(|divisor| !digits.is_multiple_of(divisor));
-        Ok((Self(up.0 - u64::from(has_fraction)), has_fraction))
+        Ok((Self(rounded_up.0 - u64::from(has_fraction)), has_fraction))
     }
 }
 
@@ -366,8 +366,8 @@ mod tests {
     #[case("8Ei", QuantityError::TooLarge("8Ei".into()))]
     #[case("1e40", QuantityError::TooLarge("1e40".into()))]
     #[case("2Gb", QuantityError::UnknownUnit { text: "2Gb".into(), unit: "Gb".into() })]
-    fn refused_with_a_reason(#[case] text: &str, #[case] why: QuantityError) {
-        assert_eq!(Bytes::parse(text), Err(why));
+    fn refused_with_a_reason(#[case] text: &str, #[case] reason: QuantityError) {
+        assert_eq!(Bytes::parse(text), Err(reason));
     }
 
     #[rstest]

@@ -98,10 +98,10 @@ pub fn is_valid_name(name: &str, max: usize) -> bool {
 }
 
 /// Checks for a DNS-1123 subdomain. Container names also forbid dots, which is left to the API server.
-fn check_name(what: &'static str, name: &str, max: usize) -> Result<(), RecommendationError> {
+fn check_name(field: &'static str, name: &str, max: usize) -> Result<(), RecommendationError> {
     if is_valid_name(name, max) {
         Ok(())
     } else {
-        Err(RecommendationError::BadName { what, name: name.chars().take(80).collect(), max })
+        Err(RecommendationError::BadName { what: field, name: name.chars().take(80).collect(), max })
     }
 }

@@ -35,8 +35,8 @@ pub enum ResizeState {
 pub const DIVERGENCE_GRACE: Duration = Duration::from_secs(30);
 
 pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
-    if let Some(why) = gone_reason(view) {
-        return ResizeState::Gone(why);
+    if let Some(reason) = gone_reason(view) {
+        return ResizeState::Gone(reason);
     }
     if let Some(difference) = spec_difference(view, want) {
         return ResizeState::Foreign(difference);
@@ -108,8 +108,8 @@ pub fn is_accepted(view: &PodView) -> bool {
 
 /// The container's applied resources: the spec, overridden wherever status shows a different value.
 pub fn applied_resources(container: &ContainerView) -> Resources {
-    let mut given = container.desired;
-    for (key, wanted) in container.desired.present() {
+    let mut applied = container.desired;
+    for (key, desired) in container.desired.present() {
         let granted = match key {
             ResourceKey::RequestsCpu => container.allocated.and_then(|amounts| amounts.cpu).map(Millicores::get),
             ResourceKey::RequestsMemory => container.allocated.and_then(|amounts| amounts.memory).map(Bytes::get),
@@ -117,17 +117,17 @@ pub fn applied_resources(container: &ContainerView) -> Resources {
         };
         let actual = container.actual.and_then(|actual| actual.get(key));
         // The kubelet rounds fractional bytes up.
-        let is_it = |has: &u64| {
-            let rounded = container.fractions.of(key) && Some(*has) == wanted.checked_add(1);
-            rounded || equal_for_kernel(key, wanted, Some(*has))
+        let is_it = |value: &u64| {
+            let rounded = container.fractions.of(key) && Some(*value) == desired.checked_add(1);
+            rounded || equal_for_kernel(key, desired, Some(*value))
         };
-        let mut has = granted.into_iter().chain(actual);
-        let first = has.clone().next();
-        if first.is_some() && !has.any(|has| is_it(&has)) {
-            given.set(key, first);
+        let mut reported = granted.into_iter().chain(actual);
+        let first = reported.clone().next();
+        if first.is_some() && !reported.any(|value| is_it(&value)) {
+            applied.set(key, first);
         }
     }
-    given
+    applied
 }
 
 /// Why the pod counts as gone, if it does.
@@ -148,10 +148,10 @@ pub fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<Stri
             return Some(format!("container {name} is not in the pod"));
         };
         for key in ResourceKey::ALL {
-            let (is, wanted) = (container.desired.get(key), block.get(key));
-            if is != wanted {
+            let (current, desired) = (container.desired.get(key), block.get(key));
+            if current != desired {
                 let show = |v: Option<u64>| v.map_or_else(|| "absent".to_owned(), |v| key.exact(v));
-                return Some(format!("container {name} {key} is {}, not {}", show(is), show(wanted)));
+                return Some(format!("container {name} {key} is {}, not {}", show(current), show(desired)));
             }
         }
     }
@@ -191,22 +191,22 @@ fn is_allocated(container: &ContainerView, want: &Resources) -> bool {
 
 fn actual_difference(name: &str, container: &ContainerView, want: &Resources) -> Option<String> {
     let Some(actual) = container.actual else { return Some(format!("container {name} reports no resources")) };
-    want.present().find(|(key, wanted)| !equal_for_kernel(*key, *wanted, actual.get(*key))).map(|(key, wanted)| {
-        let is = actual.get(key).map_or_else(|| "absent".to_owned(), |v| key.exact(v));
-        format!("container {name} {key} is {is}, granted {}", key.exact(wanted))
+    want.present().find(|(key, desired)| !equal_for_kernel(*key, *desired, actual.get(*key))).map(|(key, desired)| {
+        let actual_text = actual.get(key).map_or_else(|| "absent".to_owned(), |v| key.exact(v));
+        format!("container {name} {key} is {actual_text}, granted {}", key.exact(desired))
     })
 }
 
 /// Equality, except below the kernel's minimums, which the kubelet reports instead: 2 shares (2m) for a CPU request,
 /// and 1 ms per 100 ms period (10m) for a CPU limit.
-fn equal_for_kernel(key: ResourceKey, wanted: u64, actual: Option<u64>) -> bool {
+fn equal_for_kernel(key: ResourceKey, desired: u64, actual: Option<u64>) -> bool {
     let Some(actual) = actual else { return false };
     let floor = match key {
         ResourceKey::RequestsCpu => 2,
         ResourceKey::LimitsCpu => 10,
         ResourceKey::RequestsMemory | ResourceKey::LimitsMemory => 0,
     };
-    wanted == actual || (wanted <= floor && actual <= floor)
+    desired == actual || (desired <= floor && actual <= floor)
 }
 
 #[cfg(test)]
@@ -326,9 +326,9 @@ mod tests {
     #[case(PodPhase::Succeeded, false, "the pod has finished")]
     #[case(PodPhase::Failed, false, "the pod has failed")]
     #[case(PodPhase::Running, true, "the pod is terminating")]
-    fn an_ended_pod_is_gone(#[case] phase: PodPhase, #[case] terminating: bool, #[case] why: &'static str) {
+    fn an_ended_pod_is_gone(#[case] phase: PodPhase, #[case] terminating: bool, #[case] reason: &'static str) {
         let state = state_with(|view| (view.phase, view.terminating) = (phase, terminating));
-        assert_eq!(state, ResizeState::Gone(why));
+        assert_eq!(state, ResizeState::Gone(reason));
     }
 
     #[rstest]
@@ -340,10 +340,10 @@ mod tests {
     #[case(ResourceKey::RequestsCpu, 1, None, false)]
     fn values_below_the_kernel_minimum_are_equal(
         #[case] key: ResourceKey,
-        #[case] wanted: u64,
+        #[case] desired: u64,
         #[case] actual: Option<u64>,
         #[case] equal: bool,
     ) {
-        assert_eq!(equal_for_kernel(key, wanted, actual), equal);
+        assert_eq!(equal_for_kernel(key, desired, actual), equal);
     }
 }

@@ -4,16 +4,16 @@ use super::resources::ResourceKey;
 
 /// Shortens a capacity error to `100m CPU left, 250m requested`. Other messages are unchanged.
 pub fn shorten_capacity_error(message: &str) -> String {
-    let begins = |what: &str| message.find(what);
+    let begins = |needle: &str| message.find(needle);
     let Some(start) = begins("cpu, requested: ").into_iter().chain(begins("memory, requested: ")).min() else {
         return message.to_owned();
     };
     // Keep kapr's own prefix, but drop the API server's, which only names the pod.
-    let sentence = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(begins);
-    let before = &message[..sentence.map_or(start, |at| at.min(start))];
-    let ours = if before.ends_with(" is forbidden: ") { "" } else { before };
-    let lacks = message[start..].split("; ").map(parse_shortfall).collect::<Option<Vec<_>>>();
-    lacks.map_or_else(|| message.to_owned(), |lacks| format!("{ours}{}", lacks.join("; ")))
+    let start_of_detail = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(begins);
+    let before = &message[..start_of_detail.map_or(start, |at| at.min(start))];
+    let prefix = if before.ends_with(" is forbidden: ") { "" } else { before };
+    let shortfalls = message[start..].split("; ").map(parse_shortfall).collect::<Option<Vec<_>>>();
+    shortfalls.map_or_else(|| message.to_owned(), |shortfalls| format!("{prefix}{}", shortfalls.join("; ")))
 }
 
 /// The kubelet's error for a failed resize. A refused memory decrease gets readable quantities and an explanation.
@@ -33,16 +33,16 @@ pub fn resize_error(message: &str) -> String {
 /// Parses `cpu, requested: 250, used: 1900, capacity: 2000`.
 fn parse_shortfall(part: &str) -> Option<String> {
     let key = if part.starts_with("cpu, ") { ResourceKey::RequestsCpu } else { ResourceKey::RequestsMemory };
-    let number = |name: &str| part.split(", ").find_map(|piece| piece.strip_prefix(name)?.parse::<u64>().ok());
+    let number = |name: &str| part.split(", ").find_map(|field| field.strip_prefix(name)?.parse::<u64>().ok());
     let all = number("capacity: ").or_else(|| number("allocatable: "))?;
-    let (left, word) = number("used: ").map_or((all, "allocatable"), |used| (all.saturating_sub(used), "left"));
-    Some(format_shortfall(key, (left, word), number("requested: ")?))
+    let (left, label) = number("used: ").map_or((all, "allocatable"), |used| (all.saturating_sub(used), "left"));
+    Some(format_shortfall(key, (left, label), number("requested: ")?))
 }
 
-/// `left` is the available amount and `word` its label.
-pub fn format_shortfall(key: ResourceKey, (left, word): (u64, &str), wanted: u64) -> String {
-    let (left, wanted) = key.display_pair(left, wanted);
-    format!("{left} {} {word}, {wanted} requested", if key.is_cpu() { "CPU" } else { "memory" })
+/// `left` is the available amount and `label` its label.
+pub fn format_shortfall(key: ResourceKey, (left, label): (u64, &str), requested: u64) -> String {
+    let (left, requested) = key.display_pair(left, requested);
+    format!("{left} {} {label}, {requested} requested", if key.is_cpu() { "CPU" } else { "memory" })
 }
 
 #[cfg(test)]

@@ -81,9 +81,9 @@ impl ResourceKey {
     }
 
     /// Formats two values for comparison, exactly if rounding would make them appear equal.
-    pub fn display_pair(self, one: u64, other: u64) -> (String, String) {
-        let shown = (self.display(one), self.display(other));
-        if shown.0 == shown.1 && one != other { (self.exact(one), self.exact(other)) } else { shown }
+    pub fn display_pair(self, first: u64, other: u64) -> (String, String) {
+        let texts = (self.display(first), self.display(other));
+        if texts.0 == texts.1 && first != other { (self.exact(first), self.exact(other)) } else { texts }
     }
 }
 
@@ -96,9 +96,9 @@ impl fmt::Display for ResourceKey {
 impl Amounts {
     /// Combines both key by key. A key that neither has stays absent.
     #[must_use]
-    pub fn combine(self, other: Self, both: impl Fn(u64, u64) -> u64) -> Self {
+    pub fn combine(self, other: Self, merge: impl Fn(u64, u64) -> u64) -> Self {
         let requests = |amounts| Resources { requests: amounts, limits: Self::default() };
-        requests(self).combine(&requests(other), both).requests
+        requests(self).combine(&requests(other), merge).requests
     }
 
     pub const fn is_empty(&self) -> bool {
@@ -133,14 +133,14 @@ impl Resources {
 
     /// Combines both key by key. A key that neither has stays absent.
     #[must_use]
-    pub fn combine(&self, other: &Self, both: impl Fn(u64, u64) -> u64) -> Self {
+    pub fn combine(&self, other: &Self, merge: impl Fn(u64, u64) -> u64) -> Self {
         let mut out = Self::default();
         for key in ResourceKey::ALL {
             out.set(
                 key,
                 match (self.get(key), other.get(key)) {
                     (None, None) => None,
-                    (mine, theirs) => Some(both(mine.unwrap_or(0), theirs.unwrap_or(0))),
+                    (left, right) => Some(merge(left.unwrap_or(0), right.unwrap_or(0))),
                 },
             );
         }
@@ -152,10 +152,10 @@ impl Resources {
         ResourceKey::ALL.into_iter().filter_map(|key| self.get(key).map(|value| (key, value)))
     }
 
-    /// These values, overridden by every key that `over` sets.
-    pub fn overlaid(&self, over: &Self) -> Self {
+    /// These values, overridden by every key that `overrides` sets.
+    pub fn overlaid(&self, overrides: &Self) -> Self {
         let mut out = *self;
-        for (key, value) in over.present() {
+        for (key, value) in overrides.present() {
             out.set(key, Some(value));
         }
         out
@@ -223,31 +223,31 @@ impl fmt::Display for Resources {
 pub fn contains_values(template: &ContainerResources, target: &ContainerResources) -> bool {
     target
         .iter()
-        .all(|(name, wanted)| template.get(name).is_some_and(|in_template| wanted.changes_from(in_template).is_empty()))
+        .all(|(name, values)| template.get(name).is_some_and(|in_template| values.changes_from(in_template).is_empty()))
 }
 
 /// ` --set app=requests.cpu=250m`, one for each container.
 pub fn set_flags(values: &ContainerResources) -> String {
-    let one = |(name, block): (&String, &Resources)| format!(" --set {name}={block}");
-    values.iter().map(one).collect::<Vec<_>>().concat()
+    let format_container = |(name, block): (&String, &Resources)| format!(" --set {name}={block}");
+    values.iter().map(format_container).collect::<Vec<_>>().concat()
 }
 
 /// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
 pub fn format_values(values: &ContainerResources) -> String {
-    let one = |(name, block): (&String, &Resources)| {
+    let format_container = |(name, block): (&String, &Resources)| {
         let block = block.present().map(|(key, value)| format!("{key} {}", key.display(value)));
         format!("{name}: {}", block.collect::<Vec<_>>().join(", "))
     };
-    values.iter().map(one).collect::<Vec<_>>().join("; ")
+    values.iter().map(format_container).collect::<Vec<_>>().join("; ")
 }
 
-/// The values of `of`, restricted to the keys of `named`.
-pub fn restrict_to_keys(of: &ContainerResources, named: &ContainerResources) -> ContainerResources {
+/// The values of `of`, restricted to the keys of `keys`.
+pub fn restrict_to_keys(of: &ContainerResources, keys: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
-    for (name, block) in named {
-        let Some(have) = of.get(name) else { continue };
-        for (key, _) in block.present().filter(|(key, _)| have.get(*key).is_some()) {
-            out.entry(name.clone()).or_default().set(key, have.get(key));
+    for (name, block) in keys {
+        let Some(current) = of.get(name) else { continue };
+        for (key, _) in block.present().filter(|(key, _)| current.get(*key).is_some()) {
+            out.entry(name.clone()).or_default().set(key, current.get(key));
         }
     }
     out
@@ -256,9 +256,9 @@ pub fn restrict_to_keys(of: &ContainerResources, named: &ContainerResources) -> 
 /// The template values that differ from the target. Keys that the template lacks are omitted.
 pub fn template_differences(target: &ContainerResources, template: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
-    for (name, wanted) in target {
+    for (name, values) in target {
         let Some(in_template) = template.get(name) else { continue };
-        let changed = wanted.changes_from(in_template);
+        let changed = values.changes_from(in_template);
         for (key, _) in changed.present() {
             out.entry(name.clone()).or_default().set(key, in_template.get(key));
         }
@@ -284,8 +284,8 @@ mod tests {
 
     #[test]
     fn an_overlay_changes_only_the_keys_it_sets() {
-        let have = block("requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi");
-        let got = have.overlaid(&block("requests.cpu=250m"));
+        let current = block("requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi");
+        let got = current.overlaid(&block("requests.cpu=250m"));
         assert_eq!(got, block("requests.cpu=250m,requests.memory=64Mi,limits.memory=128Mi"));
     }
 

@@ -145,19 +145,19 @@ impl Steps {
 
     /// Warnings about steps that are probably unintended for this number of eligible pods.
     pub fn warnings(&self, eligible: usize) -> Vec<String> {
-        let has = if eligible == 1 { "1 is".to_owned() } else { format!("{eligible} are") };
+        let available = if eligible == 1 { "1 is".to_owned() } else { format!("{eligible} are") };
         let too_many = self.0.iter().find_map(|share| match share {
             Share::Count(count) if usize::try_from(*count).is_ok_and(|count| count > eligible) => Some(*count),
             Share::Count(_) | Share::Percent(_) => None,
         });
         let mut out = Vec::new();
         if let Some(count) = too_many.filter(|_| eligible > 0) {
-            let meant = if Share::Count(count).lacks_percent_sign(eligible) {
+            let suggestion = if Share::Count(count).lacks_percent_sign(eligible) {
                 format!("; did you mean {count}%?")
             } else {
                 String::new()
             };
-            out.push(format!("step {count} means {count} pods, and {has} eligible{meant}"));
+            out.push(format!("step {count} means {count} pods, and {available} eligible{suggestion}"));
         }
         if self.with_safe_first_step(eligible) != *self {
             out.push("a one-pod step is added first".to_owned());

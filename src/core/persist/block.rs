@@ -33,8 +33,8 @@ impl ResourceBlock {
         let mut out = self.clone();
         for (key, value) in values.present() {
             if self.value(key) != Some(value) {
-                let (half, name) = out.section_mut(key);
-                half.insert(name.to_owned(), canonical_quantity(key, value));
+                let (section, name) = out.section_mut(key);
+                section.insert(name.to_owned(), canonical_quantity(key, value));
             }
         }
         out
@@ -43,8 +43,8 @@ impl ResourceBlock {
     /// The result of applying this block over `live`: keys that only `live` has are kept.
     #[must_use]
     pub fn applied_over(&self, live: &Self) -> Self {
-        let merged = |live: &BTreeMap<String, String>, own: &BTreeMap<String, String>| {
-            live.clone().into_iter().chain(own.clone()).collect()
+        let merged = |live: &BTreeMap<String, String>, overrides: &BTreeMap<String, String>| {
+            live.clone().into_iter().chain(overrides.clone()).collect()
         };
         Self {
             requests: merged(&live.requests, &self.requests),
@@ -55,8 +55,8 @@ impl ResourceBlock {
 
     /// A value in millicores or bytes. Quantities from an API server always parse.
     pub fn value(&self, key: ResourceKey) -> Option<u64> {
-        let (half, name) = key.path().split_once('.')?;
-        let text = if half == "requests" { &self.requests } else { &self.limits }.get(name)?;
+        let (section, name) = key.path().split_once('.')?;
+        let text = if section == "requests" { &self.requests } else { &self.limits }.get(name)?;
         if key.is_cpu() {
             Millicores::parse(text).ok().map(Millicores::get)
         } else {
@@ -75,8 +75,8 @@ impl ResourceBlock {
 
     /// Semantic equality, ignoring the form of quantities, as controllers compare templates.
     pub fn is_same(&self, other: &Self) -> bool {
-        let rest = |half: &BTreeMap<String, String>| {
-            let others = half.iter().filter(|(name, _)| !["cpu", "memory"].contains(&name.as_str()));
+        let rest = |section: &BTreeMap<String, String>| {
+            let others = section.iter().filter(|(name, _)| !["cpu", "memory"].contains(&name.as_str()));
             others
                 .map(|(name, amount)| (name.clone(), Bytes::parse(amount).map_err(|_| amount.clone())))
                 .collect::<BTreeMap<_, _>>()

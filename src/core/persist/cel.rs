@@ -18,7 +18,7 @@ pub(super) fn lists(all: &BTreeMap<String, Vec<ResourceBlock>>) -> String {
 }
 
 fn map<T>(all: &BTreeMap<String, T>, value: impl Fn(&T) -> String) -> String {
-    let entries = all.iter().map(|(name, one)| format!("{}: {}", text(name), value(one)));
+    let entries = all.iter().map(|(name, item)| format!("{}: {}", text(name), value(item)));
     format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
 }
 

@@ -33,11 +33,11 @@ impl ManagedBy {
     /// From the `metadata` of a workload.
     pub fn of(meta: &Value) -> Option<Self> {
         let marked = |part: &str, marks: &[(&str, Option<&str>, Self)]| {
-            let found = marks.iter().filter_map(|(key, value, by)| {
+            let candidates = marks.iter().filter_map(|(key, value, by)| {
                 let text = meta[part][key].as_str()?;
                 value.is_none_or(|value| value == text).then_some(*by)
             });
-            found.collect::<Vec<_>>()
+            candidates.collect::<Vec<_>>()
         };
         let managers = meta["managedFields"].as_array().into_iter().flatten();
         let managers = managers.filter_map(|entry| {

@@ -67,14 +67,20 @@ pub struct PolicyManifest {
 
 /// The policy name. It is deterministic, so a workload never gets a duplicate policy. Long names are truncated and
 /// suffixed with a hash.
-pub fn policy_name(form: PolicyType, workload: &WorkloadRef) -> String {
+pub fn policy_name(policy_type: PolicyType, workload: &WorkloadRef) -> String {
     // Namespaces contain no dots, so names cannot collide.
-    fit_object_name(format!("{}-{}.{}.{}", form.prefix(), workload.namespace, workload.kind.plural(), workload.name))
+    fit_object_name(format!(
+        "{}-{}.{}.{}",
+        policy_type.prefix(),
+        workload.namespace,
+        workload.kind.plural(),
+        workload.name
+    ))
 }
 
 impl PolicyManifest {
-    pub(super) fn new(form: PolicyType, request: &PersistRequest, blocks: &PolicyBlocks) -> Self {
-        let name = policy_name(form, &request.workload);
+    pub(super) fn new(policy_type: PolicyType, request: &PersistRequest, blocks: &PolicyBlocks) -> Self {
+        let name = policy_name(policy_type, &request.workload);
         let owners = request.owners.iter().map(|uid| cel::text(uid)).collect::<Vec<_>>();
         let values = [
             ("name", name.clone()),
@@ -94,9 +100,9 @@ impl PolicyManifest {
             ("values", changes(blocks, &request.target, |_, now| now.to_owned())),
             ("replaced", changes(blocks, &request.target, |before, _| before.to_owned())),
         ];
-        let text = fill(form.manifest_template(), &BTreeMap::from(values));
+        let text = fill(policy_type.manifest_template(), &BTreeMap::from(values));
         let (revision, owners) = (request.revision.clone(), request.owners.clone());
-        Self { form, name, text, blocks: blocks.clone(), revision, owners }
+        Self { form: policy_type, name, text, blocks: blocks.clone(), revision, owners }
     }
 }
 
@@ -126,13 +132,13 @@ const MAX_CONTAINERS: usize = 3;
 /// `app: requests.cpu 100m -> 250m`, for a warning. Names and quantities need no escaping.
 fn changes(blocks: &PolicyBlocks, target: &ContainerResources, show: impl Fn(&str, &str) -> String) -> String {
     let base = blocks.base();
-    let one = |(name, values): (&String, &crate::core::model::resources::Resources)| {
-        let shown = |key: ResourceKey, value: Option<u64>| value.map_or("none".to_owned(), |value| key.exact(value));
-        let before = |key: ResourceKey| shown(key, base.get(name).and_then(|block| block.value(key)));
+    let format_container = |(name, values): (&String, &crate::core::model::resources::Resources)| {
+        let display = |key: ResourceKey, value: Option<u64>| value.map_or("none".to_owned(), |value| key.exact(value));
+        let before = |key: ResourceKey| display(key, base.get(name).and_then(|block| block.value(key)));
         let values = values.present().map(|(key, now)| format!("{key} {}", show(&before(key), &key.exact(now))));
         format!("{name}: {}", values.collect::<Vec<_>>().join(", "))
     };
-    let mut text = target.iter().take(MAX_CONTAINERS).map(one).collect::<Vec<_>>().join("; ");
+    let mut text = target.iter().take(MAX_CONTAINERS).map(format_container).collect::<Vec<_>>().join("; ");
     if target.len() > MAX_CONTAINERS {
         let _ = write!(text, "; and {} more containers", target.len() - MAX_CONTAINERS);
     }
@@ -167,13 +173,13 @@ impl InstalledPolicy {
         let (kind, workload) = note("workload")?.split_once('/')?;
         let kind = WorkloadKind::parse(kind)?;
         let workload = WorkloadRef { kind, namespace: note("namespace")?.to_owned(), name: workload.to_owned() };
-        let is_of = |form: &PolicyType| policy_name(*form, &workload) == name;
-        let form = match policy["kind"].as_str() {
+        let is_of = |policy_type: &PolicyType| policy_name(*policy_type, &workload) == name;
+        let policy_type = match policy["kind"].as_str() {
             Some("ValidatingAdmissionPolicy") => Some(PolicyType::Warning).filter(is_of),
             _ => [PolicyType::Template, PolicyType::Pods].into_iter().find(is_of),
         }?;
         Some(Self {
-            form,
+            form: policy_type,
             name: name.to_owned(),
             uid: note("uid")?.to_owned(),
             revision: note("revision")?.to_owned(),
@@ -189,8 +195,8 @@ impl InstalledPolicy {
 fn read_blocks(policy: &Value) -> Option<PolicyBlocks> {
     let variables = policy["spec"]["variables"].as_array()?;
     let variable = |name: &str| {
-        let found = variables.iter().find(|variable| variable["name"] == name)?;
-        cel::read(found["expression"].as_str()?)
+        let matching = variables.iter().find(|variable| variable["name"] == name)?;
+        cel::read(matching["expression"].as_str()?)
     };
     let (want, from) = (variable("want")?, variable("from")?);
     let kept = variable("kept").unwrap_or_else(|| Value::Object(serde_json::Map::new()));

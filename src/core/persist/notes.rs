@@ -10,8 +10,8 @@ use crate::core::status::command;
 /// Notes on what new pods get if an earlier run's values are persisted, and on drift if a deployment tool manages the
 /// workload.
 pub fn notes(record: &Record, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Vec<String> {
-    let kept = record.compacted.persistence.as_ref().map(|known| new_pods_note(known, workload, target, persist));
-    kept.into_iter().chain(drift_warning(workload, persist)).collect()
+    let note = record.compacted.persistence.as_ref().map(|known| new_pods_note(known, workload, target, persist));
+    note.into_iter().chain(drift_warning(workload, persist)).collect()
 }
 
 fn new_pods_note(
@@ -28,21 +28,21 @@ fn new_pods_note(
     } else {
         "until this run's values are persisted"
     };
-    let (does, back) = if known.is_pending() {
+    let (state, remedy) = if known.is_pending() {
         ("is still pending, so this run removes its policy", "; a rollback restores it")
     } else {
         ("is persisted in the template", "")
     };
-    format!("revision {revision} of run {run} {does}: new pods get {values} from the template {until}{back}")
+    format!("revision {revision} of run {run} {state}: new pods get {values} from the template {until}{remedy}")
 }
 
 /// Warns that a policy makes the template drift from the deployment tool's source.
 fn drift_warning(workload: &WorkloadView, persist: Persist) -> Option<String> {
-    let delivery =
+    let managed_by =
         workload.managed_by.filter(|_| matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods))?;
-    let (reference, source) = (&workload.reference, delivery.source());
+    let (reference, source) = (&workload.reference, managed_by.source());
     Some(format!(
-        "{reference} is managed by {delivery}: with --persist={} its template permanently drifts from {source}. \
+        "{reference} is managed by {managed_by}: with --persist={} its template permanently drifts from {source}. \
              Instead, `{}` writes the validated values to {source}, and `{} -- COMMAND` deploys them without a restart",
         persist.name(),
         command("commit", reference),
@@ -73,9 +73,9 @@ mod tests {
         NEXT,
         "revision aaaaaaaaaa of run 1 is persisted in the template: new pods get app: requests.cpu 100m from the template until this run's values are persisted"
     )]
-    fn the_note_says_what_new_pods_get(#[case] carried: bool, #[case] persist: Persist, #[case] want: &str) {
+    fn the_note_says_what_new_pods_get(#[case] is_in_template: bool, #[case] persist: Persist, #[case] want: &str) {
         let at = Timestamp::UNIX_EPOCH;
-        let persisted = carried.then_some(at);
+        let persisted = is_in_template.then_some(at);
         let known = Persistence { run: 1, revision: run_started().revision, mode: NEXT, since: at, persisted };
         let mut record = Record::default();
         let target = containers(&[("app", "requests.cpu=250m")]);

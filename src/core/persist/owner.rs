@@ -133,24 +133,25 @@ fn writes(group: &str, kind: &str, name: &str, child: &Value) -> Option<Resource
     let known = KNOWN_OPERATORS.iter().find(|known| known.group == group && known.kinds.contains(&kind))?;
     let label = |key: &str| child["labels"][format!("{KNATIVE}/{key}")].as_str().map(str::to_owned);
     let service = (group == KNATIVE).then(|| label("service").map(|name| format!("Service {name}"))).flatten();
-    let own = if known.of.is_empty() { format!("{kind} {name}") } else { known.of.to_owned() };
+    let owner = if known.of.is_empty() { format!("{kind} {name}") } else { known.of.to_owned() };
     let child = child["name"].as_str().unwrap_or_default();
-    let beside = KAFKA_COMPONENTS.iter().find(|(end, _)| group == STRIMZI && kind == "Kafka" && child.ends_with(end));
+    let component =
+        KAFKA_COMPONENTS.iter().find(|(end, _)| group == STRIMZI && kind == "Kafka" && child.ends_with(end));
     Some(ResourceSource {
         by: known.by.to_owned(),
-        field: beside.map_or(known.field, |(_, field)| field).to_owned(),
-        of: service.unwrap_or(own),
+        field: component.map_or(known.field, |(_, field)| field).to_owned(),
+        of: service.unwrap_or(owner),
     })
 }
 
 /// The error for a command-line resource type whose pods an operator manages, naming the field to change instead.
-pub fn managed_type_error(typed: &str, name: &str) -> Option<PreflightError> {
-    let lower = typed.to_ascii_lowercase();
+pub fn managed_type_error(resource_type: &str, name: &str) -> Option<PreflightError> {
+    let lower = resource_type.to_ascii_lowercase();
     let lower = if lower == "ksvc" { format!("service.{KNATIVE}") } else { lower };
-    let (word, group) = lower.split_once('.').unwrap_or((&lower, ""));
+    let (resource, group) = lower.split_once('.').unwrap_or((&lower, ""));
     let is_meant = |known: &KnownOperator, kind: &str| {
         let kind = kind.to_ascii_lowercase();
-        let is_named = word == kind || word == format!("{kind}s") || word == format!("{kind}es");
+        let is_named = resource == kind || resource == format!("{kind}s") || resource == format!("{kind}es");
         // A bare `service` is the core Service.
         is_named && if group.is_empty() { kind != "service" } else { group.ends_with(known.group) }
     };

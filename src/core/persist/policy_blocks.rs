@@ -30,13 +30,13 @@ impl PolicyBlocks {
         for (name, values) in values {
             let now = template.get(name)?;
             let want = now.with(values);
-            let earlier = before.and_then(|before| before.of(name)).filter(|(had, from, _)| {
+            let earlier = before.and_then(|before| before.of(name)).filter(|(previous, from, _)| {
                 // If the user has since set other values, the earlier blocks no longer apply.
-                *had == now || from.contains(now)
+                *previous == now || from.contains(now)
             });
             let (mut from, mut kept) = (vec![now.clone()], vec![want.clone()]);
-            if let Some((had, old_from, old_kept)) = earlier {
-                from = [old_from, &[had.clone(), now.clone()]].concat();
+            if let Some((previous, old_from, old_kept)) = earlier {
+                from = [old_from, &[previous.clone(), now.clone()]].concat();
                 kept = [old_kept, std::slice::from_ref(&want)].concat();
             }
             // A stale manifest does not remove keys that it lacks, so admission sees it merged with the live block.
@@ -144,25 +144,28 @@ mod tests {
     fn the_next_revision_replaces_and_holds_the_earlier_ones() {
         let first =
             PolicyBlocks::new(&template(&json!({"requests": {"cpu": "1"}})), &app("requests.cpu=2"), None).unwrap();
-        let carried = template(&json!({"requests": {"cpu": "2"}}));
-        let second = PolicyBlocks::new(&carried, &app("requests.cpu=3"), Some(&first)).unwrap();
+        let updated = template(&json!({"requests": {"cpu": "2"}}));
+        let second = PolicyBlocks::new(&updated, &app("requests.cpu=3"), Some(&first)).unwrap();
         assert_eq!(second.from["app"], [block("1"), block("2")]);
         assert_eq!(second.kept["app"], [block("2"), block("3")]);
         // Returning to an earlier revision: the current `want` is never in `from`.
-        let carried = template(&json!({"requests": {"cpu": "3"}}));
-        let third = PolicyBlocks::new(&carried, &app("requests.cpu=2"), Some(&second)).unwrap();
+        let updated = template(&json!({"requests": {"cpu": "3"}}));
+        let third = PolicyBlocks::new(&updated, &app("requests.cpu=2"), Some(&second)).unwrap();
         assert_eq!((third.want["app"].clone(), &third.from["app"]), (block("2"), &vec![block("1"), block("3")]));
         // The last revision is withdrawn before it reaches the template: the previous one is held.
-        let carried = template(&json!({"requests": {"cpu": "2"}}));
-        let kept = second.holding_current(&carried).unwrap();
+        let updated = template(&json!({"requests": {"cpu": "2"}}));
+        let holding = second.holding_current(&updated).unwrap();
         assert_eq!(
-            (&kept.want["app"], &kept.from["app"], &kept.kept["app"]),
+            (&holding.want["app"], &holding.from["app"], &holding.kept["app"]),
             (&block("2"), &vec![block("1")], &vec![block("2")])
         );
         assert_eq!(first.holding_current(&template(&json!({"requests": {"cpu": "1"}}))), None);
         // The user set other values in between, which resets the history.
-        let own = template(&json!({"requests": {"cpu": "9"}}));
-        assert_eq!(PolicyBlocks::new(&own, &app("requests.cpu=2"), Some(&second)).unwrap().from["app"], [block("9")]);
+        let overridden = template(&json!({"requests": {"cpu": "9"}}));
+        assert_eq!(
+            PolicyBlocks::new(&overridden, &app("requests.cpu=2"), Some(&second)).unwrap().from["app"],
+            [block("9")]
+        );
     }
 
     #[test]

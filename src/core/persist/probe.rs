@@ -22,12 +22,12 @@ impl Probe {
         } else {
             patch.push(json!({"op": "add", "path": path, "value": {"kapr.dev/probe": "dry-run"}}));
         }
-        for one in &template.containers {
-            let Some(block) = base.get(&one.name) else { continue };
-            let list = if one.init { "initContainers" } else { "containers" };
-            let path = format!("/spec/template/spec/{list}/{}", one.position);
+        for container in &template.containers {
+            let Some(block) = base.get(&container.name) else { continue };
+            let list = if container.init { "initContainers" } else { "containers" };
+            let path = format!("/spec/template/spec/{list}/{}", container.position);
             // The template may have changed since it was read.
-            patch.push(json!({"op": "test", "path": format!("{path}/name"), "value": one.name}));
+            patch.push(json!({"op": "test", "path": format!("{path}/name"), "value": container.name}));
             patch.push(json!({"op": "add", "path": format!("{path}/resources"), "value": block}));
         }
         Self(Value::Array(patch))

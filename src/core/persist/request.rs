@@ -68,9 +68,9 @@ pub fn decide(
         return PersistDecision::Refused(refusal);
     }
     // Ignore policies of an earlier workload with the same name.
-    let before = |form: PolicyType| {
-        let same = installed.iter().find(|policy| policy.form == form && policy.uid == request.uid);
-        same.and_then(|policy| policy.blocks.as_ref())
+    let before = |policy_type: PolicyType| {
+        let existing = installed.iter().find(|policy| policy.form == policy_type && policy.uid == request.uid);
+        existing.and_then(|policy| policy.blocks.as_ref())
     };
     let missing = || PersistDecision::Refused("a container in the recommendation is not in the template".to_owned());
     let Some(blocks) = PolicyBlocks::new(
@@ -123,9 +123,9 @@ pub fn validated_values(target: &ContainerResources, baselines: &[ContainerResou
     let mut out = target.clone();
     for (name, values) in &mut out {
         for key in ResourceKey::ALL {
-            let mut had = baselines.iter().map(|baseline| baseline.get(name).and_then(|block| block.get(key)));
-            let first = had.next().flatten();
-            if values.get(key).is_none() && had.all(|other| other == first) {
+            let mut previous = baselines.iter().map(|baseline| baseline.get(name).and_then(|block| block.get(key)));
+            let first = previous.next().flatten();
+            if values.get(key).is_none() && previous.all(|other| other == first) {
                 values.set(key, first);
             }
         }
@@ -197,11 +197,11 @@ mod tests {
     fn earlier_runs_count_where_all_pods_still_had_their_values() {
         let target = containers(&[("app", "requests.cpu=250m")]);
         let earlier = [(1, containers(&[("app", "requests.memory=300Mi"), ("log", "requests.cpu=5m")]))];
-        let had =
+        let baseline =
             |memory| containers(&[("app", &format!("requests.cpu=100m,requests.memory={memory},limits.memory=1Gi"))]);
         let with = |baselines: &[ContainerResources]| with_earlier(&target, baselines, &earlier);
-        assert_eq!(with(&[had("300Mi")]), containers(&[("app", "requests.cpu=250m,requests.memory=300Mi")]));
-        assert_eq!(with(&[had("300Mi"), had("200Mi")]), target);
-        assert_eq!(with(&[had("200Mi")]), target);
+        assert_eq!(with(&[baseline("300Mi")]), containers(&[("app", "requests.cpu=250m,requests.memory=300Mi")]));
+        assert_eq!(with(&[baseline("300Mi"), baseline("200Mi")]), target);
+        assert_eq!(with(&[baseline("200Mi")]), target);
     }
 }

@@ -49,8 +49,8 @@ impl TemplateResources {
         let note = |object: &Value, key: &str| object["annotations"][key].as_str().map(str::to_owned);
         let manifest = note(meta, LAST_APPLIED).and_then(|text| serde_json::from_str::<Value>(&text).ok());
         let blocks = |workload: &Value| {
-            let found = containers(&workload["spec"]["template"]["spec"])?;
-            Some(found.into_iter().map(|one| (one.name, one.block)).collect())
+            let blocks = containers(&workload["spec"]["template"]["spec"])?;
+            Some(blocks.into_iter().map(|container| (container.name, container.block)).collect())
         };
         Some(Self {
             uid: meta["uid"].as_str()?.to_owned(),
@@ -65,7 +65,7 @@ impl TemplateResources {
     }
 
     pub fn get(&self, name: &str) -> Option<&ResourceBlock> {
-        self.containers.iter().find(|one| one.name == name).map(|one| &one.block)
+        self.containers.iter().find(|container| container.name == name).map(|container| &container.block)
     }
 
     /// Whether every container has these values, in any form.
@@ -81,19 +81,19 @@ impl TemplateResources {
     /// Whether the manifest has the cpu and memory values of these blocks, so that no policy is needed.
     pub fn manifest_has(&self, blocks: &BTreeMap<String, ResourceBlock>) -> Option<bool> {
         let manifest = self.manifest.as_ref()?;
-        let same = |block: &ResourceBlock, own: &ResourceBlock| {
-            ResourceKey::ALL.into_iter().all(|key| block.value(key) == own.value(key))
+        let is_same = |block: &ResourceBlock, declared: &ResourceBlock| {
+            ResourceKey::ALL.into_iter().all(|key| block.value(key) == declared.value(key))
         };
-        Some(blocks.iter().all(|(name, block)| manifest.get(name).is_some_and(|own| same(block, own))))
+        Some(blocks.iter().all(|(name, block)| manifest.get(name).is_some_and(|declared| is_same(block, declared))))
     }
 
     /// The template with these values applied.
     #[must_use]
     pub fn with(&self, values: &ContainerResources) -> Self {
         let mut out = self.clone();
-        for one in &mut out.containers {
-            if let Some(values) = values.get(&one.name) {
-                one.block = one.block.with(values);
+        for container in &mut out.containers {
+            if let Some(values) = values.get(&container.name) {
+                container.block = container.block.with(values);
             }
         }
         out

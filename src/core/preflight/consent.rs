@@ -24,10 +24,10 @@ pub enum SupersedeScope {
 }
 
 impl ConsentFlags {
-    /// An interactive yes supersedes the holder that the prompt `named`. `--yes` alone does not: a script must not stop
+    /// An interactive yes supersedes the holder that the prompt `named_holder`. `--yes` alone does not: a script must not stop
     /// a run that it knows nothing about.
-    pub fn resolve(self, answer: bool, named: Option<&str>) -> ConsentDecision {
-        match (answer, self.supersede, named) {
+    pub fn resolve(self, is_confirmed: bool, named_holder: Option<&str>) -> ConsentDecision {
+        match (is_confirmed, self.supersede, named_holder) {
             (false, _, _) => ConsentDecision::No,
             (true, true, _) => ConsentDecision::TakeOver(SupersedeScope::AnyHolder),
             (true, false, Some(holder)) if !self.yes => {
@@ -44,7 +44,7 @@ impl ConsentDecision {
         match self {
             Self::No | Self::Yes => false,
             Self::TakeOver(SupersedeScope::AnyHolder) => true,
-            Self::TakeOver(SupersedeScope::Named(named)) => named == holder,
+            Self::TakeOver(SupersedeScope::Named(named_holder)) => named_holder == holder,
         }
     }
 }
@@ -65,14 +65,14 @@ mod tests {
     #[case::declined_with_supersede("supersede", false, Some("ann"), "")]
     fn which_holders_may_be_superseded(
         #[case] flags: &str,
-        #[case] answer: bool,
-        #[case] named: Option<&str>,
+        #[case] is_confirmed: bool,
+        #[case] named_holder: Option<&str>,
         #[case] want: &str,
     ) {
         let consent = ConsentFlags { yes: flags.contains("yes"), supersede: flags.contains("supersede") };
-        let agreed = consent.resolve(answer, named);
+        let agreed = consent.resolve(is_confirmed, named_holder);
         let stopped = ["ann", "bob"].into_iter().filter(|holder| agreed.may_supersede(holder)).collect::<Vec<_>>();
         assert_eq!(stopped.join(" "), want);
-        assert_eq!(agreed == ConsentDecision::No, !answer);
+        assert_eq!(agreed == ConsentDecision::No, !is_confirmed);
     }
 }

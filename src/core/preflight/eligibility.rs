@@ -99,50 +99,52 @@ pub fn check_eligibility(
     context: &EligibilityContext<'_>,
 ) -> Result<Eligible, IneligibleReason> {
     check_pod(pod, context)?;
-    let touched =
+    let container_changes =
         target.iter().map(|(name, desired)| container_change(pod, name, desired)).collect::<Result<Vec<_>, _>>()?;
-    let touched = touched.into_iter().filter(|touched| !touched.changes.is_empty()).collect::<Vec<_>>();
-    for one in &touched {
-        check_values(one)?;
+    let container_changes =
+        container_changes.into_iter().filter(|change| !change.changes.is_empty()).collect::<Vec<_>>();
+    for change in &container_changes {
+        check_values(change)?;
     }
-    let own = pod_level::after(pod, &context.pod_level, resized(&touched));
-    if !touched.is_empty() {
-        pod_level::check_containers_fit(pod, &own, resized(&touched))?;
-        check_qos(pod, &touched, &own)?;
+    let pod_level = pod_level::after(pod, &context.pod_level, resized(&container_changes));
+    if !container_changes.is_empty() {
+        pod_level::check_containers_fit(pod, &pod_level, resized(&container_changes))?;
+        check_qos(pod, &container_changes, &pod_level)?;
     }
-    for one in &touched {
-        check_memory_limit(one, context)?;
+    for change in &container_changes {
+        check_memory_limit(change, context)?;
     }
-    if !touched.is_empty() {
-        check_fractional_bytes(pod, &touched)?;
+    if !container_changes.is_empty() {
+        check_fractional_bytes(pod, &container_changes)?;
     }
-    check_node(pod, &touched, &own, context)?;
+    check_node(pod, &container_changes, &pod_level, context)?;
     // Checked last, because a container that is not running is the more specific reason.
-    if !pod.is_ready() && !is_recoverable(pod, &touched) {
+    if !pod.is_ready() && !is_recoverable(pod, &container_changes) {
         return Err(IneligibleReason::NotReady);
     }
     Ok(Eligible {
-        changes: Arc::new(touched.iter().map(|one| (one.name.to_owned(), one.changes)).collect()),
-        restarts: touched
+        changes: Arc::new(container_changes.iter().map(|change| (change.name.to_owned(), change.changes)).collect()),
+        restarts: container_changes
             .iter()
-            .filter(|one| one.view.restarts_for(&one.changes))
-            .map(|one| one.name.to_owned())
+            .filter(|change| change.view.restarts_for(&change.changes))
+            .map(|change| change.name.to_owned())
             .collect(),
-        at_target: touched.is_empty(),
+        at_target: container_changes.is_empty(),
         // The target may name only some of a container's values, which are all compared.
-        is_pending: touched.is_empty() && classify(pod, &pod.desired_of(target.keys())) != ResizeState::Applied,
-        warnings: pod_warnings(pod, &touched, &own, context),
+        is_pending: container_changes.is_empty()
+            && classify(pod, &pod.desired_of(target.keys())) != ResizeState::Applied,
+        warnings: pod_warnings(pod, &container_changes, &pod_level, context),
     })
 }
 
 /// Whether the resize may make an unready pod ready: it addresses an OOM crash loop, and every other container runs.
-fn is_recoverable(pod: &PodView, touched: &[ContainerChange<'_>]) -> bool {
+fn is_recoverable(pod: &PodView, container_changes: &[ContainerChange<'_>]) -> bool {
     let mut stopped = pod
         .containers
         .iter()
         .filter(|(_, view)| view.role != ContainerRole::Init && !matches!(view.state, ContainerState::Running { .. }));
-    touched.iter().any(|one| one.recovers)
-        && stopped.all(|(name, _)| touched.iter().any(|one| one.recovers && one.name == &**name))
+    container_changes.iter().any(|change| change.recovers)
+        && stopped.all(|(name, _)| container_changes.iter().any(|change| change.recovers && change.name == &**name))
 }
 
 /// Checks that do not depend on the target: pod state and conflicting controllers.
@@ -238,29 +240,33 @@ fn container_change<'a>(
 }
 
 /// Fractional bytes anywhere in the pod prevent any resize from completing.
-fn check_fractional_bytes(pod: &PodView, touched: &[ContainerChange<'_>]) -> Result<(), IneligibleReason> {
-    let mut whole = ContainerResources::new();
+fn check_fractional_bytes(pod: &PodView, container_changes: &[ContainerChange<'_>]) -> Result<(), IneligibleReason> {
+    let mut rounded = ContainerResources::new();
     for (name, view) in pod.containers.iter().filter(|(_, view)| view.role != ContainerRole::Init) {
-        let changes = touched.iter().find(|one| one.name == &**name).map(|one| one.changes).unwrap_or_default();
+        let changes = container_changes
+            .iter()
+            .find(|change| change.name == &**name)
+            .map(|change| change.changes)
+            .unwrap_or_default();
         let left = view.desired.present().filter(|(key, _)| view.fractions.of(*key) && changes.get(*key).is_none());
         for (key, value) in left {
-            whole.entry(name.to_string()).or_default().set(key, Some(value.saturating_add(1)));
+            rounded.entry(name.to_string()).or_default().set(key, Some(value.saturating_add(1)));
         }
     }
-    if whole.is_empty() { Ok(()) } else { Err(IneligibleReason::FractionOfByte { whole }) }
+    if rounded.is_empty() { Ok(()) } else { Err(IneligibleReason::FractionOfByte { whole: rounded }) }
 }
 
-fn check_values(touched: &ContainerChange<'_>) -> Result<(), IneligibleReason> {
+fn check_values(change: &ContainerChange<'_>) -> Result<(), IneligibleReason> {
     let removed = |(key, value): &(ResourceKey, u64)| {
-        *value == 0 && key.is_limit() && touched.view.desired.get(*key).is_some_and(|limit| limit > 0)
+        *value == 0 && key.is_limit() && change.view.desired.get(*key).is_some_and(|limit| limit > 0)
     };
-    if let Some((key, _)) = touched.changes.present().find(removed) {
-        return Err(IneligibleReason::LimitRemoved { container: touched.name.to_owned(), key });
+    if let Some((key, _)) = change.changes.present().find(removed) {
+        return Err(IneligibleReason::LimitRemoved { container: change.name.to_owned(), key });
     }
-    let Some((request, limit)) = touched.after.request_above_limit() else { return Ok(()) };
-    let value = |key| touched.after.get(key).unwrap_or_default();
+    let Some((request, limit)) = change.after.request_above_limit() else { return Ok(()) };
+    let value = |key| change.after.get(key).unwrap_or_default();
     Err(IneligibleReason::RequestAboveLimit {
-        container: touched.name.to_owned(),
+        container: change.name.to_owned(),
         request,
         request_value: value(request),
         limit,
@@ -269,34 +275,38 @@ fn check_values(touched: &ContainerChange<'_>) -> Result<(), IneligibleReason> {
 }
 
 /// A container's resources after the resize.
-fn resized<'a>(touched: &'a [ContainerChange<'a>]) -> impl Fn(&str, &ContainerView) -> Resources + 'a {
-    |name, view| touched.iter().find(|one| one.name == name).map_or(view.desired, |one| one.after)
+fn resized<'a>(container_changes: &'a [ContainerChange<'a>]) -> impl Fn(&str, &ContainerView) -> Resources + 'a {
+    |name, view| container_changes.iter().find(|change| change.name == name).map_or(view.desired, |change| change.after)
 }
 
 /// Every container's resources after the resize.
 fn containers_after<'a>(
     pod: &'a PodView,
-    touched: &'a [ContainerChange<'a>],
+    container_changes: &'a [ContainerChange<'a>],
 ) -> impl Iterator<Item = (&'a ContainerView, Resources)> {
-    let after = resized(touched);
+    let after = resized(container_changes);
     pod.containers.iter().map(move |(name, view)| (view, after(name, view)))
 }
 
-fn check_qos(pod: &PodView, touched: &[ContainerChange<'_>], own: &Resources) -> Result<(), IneligibleReason> {
-    let blocks = containers_after(pod, touched).map(|(_, block)| block).collect::<Vec<_>>();
+fn check_qos(
+    pod: &PodView,
+    container_changes: &[ContainerChange<'_>],
+    pod_level: &Resources,
+) -> Result<(), IneligibleReason> {
+    let blocks = containers_after(pod, container_changes).map(|(_, block)| block).collect::<Vec<_>>();
     // Pod-level resources, if set, alone determine the class.
-    let class = if own.is_empty() { qos_class(&blocks) } else { qos_class([own]) };
+    let class = if pod_level.is_empty() { qos_class(&blocks) } else { qos_class([pod_level]) };
     if class == pod.qos {
         return Ok(());
     }
     Err(IneligibleReason::QosWouldChange { from: name_of_qos(pod.qos), to: name_of_qos(class) })
 }
 
-fn check_memory_limit(touched: &ContainerChange<'_>, context: &EligibilityContext<'_>) -> Result<(), IneligibleReason> {
-    let container = || touched.name.to_owned();
-    let Some(limit) = touched.changes.get(ResourceKey::LimitsMemory) else { return Ok(()) };
-    let before = touched.view.desired.get(ResourceKey::LimitsMemory);
-    let restarts = touched.view.restarts_on.memory;
+fn check_memory_limit(change: &ContainerChange<'_>, context: &EligibilityContext<'_>) -> Result<(), IneligibleReason> {
+    let container = || change.name.to_owned();
+    let Some(limit) = change.changes.get(ResourceKey::LimitsMemory) else { return Ok(()) };
+    let before = change.view.desired.get(ResourceKey::LimitsMemory);
+    let restarts = change.view.restarts_on.memory;
     if forbids_memory_limit_decrease(context.server_minor) && !restarts {
         match before {
             None => return Err(IneligibleReason::MemoryLimitAdded { container: container() }),
@@ -307,7 +317,7 @@ fn check_memory_limit(touched: &ContainerChange<'_>, context: &EligibilityContex
         }
     }
     // A restart frees the memory, so current usage does not matter.
-    match context.memory_in_use.get(touched.name) {
+    match context.memory_in_use.get(change.name) {
         Some(&in_use) if !restarts && in_use > limit => {
             Err(IneligibleReason::MemoryInUse { container: container(), limit, in_use })
         }
@@ -319,24 +329,24 @@ fn check_memory_limit(touched: &ContainerChange<'_>, context: &EligibilityContex
 /// containers have completed and do not count.
 fn check_node(
     pod: &PodView,
-    touched: &[ContainerChange<'_>],
-    own: &Resources,
+    container_changes: &[ContainerChange<'_>],
+    pod_level: &Resources,
     context: &EligibilityContext<'_>,
 ) -> Result<(), IneligibleReason> {
     let node = || pod.node.as_deref().unwrap_or("(none)").to_owned();
-    let changes_cpu = touched.iter().any(|one| one.changes.present().any(|(key, _)| key.is_cpu()));
+    let changes_cpu = container_changes.iter().any(|change| change.changes.present().any(|(key, _)| key.is_cpu()));
     if context.static_cpu_manager && changes_cpu && pod.qos == QosClass::Guaranteed {
         return Err(IneligibleReason::StaticCpuManager { node: node() });
     }
     let Some(allocatable) = context.allocatable else { return Ok(()) };
     let allocatable = Resources { requests: allocatable, limits: Amounts::default() };
     for key in [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory] {
-        let rises = touched.iter().any(|one| one.after.get(key) > one.view.desired.get(key));
-        let requested = containers_after(pod, touched)
+        let rises = container_changes.iter().any(|change| change.after.get(key) > change.view.desired.get(key));
+        let requested = containers_after(pod, container_changes)
             .filter(|(view, _)| view.role != ContainerRole::Init)
             .filter_map(|(_, block)| block.get(key))
             .fold(0, u64::saturating_add);
-        let requested = own.get(key).unwrap_or(requested);
+        let requested = pod_level.get(key).unwrap_or(requested);
         if let Some(allocatable) = allocatable.get(key)
             && rises
             && requested > allocatable
@@ -349,74 +359,77 @@ fn check_node(
 
 fn pod_warnings(
     pod: &PodView,
-    touched: &[ContainerChange<'_>],
-    own: &Resources,
+    container_changes: &[ContainerChange<'_>],
+    pod_level: &Resources,
     context: &EligibilityContext<'_>,
 ) -> Vec<PodWarning> {
-    let mut found = Vec::new();
+    let mut warnings = Vec::new();
     let after = |name: &str, view: &ContainerView| {
-        touched.iter().find(|one| one.name == name).map_or(view.desired, |one| one.after)
+        container_changes.iter().find(|change| change.name == name).map_or(view.desired, |change| change.after)
     };
     for controller in context.conflicting_controllers {
         match controller {
-            ConflictingController::Hpa(scaler) => {
-                found.extend(
-                    scaler.shifted_targets(pod, after).map(|(share, moved)| PodWarning::hpa(scaler, share, moved)),
-                );
+            ConflictingController::Hpa(hpa) => {
+                warnings
+                    .extend(hpa.shifted_targets(pod, after).map(|(share, moved)| PodWarning::hpa(hpa, share, moved)));
             }
             ConflictingController::Vpa { name, mode } if mode == "Initial" => {
-                found.push(PodWarning::VpaInitial { name: name.clone() });
+                warnings.push(PodWarning::VpaInitial { name: name.clone() });
             }
             ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => {}
         }
     }
     if has_older_template(pod, context.template_hash) {
-        found.push(PodWarning::OlderTemplate);
+        warnings.push(PodWarning::OlderTemplate);
     }
-    for one in touched {
-        if one.recovers {
+    for change in container_changes {
+        if change.recovers {
             let may_need_replacement = may_keep_pod_memory_limit(pod, context.server_minor);
-            found.push(PodWarning::OomCrashLoop { container: one.name.to_owned(), may_need_replacement });
+            warnings.push(PodWarning::OomCrashLoop { container: change.name.to_owned(), may_need_replacement });
         }
-        let before = one.view.desired.overlaid(&one.changes);
-        for (key, value) in one.after.present().filter(|(key, _)| before.get(*key).is_none()) {
-            found.push(PodWarning::ServerAddsRequest { container: one.name.to_owned(), key, value });
+        let before = change.view.desired.overlaid(&change.changes);
+        for (key, value) in change.after.present().filter(|(key, _)| before.get(*key).is_none()) {
+            warnings.push(PodWarning::ServerAddsRequest { container: change.name.to_owned(), key, value });
         }
     }
-    found.extend(if own.is_empty() {
-        init_container_warnings(pod, touched)
+    warnings.extend(if pod_level.is_empty() {
+        init_container_warnings(pod, container_changes)
     } else {
-        pod_level_warnings(pod, touched, own)
+        pod_level_warnings(pod, container_changes, pod_level)
     });
     if let Some(pending) = &pod.resize_pending {
-        found.push(PodWarning::ResizePending { reason: pending.reason.to_string() });
+        warnings.push(PodWarning::ResizePending { reason: pending.reason.to_string() });
     }
-    found
+    warnings
 }
 
 /// Decreased requests that free no capacity because the pod-level request is unchanged.
-fn pod_level_warnings(pod: &PodView, touched: &[ContainerChange<'_>], own: &Resources) -> Vec<PodWarning> {
+fn pod_level_warnings(
+    pod: &PodView,
+    container_changes: &[ContainerChange<'_>],
+    pod_level: &Resources,
+) -> Vec<PodWarning> {
     let held = |key: ResourceKey| {
-        let shrinks = touched.iter().any(|one| one.after.get(key) < one.view.desired.get(key));
-        let value = own.get(key).filter(|value| shrinks && pod.pod_level.get(key) == Some(*value))?;
+        let shrinks = container_changes.iter().any(|change| change.after.get(key) < change.view.desired.get(key));
+        let value = pod_level.get(key).filter(|value| shrinks && pod.pod_level.get(key) == Some(*value))?;
         Some(PodWarning::PodLevelRequest { key, value })
     };
     [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().filter_map(held).collect()
 }
 
 /// Decreased requests that free less capacity than expected because an init container requests more.
-fn init_container_warnings(pod: &PodView, touched: &[ContainerChange<'_>]) -> Vec<PodWarning> {
+fn init_container_warnings(pod: &PodView, container_changes: &[ContainerChange<'_>]) -> Vec<PodWarning> {
     if !pod.has_init_containers() {
         return Vec::new();
     }
     let now = |_: &str, view: &ContainerView| view.desired;
-    let after = resized(touched);
+    let after = resized(container_changes);
     let running = |name: &str, view: &ContainerView| {
         if view.role == ContainerRole::Init { Resources::default() } else { after(name, view) }
     };
     let (before, counted, runs) = (pod.footprint(now), pod.footprint(&after), pod.footprint(running));
     let held = |key: ResourceKey| {
-        let shrinks = touched.iter().any(|one| one.after.get(key) < one.view.desired.get(key));
+        let shrinks = container_changes.iter().any(|change| change.after.get(key) < change.view.desired.get(key));
         let value = counted.get(key).filter(|value| shrinks && Some(*value) > runs.get(key))?;
         Some(PodWarning::InitContainerRequest { key, value, gives_back: before.get(key) > Some(value) })
     };

@@ -68,9 +68,9 @@ impl fmt::Display for Hpa {
 impl fmt::Display for TargetShift {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.pods {
-            Some((now, then)) if now == then => write!(f, "at the current load this metric keeps {now} pods"),
-            Some((now, then)) => {
-                write!(f, "at the current load this metric scales to about {then} pods instead of {now}")
+            Some((now, projected)) if now == projected => write!(f, "at the current load this metric keeps {now} pods"),
+            Some((now, projected)) => {
+                write!(f, "at the current load this metric scales to about {projected} pods instead of {now}")
             }
             None if self.after > self.before => f.write_str("the same load scales to fewer pods"),
             None => f.write_str("the same load scales to more pods"),
@@ -80,7 +80,7 @@ impl fmt::Display for TargetShift {
 
 impl UtilizationTarget {
     fn applies_to(&self, container: &str) -> bool {
-        self.container.as_deref().is_none_or(|only| only == container)
+        self.container.as_deref().is_none_or(|name| name == container)
     }
 
     /// The pod's total request as the controller computes it, without init containers.
@@ -100,7 +100,7 @@ impl Hpa {
     ) -> impl Iterator<Item = (&'a UtilizationTarget, TargetShift)> + 'a {
         self.targets.iter().filter_map(move |share| {
             let (before, after) = (share.total_request(pod, |_, view| view.desired), share.total_request(pod, &after));
-            let of = |asked: u64| asked.saturating_mul(share.percent) / 100;
+            let of = |request: u64| request.saturating_mul(share.percent) / 100;
             let pods = share
                 .current_percent
                 .map(|used| (self.replicas, self.desired_replicas(share.percent, used, before, after)));
@@ -114,9 +114,11 @@ impl Hpa {
         let [percent, used, before, after] = [percent, used, before, after].map(u128::from);
         let (uses, target) = (used * before, (percent * after).max(1));
         let is_near = uses.abs_diff(target) * 100 <= target * TOLERANCE;
-        let wants =
+        let desired_replicas =
             if is_near { u128::from(self.replicas) } else { (u128::from(self.replicas) * uses).div_ceil(target) };
-        u64::try_from(wants).unwrap_or(u64::MAX).clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))
+        u64::try_from(desired_replicas)
+            .unwrap_or(u64::MAX)
+            .clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))
     }
 }
 
@@ -130,13 +132,13 @@ pub struct AutoscaledValues<'a> {
 
 /// Removes the requests that an autoscaler scales on from a recommender's output. Otherwise each new request would
 /// change the replica count, and with it the next recommendation.
-pub fn exclude_autoscaled<'a>(scalers: &'a [Hpa], advised: &mut ContainerResources) -> Option<AutoscaledValues<'a>> {
+pub fn exclude_autoscaled<'a>(hpas: &'a [Hpa], recommended: &mut ContainerResources) -> Option<AutoscaledValues<'a>> {
     let mut spared = None;
-    for (container, block) in &mut *advised {
+    for (container, block) in &mut *recommended {
         for (request, limit) in ResourceKey::PAIRS {
             let measures =
                 |by: &&Hpa| by.targets.iter().any(|share| share.key == request && share.applies_to(container));
-            let Some(by) = scalers.iter().find(measures).filter(|_| block.get(request).is_some()) else { continue };
+            let Some(by) = hpas.iter().find(measures).filter(|_| block.get(request).is_some()) else { continue };
             let AutoscaledValues { values, .. } =
                 spared.get_or_insert_with(|| AutoscaledValues { values: ContainerResources::new(), by });
             let values = values.entry(container.clone()).or_default();
@@ -146,7 +148,7 @@ pub fn exclude_autoscaled<'a>(scalers: &'a [Hpa], advised: &mut ContainerResourc
             }
         }
     }
-    advised.retain(|_, block| !block.is_empty());
+    recommended.retain(|_, block| !block.is_empty());
     spared
 }
 
@@ -203,8 +205,8 @@ mod tests {
         let pod = pod(&[("app", "requests.cpu=100m"), ("log", "requests.cpu=100m")]);
         let target = block(&format!("requests.cpu={cpu}"));
         let after = |name: &str, view: &ContainerView| if name == "app" { target } else { view.desired };
-        let scaler = scaler(ResourceKey::RequestsCpu, container, used);
-        let moved = scaler.shifted_targets(&pod, after).map(|(share, moved)| {
+        let hpa = scaler(ResourceKey::RequestsCpu, container, used);
+        let moved = hpa.shifted_targets(&pod, after).map(|(share, moved)| {
             format!("{} {} {moved}", share.key.display(moved.before), share.key.display(moved.after))
         });
         assert_eq!(moved.collect::<String>(), want);
@@ -221,15 +223,15 @@ mod tests {
         "app=requests.cpu=1,requests.memory=1Gi,limits.cpu=2,limits.memory=2Gi",
         "log=requests.cpu=50m"
     )]
-    fn autoscaled_requests_are_excluded(#[case] container: Option<&str>, #[case] stays: &str, #[case] want: &str) {
+    fn autoscaled_requests_are_excluded(#[case] container: Option<&str>, #[case] remaining: &str, #[case] want: &str) {
         let app = "requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=2Gi";
-        let mut advised = containers(&[("app", app), ("log", "requests.cpu=50m")]);
-        let scalers = [scaler(ResourceKey::RequestsCpu, container, None)];
-        let spared = exclude_autoscaled(&scalers, &mut advised).unwrap();
-        let shown = |all: &ContainerResources| {
+        let mut recommended = containers(&[("app", app), ("log", "requests.cpu=50m")]);
+        let hpas = [scaler(ResourceKey::RequestsCpu, container, None)];
+        let spared = exclude_autoscaled(&hpas, &mut recommended).unwrap();
+        let display = |all: &ContainerResources| {
             all.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(shown(&spared.values), want);
-        assert_eq!(shown(&advised), stays);
+        assert_eq!(display(&spared.values), want);
+        assert_eq!(display(&recommended), remaining);
     }
 }

@@ -18,11 +18,11 @@ pub struct RecommenderOptions {
 
 impl RecommenderOptions {
     /// The values for the containers that the template has.
-    pub fn adapt(&self, advised: &ContainerResources, template: &ContainerResources) -> ContainerResources {
-        let there = advised.iter().filter_map(|(name, values)| Some((name, values, template.get(name)?)));
-        let fitted = there.map(|(name, values, have)| {
+    pub fn adapt(&self, recommended: &ContainerResources, template: &ContainerResources) -> ContainerResources {
+        let present = recommended.iter().filter_map(|(name, values)| Some((name, values, template.get(name)?)));
+        let fitted = present.map(|(name, values, current)| {
             let limits =
-                if self.proportional_limits.contains(name) { limits(values, have) } else { Resources::default() };
+                if self.proportional_limits.contains(name) { limits(values, current) } else { Resources::default() };
             (name.clone(), limits.overlaid(values))
         });
         fitted.collect()
@@ -31,27 +31,27 @@ impl RecommenderOptions {
 
 /// The resources of containers that are in the pods but not in the template, such as an injected mesh sidecar.
 pub fn injected<'a>(template: &ContainerResources, pods: impl Iterator<Item = &'a PodView>) -> ContainerResources {
-    let mut found = ContainerResources::new();
+    let mut adapted = ContainerResources::new();
     for (name, container) in pods.flat_map(|pod| pod.containers.iter()) {
         if container.role != ContainerRole::Init && !template.contains_key(&**name) {
-            found.entry(name.to_string()).or_insert(container.desired);
+            adapted.entry(name.to_string()).or_insert(container.desired);
         }
     }
-    found
+    adapted
 }
 
 /// The template's limits, scaled with the requests. No limit is added, and a missing request defaults to the limit.
-fn limits(values: &Resources, have: &Resources) -> Resources {
+fn limits(values: &Resources, current: &Resources) -> Resources {
     let mut out = Resources::default();
     for (request, limit) in ResourceKey::PAIRS {
         // A limit of 0 means no limit.
-        let old_limit = have.get(limit).filter(|limit| *limit > 0);
+        let old_limit = current.get(limit).filter(|limit| *limit > 0);
         let (Some(new), Some(old_limit)) = (values.get(request), old_limit) else { continue };
-        let old = have.get(request).filter(|old| *old > 0).unwrap_or(old_limit).max(1);
+        let old = current.get(request).filter(|old| *old > 0).unwrap_or(old_limit).max(1);
         let scaled = u128::from(old_limit) * u128::from(new) / u128::from(old);
         // A request above its limit is not valid anyway, and 2^63-1 is the largest quantity.
-        let most = u64::MAX >> 1;
-        out.set(limit, Some(u64::try_from(scaled).unwrap_or(most).min(most)));
+        let max = u64::MAX >> 1;
+        out.set(limit, Some(u64::try_from(scaled).unwrap_or(max).min(max)));
     }
     out
 }
@@ -79,12 +79,12 @@ mod tests {
     #[case("requests.cpu=100m,limits.memory=1Gi", "requests.cpu=250m")]
     #[case("requests.cpu=0,limits.cpu=2", "requests.cpu=250m,limits.cpu=250m")]
     fn limits_keep_their_proportion(#[case] template: &str, #[case] want: &str) {
-        let advised = containers(&[("app", "requests.cpu=250m"), ("gone", "requests.cpu=1")]);
+        let recommended = containers(&[("app", "requests.cpu=250m"), ("gone", "requests.cpu=1")]);
         let template = containers(&[("app", template), ("log", "")]);
         let advice =
             RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
-        assert_eq!(advice.adapt(&advised, &template), containers(&[("app", want)]));
-        let alone = RecommenderOptions::default().adapt(&advised, &template);
-        assert_eq!(alone["app"], block("requests.cpu=250m"));
+        assert_eq!(advice.adapt(&recommended, &template), containers(&[("app", want)]));
+        let requests_only = RecommenderOptions::default().adapt(&recommended, &template);
+        assert_eq!(requests_only["app"], block("requests.cpu=250m"));
     }
 }

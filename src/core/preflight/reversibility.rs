@@ -69,12 +69,12 @@ fn irreversible_container_changes(
     context: &ReversibilityContext,
 ) -> Vec<IrreversibleChange> {
     let container = || name.to_owned();
-    let mut found = Vec::new();
+    let mut changes = Vec::new();
     let after = before.overlaid(desired).with_implied_requests();
     // A limit of 0 means no limit, and the kubelet ignores a resize back to it.
-    let has = |block: &Resources, key: ResourceKey| block.get(key).is_some_and(|value| value > 0 || !key.is_limit());
-    for (key, value) in after.present().filter(|(key, _)| has(&after, *key) && !has(before, *key)) {
-        found.push(if desired.get(key).is_some() {
+    let is_set = |block: &Resources, key: ResourceKey| block.get(key).is_some_and(|value| value > 0 || !key.is_limit());
+    for (key, value) in after.present().filter(|(key, _)| is_set(&after, *key) && !is_set(before, *key)) {
+        changes.push(if desired.get(key).is_some() {
             IrreversibleChange::AddsKey { container: container(), key, value }
         } else {
             IrreversibleChange::ServerAddsRequest { container: container(), key, value }
@@ -85,9 +85,9 @@ fn irreversible_container_changes(
         && let (Some(from), Some(to)) = (before.get(ResourceKey::LimitsMemory), after.get(ResourceKey::LimitsMemory))
         && to > from
     {
-        found.push(IrreversibleChange::RaisesMemoryLimit { container: container(), from, to });
+        changes.push(IrreversibleChange::RaisesMemoryLimit { container: container(), from, to });
     }
-    found
+    changes
 }
 
 /// Up to 1.33 the API server refuses to lower (or add) a memory limit without a restart; 1.34 lets the kubelet decide.

@@ -115,12 +115,12 @@ impl ResponderTask {
     }
 
     pub fn next(&self, now: Timestamp) -> ResponderAction {
-        let (responder_status, why) = self.active_entry();
+        let (responder_status, reason) = self.active_entry();
         let Some(responder_status) = responder_status else {
             return if self.hook == HookState::Running {
-                ResponderAction::Stop { why }
+                ResponderAction::Stop { why: reason }
             } else {
-                ResponderAction::Exit { why }
+                ResponderAction::Exit { why: reason }
             };
         };
         if responder_status.completed_at.is_some() && self.hook != HookState::Running {
@@ -154,8 +154,8 @@ impl ResponderTask {
     /// Our status entry while we are active, otherwise the reason we are not.
     fn active_entry(&self) -> (Option<&ResponderView>, String) {
         let Some(eviction) = &self.eviction else { return (None, "the Eviction was deleted".to_owned()) };
-        let turn = eviction.responder(&self.responder).map(|responder_status| responder_status.state);
-        let why = match turn {
+        let state = eviction.responder(&self.responder).map(|responder_status| responder_status.state);
+        let reason = match state {
             _ if eviction.conditions.evicted.as_ref().is_some_and(|evicted| evicted.is_true) => "the pod was evicted",
             Some(ResponderState::Canceled) => "the eviction was withdrawn",
             Some(ResponderState::Interrupted) => "interrupted after missing the heartbeat deadline",
@@ -164,7 +164,7 @@ impl ResponderTask {
             Some(ResponderState::Active) => return (active(eviction, &self.responder), String::new()),
             Some(ResponderState::Inactive) | None => "the responder is not active",
         };
-        (None, why.to_owned())
+        (None, reason.to_owned())
     }
 
     /// Our complete status entry. Server-side apply removes omitted fields.
@@ -205,9 +205,9 @@ impl ResponderTask {
     pub fn has_unreported_completion(&self) -> bool {
         let was_reported = self.last_report.as_ref().is_some_and(|output| output.completed_at.is_some());
         let responder_status = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
-        let knows =
+        let is_started =
             was_reported || responder_status.is_some_and(|responder_status| responder_status.completed_at.is_some());
-        matches!(self.hook, HookState::Finished { .. }) && !knows
+        matches!(self.hook, HookState::Finished { .. }) && !is_started
     }
 
     /// Updates the cached Eviction; `None` if it was deleted.
@@ -232,15 +232,15 @@ impl ResponderTask {
     }
 
     /// Handles the end of a hook run. `message` explains a failure.
-    pub fn on_hook_finished(&mut self, ending: HookOutcome, message: &str, now: Timestamp) {
-        self.hook = match ending {
+    pub fn on_hook_finished(&mut self, outcome: HookOutcome, message: &str, now: Timestamp) {
+        self.hook = match outcome {
             HookOutcome::Done | HookOutcome::Declined => HookState::Finished { at: now },
             HookOutcome::Retry => {
                 let rest = HOOK_BACKOFF.delay(self.attempt.saturating_sub(1));
                 HookState::BackingOff { until: after(now, rest) }
             }
         };
-        if ending != HookOutcome::Done {
+        if outcome != HookOutcome::Done {
             message.clone_into(&mut self.message);
         } else if self.message.starts_with("begun") {
             "done".clone_into(&mut self.message);

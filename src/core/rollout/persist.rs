@@ -35,10 +35,10 @@ pub(super) fn outcome(
 
 pub(super) fn order(rollout: &Rollout, observation: &Observation<'_>) -> PersistRequest {
     let started = &rollout.run.started;
-    let taken =
+    let selected =
         rollout.run.pods.iter().filter(|(_, intent)| matches!(intent.disposition, PodDisposition::Selected { .. }));
     let owner = |uid| Some(observation.pods.get(uid)?.owner_uid.as_deref()?.to_owned());
-    let mut owners = taken.filter_map(|(uid, _)| owner(uid)).collect::<BTreeSet<_>>();
+    let mut owners = selected.filter_map(|(uid, _)| owner(uid)).collect::<BTreeSet<_>>();
     // Every validated pod may have been replaced by now.
     if let ObservedWorkload::Present(workload) = observation.workload
         && owners.is_empty()
@@ -109,9 +109,9 @@ pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, 
             (RestoreState::Restored, Level::Info, message)
         }
         Some(PersistOutcome::Failed { message, leftovers }) => {
-            let is = if *leftovers { "may no longer be" } else { "is no longer" };
+            let verb = if *leftovers { "may no longer be" } else { "is no longer" };
             let message = format!(
-                "revision {revision} {is} persisted: {message}; to restore it, roll out its values with --persist"
+                "revision {revision} {verb} persisted: {message}; to restore it, roll out its values with --persist"
             );
             (RestoreState::Failed, Level::Warning, message)
         }

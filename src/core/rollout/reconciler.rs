@@ -243,10 +243,10 @@ impl Rollout {
         out.entries.push(entry);
     }
 
-    pub(super) fn stop(&mut self, why: StopReason, observation: &Observation<'_>) {
+    pub(super) fn stop(&mut self, reason: StopReason, observation: &Observation<'_>) {
         let since =
             if let ProcessState::Stopping { since, .. } = self.process { since } else { observation.connected_now };
-        self.process = ProcessState::Stopping { why, since };
+        self.process = ProcessState::Stopping { why: reason, since };
     }
 
     /// The stage's recorded start in connected time. Time before this process started counts as elapsed.
@@ -300,7 +300,7 @@ impl Rollout {
         before: Option<&(PodState, String)>,
         observation: &Observation<'_>,
     ) -> Option<Event> {
-        let (state, message) = pod.state_and_message().filter(|shown| before != Some(shown))?;
+        let (state, message) = pod.state_and_message().filter(|current| before != Some(current))?;
         let intent = self.run.pods.get(uid)?;
         let step = if let PodDisposition::Selected { step } = intent.disposition { step } else { 0 };
         let node = observation.pods.get(uid).and_then(|view| view.node.clone());
@@ -398,9 +398,9 @@ impl Rollout {
             self.pods.insert(uid, pod);
         }
         let mut excluded_uids = BTreeSet::new();
-        for (why, pods) in excluded.into_iter().filter(|(_, pods)| !pods.is_empty()) {
+        for (reason, pods) in excluded.into_iter().filter(|(_, pods)| !pods.is_empty()) {
             excluded_uids.extend(pods.iter().cloned());
-            self.record(out, Entry::PodsExcluded { why, pods }, observation.now);
+            self.record(out, Entry::PodsExcluded { why: reason, pods }, observation.now);
         }
         self.counts = PodCounts::of(&self.pods, &self.run);
         self.reconcile_pods(excluded_uids, observation, out);
@@ -413,8 +413,8 @@ impl Rollout {
         let now = observation.connected_now;
         let concurrency = self.throttle.concurrency(now, &mut out.deadlines);
         let batch = patches::next_patches(&self.run, &self.pods, &self.counts, concurrency, observation);
-        if let Some(why) = &batch.blockers.permanent {
-            let message = format!("a pod would restart, and {why}");
+        if let Some(reason) = &batch.blockers.permanent {
+            let message = format!("a pod would restart, and {reason}");
             self.stop(StopReason::Refused { message }, observation);
         }
         for resize in &batch.resizes {
@@ -456,11 +456,11 @@ impl Rollout {
 
     /// Records a requested stop once no request is in flight.
     fn stop_when_drained(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let ProcessState::Stopping { why, since } = self.process.clone() else { return };
+        let ProcessState::Stopping { why: reason, since } = self.process.clone() else { return };
         let has_request_in_flight = self.pods.values().any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. }));
         if self.delete_trial_on_stop(since, observation, out) && !has_request_in_flight {
-            self.record(out, Entry::Stopped(why.clone()), observation.now);
-            self.process = ProcessState::Finished(Conclusion::Stopped(why));
+            self.record(out, Entry::Stopped(reason.clone()), observation.now);
+            self.process = ProcessState::Finished(Conclusion::Stopped(reason));
         }
     }
 }

@@ -81,7 +81,7 @@ impl StartupMonitor {
         now: ConnectedInstant,
         limits: &mut Deadlines,
     ) -> Option<StartupVerdict> {
-        let since = |timer: Option<ConnectedInstant>, holds: bool| holds.then(|| timer.unwrap_or(now));
+        let since = |timer: Option<ConnectedInstant>, condition: bool| condition.then(|| timer.unwrap_or(now));
         let long_running = || pod.containers.iter().filter(|(_, container)| container.role != ContainerRole::Init);
         let unready = || {
             long_running()

@@ -240,9 +240,9 @@ mod tests {
     #[case(json!(["ReadOnlyMany"]), false)]
     #[case(json!(["ReadWriteMany"]), false)]
     fn exclusive_claims_are_refused(#[case] modes: Value, #[case] refused: bool) {
-        let found =
+        let blocker =
             refusal(WorkloadKind::Deployment, |context| context.claims.push(json!({"spec": {"accessModes": modes}})));
-        assert_eq!(found.is_some(), refused);
+        assert_eq!(blocker.is_some(), refused);
     }
 
     #[rstest]
@@ -251,8 +251,8 @@ mod tests {
     #[case(json!({"publishNotReadyAddresses": true}), false)]
     #[case(json!({"selector": {"app": "api"}}), false)]
     fn services_that_route_to_unready_pods_are_refused(#[case] spec: Value, #[case] refused: bool) {
-        let found = refusal(WorkloadKind::Deployment, |context| context.services.push(json!({"spec": spec})));
-        assert_eq!(found.is_some(), refused);
+        let blocker = refusal(WorkloadKind::Deployment, |context| context.services.push(json!({"spec": spec})));
+        assert_eq!(blocker.is_some(), refused);
     }
 
     #[rstest]
@@ -265,7 +265,7 @@ mod tests {
     fn untested_limits(#[case] template: &str, #[case] live: &str, #[case] restarts: bool, #[case] warns: bool) {
         let mut pod = pod(&[("app", live)]);
         pod.containers.get_mut("app").unwrap().restarts_on.memory = restarts;
-        let found = warning(None, &workload(template), &containers(&[("app", "limits.memory=64Mi")]), &[pod]);
-        assert_eq!(found.is_some(), warns);
+        let message = warning(None, &workload(template), &containers(&[("app", "limits.memory=64Mi")]), &[pod]);
+        assert_eq!(message.is_some(), warns);
     }
 }

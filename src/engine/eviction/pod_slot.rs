@@ -45,13 +45,13 @@ const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
 
 impl PodSlot {
     /// Tracks how long the controllers have left work pending.
-    pub fn track_stall(&mut self, neglected: bool, observation: &EvictionObservation<'_>) {
+    pub fn track_stall(&mut self, is_stalled: bool, observation: &EvictionObservation<'_>) {
         let from = if other_drivers(observation).is_empty() {
             observation.now
         } else {
             after(observation.now, SLOW_CONTROLLER_GRACE)
         };
-        self.stalled_since = neglected.then(|| self.stalled_since.unwrap_or(from));
+        self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(from));
     }
 
     pub(super) const fn new(eviction: PodEviction) -> Self {

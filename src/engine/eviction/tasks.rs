@@ -38,7 +38,7 @@ pub struct EvictionTasks<L> {
 impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<L> {
     fn begin(&self, target: Target) {
         let (send, mut stops) = mpsc::unbounded_channel();
-        let (lifecycle, clock, tell) = (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.on_event));
+        let (lifecycle, clock, report) = (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.on_event));
         let (namespace, operator) = (self.namespace.clone(), self.operator.clone());
         let task = tokio::spawn(async move {
             // Never assume that the API is absent: that would skip the pod's responders.
@@ -48,7 +48,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
                 }
                 tokio::select! { () = tokio::time::sleep(DISCOVERY_RETRY) => {}, _ = stops.recv() => return }
             };
-            let intention = EvictionSpec {
+            let spec = EvictionSpec {
                 targets: vec![target],
                 // Permission to drive is only tested if no controller responds.
                 mode: if is_served { Mode::Request } else { Mode::Api },
@@ -58,7 +58,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
                 stops,
             };
             let runner = EvictionRunner { lifecycle: &lifecycle, clock: &*clock, namespace, operator, context: None };
-            runner.evict(intention, &mut |at, event| tell(at, event)).await;
+            runner.evict(spec, &mut |at, event| report(at, event)).await;
         });
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((send, task));
     }

@@ -19,14 +19,14 @@ pub(super) struct Watches {
 }
 
 impl Watches {
-    pub(super) fn open<L: Lifecycle>(by: &L, namespace: &str, intention: &EvictionSpec) -> Self {
-        let only = match &*intention.targets {
-            [only] if intention.max_unavailable.is_none() => Some(only.name.to_string()),
+    pub(super) fn open<L: Lifecycle>(by: &L, namespace: &str, spec: &EvictionSpec) -> Self {
+        let pod_name = match &*spec.targets {
+            [target] if spec.max_unavailable.is_none() => Some(target.name.to_string()),
             _ => None,
         };
-        let has_objects = intention.mode != Mode::Api;
+        let has_objects = spec.mode != Mode::Api;
         Self {
-            pods: by.watch_targets(namespace, &TargetPodFilter { labels: String::new(), name: only }),
+            pods: by.watch_targets(namespace, &TargetPodFilter { labels: String::new(), name: pod_name }),
             requests: if has_objects { by.watch_requests(namespace) } else { pending().boxed() },
             evictions: if has_objects { by.watch_evictions(namespace) } else { pending().boxed() },
             unsynced: [true, has_objects, has_objects],

@@ -144,9 +144,12 @@ async fn the_lease_holder_removes_old_secrets_and_warns_once() {
     store.0.lock().unwrap().0.had_secrets = true;
 
     // An older version driving the run would mistake a rewrite for a takeover.
-    let mut beside = Journal::open(&store, subject(), "bo@desk").await.unwrap();
-    assert_eq!(write(&mut beside, &store, vec![Entry::Allowed { revision: revision('b') }]).await, AppendResult::Done);
-    assert_eq!((beside.removed(), store.0.lock().unwrap().0.had_secrets), (None, true));
+    let mut concurrent = Journal::open(&store, subject(), "bo@desk").await.unwrap();
+    assert_eq!(
+        write(&mut concurrent, &store, vec![Entry::Allowed { revision: revision('b') }]).await,
+        AppendResult::Done
+    );
+    assert_eq!((concurrent.removed(), store.0.lock().unwrap().0.had_secrets), (None, true));
 
     let mut next = Journal::open(&store, subject(), "bo@desk").await.unwrap();
     assert_eq!(write(&mut next, &store, vec![Entry::Resumed]).await, AppendResult::Done);

@@ -26,8 +26,8 @@ struct FakePolicyState {
 #[derive(Default)]
 struct FakePolicyClient(Mutex<FakePolicyState>);
 
-fn template(cpu: &str, carries: Option<&str>) -> TemplateResources {
-    let meta = carries.map_or(json!({}), |revision| json!({"annotations": {"kapr.dev/revision": revision}}));
+fn template(cpu: &str, revision: Option<&str>) -> TemplateResources {
+    let meta = revision.map_or(json!({}), |revision| json!({"annotations": {"kapr.dev/revision": revision}}));
     let containers = json!([{"name": "app", "resources": {"requests": {"cpu": cpu}}}]);
     let object =
         json!({"metadata": {"uid": "w"}, "spec": {"template": {"metadata": meta, "spec": {"containers": containers}}}});
@@ -35,10 +35,10 @@ fn template(cpu: &str, carries: Option<&str>) -> TemplateResources {
 }
 
 impl FakePolicyClient {
-    fn with(cpu: &str, carries: Option<&str>) -> Self {
+    fn with(cpu: &str, revision: Option<&str>) -> Self {
         Self(Mutex::new(FakePolicyState {
             cpu: cpu.into(),
-            carries: carries.map(Into::into),
+            carries: revision.map(Into::into),
             ..FakePolicyState::default()
         }))
     }
@@ -56,12 +56,12 @@ impl FakePolicyClient {
             state.active = state.policy.clone();
         }
         state.requests_until_active = state.requests_until_active.saturating_sub(1);
-        let came = template(cpu, state.carries.as_deref());
+        let updated = template(cpu, state.carries.as_deref());
         match &state.active {
-            Some(draft) if draft.blocks.from["app"].contains(came.get("app").unwrap()) => {
+            Some(draft) if draft.blocks.from["app"].contains(updated.get("app").unwrap()) => {
                 template(&draft.blocks.want["app"].requests["cpu"], Some(&draft.revision))
             }
-            _ => came,
+            _ => updated,
         }
     }
 }
@@ -69,13 +69,14 @@ impl FakePolicyClient {
 impl PolicyClient for FakePolicyClient {
     fn template<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>> {
         let state = self.0.lock().unwrap();
-        let seen = template(&state.cpu, state.carries.as_deref());
-        async move { Ok(Some(seen)) }.boxed()
+        let observed = template(&state.cpu, state.carries.as_deref());
+        async move { Ok(Some(observed)) }.boxed()
     }
 
     fn probe<'a>(&'a self, _: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources> {
         let live = self.0.lock().unwrap().cpu.clone();
-        let sent = probe.0.as_array().unwrap().iter().find_map(|one| one["value"]["requests"]["cpu"].as_str());
+        let sent =
+            probe.0.as_array().unwrap().iter().find_map(|operation| operation["value"]["requests"]["cpu"].as_str());
         let response = self.admit(sent.unwrap_or(&live));
         async move { Ok(Ok(response)) }.boxed()
     }
@@ -150,8 +151,8 @@ async fn installation_waits_until_the_policy_is_active() {
 async fn a_refused_policy_leaves_nothing() {
     let memory = FakePolicyClient::with("100m", None);
     memory.0.lock().unwrap().refuses = true;
-    let kept = install_policies(&memory, &persist_request("250m", "aaaa")).await;
-    assert_eq!(kept, PersistOutcome::Failed { message: "not here".into(), leftovers: false });
+    let outcome = install_policies(&memory, &persist_request("250m", "aaaa")).await;
+    assert_eq!(outcome, PersistOutcome::Failed { message: "not here".into(), leftovers: false });
     assert!(memory.0.lock().unwrap().policy.is_none());
 }
 

@@ -32,8 +32,8 @@ impl PreflightRunner<'_> {
         record: &Record,
         warnings: &mut Vec<String>,
     ) -> (Vec<HeapCheck>, BTreeSet<OversizedVolumes>) {
-        let found = self.read_runtimes(workload, plan, pods, record).await;
-        found.unwrap_or_else(|error| {
+        let result = self.read_runtimes(workload, plan, pods, record).await;
+        result.unwrap_or_else(|error| {
             warnings.push(format!("cannot check heap settings and memory-backed volumes: {error}"));
             Default::default()
         })
@@ -50,22 +50,22 @@ impl PreflightRunner<'_> {
         let (read, namespace) = (&self.connection.read, &workload.reference.namespace);
         let kinds = pod_groups(plan, pods);
         let names = kinds.iter().take(MAX_GROUPS).map(|kind| kind.pod.name.clone()).collect::<Vec<_>>();
-        let asked = iter(names).map(|name| async move { pod_config::pod(read, namespace, &name).await });
-        let manifests = asked.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?;
+        let reads = iter(names).map(|name| async move { pod_config::pod(read, namespace, &name).await });
+        let manifests = reads.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?;
         let manifests = kinds.iter().zip(&manifests).filter_map(|(kind, manifest)| Some((kind, manifest.as_ref()?)));
         let manifests = manifests.collect::<Vec<_>>();
         let names = manifests.iter().flat_map(|(kind, manifest)| kind.containers(manifest));
         let names = names.flat_map(|(container, _)| config_maps(container)).collect::<BTreeSet<_>>();
-        let asked = iter(names).map(|name| async move {
+        let reads = iter(names).map(|name| async move {
             let map = pod_config::config_map(read, namespace, &name).await;
             map.map(|map| (name, map))
         });
-        let maps = asked.buffered(CONCURRENCY).filter_map(ready).collect::<ConfigMaps>().await;
+        let maps = reads.buffered(CONCURRENCY).filter_map(ready).collect::<ConfigMaps>().await;
         let runs = record.summaries(self.clock.now());
-        let found = manifests
+        let detected = manifests
             .iter()
             .flat_map(|(kind, manifest)| detect_heaps(kind, manifest, &maps, workload, &runs))
             .collect();
-        Ok((found, manifests.iter().flat_map(|(kind, manifest)| oversized_volumes(kind, manifest)).collect()))
+        Ok((detected, manifests.iter().flat_map(|(kind, manifest)| oversized_volumes(kind, manifest)).collect()))
     }
 }

@@ -99,7 +99,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
         views: &BTreeMap<Box<str>, watch::Sender<Option<Assignment>>>,
         passed: &mut BTreeSet<Box<str>>,
         last_error: &mut Option<String>,
-        tell: ResponderEventSink<'_>,
+        report: ResponderEventSink<'_>,
     ) -> Vec<Assignment> {
         let mut fresh = Vec::new();
         let mut show = |assignment: Assignment, passed: &BTreeSet<Box<str>>| {
@@ -112,12 +112,12 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
         match change {
             WatchEvent::Listed(all) => {
                 *last_error = None;
-                let there: BTreeSet<Box<str>> = all.iter().map(|one| one.eviction.uid.clone()).collect();
-                passed.retain(|uid| there.contains(uid));
+                let listed: BTreeSet<Box<str>> = all.iter().map(|assignment| assignment.eviction.uid.clone()).collect();
+                passed.retain(|uid| listed.contains(uid));
                 for assignment in all {
                     show(assignment, passed);
                 }
-                for (_, view) in views.iter().filter(|(uid, _)| !there.contains(*uid)) {
+                for (_, view) in views.iter().filter(|(uid, _)| !listed.contains(*uid)) {
                     view.send_replace(None);
                 }
             }
@@ -133,7 +133,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
                 if last_error.as_ref() != Some(&reason) =>
             {
                 let message = format!("cannot watch Evictions: {reason}");
-                tell(self.clock.now(), &Event::Notice { level: Level::Warning, message });
+                report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
                 *last_error = Some(reason);
             }
             WatchEvent::Connected | WatchEvent::Disconnected(_) | WatchEvent::Forbidden(_) => {}
@@ -142,13 +142,13 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
     }
 }
 
-fn count(tally: &mut ResponderTotals, state: Option<ResponderTaskState>, place: String) {
+fn count(totals: &mut ResponderTotals, state: Option<ResponderTaskState>, eviction: String) {
     match state {
-        Some(ResponderTaskState::Done) => tally.done += 1,
-        Some(ResponderTaskState::Declined) => tally.declined += 1,
-        Some(ResponderTaskState::Stopped) => tally.stopped += 1,
+        Some(ResponderTaskState::Done) => totals.done += 1,
+        Some(ResponderTaskState::Declined) => totals.declined += 1,
+        Some(ResponderTaskState::Stopped) => totals.stopped += 1,
         Some(ResponderTaskState::Started | ResponderTaskState::Working | ResponderTaskState::Retrying) => {
-            tally.unfinished.push(place);
+            totals.unfinished.push(eviction);
         }
         None => {}
     }

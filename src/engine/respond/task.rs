@@ -51,10 +51,10 @@ enum ResponderWakeup {
 }
 
 impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_, A, L, H> {
-    pub(super) async fn run(self, mut view: View, mut closing: watch::Receiver<ShutdownPhase>) -> ResponderTaskResult {
+    pub(super) async fn run(self, mut view: View, mut shutdown: watch::Receiver<ShutdownPhase>) -> ResponderTaskResult {
         let mut state = None;
-        if let Some(pod) = self.pod(&mut closing).await {
-            state = self.serve(pod, &mut view, &mut closing).await;
+        if let Some(pod) = self.pod(&mut shutdown).await {
+            state = self.serve(pod, &mut view, &mut shutdown).await;
         }
         let Assignment { namespace, eviction } = &self.assignment;
         ResponderTaskResult { uid: eviction.uid.clone(), state, pod: format!("{namespace}/{}", eviction.target.name) }
@@ -79,14 +79,14 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
         &self,
         pod: TargetPod,
         view: &mut View,
-        closing: &mut watch::Receiver<ShutdownPhase>,
+        shutdown: &mut watch::Receiver<ShutdownPhase>,
     ) -> Option<ResponderTaskState> {
         let mut task = ResponderTask::new(self.responder.name, self.assignment.eviction.clone());
         let mut running = None;
         let (mut state, mut has_begun) = (ResponderTaskState::Retrying, false);
         loop {
-            let ends = *closing.borrow();
-            let may_begin = ends == ShutdownPhase::Running;
+            let phase = *shutdown.borrow();
+            let may_begin = phase == ShutdownPhase::Running;
             match task.next(self.responder.clock.now()) {
                 ResponderAction::Report(report) => self.report(&mut task, report).await,
                 ResponderAction::Start { .. } if !may_begin => return Some(state),
@@ -98,31 +98,31 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                     self.emit(state, &if attempt == 1 { String::new() } else { format!("attempt {attempt}") });
                     continue;
                 }
-                ResponderAction::Exit { why } => {
+                ResponderAction::Exit { why: reason } => {
                     // Report a canceled retry. If the hook never started, there is nothing to report.
                     let rests = state == ResponderTaskState::Retrying;
                     if rests && has_begun {
-                        self.emit(ResponderTaskState::Stopped, &why);
+                        self.emit(ResponderTaskState::Stopped, &reason);
                         return Some(ResponderTaskState::Stopped);
                     }
                     return (!rests).then_some(state);
                 }
-                ResponderAction::Stop { why } => {
+                ResponderAction::Stop { why: reason } => {
                     self.stop(running.take()).await;
                     task.on_hook_stopped();
                     state = ResponderTaskState::Stopped;
-                    self.emit(state, &why);
+                    self.emit(state, &reason);
                 }
                 ResponderAction::Wait { until } => {
                     let is_quiet = running.is_none() && !task.has_unreported_completion();
-                    if ends == ShutdownPhase::Stopping || (ends == ShutdownPhase::Draining && is_quiet) {
+                    if phase == ShutdownPhase::Stopping || (phase == ShutdownPhase::Draining && is_quiet) {
                         if running.is_some() {
                             self.stop(running.take()).await;
                             self.emit(ResponderTaskState::Stopped, "shutting down; the responder is still active");
                         }
                         return Some(state);
                     }
-                    match self.wait(running.as_mut(), view, closing, until).await {
+                    match self.wait(running.as_mut(), view, shutdown, until).await {
                         ResponderWakeup::Line(line) => self.line(&mut task, &line),
                         ResponderWakeup::Ended(ended) => {
                             // Drain output that arrived with the exit.
@@ -137,7 +137,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                 }
             }
             if view.has_changed().unwrap_or(false) {
-                task.set_eviction(view.borrow_and_update().as_ref().map(|one| one.eviction.clone()));
+                task.set_eviction(view.borrow_and_update().as_ref().map(|assignment| assignment.eviction.clone()));
             }
         }
     }
@@ -228,7 +228,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
         let manager: String = self.responder.name.chars().take(MAX_FIELD_MANAGER_LEN).collect();
         let written = self.responder.lifecycle.report(&self.assignment.namespace, &handle, &report, &manager).await;
         let now = self.responder.clock.now();
-        let trouble = match written {
+        let failure = match written {
             LifecycleWriteResult::Eviction(eviction) => {
                 task.set_eviction(Some(eviction));
                 task.on_report_stored(report, now);
@@ -247,7 +247,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
             LifecycleWriteResult::Request(_) | LifecycleWriteResult::Evicted(_) => "unexpected response".to_owned(),
         };
         task.on_report_failed(now);
-        self.warn(&format!("cannot update the responder status: {trouble}"));
+        self.warn(&format!("cannot update the responder status: {failure}"));
     }
 
     fn emit(&self, state: ResponderTaskState, message: &str) {
@@ -262,9 +262,9 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
         (self.on_event)(self.responder.clock.now(), &Event::Turn(Box::new(event)));
     }
 
-    fn warn(&self, what: &str) {
+    fn warn(&self, problem: &str) {
         let Assignment { namespace, eviction } = &self.assignment;
-        let message = format!("{namespace}/{}: {what}", eviction.target.name);
+        let message = format!("{namespace}/{}: {problem}", eviction.target.name);
         (self.on_event)(self.responder.clock.now(), &Event::Notice { level: Level::Warning, message });
     }
 }

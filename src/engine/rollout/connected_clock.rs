@@ -22,18 +22,18 @@ impl ConnectedClock {
 
     /// Advances the clock, once per reconcile. `disconnected` is set during an outage, which began at `last_contact`. A gap of
     /// `longest_gap` or more means that the process was suspended, and does not count.
-    pub(crate) fn advance(&mut self, blind: bool, last_contact: Instant, longest_gap: Duration) {
+    pub(crate) fn advance(&mut self, is_disconnected: bool, last_contact: Instant, longest_gap: Duration) {
         let now = Instant::now();
         let gap = now.duration_since(std::mem::replace(&mut self.last, now));
-        if blind && !self.disconnected {
+        if is_disconnected && !self.disconnected {
             self.overcounted += now.saturating_duration_since(last_contact).min(longest_gap);
         }
-        if !blind && !self.disconnected && gap < longest_gap {
+        if !is_disconnected && !self.disconnected && gap < longest_gap {
             let paid = self.overcounted.min(gap);
             self.overcounted -= paid;
             self.elapsed += gap.saturating_sub(paid);
         }
-        self.disconnected = blind;
+        self.disconnected = is_disconnected;
     }
 
     pub(crate) fn now(&self) -> ConnectedInstant {
@@ -47,9 +47,9 @@ mod tests {
 
     const GAP: Duration = Duration::from_secs(5);
 
-    async fn later(time: &mut ConnectedClock, seconds: u64, blind: bool, last_contact: Instant) -> u64 {
+    async fn later(time: &mut ConnectedClock, seconds: u64, is_disconnected: bool, last_contact: Instant) -> u64 {
         tokio::time::advance(Duration::from_secs(seconds)).await;
-        time.advance(blind, last_contact, GAP);
+        time.advance(is_disconnected, last_contact, GAP);
         time.now().since(ConnectedInstant::default()).as_secs()
     }
 

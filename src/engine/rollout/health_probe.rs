@@ -45,11 +45,11 @@ impl ApiHealthProbe {
     /// Whether to probe now. If so, the probe counts as sent.
     pub(crate) fn try_start(&mut self) -> bool {
         let now = Instant::now();
-        let asks = self.sent_at.is_none() && now >= self.next;
-        if asks {
+        let is_due = self.sent_at.is_none() && now >= self.next;
+        if is_due {
             self.sent_at = Some(now);
         }
-        asks
+        is_due
     }
 
     /// Handles the probe's result.
@@ -81,7 +81,7 @@ impl ApiHealthProbe {
 
     /// When the pending probe becomes overdue; `None` during a known outage.
     pub(crate) fn overdue_at(&self) -> Option<Instant> {
-        self.sent_at.filter(|_| self.outage.is_none()).map(|asked| asked.max(self.last_response) + OUTAGE_THRESHOLD)
+        self.sent_at.filter(|_| self.outage.is_none()).map(|sent_at| sent_at.max(self.last_response) + OUTAGE_THRESHOLD)
     }
 }
 

@@ -44,16 +44,16 @@ impl PdbCache {
 
     /// Whether to start a read now. If so, it counts as in flight.
     pub(crate) fn try_start_read(&mut self) -> bool {
-        let asks = !self.in_flight && Instant::now() >= self.retry_at && !self.is_fresh();
-        self.in_flight |= asks;
-        asks
+        let is_due = !self.in_flight && Instant::now() >= self.retry_at && !self.is_fresh();
+        self.in_flight |= is_due;
+        is_due
     }
 
     /// Stores the result of a read; `None` if it failed.
-    pub(crate) fn store(&mut self, asked: Instant, budget: Option<DisruptionBudget>) {
+    pub(crate) fn store(&mut self, requested_at: Instant, budget: Option<DisruptionBudget>) {
         self.in_flight = false;
         match budget {
-            Some(budget) => (self.cached, self.requested_at) = (budget, asked),
+            Some(budget) => (self.cached, self.requested_at) = (budget, requested_at),
             None => self.retry_at = Instant::now() + CACHE_TTL,
         }
     }

@@ -51,9 +51,9 @@ impl PreemptionTracker {
 
     /// Refreshes the list and returns it.
     pub(crate) async fn refresh(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
-        let asked = cluster.preempted(namespace, &self.resized, self.since);
+        let lookup = cluster.preempted(namespace, &self.resized, self.since);
         if !self.resized.is_empty()
-            && let Ok(Ok(preempted)) = tokio::time::timeout(FINAL_COUNT_TIMEOUT, asked).await
+            && let Ok(Ok(preempted)) = tokio::time::timeout(FINAL_COUNT_TIMEOUT, lookup).await
         {
             self.update(preempted);
         }

@@ -285,7 +285,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             if workload.reference.kind == WorkloadKind::ReplicaSet {
                 guard = Some(acquire(self.store, &subject, self.holder, None, |_| {}).await.map_err(RunError::Lease)?);
             }
-            let found = match self.store.read(&subject).await {
+            let conflict = match self.store.read(&subject).await {
                 Ok(stored) => stored.record.active().map(|run| RunError::RelatedRunActive {
                     workload: workload.reference.clone(),
                     with: subject.workload.clone(),
@@ -294,7 +294,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 }),
                 Err(error) => Some(error.into()),
             };
-            if let Some(failed) = found {
+            if let Some(failed) = conflict {
                 if let Some(guard) = guard {
                     guard.release(self.store).await;
                 }
@@ -449,7 +449,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             if journal.append(self.store, vec![entry], now, |_| {}).await? == AppendResult::Done {
                 let message = match lease.last_seen(now) {
                     None => "requested a takeover; waiting for the lease holder to stop".to_owned(),
-                    Some(heard) => format!("{} was {heard}: it may have died", format_holder(holder)),
+                    Some(last_heard) => format!("{} was {last_heard}: it may have died", format_holder(holder)),
                 };
                 report(now, &Event::Notice { level: Level::Info, message });
                 return Ok(());

@@ -76,13 +76,13 @@ fn operations_of_a_json_patch() {
 
 #[test]
 fn values_for_a_chart() {
-    let one = recommendation(&["app=requests.cpu=2,limits.memory=96Mi"]);
+    let single = recommendation(&["app=requests.cpu=2,limits.memory=96Mi"]);
     let two = recommendation(&["app=requests.cpu=2", "log=requests.cpu=1"]);
     let paths = BTreeMap::from([("log".to_owned(), "app.sidecars.log.resources".to_owned())]);
     let export = |recommendation, paths: &BTreeMap<String, String>| {
         yaml(&Export { recommendation, template: None, header_lines: &[] }.values(paths))
     };
-    assert_snapshot!(export(&one, &BTreeMap::new()), @r#"
+    assert_snapshot!(export(&single, &BTreeMap::new()), @r#"
     resources:
       limits:
         memory: 96Mi
@@ -108,5 +108,5 @@ fn a_recommendation_round_trips() {
     let recommendation = recommendation(&["app=requests.cpu=250m,limits.memory=96Mi", "1=requests.memory=48M"]);
     let export = Export { recommendation: &recommendation, template: None, header_lines: &[] };
     let read = document::read("web.yaml", &yaml(&export.document()), "default").unwrap();
-    assert_eq!(read.recommendations.iter().map(|wanted| &wanted.recommendation).collect::<Vec<_>>(), [&recommendation]);
+    assert_eq!(read.recommendations.iter().map(|loaded| &loaded.recommendation).collect::<Vec<_>>(), [&recommendation]);
 }

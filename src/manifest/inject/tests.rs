@@ -16,8 +16,8 @@ fn recommendation(values: &[&str]) -> Recommendation {
 /// The resulting text, or the error.
 fn injected(text: &str, values: &[&str]) -> String {
     let recommendation = recommendation(values);
-    let wishes = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
-    match inject(text, &wishes) {
+    let injections = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
+    match inject(text, &injections) {
         Ok(Injected { skipped, applied: 0, .. }) if !skipped.is_empty() => {
             skipped[0].reason.clone().in_source("in", text).to_string()
         }
@@ -153,9 +153,9 @@ fn sidecars_and_lists() {
     4 | - apiVersion: apps/v1
       |   ^
     "#);
-    let elsewhere = recommendation(&["proxy=requests.cpu=1"]);
+    let other_container = recommendation(&["proxy=requests.cpu=1"]);
     let injected =
-        inject(text, &[Injection { recommendation: &elsewhere, any_namespace: false, advice: None }]).unwrap();
+        inject(text, &[Injection { recommendation: &other_container, any_namespace: false, advice: None }]).unwrap();
     assert_eq!((injected.text.as_str(), injected.found), (text, vec![false]));
 }
 
@@ -163,11 +163,11 @@ fn sidecars_and_lists() {
 fn advice_is_fitted_to_the_manifest() {
     let recommendation = recommendation(&["app=requests.cpu=250m", "gone=requests.cpu=1"]);
     let advice = RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
-    let wish = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
+    let injection = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
     let text = deployment("resources: {requests: {cpu: 100m}, limits: {cpu: 200m}}");
-    let once = inject(&text, &[wish]).unwrap().text;
+    let once = inject(&text, &[injection]).unwrap().text;
     assert_eq!(once, deployment("resources: {requests: {cpu: 250m}, limits: {cpu: 500m}}"));
-    assert_eq!(inject(&once, &[wish]).unwrap().text, once);
+    assert_eq!(inject(&once, &[injection]).unwrap().text, once);
 }
 
 #[test]
@@ -217,10 +217,10 @@ fn a_skipped_container_does_not_block_the_others() {
     let recommendation =
         recommendation(&["app=requests.cpu=250m", "full=requests.cpu=1", "second=limits.cpu=1", "gone=limits.cpu=1"]);
     let advice = RecommenderOptions::default();
-    let wish = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
-    let injected = inject(&text, &[wish]).unwrap();
+    let injection = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
+    let injected = inject(&text, &[injection]).unwrap();
     assert_eq!(injected.text, text + "        resources:\n          requests:\n            cpu: 250m\n");
-    let left_out = injected.skipped.iter().map(|one| format!("{}: {}\n", one.container, one.reason.text));
+    let left_out = injected.skipped.iter().map(|skipped| format!("{}: {}\n", skipped.container, skipped.reason.text));
     assert_snapshot!(left_out.collect::<String>(), @r#"
     gone: the manifest has no such container
     full: container "full": requests.cpu would be 1 and limits.cpu 300m; recommend both
@@ -230,13 +230,13 @@ fn a_skipped_container_does_not_block_the_others() {
 
 #[test]
 fn a_json_stream_stays_json() {
-    let one = |name: &str| {
+    let manifest = |name: &str| {
         format!(
             r#"{{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {{"name": "{name}"}}, "spec": {{"template": {{"spec": {{"containers": [{{"name": "app", "resources": {{"requests": {{"cpu": 1}}}}}}]}}}}}}}}"#
         )
     };
-    let out = injected(&format!("{}\n{}", one("api"), one("web")), &["app=requests.cpu=250m"]);
-    assert_eq!(out, format!("{}\n{}", one("api"), one("web").replace("\"cpu\": 1", "\"cpu\": \"250m\"")));
+    let out = injected(&format!("{}\n{}", manifest("api"), manifest("web")), &["app=requests.cpu=250m"]);
+    assert_eq!(out, format!("{}\n{}", manifest("api"), manifest("web").replace("\"cpu\": 1", "\"cpu\": \"250m\"")));
 }
 
 /// Container fields in many YAML styles.
@@ -244,15 +244,15 @@ fn any_entries() -> impl Strategy<Value = String> {
     let quantity = prop::sample::select(vec!["100m", "'0.25'", "\"250m\"", "1", "64Mi", "0.25 # why", "~", "", "&a 1"]);
     let amounts = (quantity.clone(), quantity, any::<[bool; 3]>()).prop_map(|(cpu, memory, [flow, a, b])| {
         let plain = |text: &str| text.split(" #").next().unwrap_or_default().to_owned();
-        let entries = [("cpu", cpu, a), ("memory", memory, b)].into_iter().filter(|(.., there)| *there);
+        let entries = [("cpu", cpu, a), ("memory", memory, b)].into_iter().filter(|(.., is_present)| *is_present);
         if flow {
             let entries = entries.map(|(key, value, _)| format!("{key}: {}", plain(value))).collect::<Vec<_>>();
             return format!(" {{{}}}\n", entries.join(", "));
         }
         entries.fold("\n".to_owned(), |text, (key, value, _)| text + &format!("    {key}: {value}\n"))
     });
-    (amounts.clone(), amounts, 0..6, any::<bool>()).prop_map(|(requests, limits, form, crlf)| {
-        let text = match form {
+    (amounts.clone(), amounts, 0..6, any::<bool>()).prop_map(|(requests, limits, style, crlf)| {
+        let text = match style {
             0 => "image: x".to_owned(),
             1 => "resources: {}\nimage: x".to_owned(),
             2 => "resources:\nimage: x".to_owned(),

@@ -32,9 +32,9 @@ impl Plain {
     }
 
     /// `message` must be sanitized.
-    fn line(&mut self, at: Timestamp, word: &str, message: &str) {
+    fn line(&mut self, at: Timestamp, label: &str, message: &str) {
         self.last_line = Some(at);
-        self.to.write(&text::log_line(at, word, message));
+        self.to.write(&text::log_line(at, label, message));
     }
 
     fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
@@ -72,10 +72,10 @@ pub fn notice(event: &Event) -> Option<String> {
 /// `web-1 on node-a: Blocked: …`.
 fn pod_message(pod: &PodEvent) -> String {
     let node = pod.node.as_deref().map_or(String::new(), |node| format!(" on {}", text::sanitize(node)));
-    let (_, _, word) = wording::pod_style(pod.state);
+    let (_, _, label) = wording::pod_style(pod.state);
     let detail = wording::detail(pod);
     let tail = if detail.is_empty() { String::new() } else { format!(": {detail}") };
-    format!("{}{node}: {word}{tail}", text::sanitize(&pod.name))
+    format!("{}{node}: {label}{tail}", text::sanitize(&pod.name))
 }
 
 /// The active responder's status, without the message that `pod_message` already shows.
@@ -111,8 +111,8 @@ impl Reporter<Event> for Plain {
             Event::Notice { level: Level::Info, message } => self.line(at, "info", &text::sanitize(message)),
             Event::Notice { level: Level::Warning, message } => self.line(at, "warning", &text::sanitize(message)),
             Event::Result(result) => {
-                let words = super::summary::headline(result);
-                self.line(at, "result", &format!("exit code {}: {words}", result.exit_code));
+                let headline = super::summary::headline(result);
+                self.line(at, "result", &format!("exit code {}: {headline}", result.exit_code));
             }
         }
     }
@@ -122,15 +122,15 @@ impl Reporter<Event> for Plain {
         if now.duration_since(last) < WAIT_LOG_INTERVAL {
             return;
         }
-        let waits = |pod: &&PodEvent| !matches!(pod.state, PodState::Queued | PodState::Evicted | PodState::Stays);
-        let Some(pod) = self.pods.values().find(waits).cloned() else { return };
+        let is_waiting = |pod: &&PodEvent| !matches!(pod.state, PodState::Queued | PodState::Evicted | PodState::Stays);
+        let Some(pod) = self.pods.values().find(is_waiting).cloned() else { return };
         let since = text::age_at(pod.since, now);
-        let more = match &pod.blocked {
+        let detail = match &pod.blocked {
             Some(blocked) => wording::tries(blocked, now),
             None => responder_status(&pod, now),
         };
-        let more = if more.is_empty() { String::new() } else { format!("; {more}") };
-        self.line(now, "wait", &format!("{since} for {}{more}", pod_message(&pod)));
+        let detail = if detail.is_empty() { String::new() } else { format!("; {detail}") };
+        self.line(now, "wait", &format!("{since} for {}{detail}", pod_message(&pod)));
     }
 
     fn finish(&mut self) -> io::Result<()> {

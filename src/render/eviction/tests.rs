@@ -162,9 +162,9 @@ fn multiple_budgets_are_reported_as_the_blocker() {
         message: "This pod has more than one PodDisruptionBudget".to_owned(),
         budgets: vec![budget("a"), budget("b")],
     };
-    let words = "cannot evict a pod with more than one PodDisruptionBudget: a, b";
-    assert_eq!(super::wording::blocker(&blocked), words);
-    assert_eq!(super::wording::short_blocker(&blocked), words);
+    let message = "cannot evict a pod with more than one PodDisruptionBudget: a, b";
+    assert_eq!(super::wording::blocker(&blocked), message);
+    assert_eq!(super::wording::short_blocker(&blocked), message);
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn an_unresponsive_responder_is_reported() {
     };
     let mut backup = responder("acme.io/backup", 1000, ResponderState::Active, "");
     backup.heartbeat_at = None;
-    let waits = pod(
+    let blocked = pod(
         "db-0",
         PodState::Responding,
         0,
@@ -194,7 +194,7 @@ fn an_unresponsive_responder_is_reported() {
         stopped: Some(EvictStopReason::TimedOut),
         pods: vec![PodResult { name: "db-0".into(), uid: PodUid::new("db-0"), node: None, outcome }],
     };
-    let events = [Event::Started(started), Event::Pod(Box::new(waits)), Event::Result(Box::new(result))];
+    let events = [Event::Started(started), Event::Pod(Box::new(blocked)), Event::Result(Box::new(result))];
     let (lines, last) = (SharedBuffer::default(), SharedBuffer::default());
     let mut plain = Plain::new(Sink::new(Box::new(lines.clone())));
     let mut summary = Summary::new(Sink::new(Box::new(last.clone())), false);

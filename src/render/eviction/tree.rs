@@ -48,11 +48,11 @@ impl Tree {
 
     /// The lines for a pod and, while it is being evicted, its responders.
     fn pod(pod: &PodEvent, now: Timestamp, (name_width, columns): (usize, usize), is_last: bool) -> Vec<Line> {
-        let (symbol, style, word) = wording::pod_style(pod.state);
+        let (symbol, style, label) = wording::pod_style(pod.state);
         let name = text::pad(&text::sanitize(&pod.name), name_width);
         let (branch, trunk) = if is_last { ("└─ ", "   ") } else { ("├─ ", "│  ") };
         let mut line = Line::new().with(TextStyle::Faint, branch).with(style, symbol);
-        line.add(TextStyle::Plain, format!(" {name}  {word:<11} {:>5}", text::age_at(pod.since, now)));
+        line.add(TextStyle::Plain, format!(" {name}  {label:<11} {:>5}", text::age_at(pod.since, now)));
         let detail = match &pod.blocked {
             // The retry time goes first: long lines are truncated, and the summary repeats the reason.
             Some(blocked) => format!("{}: {}", wording::next_try(blocked, now), wording::short_blocker(blocked)),
@@ -69,12 +69,12 @@ impl Tree {
             let width = width.unwrap_or(0).min(MAX_RESPONDER_WIDTH);
             let available = columns.saturating_sub(width + RESPONDER_LINE_OVERHEAD);
             for (index, responder) in pod.responders.iter().enumerate() {
-                let (symbol, style, word) = wording::responder_style(responder.state, next == Some(index));
+                let (symbol, style, label) = wording::responder_style(responder.state, next == Some(index));
                 let branch = if index + 1 == pod.responders.len() { "└─ " } else { "├─ " };
                 let name = text::pad(&text::truncate_middle(&display_name(responder), width), width);
                 let line = Line::new().with(TextStyle::Faint, format!("{trunk}{branch}")).with(style, symbol);
                 let report = wording::report(responder, now, available);
-                lines.push(line.with(TextStyle::Plain, format!(" {name}  {word:<11}  {report}")));
+                lines.push(line.with(TextStyle::Plain, format!(" {name}  {label:<11}  {report}")));
             }
         }
         lines
@@ -150,16 +150,16 @@ impl LiveView for Tree {
         let pods = self.order.iter().filter_map(|(_, uid)| self.pods.get(uid)).collect::<Vec<_>>();
         let name_width = pods.iter().map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
         let available = height.saturating_sub(lines.len() + footer.len() + 1);
-        let shown = visible_pods(&pods, available);
-        for index in &shown {
+        let visible = visible_pods(&pods, available);
+        for index in &visible {
             lines.extend(Self::pod(
                 pods[*index],
                 now,
                 (name_width, width),
-                index + 1 == pods.len() && shown.len() == pods.len(),
+                index + 1 == pods.len() && visible.len() == pods.len(),
             ));
         }
-        let hidden = (0..pods.len()).filter(|index| !shown.contains(index)).map(|index| pods[index].state);
+        let hidden = (0..pods.len()).filter(|index| !visible.contains(index)).map(|index| pods[index].state);
         let hidden = hidden.collect::<Vec<_>>();
         if !hidden.is_empty() {
             lines.push(
@@ -185,6 +185,6 @@ fn counts(states: &[PodState]) -> String {
     for state in states {
         *counts.entry(*state).or_default() += 1;
     }
-    let words = counts.iter().map(|(state, count)| format!("{count} {}", wording::pod_style(*state).2));
-    words.collect::<Vec<_>>().join(", ")
+    let parts = counts.iter().map(|(state, count)| format!("{count} {}", wording::pod_style(*state).2));
+    parts.collect::<Vec<_>>().join(", ")
 }

@@ -92,13 +92,13 @@ pub(super) fn short_blocker(blocked: &Blocked) -> String {
     })
 }
 
-fn explain(blocked: &Blocked, words: impl Fn(&BudgetView) -> String) -> String {
+fn explain(blocked: &Blocked, describe: impl Fn(&BudgetView) -> String) -> String {
     // Multiple PDBs block a pod however many pods are healthy.
     if let [_, _, ..] = &*blocked.budgets {
         let names = blocked.budgets.iter().map(|budget| text::sanitize(&budget.name)).collect::<Vec<_>>().join(", ");
         return format!("cannot evict a pod with more than one PodDisruptionBudget: {names}");
     }
-    let tight = blocked.budgets.iter().filter(|budget| budget.allowed <= 0).map(words).collect::<Vec<_>>();
+    let tight = blocked.budgets.iter().filter(|budget| budget.allowed <= 0).map(describe).collect::<Vec<_>>();
     if tight.is_empty() { text::sanitize(&blocked.message).into_owned() } else { tight.join("; ") }
 }
 
@@ -156,6 +156,6 @@ pub(super) fn report(responder: &ResponderView, now: Timestamp, max_width: usize
     if progress.is_empty() {
         return sign;
     }
-    let both = format!("{progress}, {sign}");
-    if text::width(&both) <= max_width { both } else { progress }
+    let combined = format!("{progress}, {sign}");
+    if text::width(&combined) <= max_width { combined } else { progress }
 }

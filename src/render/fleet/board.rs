@@ -44,8 +44,8 @@ impl Row {
                 self.since.get_or_insert(at);
                 (self.steps, self.pods) = (started.steps.len(), started.eligible);
             }
-            RunEvent::StepStarted { step, wanted, eligible, .. } => {
-                (self.step, self.selected, self.pods) = (step + 1, *wanted, *eligible);
+            RunEvent::StepStarted { step, wanted: desired, eligible, .. } => {
+                (self.step, self.selected, self.pods) = (step + 1, *desired, *eligible);
                 self.status.clear();
             }
             RunEvent::StepAtTarget { .. } => "pausing".clone_into(&mut self.status),
@@ -84,10 +84,10 @@ impl Board {
         line.add(TextStyle::Strong, format!(" {over} of {}", text::plural(all, "workload")));
         let running = self.rows.iter().filter(|row| row.is_running()).count();
         line.add(TextStyle::Plain, format!(" · {running} running"));
-        let bad = self.unsuccessful().count();
-        if bad > 0 {
+        let failed = self.unsuccessful().count();
+        if failed > 0 {
             line.add(TextStyle::Plain, " · ");
-            line.add(TextStyle::Bad, format!("{bad} not done"));
+            line.add(TextStyle::Bad, format!("{failed} not done"));
         }
         if let Some(left) = self.time_left(started) {
             line.add(TextStyle::Plain, format!(" · about {} left", text::age(left)));
@@ -103,8 +103,8 @@ impl Board {
         let running = self.rows.iter().filter(|row| row.is_running()).count();
         // Assume that running workloads are half done.
         let halves = i64::try_from(2 * waiting + running).ok()?;
-        let turns = i64::try_from(2 * started.parallel.min(self.rows.len())).ok()?;
-        (halves > 0).then(|| SignedDuration::from_secs((mean * halves / turns).max(1)))
+        let half_slots = i64::try_from(2 * started.parallel.min(self.rows.len())).ok()?;
+        (halves > 0).then(|| SignedDuration::from_secs((mean * halves / half_slots).max(1)))
     }
 
     /// Workloads that ended with a non-zero exit code.
@@ -126,9 +126,10 @@ impl Board {
         let name =
             text::truncate_middle(&name(&started.members[index], has_contexts(&started.members)), width).into_owned();
         let step = format!("step {}/{}", row.step, row.steps);
-        let (taken, pods) = (row.selected, row.pods);
-        let words = format!(" {}  {age:>5}  {step:<8}  {taken}/{pods} pods  {}", text::pad(&name, width), row.status);
-        Line::new().with(style, symbol).with(TextStyle::Plain, words)
+        let (selected, pods) = (row.selected, row.pods);
+        let details =
+            format!(" {}  {age:>5}  {step:<8}  {selected}/{pods} pods  {}", text::pad(&name, width), row.status);
+        Line::new().with(style, symbol).with(TextStyle::Plain, details)
     }
 }
 
@@ -160,22 +161,22 @@ impl LiveView for Board {
         let footer = Line::new().with(TextStyle::Faint, "Ctrl-C stops safely; rerun the command to resume");
         let free_lines = height.saturating_sub(lines.len() + 1);
         let running = (0..self.rows.len()).filter(|index| self.rows[*index].is_running()).collect::<Vec<_>>();
-        let bad = self.unsuccessful().collect::<Vec<_>>();
+        let failed = self.unsuccessful().collect::<Vec<_>>();
         // Keep failures visible, newest last; running workloads get the remaining lines.
-        let for_bad = bad.len().min((free_lines / 3).max(free_lines.saturating_sub(running.len())));
+        let for_bad = failed.len().min((free_lines / 3).max(free_lines.saturating_sub(running.len())));
         let has_contexts = has_contexts(&started.members);
-        let names = running.iter().chain(bad.iter().map(|(index, _)| index));
+        let names = running.iter().chain(failed.iter().map(|(index, _)| index));
         let column = names.map(|index| text::width(&name(&started.members[*index], has_contexts))).max().unwrap_or(0);
         let column = column.min(MAX_NAME_WIDTH).min(width / 2);
-        let shown =
+        let running_lines =
             running.iter().take(free_lines - for_bad).map(|index| self.running_line(started, *index, column, now));
-        lines.extend(shown);
-        lines.extend(bad.iter().skip(bad.len() - for_bad).map(|(index, outcome)| {
+        lines.extend(running_lines);
+        lines.extend(failed.iter().skip(failed.len() - for_bad).map(|(index, outcome)| {
             let name = name(&started.members[*index], has_contexts);
             let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
-            let words = text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned();
+            let details = text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned();
             let name = text::pad(&text::truncate_middle(&name, column), column);
-            Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, format!(" {name}  {words}"))
+            Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, format!(" {name}  {details}"))
         }));
         lines.push(footer);
         lines.truncate(height);

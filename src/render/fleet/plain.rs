@@ -98,9 +98,9 @@ impl Reporter<FleetEvent> for Plain {
             FleetEvent::Notice(message) => (None, Some(("fleet", text::sanitize(message).into_owned()))),
             FleetEvent::Total(_) => (None, None),
         };
-        let Some((word, line)) = reported else { return };
-        let who = member.map(|member| format!("{}: ", name(&self.members[member], has_contexts(&self.members))));
-        self.to.write(&log_line(at, word, &format!("{}{line}", who.unwrap_or_default())));
+        let Some((label, line)) = reported else { return };
+        let prefix = member.map(|member| format!("{}: ", name(&self.members[member], has_contexts(&self.members))));
+        self.to.write(&log_line(at, label, &format!("{}{line}", prefix.unwrap_or_default())));
     }
 
     fn finish(&mut self) -> io::Result<()> {

@@ -36,7 +36,7 @@ fn bad() -> WorkloadOutcome {
 
 /// `count` workloads: three finished (one of them failed), two running, the rest pending.
 fn story(count: usize) -> Vec<(i64, FleetEvent)> {
-    let begun =
+    let fleet =
         FleetStarted { members: (0..count).map(member).collect(), parallel: 2, max_failed: MaxFailed::Percent(5) };
     let step = |member, step| {
         let event =
@@ -44,7 +44,7 @@ fn story(count: usize) -> Vec<(i64, FleetEvent)> {
         FleetEvent::Run { member, event }
     };
     let started = |member| FleetEvent::Run { member, event: EventScript::begin(4, "50%,100%").events.remove(0).1 };
-    let mut events = vec![(0, FleetEvent::Started(begun))];
+    let mut events = vec![(0, FleetEvent::Started(fleet))];
     events.extend((0..5).map(|member| (1, started(member))));
     events.extend((0..5).map(|member| (2, step(member, 1))));
     events.extend(

@@ -25,10 +25,10 @@ impl From<Value> for Document<'_> {
 
 impl<'a> Document<'a> {
     /// An object that also has `pods`.
-    pub fn with_pods<P>(mut fields: Value, pods: &'a [P], each: impl Fn(&P) -> Value + 'a) -> Self {
+    pub fn with_pods<P>(mut fields: Value, pods: &'a [P], pod_json: impl Fn(&P) -> Value + 'a) -> Self {
         // The placeholder keeps the key in its sorted position.
         fields[PODS] = Value::Null;
-        Self { fields, pods: Some(Pods { count: pods.len(), each: Box::new(move |at| each(&pods[at])) }) }
+        Self { fields, pods: Some(Pods { count: pods.len(), each: Box::new(move |at| pod_json(&pods[at])) }) }
     }
 
     /// Compact JSON on one line.
@@ -77,11 +77,11 @@ mod tests {
     fn lazy_output_equals_the_full_value(#[values(0, 2)] count: usize) {
         let pods = &[json!({"name": "a"}), json!({"name": "b"})][..count];
         let document = Document::with_pods(json!({"kind": "Plan", "steps": [1]}), pods, Value::clone);
-        let whole = json!({"kind": "Plan", "pods": pods, "steps": [1]});
+        let expected = json!({"kind": "Plan", "pods": pods, "steps": [1]});
         assert_eq!(
             (document.to_compact_json(), document.to_pretty_json()),
-            (format!("{whole}\n"), format!("{whole:#}\n"))
+            (format!("{expected}\n"), format!("{expected:#}\n"))
         );
-        assert_eq!(serde_saphyr::to_string(&document).unwrap(), serde_saphyr::to_string(&whole).unwrap());
+        assert_eq!(serde_saphyr::to_string(&document).unwrap(), serde_saphyr::to_string(&expected).unwrap());
     }
 }

@@ -49,14 +49,14 @@ enum TemplateToken {
 }
 
 fn tokenize(template: &str) -> Result<Vec<TemplateToken>, String> {
-    let (mut found, mut rest) = (Vec::new(), template);
+    let (mut parts, mut rest) = (Vec::new(), template);
     while let Some((text, remainder)) = rest.split_once('{') {
         let end = find_unquoted(remainder, '}').ok_or_else(|| format!("{{{remainder:?} has no closing brace"))?;
-        found.extend([TemplateToken::Text(text.to_owned()), TemplateToken::Braces(remainder[..end].trim().to_owned())]);
+        parts.extend([TemplateToken::Text(text.to_owned()), TemplateToken::Braces(remainder[..end].trim().to_owned())]);
         rest = &remainder[end + 1..];
     }
-    found.push(TemplateToken::Text(rest.to_owned()));
-    Ok(found)
+    parts.push(TemplateToken::Text(rest.to_owned()));
+    Ok(parts)
 }
 
 /// The position of the first unquoted `delimiter`.
@@ -75,11 +75,11 @@ fn find_unquoted(text: &str, delimiter: char) -> Option<usize> {
 
 /// Parses up to the end of input or an `{end}`. Returns `true` in the latter case.
 fn parse_nodes(tokens: &mut impl Iterator<Item = TemplateToken>) -> Result<(Vec<TemplateNode>, bool), String> {
-    let mut found = Vec::new();
+    let mut segments = Vec::new();
     while let Some(token) = tokens.next() {
-        found.push(match token {
+        segments.push(match token {
             TemplateToken::Text(text) => TemplateNode::Text(text),
-            TemplateToken::Braces(inner) if inner == "end" => return Ok((found, true)),
+            TemplateToken::Braces(inner) if inner == "end" => return Ok((segments, true)),
             TemplateToken::Braces(inner) => match (inner.strip_prefix("range "), unquoted(&inner)) {
                 (Some(list), _) => {
                     let (inside, ended) = parse_nodes(tokens)?;
@@ -93,7 +93,7 @@ fn parse_nodes(tokens: &mut impl Iterator<Item = TemplateToken>) -> Result<(Vec<
             },
         });
     }
-    Ok((found, false))
+    Ok((segments, false))
 }
 
 /// Removes quotes and expands escapes.
@@ -160,7 +160,7 @@ fn bracket(inner: &str) -> Option<PathSegment> {
 }
 
 fn find<'a>(value: &'a Value, path: &[PathSegment]) -> Vec<&'a Value> {
-    path.iter().fold(vec![value], |found, segment| found.into_iter().flat_map(|value| next(value, segment)).collect())
+    path.iter().fold(vec![value], |values, segment| values.into_iter().flat_map(|value| next(value, segment)).collect())
 }
 
 fn next<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
@@ -174,13 +174,14 @@ fn next<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
         PathSegment::All => children(),
         PathSegment::Index(index) => {
             let all = children();
-            let back = usize::try_from(index.unsigned_abs()).ok();
-            let at = if *index < 0 { back.and_then(|back| all.len().checked_sub(back)) } else { back };
+            let distance = usize::try_from(index.unsigned_abs()).ok();
+            let at = if *index < 0 { distance.and_then(|distance| all.len().checked_sub(distance)) } else { distance };
             at.and_then(|at| all.get(at).copied()).into_iter().collect()
         }
         PathSegment::Filter { path, equal, value } => {
-            let has = |child: &&Value| find(child, path).iter().any(|found| text(found) == *value) == *equal;
-            children().into_iter().filter(has).collect()
+            let is_match =
+                |child: &&Value| find(child, path).iter().any(|candidate| text(candidate) == *value) == *equal;
+            children().into_iter().filter(is_match).collect()
         }
     }
 }
@@ -194,8 +195,8 @@ fn write(parts: &[TemplateNode], document: &Value, out: &mut String) {
         match part {
             TemplateNode::Text(text) => out.push_str(text),
             TemplateNode::Path(path) => {
-                let found = find(document, path).into_iter().filter(|value| !value.is_null()).map(text);
-                out.push_str(&found.collect::<Vec<_>>().join(" "));
+                let values = find(document, path).into_iter().filter(|value| !value.is_null()).map(text);
+                out.push_str(&values.collect::<Vec<_>>().join(" "));
             }
             TemplateNode::Range(path, inside) => {
                 for value in find(document, path) {

@@ -80,8 +80,8 @@ impl RunViewModel {
     /// The lines before the run starts: the wait for the lease and any notices.
     fn lines_before(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
         let countdown = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now));
-        let mut lines = countdown.map_or_else(Vec::new, |words| {
-            wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &words, width, 2)
+        let mut lines = countdown.map_or_else(Vec::new, |message| {
+            wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &message, width, 2)
         });
         lines.extend(self.notice_lines(width, detail));
         if !lines.is_empty() && detail != DetailLevel::Tiny {
@@ -95,9 +95,10 @@ impl RunViewModel {
         let steps = self.steps.iter().map(|row| self.bar_step(row)).collect::<Vec<_>>();
         let now = self.current_step().map_or(0, |(step, _)| step);
         let separator = " · ";
-        let wide = |steps: &[Line]| steps.iter().map(|step| step.width() + text::width(separator)).sum::<usize>();
+        let total_width =
+            |steps: &[Line]| steps.iter().map(|step| step.width() + text::width(separator)).sum::<usize>();
         let mut first = 0;
-        while first < now && wide(&steps[first..]) + 4 > width {
+        while first < now && total_width(&steps[first..]) + 4 > width {
             first += 1;
         }
         let mut line = Line::new();
@@ -119,7 +120,7 @@ impl RunViewModel {
             StepPhase::Passed => (state_style::GOOD, TextStyle::Good),
             StepPhase::Failed => (state_style::BAD, TextStyle::Bad),
         };
-        let count = row.wanted.map_or(String::new(), |wanted| format!(" {}/{wanted}", self.done_now(row)));
+        let count = row.wanted.map_or(String::new(), |desired| format!(" {}/{desired}", self.done_now(row)));
         Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {}", row.share)).with(TextStyle::Plain, count)
     }
 
@@ -127,11 +128,11 @@ impl RunViewModel {
         let Some(rollback) = &self.rollback else {
             return Vec::new();
         };
-        let words = format!("rolling back {}: {}", text::plural(rollback.pods, "pod"), rollback.cause);
+        let message = format!("rolling back {}: {}", text::plural(rollback.pods, "pod"), rollback.cause);
         wrap_with_symbol(
             state_style::BAD,
             TextStyle::Bad,
-            &words,
+            &message,
             width,
             if detail == DetailLevel::Full { 2 } else { 1 },
         )
@@ -147,9 +148,9 @@ impl RunViewModel {
         let max_lines = max_lines - lines.len();
         // The summary line covers hidden pods and pods that have not started.
         let rest_line = self.rows.len() > max_lines || self.not_started > 0;
-        let (shown, rest) = self.shown_rows(max_lines.saturating_sub(usize::from(rest_line)));
-        let last = shown.len().saturating_sub(1);
-        for (i, row) in shown.into_iter().enumerate() {
+        let (visible, rest) = self.shown_rows(max_lines.saturating_sub(usize::from(rest_line)));
+        let last = visible.len().saturating_sub(1);
+        for (i, row) in visible.into_iter().enumerate() {
             let branch = if i == last && !rest_line { "└─ " } else { "├─ " };
             lines.push(pod_line(row, branch, columns, now));
         }
@@ -194,8 +195,8 @@ impl RunViewModel {
         };
         // The newest notice gets several lines if there is space.
         let max_lines = if detail == DetailLevel::Full { 3 } else { 1 };
-        let shown = self.notices.iter().skip(self.notices.len().saturating_sub(notices)).collect::<Vec<_>>();
-        for (at, notice) in shown.iter().enumerate() {
+        let visible = self.notices.iter().skip(self.notices.len().saturating_sub(notices)).collect::<Vec<_>>();
+        for (at, notice) in visible.iter().enumerate() {
             let (symbol, style) = match notice.level {
                 Level::Info => ("·", TextStyle::Faint),
                 Level::Warning => (state_style::WARNING, TextStyle::Attention),
@@ -206,7 +207,7 @@ impl RunViewModel {
                 style,
                 &format!("{}{times}", notice.message),
                 width,
-                if at + 1 == shown.len() { max_lines } else { 1 },
+                if at + 1 == visible.len() { max_lines } else { 1 },
             ));
         }
         lines
@@ -222,8 +223,8 @@ impl RunViewModel {
         if let Some(countdown) = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now)) {
             lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &countdown, width, max_lines));
         } else if let Some(waiting) = &self.waiting {
-            let words = format!("waiting {} {}", text::age_at(waiting.since, now), wording::waiting_for(waiting));
-            lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &words, width, max_lines));
+            let message = format!("waiting {} {}", text::age_at(waiting.since, now), wording::waiting_for(waiting));
+            lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &message, width, max_lines));
             // Show the end condition once the wait is running late.
             if wording::is_late(waiting, now) {
                 // The time comes first, so that it is never truncated.
@@ -269,11 +270,11 @@ fn head_lines(head: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line
     }
     let mut lines = vec![title, Line::new().with(TextStyle::Plain, run)];
     let max_lines = if detail == DetailLevel::Full { 3 } else { 1 };
-    let shown = if head.changes.len() > max_lines { max_lines - 1 } else { max_lines };
-    lines.extend(head.changes.iter().take(shown).map(|change| Line::new().with(TextStyle::Plain, change.clone())));
-    if head.changes.len() > shown {
-        let more = text::plural(head.changes.len() - shown, "more container");
-        lines.push(Line::new().with(TextStyle::Faint, format!("{} {more}", text::ELLIPSIS)));
+    let visible = if head.changes.len() > max_lines { max_lines - 1 } else { max_lines };
+    lines.extend(head.changes.iter().take(visible).map(|change| Line::new().with(TextStyle::Plain, change.clone())));
+    if head.changes.len() > visible {
+        let omitted = text::plural(head.changes.len() - visible, "more container");
+        lines.push(Line::new().with(TextStyle::Faint, format!("{} {omitted}", text::ELLIPSIS)));
     }
     if detail == DetailLevel::Full {
         lines.push(Line::new());
@@ -312,11 +313,17 @@ fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -
 }
 
 /// A symbol and a message, wrapped and truncated to at most `max_lines` lines.
-fn wrap_with_symbol(symbol: &'static str, style: TextStyle, words: &str, width: usize, max_lines: usize) -> Vec<Line> {
-    let wrapped = text::wrap(words, width.saturating_sub(2), max_lines).into_iter();
-    let lines = wrapped.enumerate().map(|(i, words)| {
+fn wrap_with_symbol(
+    symbol: &'static str,
+    style: TextStyle,
+    message: &str,
+    width: usize,
+    max_lines: usize,
+) -> Vec<Line> {
+    let wrapped = text::wrap(message, width.saturating_sub(2), max_lines).into_iter();
+    let lines = wrapped.enumerate().map(|(i, part)| {
         let (symbol, style) = if i == 0 { (symbol, style) } else { (" ", TextStyle::Plain) };
-        Line::new().with(style, symbol).with(TextStyle::Plain, format!(" {words}"))
+        Line::new().with(style, symbol).with(TextStyle::Plain, format!(" {part}"))
     });
     lines.collect()
 }

@@ -54,8 +54,8 @@ impl Plain {
     }
 
     /// `message` must be sanitized.
-    fn line(&mut self, at: Timestamp, word: &str, message: &str) {
-        let line = text::log_line(at, word, message);
+    fn line(&mut self, at: Timestamp, label: &str, message: &str) {
+        let line = text::log_line(at, label, message);
         self.to.write(&line);
     }
 
@@ -104,8 +104,8 @@ impl Plain {
             groups.entry((pod.state, pod.restoring, pod.message.as_str())).or_default().push(pod);
         }
         for ((state, restoring, message), pods) in groups {
-            let what = wording::state_and_message(state, restoring, message);
-            let who = match pods.as_slice() {
+            let status = wording::state_and_message(state, restoring, message);
+            let subject = match pods.as_slice() {
                 [PodEvent { name, node: Some(node), .. }] => {
                     format!("{} on {}", text::sanitize(name), text::sanitize(node))
                 }
@@ -115,7 +115,7 @@ impl Plain {
                     format!("{} ({names})", text::plural(pods.len(), "pod"))
                 }
             };
-            self.line(at, "pod", &format!("{who}: {what}"));
+            self.line(at, "pod", &format!("{subject}: {status}"));
         }
     }
 
@@ -144,14 +144,14 @@ impl Plain {
         self.last_heartbeat = Some(now);
         self.write_batch(now);
         let mut message = self.view.current_step().map_or(String::new(), |(step, row)| {
-            let of = row.wanted.map_or(String::new(), |wanted| format!(", {} of {wanted}", self.view.done_now(row)));
+            let of = row.wanted.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_now(row)));
             format!("step {}/{} ({}{of}): ", step + 1, self.view.steps.len(), row.share)
         });
         message.push_str(&self.view.counts());
         if let Some(waiting) = &self.view.waiting {
-            let waits = if wording::countdown(waiting, now).is_some() { "" } else { "waiting " };
+            let prefix = if wording::countdown(waiting, now).is_some() { "" } else { "waiting " };
             let separator = if message.is_empty() { "" } else { "; " };
-            let _ = write!(message, "{separator}{waits}{}", wait_sentence(waiting, now));
+            let _ = write!(message, "{separator}{prefix}{}", wait_sentence(waiting, now));
         }
         // There may be nothing to report before the run starts.
         if message.is_empty() {
@@ -164,12 +164,12 @@ impl Plain {
         let steps = self.view.steps.len();
         match event {
             Event::Started(started) => self.started(at, started),
-            Event::StepStarted { step, share, wanted, eligible, pods } => {
+            Event::StepStarted { step, share, wanted: desired, eligible, pods } => {
                 let new = match pods.len() {
                     0 => "no new pod".to_owned(),
                     _ => format!("new: {}", text::list(pods.iter().map(|name| &**name), MAX_NAMES)),
                 };
-                let line = format!("{}/{steps} ({share}): {wanted} of {eligible} pods; {new}", step + 1);
+                let line = format!("{}/{steps} ({share}): {desired} of {eligible} pods; {new}", step + 1);
                 self.line(at, "step", &line);
             }
             Event::StepAtTarget { step, pods } => {
@@ -195,11 +195,11 @@ impl Plain {
                 self.line(at, "rollback", &line);
             }
             Event::Notice { level, message } => {
-                let word = match level {
+                let label = match level {
                     Level::Info => "info",
                     Level::Warning => "warning",
                 };
-                self.line(at, word, &text::sanitize(message));
+                self.line(at, label, &text::sanitize(message));
             }
             Event::Result(result) => self.result(at, result),
             Event::Pod(_) | Event::Waiting { .. } => {}
@@ -207,14 +207,14 @@ impl Plain {
     }
 
     fn result(&mut self, at: Timestamp, result: &RunResult) {
-        let (_, _, mut words) = wording::outcome(result);
+        let (_, _, mut message) = wording::outcome(result);
         if let Some((steps, eligible)) = &self.steps {
-            words.push_str(&wording::beyond_steps(result, steps, *eligible));
+            message.push_str(&wording::beyond_steps(result, steps, *eligible));
         }
         // The rollback line already has the cause.
         let cause = wording::cause(result).filter(|_| self.view.rollback.is_none());
         let cause = cause.map_or(String::new(), |cause| format!("; {cause}"));
-        self.line(at, "result", &format!("exit code {}: {words}{cause}", result.exit_code));
+        self.line(at, "result", &format!("exit code {}: {message}{cause}", result.exit_code));
     }
 }
 

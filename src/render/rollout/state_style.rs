@@ -40,7 +40,7 @@ const DOT: &str = "·";
 impl StateStyle {
     /// `restoring` is set while the pod is being rolled back.
     pub fn of(state: PodState, restoring: bool) -> Self {
-        let style = |symbol, paint, label, class| Self { symbol, paint, label, class };
+        let style = |symbol, text_style, label, class| Self { symbol, paint: text_style, label, class };
         match state {
             PodState::Chosen | PodState::Pending | PodState::InProgress | PodState::Applied if restoring => {
                 style(IN_FLIGHT, TextStyle::Attention, "Restoring", DisplayPriority::InFlight)
@@ -109,13 +109,13 @@ impl StateCounts {
     pub fn summary_for(&self, restoring: bool) -> String {
         let mut parts = Vec::<(usize, &str)>::new();
         for state in STATE_ORDER.into_iter().filter(|state| self.get(*state) > 0) {
-            let word = StateStyle::of(state, restoring).label;
-            match parts.iter_mut().find(|(_, known)| *known == word) {
+            let label = StateStyle::of(state, restoring).label;
+            match parts.iter_mut().find(|(_, known)| *known == label) {
                 Some((count, _)) => *count += self.get(state),
-                None => parts.push((self.get(state), word)),
+                None => parts.push((self.get(state), label)),
             }
         }
-        parts.into_iter().map(|(count, word)| format!("{count} {word}")).collect::<Vec<_>>().join(", ")
+        parts.into_iter().map(|(count, label)| format!("{count} {label}")).collect::<Vec<_>>().join(", ")
     }
 }
 

@@ -119,9 +119,9 @@ impl RunViewModel {
     pub fn apply(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Started(started) => self.start(at, started),
-            Event::StepStarted { step, wanted, eligible, pods, .. } => {
-                self.not_started = eligible.saturating_sub(*wanted);
-                self.start_step(*step, *wanted, at);
+            Event::StepStarted { step, wanted: desired, eligible, pods, .. } => {
+                self.not_started = eligible.saturating_sub(*desired);
+                self.start_step(*step, *desired, at);
                 for name in pods {
                     self.expect_pod(at, name);
                 }
@@ -150,7 +150,7 @@ impl RunViewModel {
         *self = Self { watching: self.watching, ..Self::default() };
         self.not_started = started.eligible;
         self.min_step_duration = SignedDuration::try_from(started.min_step_duration).unwrap_or(SignedDuration::MAX);
-        let ahead = |share: &Share| StepRow {
+        let pending_row = |share: &Share| StepRow {
             share: *share,
             phase: StepPhase::NotStarted,
             wanted: None,
@@ -158,16 +158,16 @@ impl RunViewModel {
             began: None,
             took: None,
         };
-        self.steps = started.steps.iter().map(ahead).collect();
-        for (row, begun) in self.steps.iter_mut().zip(&started.resumed_steps) {
-            row.phase = match begun {
+        self.steps = started.steps.iter().map(pending_row).collect();
+        for (row, resumed) in self.steps.iter_mut().zip(&started.resumed_steps) {
+            row.phase = match resumed {
                 ResumedStep { passed: true, .. } => StepPhase::Passed,
                 ResumedStep { pods: 0, .. } => StepPhase::InProgress,
                 ResumedStep { .. } => StepPhase::AtTarget,
             };
-            let wanted = if begun.pods > 0 { begun.pods } else { row.share.of(started.eligible) };
-            (row.wanted, row.done) = (Some(wanted), begun.pods);
-            self.not_started = started.eligible.saturating_sub(wanted);
+            let desired = if resumed.pods > 0 { resumed.pods } else { row.share.of(started.eligible) };
+            (row.wanted, row.done) = (Some(desired), resumed.pods);
+            self.not_started = started.eligible.saturating_sub(desired);
         }
         self.header = Some(RunHeader {
             at,
@@ -185,10 +185,10 @@ impl RunViewModel {
         }
     }
 
-    fn start_step(&mut self, step: usize, wanted: usize, at: Timestamp) {
+    fn start_step(&mut self, step: usize, desired: usize, at: Timestamp) {
         for (i, row) in self.steps.iter_mut().enumerate().take(step + 1) {
             if i == step {
-                (row.phase, row.wanted) = (StepPhase::InProgress, Some(wanted));
+                (row.phase, row.wanted) = (StepPhase::InProgress, Some(desired));
                 row.began.get_or_insert(at);
             } else if row.phase != StepPhase::Passed {
                 // A resumed run emits no events for the steps that passed earlier.
@@ -268,7 +268,7 @@ impl RunViewModel {
     /// Assigns a row its slot within its class. In-flight pods reuse the slots of finished ones, so that other rows do
     /// not move. All other classes are in selection order.
     fn assign_slot(&mut self, index: usize, class: DisplayPriority) {
-        let place = if class == DisplayPriority::InFlight {
+        let slot = if class == DisplayPriority::InFlight {
             self.free_slots.pop_first().unwrap_or_else(|| {
                 self.next_slot += 1;
                 self.next_slot - 1
@@ -276,8 +276,8 @@ impl RunViewModel {
         } else {
             index
         };
-        self.rows[index].slot = place;
-        self.ranked.insert((class, place, index));
+        self.rows[index].slot = slot;
+        self.ranked.insert((class, slot, index));
     }
 
     fn update_row(&mut self, index: usize, pod: &PodEvent) {
@@ -290,13 +290,13 @@ impl RunViewModel {
     }
 
     fn notice(&mut self, level: Level, message: String) {
-        if let Some(same) = self.notices.iter_mut().find(|notice| notice.message == message) {
-            same.times += 1;
+        if let Some(existing) = self.notices.iter_mut().find(|notice| notice.message == message) {
+            existing.times += 1;
             return;
         }
         if self.notices.len() == MAX_NOTICES {
-            let least = self.notices.iter().position(|notice| notice.level == Level::Info);
-            self.notices.remove(least.unwrap_or(0));
+            let least_important = self.notices.iter().position(|notice| notice.level == Level::Info);
+            self.notices.remove(least_important.unwrap_or(0));
         }
         self.notices.push_back(Notice { level, message, times: 1 });
     }
@@ -329,17 +329,17 @@ impl RunViewModel {
         parts.join(", ")
     }
 
-    /// At most `most` rows, and the counts of the hidden ones. If all fit, they are in selection order; otherwise
+    /// At most `limit` rows, and the counts of the hidden ones. If all fit, they are in selection order; otherwise
     /// failing, waiting and in-flight pods come first.
-    pub(crate) fn shown_rows(&self, most: usize) -> (Vec<&Row>, StateCounts) {
-        if self.rows.len() <= most {
+    pub(crate) fn shown_rows(&self, limit: usize) -> (Vec<&Row>, StateCounts) {
+        if self.rows.len() <= limit {
             return (self.rows.iter().collect(), StateCounts::default());
         }
-        let shown = self.ranked.iter().take(most).map(|(_, _, index)| &self.rows[*index]).collect::<Vec<_>>();
+        let visible = self.ranked.iter().take(limit).map(|(_, _, index)| &self.rows[*index]).collect::<Vec<_>>();
         let mut rest = self.tally;
-        for row in &shown {
+        for row in &visible {
             rest.remove(row.state);
         }
-        (shown, rest)
+        (visible, rest)
     }
 }

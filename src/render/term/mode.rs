@@ -90,13 +90,13 @@ pub struct Mode {
 }
 
 /// Resolves the mode. Explicit flags override detection.
-pub fn resolve(around: TerminalEnv<'_>, progress: ProgressFlag, output: OutputFlag, color: ColorFlag) -> Mode {
-    let capable = match around.term {
+pub fn resolve(env: TerminalEnv<'_>, progress: ProgressFlag, output: OutputFlag, color: ColorFlag) -> Mode {
+    let capable = match env.term {
         Some("dumb" | "") => false,
         Some(_) => true,
-        None => around.is_windows,
+        None => env.is_windows,
     };
-    let live = around.stderr_is_tty && capable && !around.is_ci && !around.logs_to_stderr;
+    let live = env.stderr_is_tty && capable && !env.is_ci && !env.logs_to_stderr;
     let default_progress = match output {
         // The JSON output has every event, and stdout may be the same terminal.
         OutputFlag::Json => Progress::Quiet,
@@ -113,9 +113,9 @@ pub fn resolve(around: TerminalEnv<'_>, progress: ProgressFlag, output: OutputFl
     let colored = |is_tty: bool| match color {
         ColorFlag::Always => true,
         ColorFlag::Never => false,
-        ColorFlag::Auto => is_tty && capable && !around.no_color,
+        ColorFlag::Auto => is_tty && capable && !env.no_color,
     };
-    Mode { progress, output, color_stdout: colored(around.stdout_is_tty), color_stderr: colored(around.stderr_is_tty) }
+    Mode { progress, output, color_stdout: colored(env.stdout_is_tty), color_stderr: colored(env.stderr_is_tty) }
 }
 
 #[cfg(test)]

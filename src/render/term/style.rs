@@ -75,33 +75,34 @@ impl Line {
     pub fn render(&self, columns: usize, colored: bool) -> String {
         let mut left = columns;
         let cut = self.width() > columns;
-        let mut kept: Vec<(TextStyle, Cow<'_, str>)> = Vec::with_capacity(self.spans.len());
-        for (text_style, piece) in &self.spans {
-            let wide = text::width(piece);
-            if cut && wide >= left {
+        let mut visible: Vec<(TextStyle, Cow<'_, str>)> = Vec::with_capacity(self.spans.len());
+        for (text_style, span) in &self.spans {
+            let span_width = text::width(span);
+            if cut && span_width >= left {
                 // Force an overflow, so that the last span always ends in an ellipsis.
-                let marked = if wide > left { Cow::Borrowed(piece.as_ref()) } else { Cow::Owned(format!("{piece} ")) };
-                kept.push((*text_style, text::truncate(&marked, left).into_owned().into()));
+                let marked =
+                    if span_width > left { Cow::Borrowed(span.as_ref()) } else { Cow::Owned(format!("{span} ")) };
+                visible.push((*text_style, text::truncate(&marked, left).into_owned().into()));
                 break;
             }
-            left -= wide;
-            kept.push((*text_style, Cow::Borrowed(piece)));
+            left -= span_width;
+            visible.push((*text_style, Cow::Borrowed(span)));
         }
-        while let Some((_, last)) = kept.last_mut() {
+        while let Some((_, last)) = visible.last_mut() {
             let trimmed = last.trim_end().to_owned();
             if !trimmed.is_empty() {
                 *last = Cow::Owned(trimmed);
                 break;
             }
-            kept.pop();
+            visible.pop();
         }
         let mut out = String::new();
-        for (text_style, piece) in kept {
+        for (text_style, span) in visible {
             let style = text_style.style();
             if colored && style != Style::new() {
-                let _ = write!(out, "{style}{piece}{style:#}");
+                let _ = write!(out, "{style}{span}{style:#}");
             } else {
-                out.push_str(&piece);
+                out.push_str(&span);
             }
         }
         out

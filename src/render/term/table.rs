@@ -80,16 +80,18 @@ impl Table {
         for (index, cut) in cuts {
             let visible = self.visible().collect::<Vec<_>>();
             let widths = visible.iter().map(|at| self.column_width(*at)).collect::<Vec<_>>();
-            let over = (widths.iter().sum::<usize>() + usize::from(GAP) * widths.len().saturating_sub(1))
+            let excess = (widths.iter().sum::<usize>() + usize::from(GAP) * widths.len().saturating_sub(1))
                 .saturating_sub(columns);
-            let Some(place) = visible.iter().position(|at| at == index).filter(|_| over > 0) else { continue };
-            let most =
-                widths[place].saturating_sub(over).max(MIN_CELL_WIDTH).max(text::width(self.columns[*index].header));
+            let Some(position) = visible.iter().position(|at| at == index).filter(|_| excess > 0) else { continue };
+            let max_width = widths[position]
+                .saturating_sub(excess)
+                .max(MIN_CELL_WIDTH)
+                .max(text::width(self.columns[*index].header));
             for row in &mut self.rows {
                 let cell = &row[*index];
                 let shorter = match cut {
-                    TruncateAt::End => text::truncate(cell, most),
-                    TruncateAt::Middle => text::truncate_middle(cell, most),
+                    TruncateAt::End => text::truncate(cell, max_width),
+                    TruncateAt::Middle => text::truncate_middle(cell, max_width),
                 };
                 row[*index] = shorter.into_owned();
             }

@@ -42,8 +42,8 @@ fn prioritise(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> 
     let class = state.get(&PRIORITY_CLASSES, &(String::new(), name.to_owned()));
     let system = SYSTEM.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
     let Some(value) = class.as_ref().and_then(|class| class["value"].as_i64()).or(system) else {
-        let why = format!("no PriorityClass with name {name} was found");
-        return Err(StatusError::forbidden(&PODS, name_of(pod), &why));
+        let reason = format!("no PriorityClass with name {name} was found");
+        return Err(StatusError::forbidden(&PODS, name_of(pod), &reason));
     };
     let preempts = class.map_or(Value::Null, |class| class["preemptionPolicy"].clone());
     pod["spec"]["priority"] = value.into();
@@ -99,28 +99,30 @@ fn name_of(pod: &Value) -> &str {
 fn check_node_capacity(state: &SandboxState, pod: &Value) -> Result<(), StatusError> {
     let Some(name) = pod["spec"]["nodeName"].as_str() else { return Ok(()) };
     let key = (String::new(), name.to_owned());
-    let refuse = |why: &str| StatusError::forbidden(&PODS, name_of(pod), why);
+    let refuse = |reason: &str| StatusError::forbidden(&PODS, name_of(pod), reason);
     let Some(node) = state.get(&NODES, &key) else {
         return Err(refuse(&format!("node {name:?} not found")));
     };
     let system = node["metadata"]["labels"]["kubernetes.io/os"].as_str().unwrap_or("linux");
     if system != "linux" {
-        let why = format!("pod resize is only supported on linux nodes, node {name:?} is {system:?}");
-        return Err(refuse(&why).with_cause("UnsupportedPlatform", None));
+        let reason = format!("pod resize is only supported on linux nodes, node {name:?} is {system:?}");
+        return Err(refuse(&reason).with_cause("UnsupportedPlatform", None));
     }
     let allocatable = state.kubelets.nodes.get(name).map(|n| n.allocatable).unwrap_or_default();
     let want = resources::pod_requests(&pod["spec"]);
     let mut short = Vec::new();
-    for (what, asked, has) in [("cpu", want.cpu, allocatable.cpu), ("memory", want.memory, allocatable.memory)] {
-        if asked > has {
-            short.push(format!("{what}, requested: {asked}, allocatable: {has}"));
+    for (resource, requested, available) in
+        [("cpu", want.cpu, allocatable.cpu), ("memory", want.memory, allocatable.memory)]
+    {
+        if requested > available {
+            short.push(format!("{resource}, requested: {requested}, allocatable: {available}"));
         }
     }
     if short.is_empty() {
         return Ok(());
     }
-    let why = format!("node didn't have enough allocatable resources: {}", short.join("; "));
-    Err(refuse(&why).with_cause("NodeCapacity", None))
+    let reason = format!("node didn't have enough allocatable resources: {}", short.join("; "));
+    Err(refuse(&reason).with_cause("NodeCapacity", None))
 }
 
 /// Values unchanged from `old` are not checked.
@@ -139,8 +141,8 @@ fn limit_ranges(state: &SandboxState, old: Option<&Value>, pod: &Value) -> Resul
     }
     match faults.as_slice() {
         [] => Ok(()),
-        [one] => Err(StatusError::forbidden(&PODS, name_of(pod), one)),
-        many => Err(StatusError::forbidden(&PODS, name_of(pod), &format!("[{}]", many.join(", ")))),
+        [violation] => Err(StatusError::forbidden(&PODS, name_of(pod), violation)),
+        violations => Err(StatusError::forbidden(&PODS, name_of(pod), &format!("[{}]", violations.join(", ")))),
     }
 }
 
@@ -153,8 +155,8 @@ fn container_limits(before: Option<&Value>, resources: &Value, rule: &Value, fau
         let Some(min) = quantity::text_of(min) else { continue };
         match text("requests", key) {
             None => faults.push(format!("minimum {key} usage per Container is {min}.  No request is specified")),
-            Some(asked) if quantity::nanos(&asked) < quantity::nanos(&min) => {
-                faults.push(format!("minimum {key} usage per Container is {min}, but request is {asked}"));
+            Some(requested) if quantity::nanos(&requested) < quantity::nanos(&min) => {
+                faults.push(format!("minimum {key} usage per Container is {min}, but request is {requested}"));
             }
             Some(_) => {}
         }
@@ -163,8 +165,8 @@ fn container_limits(before: Option<&Value>, resources: &Value, rule: &Value, fau
         let Some(max) = quantity::text_of(max) else { continue };
         match text("limits", key) {
             None => faults.push(format!("maximum {key} usage per Container is {max}.  No limit is specified")),
-            Some(asked) if quantity::nanos(&asked) > quantity::nanos(&max) => {
-                faults.push(format!("maximum {key} usage per Container is {max}, but limit is {asked}"));
+            Some(requested) if quantity::nanos(&requested) > quantity::nanos(&max) => {
+                faults.push(format!("maximum {key} usage per Container is {max}, but limit is {requested}"));
             }
             Some(_) => {}
         }
@@ -202,7 +204,7 @@ fn show(name: &str, amount: i64) -> String {
 fn quotas(state: &SandboxState, old: Option<&Value>, new: &Value) -> Result<(), StatusError> {
     let namespace = new["metadata"]["namespace"].as_str().unwrap_or_default();
     for quota in items(state, QUOTAS.id, namespace) {
-        let (mut asked, mut used, mut limited) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut requested, mut used, mut limited) = (Vec::new(), Vec::new(), Vec::new());
         for (name, hard) in quota["spec"]["hard"].as_object().into_iter().flatten() {
             let Some(want) = quota_usage(name, new) else { continue };
             let delta = want - old.and_then(|pod| quota_usage(name, pod)).unwrap_or(0);
@@ -214,20 +216,20 @@ fn quotas(state: &SandboxState, old: Option<&Value>, new: &Value) -> Result<(), 
                 .filter_map(|p| quota_usage(name, p))
                 .sum();
             if delta > 0 && now + delta > hard {
-                asked.push(format!("{name}={}", show(name, delta)));
+                requested.push(format!("{name}={}", show(name, delta)));
                 used.push(format!("{name}={}", show(name, now)));
                 limited.push(format!("{name}={}", quantity::canonical(&text).unwrap_or(text)));
             }
         }
-        if !asked.is_empty() {
-            let why = format!(
+        if !requested.is_empty() {
+            let reason = format!(
                 "exceeded quota: {}, requested: {}, used: {}, limited: {}",
                 name_of(quota),
-                asked.join(","),
+                requested.join(","),
                 used.join(","),
                 limited.join(",")
             );
-            return Err(StatusError::forbidden(&PODS, name_of(new), &why));
+            return Err(StatusError::forbidden(&PODS, name_of(new), &reason));
         }
     }
     Ok(())

@@ -44,11 +44,11 @@ impl Policies {
     /// The policies in effect for this request.
     fn in_effect(&self, request: &Request<'_>) -> Vec<Arc<Value>> {
         let known = |kind: &str, name: &str| {
-            let heard = self.changes.iter().rev().filter(|news| news.at + DELAY <= Clock::instant());
-            heard.clone().find(|news| news.kind == kind && news.name == name)?.object.clone()
+            let propagated = self.changes.iter().rev().filter(|change| change.at + DELAY <= Clock::instant());
+            propagated.clone().find(|change| change.kind == kind && change.name == name)?.object.clone()
         };
         let mut bindings =
-            self.changes.iter().filter(|news| news.kind != POLICY).map(|news| &news.name).collect::<Vec<_>>();
+            self.changes.iter().filter(|change| change.kind != POLICY).map(|change| &change.name).collect::<Vec<_>>();
         bindings.sort();
         bindings.dedup();
         let bindings = bindings.into_iter().filter_map(|name| known("MutatingAdmissionPolicyBinding", name));
@@ -71,14 +71,15 @@ struct Request<'a> {
 
 impl Request<'_> {
     fn matches(&self, policy: &Value) -> bool {
-        let has = |list: &Value, word: &str| list.as_array().is_some_and(|list| list.iter().any(|one| one == word));
+        let contains =
+            |list: &Value, value: &str| list.as_array().is_some_and(|list| list.iter().any(|item| item == value));
         let rules = policy["spec"]["matchConstraints"]["resourceRules"].as_array();
         rules.into_iter().flatten().any(|rule| {
-            let named = rule["resourceNames"].is_null() || has(&rule["resourceNames"], self.name);
-            has(&rule["apiGroups"], self.kind.group)
-                && has(&rule["operations"], self.operation)
-                && has(&rule["resources"], self.kind.plural)
-                && named
+            let matches_name = rule["resourceNames"].is_null() || contains(&rule["resourceNames"], self.name);
+            contains(&rule["apiGroups"], self.kind.group)
+                && contains(&rule["operations"], self.operation)
+                && contains(&rule["resources"], self.kind.plural)
+                && matches_name
         })
     }
 }
@@ -95,8 +96,8 @@ impl Rule {
     fn of(policy: &Value) -> Option<Self> {
         let variables = policy["spec"]["variables"].as_array()?;
         let variable = |name: &str| {
-            let found = variables.iter().find(|variable| variable["name"] == name)?;
-            literal(found["expression"].as_str()?)
+            let matching = variables.iter().find(|variable| variable["name"] == name)?;
+            literal(matching["expression"].as_str()?)
         };
         let map = |name: &str| variable(name)?.as_object().cloned();
         let revision = variable("revision")?.as_str()?.to_owned();
@@ -105,11 +106,11 @@ impl Rule {
 
     /// Indexes of the containers whose `resources` the policy may replace.
     fn replaceable(&self, containers: &[Value]) -> Vec<usize> {
-        let hit = |one: &Value| {
-            let name = name(one);
-            self.want.contains_key(name) && holds(&self.from[name], &block(one))
+        let hit = |container: &Value| {
+            let name = name(container);
+            self.want.contains_key(name) && holds(&self.from[name], &block(container))
         };
-        containers.iter().enumerate().filter(|(_, one)| hit(one)).map(|(at, _)| at).collect()
+        containers.iter().enumerate().filter(|(_, container)| hit(container)).map(|(at, _)| at).collect()
     }
 }
 
@@ -132,14 +133,14 @@ pub(crate) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, n
     let request = Request { operation: "UPDATE", kind, namespace, name };
     for policy in policies.in_effect(&request) {
         let conditions = policy["spec"]["matchConditions"].as_array().into_iter().flatten();
-        let mut conditions = conditions.map(|one| (text(&one["name"]), text(&one["expression"])));
-        let meant = conditions.all(|(name, expression)| match name {
+        let mut conditions = conditions.map(|condition| (text(&condition["name"]), text(&condition["expression"])));
+        let is_match = conditions.all(|(name, expression)| match name {
             "same-object" => quoted_strings(expression).next() == old["metadata"]["uid"].as_str(),
             "template-changing" => new["spec"]["template"] != old["spec"]["template"],
             "not-opted-out" => [&*new, old].into_iter().all(|object| !opted_out(object)),
             _ => false,
         });
-        if let Some(rule) = Rule::of(&policy).filter(|_| meant) {
+        if let Some(rule) = Rule::of(&policy).filter(|_| is_match) {
             change_template(&rule, old, new);
         }
     }
@@ -151,14 +152,14 @@ pub(crate) fn on_new_pod(policies: &Policies, kind: &'static Kind, pod: &mut Val
     let request = Request { operation: "CREATE", kind, namespace: &namespace, name: "" };
     for policy in policies.in_effect(&request) {
         let conditions = policy["spec"]["matchConditions"].as_array().into_iter().flatten();
-        let mut conditions = conditions.map(|one| (text(&one["name"]), text(&one["expression"])));
+        let mut conditions = conditions.map(|condition| (text(&condition["name"]), text(&condition["expression"])));
         let owner = crate::sandbox::state::controller(pod).and_then(|owner| owner["uid"].as_str());
-        let meant = conditions.all(|(name, expression)| match name {
+        let is_match = conditions.all(|(name, expression)| match name {
             "owned-by" => owner.is_some_and(|owner| quoted_strings(expression).any(|uid| uid == owner)),
             "not-opted-out" => !opted_out(pod),
             _ => false,
         });
-        let Some(rule) = Rule::of(&policy).filter(|_| meant) else { continue };
+        let Some(rule) = Rule::of(&policy).filter(|_| is_match) else { continue };
         let mut changed = false;
         for list in LISTS {
             let containers = pod["spec"][list].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default();
@@ -195,25 +196,25 @@ fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
         is_stale(rule, live, containers)
     });
     let resync = stale && bare(&before) == bare(&after);
-    let has = |wanted: &str| {
+    let has_container = |expected: &str| {
         lists.iter().any(|(_, containers)| {
             let hits = rule.replaceable(containers);
-            let found = |(at, one): (usize, &Value)| {
-                name(one) == wanted && (hits.contains(&at) || block(one) == rule.want[wanted])
+            let is_match = |(at, container): (usize, &Value)| {
+                name(container) == expected && (hits.contains(&at) || block(container) == rule.want[expected])
             };
-            containers.iter().enumerate().any(found)
+            containers.iter().enumerate().any(is_match)
         })
     };
     let mark = if resync {
         before["metadata"]["annotations"][REVISION].as_str().map(str::to_owned)
     } else {
-        rule.want.keys().all(|name| has(name)).then(|| rule.revision.clone())
+        rule.want.keys().all(|name| has_container(name)).then(|| rule.revision.clone())
     };
     for (list, containers) in &lists {
         for at in rule.replaceable(containers) {
             let live = || block(&before["spec"][*list][at]);
-            let put = if resync { live() } else { rule.want[name(&containers[at])].clone() };
-            after["spec"][*list][at]["resources"] = put;
+            let resources = if resync { live() } else { rule.want[name(&containers[at])].clone() };
+            after["spec"][*list][at]["resources"] = resources;
         }
     }
     annotate(&mut after["metadata"], REVISION, mark.as_deref());
@@ -224,15 +225,15 @@ fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
 /// Whether the only differences are stale `resources` that would overwrite persisted ones.
 fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
     let hits = rule.replaceable(containers);
-    let without = |one: &Value| {
-        let mut one = one.clone();
-        one.as_object_mut().map(|one| one.remove("resources"));
-        one
+    let without = |container: &Value| {
+        let mut container = container.clone();
+        container.as_object_mut().map(|fields| fields.remove("resources"));
+        container
     };
     live.len() == containers.len()
-        && containers.iter().zip(live).enumerate().all(|(at, (one, live))| {
-            let persisted = || hits.contains(&at) && holds(&rule.kept[name(one)], &block(live));
-            without(one) == without(live) && (block(one) == block(live) || persisted())
+        && containers.iter().zip(live).enumerate().all(|(at, (container, live))| {
+            let persisted = || hits.contains(&at) && holds(&rule.kept[name(container)], &block(live));
+            without(container) == without(live) && (block(container) == block(live) || persisted())
         })
 }
 
@@ -302,12 +303,12 @@ fn read(rest: &mut &str) -> Option<Value> {
     Some(map.into())
 }
 
-fn take(rest: &mut &str, word: &str) -> bool {
-    let found = rest.trim_start().strip_prefix(word);
-    if let Some(after) = found {
+fn take(rest: &mut &str, token: &str) -> bool {
+    let remainder = rest.trim_start().strip_prefix(token);
+    if let Some(after) = remainder {
         *rest = after;
     }
-    found.is_some()
+    remainder.is_some()
 }
 
 #[cfg(test)]
@@ -322,8 +323,8 @@ mod tests {
             r#"{"app":[{"requests":{"cpu":"50m"}},{}],"b":[]}"#
         );
         assert_eq!(read("'7'").unwrap(), "\"7\"");
-        for bad in ["", "{'a' 1}", "{'a': 'b'", "dyn('a'", "'a' 'b'", "x"] {
-            assert_eq!(read(bad), None, "{bad}");
+        for invalid in ["", "{'a' 1}", "{'a': 'b'", "dyn('a'", "'a' 'b'", "x"] {
+            assert_eq!(read(invalid), None, "{invalid}");
         }
     }
 }

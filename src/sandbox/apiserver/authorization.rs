@@ -24,9 +24,9 @@ impl DenyRule {
         Self { verb, group, resource, subresource }
     }
 
-    fn covers(&self, asked: [&str; 4]) -> bool {
-        let mine = [&self.verb, &self.group, &self.resource, &self.subresource];
-        mine.into_iter().zip(asked).all(|(rule, asked)| rule == "*" || rule == asked)
+    fn covers(&self, attributes: [&str; 4]) -> bool {
+        let granted = [&self.verb, &self.group, &self.resource, &self.subresource];
+        granted.into_iter().zip(attributes).all(|(rule, requested)| rule == "*" || rule == requested)
     }
 }
 
@@ -41,21 +41,21 @@ pub(crate) fn check(denied: &[DenyRule], req: &ApiRequest) -> Result<(), StatusE
         return Ok(());
     }
     let resource = if sub.is_empty() { kind.plural.to_owned() } else { format!("{}/{sub}", kind.plural) };
-    let place = match &target.namespace {
+    let scope = match &target.namespace {
         Some(ns) => format!("in the namespace {ns:?}"),
         None => "at the cluster scope".to_owned(),
     };
     let group = kind.group;
-    let why = format!("User {USER:?} cannot {verb} resource {resource:?} in API group {group:?} {place}");
-    Err(StatusError::forbidden(kind, target.name(), &why))
+    let reason = format!("User {USER:?} cannot {verb} resource {resource:?} in API group {group:?} {scope}");
+    Err(StatusError::forbidden(kind, target.name(), &reason))
 }
 
 /// Evaluates a `SelfSubjectAccessReview`.
 pub(crate) fn review(denied: &[DenyRule], mut review: Value) -> Value {
     let attributes = &review["spec"]["resourceAttributes"];
     let text = |field: &str| attributes[field].as_str().unwrap_or_default().to_owned();
-    let asked = [text("verb"), text("group"), text("resource"), text("subresource")];
-    let refused = denied.iter().any(|d| d.covers([&asked[0], &asked[1], &asked[2], &asked[3]]));
+    let attributes = [text("verb"), text("group"), text("resource"), text("subresource")];
+    let refused = denied.iter().any(|d| d.covers([&attributes[0], &attributes[1], &attributes[2], &attributes[3]]));
     review["status"] = json!({"allowed": !refused});
     review["kind"] = "SelfSubjectAccessReview".into();
     review["apiVersion"] = "authorization.k8s.io/v1".into();

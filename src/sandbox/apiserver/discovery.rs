@@ -17,11 +17,11 @@ fn served(config: &SandboxConfig) -> impl Iterator<Item = &'static Kind> {
 }
 
 pub(crate) fn groups(config: &SandboxConfig) -> Value {
-    let mut seen: BTreeMap<&str, Value> = BTreeMap::new();
+    let mut resources: BTreeMap<&str, Value> = BTreeMap::new();
     for kind in served(config).filter(|k| !k.group.is_empty()) {
-        seen.entry(kind.group).or_insert_with(|| group_of(kind));
+        resources.entry(kind.group).or_insert_with(|| group_of(kind));
     }
-    let groups: Vec<Value> = seen.into_values().collect();
+    let groups: Vec<Value> = resources.into_values().collect();
     json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
 }
 
@@ -66,14 +66,14 @@ fn resource(kind: &Kind) -> Value {
 }
 
 fn subresource(kind: &Kind, sub: &str) -> Value {
-    let (typed, verbs) = match sub {
+    let (kind_name, verbs) = match sub {
         "eviction" => ("Eviction", json!(["create"])),
         "binding" => ("Binding", json!(["create"])),
         "scale" => ("Scale", json!(["get", "patch", "update"])),
         _ => (kind.kind, json!(["get", "patch", "update"])),
     };
     let mut entry = json!({"name": format!("{}/{sub}", kind.plural), "singularName": "", "namespaced": kind.namespaced,
-        "kind": typed, "verbs": verbs});
+        "kind": kind_name, "verbs": verbs});
     match sub {
         "eviction" => (entry["group"], entry["version"]) = ("policy".into(), "v1".into()),
         "scale" => (entry["group"], entry["version"]) = ("autoscaling".into(), "v1".into()),

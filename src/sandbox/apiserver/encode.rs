@@ -31,8 +31,8 @@ impl ResponseFormat {
     /// Encodes one object for a response or a watch event.
     pub(crate) fn write_one(self, kind: &Kind, object: &Value, now: i64, out: &mut Vec<u8>) {
         let is_status = object["kind"] == "Status";
-        let form = if is_status { Self::Full } else { self };
-        let result = match form {
+        let format = if is_status { Self::Full } else { self };
+        let result = match format {
             Self::Full => serde_json::to_writer(&mut *out, object),
             Self::Metadata => serde_json::to_writer(&mut *out, &metadata_of(object)),
             Self::Table { with_object } => {

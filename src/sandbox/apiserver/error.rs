@@ -72,8 +72,8 @@ impl StatusError {
         Self::on(kind, name, 409, "AlreadyExists", format!("{} {name:?} already exists", kind.id))
     }
 
-    pub(crate) fn conflict(kind: &Kind, name: &str, why: &str) -> Self {
-        let message = format!("Operation cannot be fulfilled on {} {name:?}: {why}", kind.id);
+    pub(crate) fn conflict(kind: &Kind, name: &str, reason: &str) -> Self {
+        let message = format!("Operation cannot be fulfilled on {} {name:?}: {reason}", kind.id);
         Self::on(kind, name, 409, "Conflict", message)
     }
 
@@ -85,26 +85,26 @@ impl StatusError {
         )
     }
 
-    pub(crate) fn forbidden(kind: &Kind, name: &str, why: &str) -> Self {
+    pub(crate) fn forbidden(kind: &Kind, name: &str, reason: &str) -> Self {
         let message = if name.is_empty() {
-            format!("{} is forbidden: {why}", kind.id)
+            format!("{} is forbidden: {reason}", kind.id)
         } else {
-            format!("{} {name:?} is forbidden: {why}", kind.id)
+            format!("{} {name:?} is forbidden: {reason}", kind.id)
         };
         Self::on(kind, name, 403, "Forbidden", message)
     }
 
     pub(crate) fn invalid(group: &str, kind: &str, name: &str, causes: &[Cause]) -> Self {
         let mut lines: Vec<String> = causes.iter().map(|c| format!("{}: {}", c.field, c.message)).collect();
-        let what = if lines.len() == 1 { lines.remove(0) } else { format!("[{}]", lines.join(", ")) };
-        let typed = if group.is_empty() { kind.to_owned() } else { format!("{kind}.{group}") };
+        let detail = if lines.len() == 1 { lines.remove(0) } else { format!("[{}]", lines.join(", ")) };
+        let qualified_kind = if group.is_empty() { kind.to_owned() } else { format!("{kind}.{group}") };
         let causes: Vec<Value> =
             causes.iter().map(|c| json!({"reason": c.reason, "message": c.message, "field": c.field})).collect();
         let mut details = json!({"name": name, "kind": kind, "causes": causes});
         if !group.is_empty() {
             details["group"] = group.into();
         }
-        Self { details, ..Self::new(422, "Invalid", format!("{typed} {name:?} is invalid: {what}")) }
+        Self { details, ..Self::new(422, "Invalid", format!("{qualified_kind} {name:?} is invalid: {detail}")) }
     }
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
@@ -120,8 +120,8 @@ impl StatusError {
         Self { details: json!({}), ..Self::new(405, "MethodNotAllowed", message) }
     }
 
-    pub(crate) fn expired(asked: u64, oldest: u64) -> Self {
-        Self::new(410, "Expired", format!("too old resource version: {asked} ({oldest})"))
+    pub(crate) fn expired(requested: u64, oldest: u64) -> Self {
+        Self::new(410, "Expired", format!("too old resource version: {requested} ({oldest})"))
     }
 
     /// Adds a cause without a field, as admission plugins and the eviction API do.

@@ -45,8 +45,8 @@ impl ApiRequest {
 
     /// The RBAC verb.
     pub(crate) fn verb(&self) -> &'static str {
-        let named = self.target.name.is_some();
-        match (self.method.as_str(), named) {
+        let has_name = self.target.name.is_some();
+        match (self.method.as_str(), has_name) {
             ("GET", _) if self.is_watch() => "watch",
             ("GET", true) => "get",
             ("GET", false) => "list",
@@ -87,18 +87,18 @@ impl ApiRequest {
 
 /// Parses a body as JSON or YAML.
 pub(crate) fn parse(content_type: &str, body: &[u8]) -> Result<Value, StatusError> {
-    let wrong = |why: String| {
-        let message = format!("the object provided is unrecognized (must be of type Object): {why}");
+    let invalid = |reason: String| {
+        let message = format!("the object provided is unrecognized (must be of type Object): {reason}");
         StatusError::bad_request(message)
     };
     if content_type.contains("protobuf") {
         return Err(StatusError::new(415, "UnsupportedMediaType", "the sandbox supports only JSON and YAML"));
     }
     if content_type.contains("yaml") {
-        let text = std::str::from_utf8(body).map_err(|e| wrong(e.to_string()))?;
-        return serde_saphyr::from_str(text).map_err(|e| wrong(e.to_string()));
+        let text = std::str::from_utf8(body).map_err(|e| invalid(e.to_string()))?;
+        return serde_saphyr::from_str(text).map_err(|e| invalid(e.to_string()));
     }
-    serde_json::from_slice(body).map_err(|e| wrong(e.to_string()))
+    serde_json::from_slice(body).map_err(|e| invalid(e.to_string()))
 }
 
 /// The pairs of a query string, percent-decoded.

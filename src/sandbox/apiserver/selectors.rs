@@ -120,9 +120,9 @@ impl FieldSelector {
             let (path, value, equal) = if let Some((path, value)) = part.split_once("!=") {
                 (path, value, false)
             } else {
-                let found = part.split_once("==").or_else(|| part.split_once('='));
+                let parts = part.split_once("==").or_else(|| part.split_once('='));
                 let (path, value) =
-                    found.ok_or_else(|| StatusError::bad_request(format!("invalid selector: {part:?}")))?;
+                    parts.ok_or_else(|| StatusError::bad_request(format!("invalid selector: {part:?}")))?;
                 (path, value, true)
             };
             if !supported(kind, path) {
@@ -206,9 +206,9 @@ mod tests {
     #[test]
     fn field_selectors_reach_into_the_object_and_refuse_other_fields() {
         let pod = json!({"metadata": {"name": "a"}, "spec": {"nodeName": "n"}, "status": {}});
-        let ask = |text: &str| FieldSelector::parse(text, &PODS).map(|s| s.matches(&pod));
-        assert_eq!(ask("metadata.name=a,spec.nodeName=n"), Ok(true));
-        assert_eq!(ask("status.phase!=Failed"), Ok(true));
-        assert_eq!(ask("foo=bar").map_err(|f| f.message), Err("field label not supported: foo".to_owned()));
+        let matches = |text: &str| FieldSelector::parse(text, &PODS).map(|s| s.matches(&pod));
+        assert_eq!(matches("metadata.name=a,spec.nodeName=n"), Ok(true));
+        assert_eq!(matches("status.phase!=Failed"), Ok(true));
+        assert_eq!(matches("foo=bar").map_err(|f| f.message), Err("field label not supported: foo".to_owned()));
     }
 }

@@ -49,9 +49,9 @@ impl Shared {
         let wake = Arc::new(Notify::new());
         let (sender, versions) = watch::channel(0);
         let denied = Mutex::new(config.denied.clone());
-        let world = Mutex::new(SandboxState::new(config, wake.clone(), sender));
+        let state = Mutex::new(SandboxState::new(config, wake.clone(), sender));
         let (interceptor, log) = (Mutex::default(), Mutex::default());
-        let shared = Arc::new(Self { world, wake: wake.clone(), versions, denied, interceptor, log });
+        let shared = Arc::new(Self { world: state, wake: wake.clone(), versions, denied, interceptor, log });
         let weak = Arc::downgrade(&shared);
         tokio::spawn(async move {
             while let Some(next) = weak.upgrade().map(|shared| shared.run_batch()) {
@@ -79,23 +79,23 @@ impl Shared {
     fn run_batch(&self) -> Next {
         /// Work items to process before yielding to requests.
         const PIECES: usize = 256;
-        self.world(|world| {
+        self.world(|state| {
             for _ in 0..PIECES {
-                if let Some(work) = world.next_work() {
-                    controllers::run(world, work);
-                } else if let Some(timer) = world.due() {
-                    kubelet::fire(world, timer);
+                if let Some(work) = state.next_work() {
+                    controllers::run(state, work);
+                } else if let Some(timer) = state.due() {
+                    kubelet::fire(state, timer);
                 } else {
-                    return world.next_due().map_or(Next::WhenWoken, Next::At);
+                    return state.next_due().map_or(Next::WhenWoken, Next::At);
                 }
             }
             Next::Now
         })
     }
 
-    fn fault(&self, phase: Phase, seen: &LoggedRequest) -> Fault {
+    fn fault(&self, phase: Phase, logged: &LoggedRequest) -> Fault {
         let hook = self.interceptor.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        hook.map_or(Fault::None, |hook| hook(phase, seen))
+        hook.map_or(Fault::None, |hook| hook(phase, logged))
     }
 
     /// Handles a request.
@@ -103,24 +103,24 @@ impl Shared {
         self: Arc<Self>,
         request: Request<Bytes>,
     ) -> Result<Response<SandboxBody>, ConnectionLost> {
-        let mut seen = self.log_request(&request);
-        if let Some(answer) = perform(self.fault(Phase::Before, &seen)).await? {
-            return Ok(answer);
+        let mut logged = self.log_request(&request);
+        if let Some(response) = perform(self.fault(Phase::Before, &logged)).await? {
+            return Ok(response);
         }
         let response = match self.metrics(&request) {
-            Some(answered) => answered?,
+            Some(result) => result?,
             None => self.clone().dispatch(request),
         };
-        seen.status = response.status().as_u16();
+        logged.status = response.status().as_u16();
         {
             let mut log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(entry) = log.iter_mut().rev().find(|e| e.number == seen.number) {
-                entry.status = seen.status;
+            if let Some(entry) = log.iter_mut().rev().find(|e| e.number == logged.number) {
+                entry.status = logged.status;
             }
         }
-        match self.fault(Phase::After(seen.status), &seen) {
-            Fault::Truncate if !seen.is_watch() => Ok(truncate(response).await),
-            Fault::End(after, how) if seen.is_watch() => Ok(end_watch(response, after, how)),
+        match self.fault(Phase::After(logged.status), &logged) {
+            Fault::Truncate if !logged.is_watch() => Ok(truncate(response).await),
+            Fault::End(after, ending_mode) if logged.is_watch() => Ok(end_watch(response, after, ending_mode)),
             fault => Ok(perform(fault).await?.unwrap_or(response)),
         }
     }
@@ -128,7 +128,7 @@ impl Shared {
     fn log_request(&self, request: &Request<Bytes>) -> LoggedRequest {
         let header = |name| request.headers().get(name).and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
         let mut log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
-        let seen = LoggedRequest {
+        let logged = LoggedRequest {
             number: log.last().map_or(0, |s| s.number) + 1,
             method: request.method().to_string(),
             path: request.uri().path().to_owned(),
@@ -137,28 +137,28 @@ impl Shared {
             body: request.body().clone(),
             status: 0,
         };
-        log.push(seen.clone());
-        seen
+        log.push(logged.clone());
+        logged
     }
 
     /// Handles the request if it is for Prometheus.
     fn metrics(&self, request: &Request<Bytes>) -> Option<Result<Response<SandboxBody>, ConnectionLost>> {
         let (method, uri) = (request.method().as_str(), request.uri());
-        let reply = self.world(|world| {
-            Some(match prometheus::route(world, uri.path())? {
-                Ok(place) => prometheus::handle(world, method, place, uri.query().unwrap_or_default(), request.body()),
+        let reply = self.world(|state| {
+            Some(match prometheus::route(state, uri.path())? {
+                Ok(route) => prometheus::handle(state, method, route, uri.query().unwrap_or_default(), request.body()),
                 Err(reply) => Some(reply),
             })
         })?;
-        let answered = reply.ok_or(ConnectionLost);
-        Some(answered.map(|reply| response(reply.code, reply.content_type, Full::new(reply.body).boxed_unsync())))
+        let result = reply.ok_or(ConnectionLost);
+        Some(result.map(|reply| response(reply.code, reply.content_type, Full::new(reply.body).boxed_unsync())))
     }
 
     fn dispatch(self: Arc<Self>, request: Request<Bytes>) -> Response<SandboxBody> {
         let (parts, body) = request.into_parts();
         match route(parts.uri.path()) {
-            Route::Objects(target) if !self.world(|world| world.config.serves(target.kind)) => {
-                let group = self.world(|world| discovery::group(&world.config, target.kind.group));
+            Route::Objects(target) if !self.world(|state| state.config.serves(target.kind)) => {
+                let group = self.world(|state| discovery::group(&state.config, target.kind.group));
                 self.handle_non_resource(if group.is_some() { Route::NoResource } else { Route::Nothing })
             }
             Route::Objects(target) => self.objects(&parts, target, body).unwrap_or_else(|f| failed(&f)),
@@ -167,8 +167,8 @@ impl Shared {
     }
 
     fn handle_non_resource(&self, route: Route) -> Response<SandboxBody> {
-        let config = self.world(|world| world.config.clone());
-        let found = match route {
+        let config = self.world(|state| state.config.clone());
+        let document = match route {
             Route::CoreVersions => Some(discovery::core_versions()),
             Route::Groups => Some(discovery::groups(&config)),
             Route::Group(group) => discovery::group(&config, &group),
@@ -178,7 +178,8 @@ impl Shared {
             Route::NoResource => return failed(&StatusError::no_such_resource()),
             Route::Nothing | Route::Objects(_) => None,
         };
-        found.map_or_else(|| plain(404, "404 page not found\n"), |value| json_response(200, value.to_string().into()))
+        document
+            .map_or_else(|| plain(404, "404 page not found\n"), |value| json_response(200, value.to_string().into()))
     }
 
     fn objects(
@@ -204,23 +205,23 @@ impl Shared {
             return Ok(json_response(201, review.to_string().into()));
         }
         authorization::check(&denied, &req)?;
-        let form = ResponseFormat::of(&req.accept, req.param("includeObject"));
-        let (reply, now) = self.world(|world| (perform_verb(world, &req), world.clock.wall().as_second()));
+        let format = ResponseFormat::of(&req.accept, req.param("includeObject"));
+        let (reply, now) = self.world(|state| (perform_verb(state, &req), state.clock.wall().as_second()));
         Ok(match reply? {
             Reply::Object { code, object } => {
                 let mut bytes = Vec::new();
-                let form = if req.target.sub.is_some() { ResponseFormat::Full } else { form };
-                form.write_one(kind, &object, now, &mut bytes);
+                let format = if req.target.sub.is_some() { ResponseFormat::Full } else { format };
+                format.write_one(kind, &object, now, &mut bytes);
                 json_response(code, bytes.into())
             }
             Reply::List { items, metadata } => {
                 let mut bytes = Vec::new();
-                form.write_list(kind, &items, &metadata, now, &mut bytes);
+                format.write_list(kind, &items, &metadata, now, &mut bytes);
                 json_response(200, bytes.into())
             }
             Reply::Watch(from) => {
                 let lines =
-                    super::handlers::watch::lines(self, kind, form, from).map(|b| Ok(hyper::body::Frame::data(b)));
+                    super::handlers::watch::lines(self, kind, format, from).map(|b| Ok(hyper::body::Frame::data(b)));
                 let body = StreamBody::new(lines).boxed_unsync();
                 response(200, "application/json", body)
             }
@@ -235,8 +236,8 @@ enum Next {
 }
 
 fn perform_verb(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
-    let (named, sub) = (req.target.name.is_some(), req.target.sub.as_deref());
-    match (req.method.as_str(), named, sub) {
+    let (has_name, sub) = (req.target.name.is_some(), req.target.sub.as_deref());
+    match (req.method.as_str(), has_name, sub) {
         ("GET", _, None) if req.is_watch() => reads::watch(state, req),
         ("GET", true, _) => reads::get(state, req),
         ("GET", false, None) => reads::list(state, req),
@@ -314,9 +315,9 @@ async fn truncate(response: Response<SandboxBody>) -> Response<SandboxBody> {
 }
 
 /// Ends a watch early.
-fn end_watch(response: Response<SandboxBody>, after: Duration, how: WatchEnd) -> Response<SandboxBody> {
+fn end_watch(response: Response<SandboxBody>, after: Duration, end: WatchEnd) -> Response<SandboxBody> {
     let (parts, body) = response.into_parts();
-    let last = match how {
+    let last = match end {
         WatchEnd::Closed => String::new(),
         WatchEnd::HalfLine => r#"{"type":"MODIFIED","object":{"kind":"Po"#.to_owned(),
         WatchEnd::Expired => {
@@ -324,8 +325,8 @@ fn end_watch(response: Response<SandboxBody>, after: Duration, how: WatchEnd) ->
             format!("{}\n", serde_json::json!({"type": "ERROR", "object": status}))
         }
     };
-    let whole = body.into_data_stream().take_until(Box::pin(tokio::time::sleep(after)));
+    let chunks = body.into_data_stream().take_until(Box::pin(tokio::time::sleep(after)));
     let last = futures::stream::iter(Some(last).filter(|last| !last.is_empty()).map(|last| Ok(Bytes::from(last))));
-    let lines = whole.chain(last).map(|bytes| bytes.map(hyper::body::Frame::data));
+    let lines = chunks.chain(last).map(|bytes| bytes.map(hyper::body::Frame::data));
     Response::from_parts(parts, StreamBody::new(lines).boxed_unsync())
 }

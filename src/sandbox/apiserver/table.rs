@@ -18,8 +18,8 @@ pub(crate) fn of<'a>(
         .iter()
         .map(|(name, _)| {
             let (format, integer) = (if *name == "Name" { "name" } else { "" }, is_number(name));
-            let typed = if integer { "integer" } else { "string" };
-            json!({"name": name, "type": typed, "format": format, "description": "", "priority": 0})
+            let column_type = if integer { "integer" } else { "string" };
+            json!({"name": name, "type": column_type, "format": format, "description": "", "priority": 0})
         })
         .collect();
     let rows: Vec<Value> = items
@@ -31,12 +31,12 @@ pub(crate) fn of<'a>(
                     _ => cell(object),
                 })
                 .collect();
-            let shown = if with_object {
+            let row_object = if with_object {
                 object.clone()
             } else {
                 json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": object["metadata"]})
             };
-            json!({"cells": cells, "object": shown})
+            json!({"cells": cells, "object": row_object})
         })
         .collect();
     json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata, "columnDefinitions": definitions,
@@ -116,8 +116,8 @@ fn eviction_status(object: &Value) -> Value {
         let condition = condition(object, kind).filter(|c| c["status"] == "True")?;
         Some(format!("{kind} ({})", condition["reason"].as_str().unwrap_or_default()))
     });
-    let begun = if condition(object, "Failed").is_some() { "Progressing" } else { "Pending" };
-    ended.unwrap_or_else(|| begun.to_owned()).into()
+    let phase = if condition(object, "Failed").is_some() { "Progressing" } else { "Pending" };
+    ended.unwrap_or_else(|| phase.to_owned()).into()
 }
 
 /// `NAME (2/3)` of the most recently activated responder.

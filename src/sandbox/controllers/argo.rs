@@ -24,9 +24,9 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let full = with_defaults(json!({"spec": {"template": template}}))["spec"]["template"].take();
     // Argo prefers the ReplicaSet with the matching template hash.
     let by_hash = sets.iter().find(|set| hash_of(set) == hash.as_str());
-    let same = by_hash.or_else(|| sets.iter().find(|set| templates::is_same(&set["spec"]["template"], &full)));
+    let matching = by_hash.or_else(|| sets.iter().find(|set| templates::is_same(&set["spec"]["template"], &full)));
     let desired = number(&rollout["spec"]["replicas"], 1);
-    let Some(new) = same else {
+    let Some(new) = matching else {
         // Recording the new revision writes the whole object back from the controller's Go types.
         let rollout =
             state.update(&ROLLOUTS, key, |rollout| rollout["spec"]["template"] = decoded.clone()).unwrap_or(rollout);
@@ -55,14 +55,14 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
 fn decode(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
-            let kept = fields
+            let retained = fields
                 .into_iter()
                 .filter(|(key, field)| !(key == "value" && field == "" || key == "readOnly" && field == false));
             let field = |key: &str, field: Value| match key {
                 "cpu" | "memory" if field.is_number() => field.to_string().into(),
                 _ => decode(field),
             };
-            Value::Object(kept.map(|(key, value)| (key.clone(), field(&key, value))).collect())
+            Value::Object(retained.map(|(key, value)| (key.clone(), field(&key, value))).collect())
         }
         Value::Array(items) => items.into_iter().map(decode).collect(),
         other => other,
@@ -104,15 +104,15 @@ fn scale(state: &mut SandboxState, set: &Value, replicas: usize) {
 }
 
 fn status(state: &mut SandboxState, key: &Key, rollout: &Value, sets: &[Arc<Value>], new: &Value, stable: &Value) {
-    let tally = |set: &Value| state.pod_counts(set["metadata"]["uid"].as_str().unwrap_or_default());
+    let counts_of = |set: &Value| state.pod_counts(set["metadata"]["uid"].as_str().unwrap_or_default());
     let (alive, ready) =
-        sets.iter().map(|set| tally(set)).fold((0, 0), |sum, one| (sum.0 + one.alive, sum.1 + one.ready));
+        sets.iter().map(|set| counts_of(set)).fold((0, 0), |sum, counts| (sum.0 + counts.alive, sum.1 + counts.ready));
     let is_whole = hash_of(new) == hash_of(stable) && rollout["spec"]["paused"] != true;
     let mut status = json!({
         // Argo stores this as a string.
         "observedGeneration": rollout["metadata"]["generation"].to_string(),
         "currentPodHash": hash_of(new), "stableRS": hash_of(stable),
-        "replicas": alive, "readyReplicas": ready, "updatedReplicas": tally(new).alive,
+        "replicas": alive, "readyReplicas": ready, "updatedReplicas": counts_of(new).alive,
         "phase": if is_whole { "Healthy" } else { "Paused" },
     });
     if let Some(count) = rollout["status"].get("collisionCount") {

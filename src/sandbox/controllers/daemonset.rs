@@ -28,9 +28,9 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     for pod in dependent_pods(state, &set) {
         pods.insert(scheduler::pinned_node(&pod).unwrap_or_default().to_owned(), pod);
     }
-    let ending = state.dependents(set["metadata"]["uid"].as_str().unwrap_or_default(), PODS.id).len() > pods.len();
+    let terminating = state.dependents(set["metadata"]["uid"].as_str().unwrap_or_default(), PODS.id).len() > pods.len();
     for node in &nodes {
-        if !pods.contains_key(node) && !ending {
+        if !pods.contains_key(node) && !terminating {
             let name = free_pod_name(state, &set);
             // A rejected pod is retried on the next sync.
             let _ = create_pod(state, &DAEMON_SETS, &set, &name, |pod| {

@@ -104,12 +104,12 @@ fn pod_counts(state: &SandboxState, set: &Value) -> crate::sandbox::state::Owned
 /// one leaves them unchanged.
 fn scale_paused(state: &mut SandboxState, deployment: &Value, new: Option<&Arc<Value>>, old: &[Arc<Value>]) {
     let active: Vec<&Arc<Value>> = old.iter().chain(new).filter(|set| desired_replicas(set) > 0).collect();
-    let only = match active.as_slice() {
+    let single = match active.as_slice() {
         [] => new.or(old.last()),
-        [only] => Some(*only),
+        [single] => Some(*single),
         _ => None,
     };
-    if let Some(set) = only {
+    if let Some(set) = single {
         scale(state, set, number(&deployment["spec"]["replicas"], 1));
     }
 }
@@ -168,9 +168,9 @@ fn status(state: &mut SandboxState, key: &Key, new: Option<&Value>) {
     let desired = number(&deployment["spec"]["replicas"], 1);
     let (mut replicas, mut ready) = (0, 0);
     for set in replica_sets(state, &deployment) {
-        let tally = pod_counts(state, &set);
-        replicas += tally.alive;
-        ready += tally.ready;
+        let counts = pod_counts(state, &set);
+        replicas += counts.alive;
+        ready += counts.ready;
     }
     let updated = new.map_or(0, |new| pod_counts(state, new).alive);
     let now = state.clock.stamp();

@@ -48,8 +48,8 @@ pub(crate) fn sync(state: &mut SandboxState, key: &Key) {
     let (expected, desired) = if let Some(max_unavailable) = spec.get("maxUnavailable") {
         (scaled, scaled.saturating_sub(int_or_percent(max_unavailable, scaled, true).unwrap_or(0)))
     } else {
-        let whole = spec["minAvailable"].is_string();
-        let expected = if whole { scaled } else { covered };
+        let is_percentage = spec["minAvailable"].is_string();
+        let expected = if is_percentage { scaled } else { covered };
         (expected, int_or_percent(&spec["minAvailable"], expected, true).unwrap_or(0))
     };
     let allowed = if expected == 0 { 0 } else { healthy.saturating_sub(desired) };

@@ -41,11 +41,11 @@ pub(crate) struct EvictionTargetState {
 
 impl EvictionTargetState {
     fn of(state: &SandboxState, key: &Key) -> Option<Self> {
-        let about = |kind: &Kind| -> Vec<Arc<Value>> {
+        let objects_for_pod = |kind: &Kind| -> Vec<Arc<Value>> {
             let all = state.store.list(kind.id, Some(&key.0)).map(|(_, object)| object);
             all.filter(|o| o["spec"]["target"]["pod"]["uid"] == *key.1).cloned().collect()
         };
-        let (requests, evictions) = (about(&EVICTION_REQUESTS), about(&EVICTIONS));
+        let (requests, evictions) = (objects_for_pod(&EVICTION_REQUESTS), objects_for_pod(&EVICTIONS));
         let first = evictions.first().or(requests.first())?;
         let name = first["spec"]["target"]["pod"]["name"].as_str()?.to_owned();
         let pod = state.get(&PODS, &(key.0.clone(), name.clone())).filter(|pod| pod["metadata"]["uid"] == *key.1);
@@ -71,53 +71,54 @@ fn is_final(eviction: &Value) -> bool {
 
 /// Runs one step. Its writes queue the next one.
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
-    let Some(scene) = EvictionTargetState::of(state, key) else { return };
-    for eviction in &scene.evictions {
-        apply_metadata(state, &scene, eviction["metadata"]["name"].as_str().unwrap_or_default(), Some(eviction));
+    let Some(target_state) = EvictionTargetState::of(state, key) else { return };
+    for eviction in &target_state.evictions {
+        apply_metadata(state, &target_state, eviction["metadata"]["name"].as_str().unwrap_or_default(), Some(eviction));
     }
-    let succeeded = scene.evictions.iter().any(|eviction| is_true(eviction, "TargetEvicted"));
-    let active = scene.evictions.iter().find(|eviction| !is_final(eviction)).cloned();
+    let succeeded = target_state.evictions.iter().any(|eviction| is_true(eviction, "TargetEvicted"));
+    let active = target_state.evictions.iter().find(|eviction| !is_final(eviction)).cloned();
     match &active {
         Some(eviction) => {
-            progress(state, &scene, eviction);
-            evictor::sync(state, &scene, eviction);
+            progress(state, &target_state, eviction);
+            evictor::sync(state, &target_state, eviction);
         }
-        None if !succeeded && scene.is_wanted() && scene.pod.is_some() => {
-            apply_metadata(state, &scene, &free_name(state, &scene), None);
+        None if !succeeded && target_state.is_wanted() && target_state.pod.is_some() => {
+            apply_metadata(state, &target_state, &free_name(state, &target_state), None);
         }
         None => {}
     }
-    if let Some(scene) = EvictionTargetState::of(state, key) {
-        sync_request_status(state, &scene);
+    if let Some(target_state) = EvictionTargetState::of(state, key) {
+        sync_request_status(state, &target_state);
     }
 }
 
 /// `pod-N-NAME` with the next unused number.
-fn free_name(state: &SandboxState, scene: &EvictionTargetState) -> String {
+fn free_name(state: &SandboxState, target_state: &EvictionTargetState) -> String {
     let number = |name: &str| {
-        let rest = name.strip_prefix("pod-")?.strip_suffix(&format!("-{}", scene.name))?;
+        let rest = name.strip_prefix("pod-")?.strip_suffix(&format!("-{}", target_state.name))?;
         rest.parse::<u32>().ok()
     };
-    let taken = state.store.list(EVICTIONS.id, Some(&scene.key.0)).filter_map(|((_, name), _)| number(name)).max();
-    format!("pod-{}-{}", taken.unwrap_or(0) + 1, scene.name)
+    let used_names =
+        state.store.list(EVICTIONS.id, Some(&target_state.key.0)).filter_map(|((_, name), _)| number(name)).max();
+    format!("pod-{}-{}", used_names.unwrap_or(0) + 1, target_state.name)
 }
 
 /// Applies an Eviction's labels and owners, creating it if needed.
-fn apply_metadata(state: &mut SandboxState, scene: &EvictionTargetState, name: &str, old: Option<&Value>) {
+fn apply_metadata(state: &mut SandboxState, target_state: &EvictionTargetState, name: &str, old: Option<&Value>) {
     let mut labels: BTreeMap<String, &str> = BTreeMap::new();
     let mut responders = vec![EVICTOR.0.to_owned()];
-    let of_pod = scene.pod.as_ref().and_then(|pod| pod["spec"]["evictionResponders"].as_array());
+    let of_pod = target_state.pod.as_ref().and_then(|pod| pod["spec"]["evictionResponders"].as_array());
     responders.extend(of_pod.into_iter().flatten().filter_map(|r| r["name"].as_str().map(str::to_owned)));
-    if scene.pod.is_none() {
-        let kept = old.and_then(|old| old["metadata"]["labels"].as_object()).into_iter().flatten();
-        responders.extend(kept.filter(|(_, role)| *role != "requester").map(|(name, _)| name.clone()));
+    if target_state.pod.is_none() {
+        let existing = old.and_then(|old| old["metadata"]["labels"].as_object()).into_iter().flatten();
+        responders.extend(existing.filter(|(_, role)| *role != "requester").map(|(name, _)| name.clone()));
     }
     labels.extend(responders.into_iter().map(|name| (name, "responder")));
     let mut owners = Vec::new();
-    for request in scene.requests.iter().filter(|request| !is_deleting(request)) {
+    for request in target_state.requests.iter().filter(|request| !is_deleting(request)) {
         let requester = request["spec"]["requester"].as_str().unwrap_or_default().to_owned();
-        let both = labels.get(&requester).is_some_and(|role| *role != "requester");
-        labels.insert(requester, if both { "requester-responder" } else { "requester" });
+        let is_responder = labels.get(&requester).is_some_and(|role| *role != "requester");
+        labels.insert(requester, if is_responder { "requester-responder" } else { "requester" });
         owners.push(json!({"apiVersion": EVICTION_REQUESTS.api_version(), "kind": EVICTION_REQUESTS.kind,
             "name": request["metadata"]["name"], "uid": request["metadata"]["uid"]}));
     }
@@ -125,8 +126,8 @@ fn apply_metadata(state: &mut SandboxState, scene: &EvictionTargetState, name: &
     if let Some(old) = old {
         metadata["uid"] = old["metadata"]["uid"].clone();
     }
-    let target = json!({"target": {"pod": {"name": scene.name, "uid": scene.key.1}}});
-    apply(state, MANAGER, &EVICTIONS, None, (&scene.key.0, name), json!({"metadata": metadata, "spec": target}));
+    let target = json!({"target": {"pod": {"name": target_state.name, "uid": target_state.key.1}}});
+    apply(state, MANAGER, &EVICTIONS, None, (&target_state.key.0, name), json!({"metadata": metadata, "spec": target}));
 }
 
 fn time(value: &Value) -> Option<Timestamp> {
@@ -134,47 +135,47 @@ fn time(value: &Value) -> Option<Timestamp> {
 }
 
 /// Both conditions, keeping `lastTransitionTime` where the status is unchanged.
-fn conditions(state: &SandboxState, old: &Value, words: [(&str, &str, &str); 2]) -> Value {
-    let one = |kind: &str, (status, reason, message): (&str, &str, &str)| {
+fn conditions(state: &SandboxState, old: &Value, states: [(&str, &str, &str); 2]) -> Value {
+    let condition = |kind: &str, (status, reason, message): (&str, &str, &str)| {
         let since = condition(old, kind).filter(|c| c["status"] == status).map(|c| c["lastTransitionTime"].clone());
         json!({"type": kind, "status": status, "reason": reason, "message": message,
             "lastTransitionTime": since.unwrap_or_else(|| state.clock.stamp().into())})
     };
-    json!([one("Failed", words[0]), one("TargetEvicted", words[1])])
+    json!([condition("Failed", states[0]), condition("TargetEvicted", states[1])])
 }
 
 const AWAITING: (&str, &str, &str) = ("False", "AwaitingEviction", "");
 
 /// Computes and writes an Eviction's next status.
-fn progress(state: &mut SandboxState, scene: &EvictionTargetState, eviction: &Value) {
-    let mut targets = target_responders(scene, eviction);
+fn progress(state: &mut SandboxState, target_state: &EvictionTargetState, eviction: &Value) {
+    let mut targets = target_responders(target_state, eviction);
     let known = eviction["status"]["responders"].as_array().cloned().unwrap_or_default();
     let report = |name: &Value| known.iter().find(|report| report["name"] == *name).cloned().unwrap_or_default();
     let mut started: Vec<Value> = targets.iter().map(|target| report(&target["name"])["startTime"].clone()).collect();
     let active = targets.iter().position(|target| target["state"] == "Active");
-    let mine = active.map(|at| report(&targets[at]["name"])).unwrap_or_default();
-    let is_done = !mine["completionTime"].is_null();
-    let heartbeat = time(&mine["heartbeatTime"]).or_else(|| time(&mine["startTime"]));
+    let active_report = active.map(|at| report(&targets[at]["name"])).unwrap_or_default();
+    let is_done = !active_report["completionTime"].is_null();
+    let heartbeat = time(&active_report["heartbeatTime"]).or_else(|| time(&active_report["startTime"]));
     let now = state.clock.wall();
     let mut next = None;
-    let words = if scene.has_ended() {
-        let waits = active.is_some() && !is_done && awaits_final_report(state, scene);
-        if let Some(at) = active.filter(|_| !waits) {
+    let states = if target_state.has_ended() {
+        let should_wait = active.is_some() && !is_done && awaits_final_report(state, target_state);
+        if let Some(at) = active.filter(|_| !should_wait) {
             targets[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
         }
         let message = "Target is evicted, but waiting for the last active responder update.";
-        let how = match &scene.pod {
-            _ if waits => ("False", "AwaitingEviction", message),
+        let evicted = match &target_state.pod {
+            _ if should_wait => ("False", "AwaitingEviction", message),
             None => ("True", "PodDeleted", "Target pod has been deleted."),
             Some(_) => ("True", "PodTerminal", "Pod has reached terminal state."),
         };
-        [if waits { AWAITING } else { ("False", "Succeeded", "") }, how]
-    } else if !scene.is_wanted() {
+        [if should_wait { AWAITING } else { ("False", "Succeeded", "") }, evicted]
+    } else if !target_state.is_wanted() {
         if let Some(at) = active {
             targets[at]["state"] = "Canceled".into();
         }
-        let why = "No active requesters with eviction intent.";
-        [("True", "CanceledDueToNoRequesters", why), ("False", "EvictionFailed", "")]
+        let reason = "No active requesters with eviction intent.";
+        [("True", "CanceledDueToNoRequesters", reason), ("False", "EvictionFailed", "")]
     } else if let Some(at) = active {
         if is_done || heartbeat.is_some_and(|heartbeat| now >= heartbeat + HEARTBEAT_DEADLINE) {
             targets[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
@@ -183,31 +184,31 @@ fn progress(state: &mut SandboxState, scene: &EvictionTargetState, eviction: &Va
             let left = heartbeat.map_or(HEARTBEAT_DEADLINE, |heartbeat| {
                 Duration::try_from((heartbeat + HEARTBEAT_DEADLINE).duration_since(now)).unwrap_or_default()
             });
-            state.after(left, Timer::Queue(Work::Eviction(scene.key.clone())));
+            state.after(left, Timer::Queue(Work::Eviction(target_state.key.clone())));
         }
         [AWAITING, AWAITING]
     } else if targets.iter().all(|target| target["state"] == "Inactive") {
         next = Some(0);
         [AWAITING, AWAITING]
     } else {
-        let why = "All responders have completed without evicting the target.";
-        [("True", "NoFurtherResponder", why), ("False", "EvictionFailed", "")]
+        let reason = "All responders have completed without evicting the target.";
+        [("True", "NoFurtherResponder", reason), ("False", "EvictionFailed", "")]
     };
     if let Some(target) = next.and_then(|at| targets.get_mut(at)) {
         target["state"] = "Active".into();
         started[next.unwrap_or_default()] = state.clock.stamp().into();
     }
-    write(state, scene, eviction, &targets, &started, words);
+    write(state, target_state, eviction, &targets, &started, states);
 }
 
 /// The responders in the status, or at first those of the pod followed by the evictor.
-fn target_responders(scene: &EvictionTargetState, eviction: &Value) -> Vec<Value> {
+fn target_responders(target_state: &EvictionTargetState, eviction: &Value) -> Vec<Value> {
     let mut targets = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
     if targets.is_empty()
-        && let Some(pod) = &scene.pod
+        && let Some(pod) = &target_state.pod
     {
-        let own = pod["spec"]["evictionResponders"].as_array().cloned().unwrap_or_default();
-        let all: Vec<Value> = own.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
+        let declared = pod["spec"]["evictionResponders"].as_array().cloned().unwrap_or_default();
+        let all: Vec<Value> = declared.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
         targets = in_order(&all)
             .into_iter()
             .map(|r| json!({"name": r["name"], "priority": r["priority"], "state": "Inactive"}))
@@ -217,35 +218,35 @@ fn target_responders(scene: &EvictionTargetState, eviction: &Value) -> Vec<Value
 }
 
 /// Whether the active responder still has time for its final report.
-fn awaits_final_report(state: &mut SandboxState, scene: &EvictionTargetState) -> bool {
-    let ended = *state.terminated_at.entry(scene.key.1.clone()).or_insert_with(Clock::instant);
+fn awaits_final_report(state: &mut SandboxState, target_state: &EvictionTargetState) -> bool {
+    let ended = *state.terminated_at.entry(target_state.key.1.clone()).or_insert_with(Clock::instant);
     let left = FINAL_REPORT_TIMEOUT.saturating_sub(ended.elapsed());
     if !left.is_zero() {
-        state.after(left, Timer::Queue(Work::Eviction(scene.key.clone())));
+        state.after(left, Timer::Queue(Work::Eviction(target_state.key.clone())));
     }
     !left.is_zero()
 }
 
 fn write(
     state: &mut SandboxState,
-    scene: &EvictionTargetState,
+    target_state: &EvictionTargetState,
     eviction: &Value,
     targets: &[Value],
     started: &[Value],
-    words: [(&str, &str, &str); 2],
+    states: [(&str, &str, &str); 2],
 ) {
     let mut requesters: Vec<Value> = Vec::new();
     let mut intents: Vec<(bool, Value)> = Vec::new();
-    for request in &scene.requests {
-        let wants = request["spec"]["intent"] == "Eviction" && !is_deleting(request);
-        intents.push((wants, request["spec"]["requester"].clone()));
+    for request in &target_state.requests {
+        let wants_eviction = request["spec"]["intent"] == "Eviction" && !is_deleting(request);
+        intents.push((wants_eviction, request["spec"]["requester"].clone()));
     }
-    intents.sort_by_key(|(wants, _)| !wants);
+    intents.sort_by_key(|(wants_eviction, _)| !wants_eviction);
     let remembered = eviction["status"]["requesters"].as_array().into_iter().flatten();
     intents.extend(remembered.map(|requester| (false, requester["name"].clone())));
-    for (wants, name) in intents {
+    for (wants_eviction, name) in intents {
         if requesters.iter().all(|requester| requester["name"] != name) {
-            requesters.push(json!({"name": name, "intent": if wants { "Eviction" } else { "Withdrawn" }}));
+            requesters.push(json!({"name": name, "intent": if wants_eviction { "Eviction" } else { "Withdrawn" }}));
         }
     }
     let reports: Vec<Value> = targets
@@ -256,58 +257,59 @@ fn write(
             start => json!({"name": target["name"], "startTime": start}),
         })
         .collect();
-    let mut status = json!({"observedGeneration": 1, "conditions": conditions(state, eviction, words),
+    let mut status = json!({"observedGeneration": 1, "conditions": conditions(state, eviction, states),
         "requesters": requesters});
     if !targets.is_empty() {
         (status["targetResponders"], status["responders"]) = (targets.into(), reports.into());
     }
     let name = eviction["metadata"]["name"].as_str().unwrap_or_default();
     let body = json!({"metadata": {"uid": eviction["metadata"]["uid"]}, "status": status});
-    apply(state, MANAGER, &EVICTIONS, Some("status"), (&scene.key.0, name), body);
+    apply(state, MANAGER, &EVICTIONS, Some("status"), (&target_state.key.0, name), body);
 }
 
 /// Copies the Eviction's conditions to each request.
-fn sync_request_status(state: &mut SandboxState, scene: &EvictionTargetState) {
-    let succeeded = scene.evictions.iter().find(|eviction| is_true(eviction, "TargetEvicted"));
-    let relevant = succeeded.or_else(|| scene.evictions.iter().find(|e| !is_final(e))).or(scene.evictions.last());
-    for request in &scene.requests {
-        let words = |kind: &str| -> Option<(String, String, String)> {
+fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTargetState) {
+    let succeeded = target_state.evictions.iter().find(|eviction| is_true(eviction, "TargetEvicted"));
+    let relevant =
+        succeeded.or_else(|| target_state.evictions.iter().find(|e| !is_final(e))).or(target_state.evictions.last());
+    for request in &target_state.requests {
+        let condition_of = |kind: &str| -> Option<(String, String, String)> {
             let c = condition(relevant?, kind)?;
             let text = |field: &str| c[field].as_str().unwrap_or_default().to_owned();
             Some((text("status"), text("reason"), text("message")))
         };
-        let (failed, evicted) = (words("Failed"), words("TargetEvicted"));
-        let lost = invalid(state, scene, request);
-        let both = match (&failed, &evicted, &lost) {
+        let (failed, evicted) = (condition_of("Failed"), condition_of("TargetEvicted"));
+        let lost = invalid(state, target_state, request);
+        let states = match (&failed, &evicted, &lost) {
             (Some(f), Some(e), _) => [(&*f.0, &*f.1, &*f.2), (&*e.0, &*e.1, &*e.2)],
-            (_, _, Some(why)) if relevant.is_none() => {
-                [("True", "EvictionInvalid", why.as_str()), ("False", "EvictionFailed", "")]
+            (_, _, Some(reason)) if relevant.is_none() => {
+                [("True", "EvictionInvalid", reason.as_str()), ("False", "EvictionFailed", "")]
             }
             _ => [("False", "AwaitingEviction", "waiting for an Eviction to report on progress"); 2],
         };
         let status = json!({"observedGeneration": request["metadata"]["generation"],
-            "conditions": conditions(state, request, both)});
+            "conditions": conditions(state, request, states)});
         let name = request["metadata"]["name"].as_str().unwrap_or_default();
         let body = json!({"metadata": {"uid": request["metadata"]["uid"]}, "status": status});
-        apply(state, MANAGER, &EVICTION_REQUESTS, Some("status"), (&scene.key.0, name), body);
+        apply(state, MANAGER, &EVICTION_REQUESTS, Some("status"), (&target_state.key.0, name), body);
     }
 }
 
 /// The reason a request has no target pod, once the wait for the pod has expired.
-fn invalid(state: &mut SandboxState, scene: &EvictionTargetState, request: &Value) -> Option<String> {
-    if scene.pod.is_some() {
+fn invalid(state: &mut SandboxState, target_state: &EvictionTargetState, request: &Value) -> Option<String> {
+    if target_state.pod.is_some() {
         return None;
     }
-    if let Some(other) = state.get(&PODS, &(scene.key.0.clone(), scene.name.clone())) {
+    if let Some(other) = state.get(&PODS, &(target_state.key.0.clone(), target_state.name.clone())) {
         let uid = other["metadata"]["uid"].as_str().unwrap_or_default();
-        return Some(format!("Target pod UID mismatch: expected {}, got {uid}.", scene.key.1));
+        return Some(format!("Target pod UID mismatch: expected {}, got {uid}.", target_state.key.1));
     }
     let age = time(&request["metadata"]["creationTimestamp"]).map(|at| state.clock.wall().duration_since(at));
     let left = POD_LOOKUP_GRACE.saturating_sub(age.and_then(|age| Duration::try_from(age).ok()).unwrap_or_default());
     if left.is_zero() {
         return Some("Target pod not found.".to_owned());
     }
-    state.after(left, Timer::Queue(Work::Eviction(scene.key.clone())));
+    state.after(left, Timer::Queue(Work::Eviction(target_state.key.clone())));
     None
 }
 

@@ -22,62 +22,62 @@ const BACKOFF_MAX: Duration = Duration::from_mins(10);
 const HEARTBEAT: Duration = Duration::from_mins(3);
 
 /// Runs one step if the evictor is the active responder.
-pub(super) fn sync(state: &mut SandboxState, scene: &EvictionTargetState, eviction: &Value) {
+pub(super) fn sync(state: &mut SandboxState, target_state: &EvictionTargetState, eviction: &Value) {
     let name = eviction["metadata"]["name"].as_str().unwrap_or_default();
-    let Some(eviction) = state.get(&EVICTIONS, &(scene.key.0.clone(), name.to_owned())) else { return };
+    let Some(eviction) = state.get(&EVICTIONS, &(target_state.key.0.clone(), name.to_owned())) else { return };
     let of = |list: &str| -> Option<Value> {
         eviction["status"][list].as_array()?.iter().find(|entry| entry["name"] == EVICTOR.0).cloned()
     };
-    let (Some(turn), Some(mut mine)) = (of("targetResponders"), of("responders")) else { return };
-    if turn["state"] != "Active" || !mine["completionTime"].is_null() {
+    let (Some(target), Some(mut report)) = (of("targetResponders"), of("responders")) else { return };
+    if target["state"] != "Active" || !report["completionTime"].is_null() {
         return;
     }
     let now = Value::from(state.clock.stamp());
-    let before = mine["message"].as_str().unwrap_or_default().to_owned();
-    let pod = &scene.name;
-    let message = match &scene.pod {
-        _ if scene.has_ended() => {
-            mine["completionTime"] = now.clone();
-            mine["expectedCompletionTime"] = now.clone();
+    let before = report["message"].as_str().unwrap_or_default().to_owned();
+    let pod = &target_state.name;
+    let message = match &target_state.pod {
+        _ if target_state.has_ended() => {
+            report["completionTime"] = now.clone();
+            report["expectedCompletionTime"] = now.clone();
             format!("{pod:?} pod has been deleted and fully terminated")
         }
-        Some(there) if is_deleting(there) => {
-            mine["expectedCompletionTime"] = there["metadata"]["deletionTimestamp"].clone();
+        Some(live) if is_deleting(live) => {
+            report["expectedCompletionTime"] = live["metadata"]["deletionTimestamp"].clone();
             format!("{pod:?} pod has been marked for deletion and is being terminated gracefully")
         }
-        _ => match attempt(state, scene, &before) {
+        _ => match attempt(state, target_state, &before) {
             Some(message) => message,
             None => before.clone(),
         },
     };
-    let heartbeat = mine["heartbeatTime"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
+    let heartbeat = report["heartbeatTime"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
     let is_silent = heartbeat.is_none_or(|heartbeat| state.clock.wall() >= heartbeat + HEARTBEAT);
     if message == before && !is_silent {
         return;
     }
-    mine["heartbeatTime"] = now;
-    mine["message"] = message.into();
-    state.after(HEARTBEAT, Timer::Queue(Work::Eviction(scene.key.clone())));
-    let body = json!({"metadata": {"uid": eviction["metadata"]["uid"]}, "status": {"responders": [mine]}});
-    apply(state, MANAGER, &EVICTIONS, Some("status"), (&scene.key.0, name), body);
+    report["heartbeatTime"] = now;
+    report["message"] = message.into();
+    state.after(HEARTBEAT, Timer::Queue(Work::Eviction(target_state.key.clone())));
+    let body = json!({"metadata": {"uid": eviction["metadata"]["uid"]}, "status": {"responders": [report]}});
+    apply(state, MANAGER, &EVICTIONS, Some("status"), (&target_state.key.0, name), body);
 }
 
 /// Attempts the eviction once the backoff has expired, and returns the status message.
-fn attempt(state: &mut SandboxState, scene: &EvictionTargetState, before: &str) -> Option<String> {
+fn attempt(state: &mut SandboxState, target_state: &EvictionTargetState, before: &str) -> Option<String> {
     let count = before.split_once("(attempts=").and_then(|(_, rest)| rest.split(')').next()?.parse::<u32>().ok());
     let tries = count.unwrap_or(0);
-    if let (Some(tried), 1..) = (state.last_evict_attempt.get(&scene.key.1), tries) {
+    if let (Some(tried), 1..) = (state.last_evict_attempt.get(&target_state.key.1), tries) {
         let rest = BACKOFF_INITIAL.saturating_mul(1 << (tries - 1).min(10)).min(BACKOFF_MAX);
         if tried.elapsed() < rest {
             return None;
         }
     }
-    let name = &scene.name;
-    let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": scene.key.0},
-        "deleteOptions": {"preconditions": {"uid": scene.key.1}}});
+    let name = &target_state.name;
+    let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": target_state.key.0},
+        "deleteOptions": {"preconditions": {"uid": target_state.key.1}}});
     let target = Target {
         kind: &PODS,
-        namespace: Some(scene.key.0.clone()),
+        namespace: Some(target_state.key.0.clone()),
         name: Some(name.clone()),
         sub: Some("eviction".to_owned()),
     };
@@ -90,16 +90,16 @@ fn attempt(state: &mut SandboxState, scene: &EvictionTargetState, before: &str) 
         agent: MANAGER.to_owned(),
         body: Bytes::from(body.to_string()),
     };
-    state.last_evict_attempt.insert(scene.key.1.clone(), Clock::instant());
+    state.last_evict_attempt.insert(target_state.key.1.clone(), Clock::instant());
     Some(match eviction::evict(state, &req) {
         Ok(_) => format!(
             "{name:?} pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
         ),
         Err(failure) => {
             let rest = BACKOFF_INITIAL.saturating_mul(1 << tries.min(10)).min(BACKOFF_MAX);
-            state.after(rest, Timer::Queue(Work::Eviction(scene.key.clone())));
-            let why = &failure.message;
-            format!("{name:?} pod deletion via the /eviction subresource failed (attempts={}): {why}", tries + 1)
+            state.after(rest, Timer::Queue(Work::Eviction(target_state.key.clone())));
+            let reason = &failure.message;
+            format!("{name:?} pod deletion via the /eviction subresource failed (attempts={}): {reason}", tries + 1)
         }
     })
 }

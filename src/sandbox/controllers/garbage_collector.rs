@@ -6,19 +6,19 @@ use crate::sandbox::state::{SandboxState, kind_of};
 
 /// Deletes the dependents of an owner that is gone.
 pub(super) fn collect(state: &mut SandboxState, owner: &str) {
-    for place in state.all_dependents(owner) {
-        let Some(kind) = kind_of(place.id) else { continue };
-        let Some(object) = state.get(kind, &place.key) else { continue };
+    for dependent in state.all_dependents(owner) {
+        let Some(kind) = kind_of(dependent.id) else { continue };
+        let Some(object) = state.get(kind, &dependent.key) else { continue };
         let references = object["metadata"]["ownerReferences"].as_array();
         let others = references.into_iter().flatten().any(|r| r["uid"] != owner);
         if others {
-            state.update(kind, &place.key, |object| {
+            state.update(kind, &dependent.key, |object| {
                 if let Some(list) = object["metadata"]["ownerReferences"].as_array_mut() {
                     list.retain(|r| r["uid"] != owner);
                 }
             });
         } else {
-            crate::sandbox::apiserver::handlers::deletes::start(state, kind, &place.key, None);
+            crate::sandbox::apiserver::handlers::deletes::start(state, kind, &dependent.key, None);
         }
     }
 }
@@ -35,8 +35,8 @@ pub(super) fn empty_namespace(state: &mut SandboxState, name: &str) {
     }
     let key = (String::new(), name.to_owned());
     if left {
-        let again = crate::sandbox::kubelet::Timer::Queue(crate::sandbox::state::Work::Namespace(name.to_owned()));
-        state.after(std::time::Duration::from_secs(1), again);
+        let retry = crate::sandbox::kubelet::Timer::Queue(crate::sandbox::state::Work::Namespace(name.to_owned()));
+        state.after(std::time::Duration::from_secs(1), retry);
     } else {
         state.remove(&NAMESPACES, &key);
     }

@@ -103,13 +103,13 @@ fn number(value: &Value, otherwise: usize) -> usize {
     value.as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or(otherwise)
 }
 
-/// Resolves an integer or a percentage of `whole`.
-fn int_or_percent(value: &Value, whole: usize, round_up: bool) -> Option<usize> {
+/// Resolves an integer or a percentage of `total`.
+fn int_or_percent(value: &Value, total: usize, round_up: bool) -> Option<usize> {
     if let Some(n) = value.as_u64() {
         return usize::try_from(n).ok();
     }
     let percent: usize = value.as_str()?.strip_suffix('%')?.parse().ok()?;
-    Some(if round_up { (whole * percent).div_ceil(100) } else { whole * percent / 100 })
+    Some(if round_up { (total * percent).div_ceil(100) } else { total * percent / 100 })
 }
 
 /// A workload condition, keeping `lastTransitionTime` if the status is unchanged.

@@ -39,8 +39,8 @@ pub(crate) fn preempt_for_resize(state: &mut SandboxState, uid: &str) -> bool {
         return false;
     }
     let allocatable = state.kubelets.nodes.get(&node).map(|node| node.allocatable).unwrap_or_default();
-    let wants = run.used.max(resources::pod_requests(&pod["spec"]));
-    let victims = select_victims(state, wants, priority(&pod), allocatable, neighbours(state, run));
+    let requests = run.used.max(resources::pod_requests(&pod["spec"]));
+    let victims = select_victims(state, requests, priority(&pod), allocatable, neighbours(state, run));
     for victim in &victims {
         preempt(state, victim, uid, &node);
     }
@@ -57,13 +57,13 @@ fn neighbours(state: &SandboxState, of: &KubeletPod) -> Vec<PreemptionCandidate>
     let others = others.filter_map(|other| {
         let pod = state.get(&PODS, &other.key)?;
         let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
-        let waits = other.pending.is_some();
+        let is_pending = other.pending.is_some();
         (!ended).then(|| PreemptionCandidate {
             key: other.key.clone(),
             priority: priority(&pod),
             started: other.start_time.clone(),
             // Another pod's pending resize is not counted.
-            requests: if waits { other.used } else { other.reserved },
+            requests: if is_pending { other.used } else { other.reserved },
             is_terminating: is_deleting(&pod),
         })
     });
@@ -74,17 +74,17 @@ fn neighbours(state: &SandboxState, of: &KubeletPod) -> Vec<PreemptionCandidate>
 /// those whose PDB would be violated.
 fn select_victims(
     state: &SandboxState,
-    wants: Amounts,
+    requests: Amounts,
     priority: i64,
     allocatable: Amounts,
     neighbours: Vec<PreemptionCandidate>,
 ) -> Vec<Key> {
-    let sum = |pods: &[PreemptionCandidate]| pods.iter().map(|pod| pod.requests).fold(wants, Amounts::plus);
+    let sum = |pods: &[PreemptionCandidate]| pods.iter().map(|pod| pod.requests).fold(requests, Amounts::plus);
     let fits_already = sum(&neighbours).fits(allocatable);
     let (mut lower, others): (Vec<_>, Vec<_>) = neighbours.into_iter().partition(|pod| pod.priority < priority);
-    let mut taken = sum(&others);
+    let mut used = sum(&others);
     // Preempt nothing while a lower-priority pod is terminating.
-    if fits_already || !taken.fits(allocatable) || lower.iter().any(|pod| pod.is_terminating) {
+    if fits_already || !used.fits(allocatable) || lower.iter().any(|pod| pod.is_terminating) {
         return Vec::new();
     }
     lower.sort_by_cached_key(|pod| (Reverse(pod.priority), pod.started.clone(), pod.key.clone()));
@@ -93,8 +93,8 @@ fn select_victims(
         lower.into_iter().partition(|pod| breaks_a_budget(state, &pod.key, &mut left));
     let mut victims = Vec::new();
     for pod in protected.into_iter().chain(free) {
-        if taken.plus(pod.requests).fits(allocatable) {
-            taken = taken.plus(pod.requests);
+        if used.plus(pod.requests).fits(allocatable) {
+            used = used.plus(pod.requests);
         } else {
             victims.push(pod.key);
         }
@@ -106,7 +106,9 @@ fn select_victims(
 fn breaks_a_budget(state: &SandboxState, key: &Key, left: &mut BTreeMap<Key, i64>) -> bool {
     let Some(pod) = state.get(&PODS, key) else { return false };
     let mut breaks = false;
-    for (name, object) in state.store.list(BUDGETS.id, Some(&key.0)).filter(|(_, one)| disruption::selects(one, &pod)) {
+    for (name, object) in
+        state.store.list(BUDGETS.id, Some(&key.0)).filter(|(_, budget)| disruption::selects(budget, &pod))
+    {
         let allowed = || object["status"]["disruptionsAllowed"].as_i64().unwrap_or(0);
         let left = left.entry(name.clone()).or_insert_with(allowed);
         *left -= 1;

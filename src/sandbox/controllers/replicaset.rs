@@ -14,10 +14,10 @@ const BURST: usize = 500;
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&REPLICA_SETS, key).filter(|s| !is_deleting(s)) else { return };
     let uid = set["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-    let (wanted, alive) = (number(&set["spec"]["replicas"], 1), state.pod_counts(&uid).alive);
+    let (desired, alive) = (number(&set["spec"]["replicas"], 1), state.pod_counts(&uid).alive);
     let mut failed = None;
-    if alive < wanted {
-        for _ in 0..(wanted - alive).min(BURST) {
+    if alive < desired {
+        for _ in 0..(desired - alive).min(BURST) {
             let name = free_pod_name(state, &set);
             if let Err(failure) = create_pod(state, &REPLICA_SETS, &set, &name, |pod| {
                 pod["metadata"]["generateName"] = format!("{}-", name_of(&set)).into();
@@ -28,16 +28,16 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
         }
         if failed.is_some() {
             state.after(std::time::Duration::from_secs(5), Timer::Queue(Work::ReplicaSet(key.clone())));
-        } else if wanted - alive > BURST {
+        } else if desired - alive > BURST {
             state.queue(Work::ReplicaSet(key.clone()));
         }
-    } else if alive > wanted {
-        shrink(state, &set, alive - wanted);
+    } else if alive > desired {
+        shrink(state, &set, alive - desired);
     }
-    let tally = state.pod_counts(&uid);
-    let mut status = json!({"replicas": tally.alive, "observedGeneration": set["metadata"]["generation"]});
+    let counts = state.pod_counts(&uid);
+    let mut status = json!({"replicas": counts.alive, "observedGeneration": set["metadata"]["generation"]});
     for (field, n) in
-        [("fullyLabeledReplicas", tally.alive), ("readyReplicas", tally.ready), ("availableReplicas", tally.ready)]
+        [("fullyLabeledReplicas", counts.alive), ("readyReplicas", counts.ready), ("availableReplicas", counts.ready)]
     {
         if n > 0 {
             status[field] = n.into();

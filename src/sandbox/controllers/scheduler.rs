@@ -22,13 +22,14 @@ pub(crate) fn schedule(state: &mut SandboxState, key: &Key) {
         return;
     }
     let want = resources::pod_requests(&pod["spec"]);
-    let only = pinned_node(&pod);
-    let found =
-        state.kubelets.nodes.iter().filter(|(name, _)| only.is_none_or(|only| only == *name)).find(|(_, node)| {
+    let pinned = pinned_node(&pod);
+    let fitting = state.kubelets.nodes.iter().filter(|(name, _)| pinned.is_none_or(|pinned| pinned == *name)).find(
+        |(_, node)| {
             let free = node.allocatable.minus(node.reserved);
             admits(node, &pod) && node.pods < node.pods_allowed && want.fits(free)
-        });
-    match found.map(|(name, _)| name.clone()) {
+        },
+    );
+    match fitting.map(|(name, _)| name.clone()) {
         Some(node) => bind(state, key, &node),
         None => mark_unschedulable(state, key, &pod),
     }
@@ -80,7 +81,7 @@ fn mark_unschedulable(state: &mut SandboxState, key: &Key, pod: &Value) {
     let (now, minor, nodes) = (state.clock.stamp(), state.minor(), state.kubelets.nodes.len());
     state.kubelets.unscheduled.insert(key.clone());
     let want = resources::pod_requests(&pod["spec"]);
-    let lacks = |cpu: bool| {
+    let count_insufficient = |cpu: bool| {
         let short = state.kubelets.nodes.values().filter(|n| {
             let free = n.allocatable.minus(n.reserved);
             if cpu { want.cpu > free.cpu } else { want.memory > free.memory }
@@ -88,9 +89,11 @@ fn mark_unschedulable(state: &mut SandboxState, key: &Key, pod: &Value) {
         short.count()
     };
     let mut reasons = Vec::new();
-    for (count, what) in [(lacks(true), "Insufficient cpu"), (lacks(false), "Insufficient memory")] {
+    for (count, reason) in
+        [(count_insufficient(true), "Insufficient cpu"), (count_insufficient(false), "Insufficient memory")]
+    {
         if count > 0 {
-            reasons.push(format!("{count} {what}"));
+            reasons.push(format!("{count} {reason}"));
         }
     }
     let message = format!("0/{nodes} nodes are available: {}.", reasons.join(", "));

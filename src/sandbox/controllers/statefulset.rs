@@ -12,13 +12,13 @@ use crate::sandbox::state::{SandboxState, health, is_deleting};
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&STATEFUL_SETS, key).filter(|s| !is_deleting(s)) else { return };
-    let wanted = number(&set["spec"]["replicas"], 1);
+    let desired = number(&set["spec"]["replicas"], 1);
     let revisions = Revisions::of(state, &set);
-    let settled = fill(state, &set, wanted, &revisions);
-    if settled && shrink(state, &set, wanted) && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
-        replace_one(state, &set, wanted, &revisions);
+    let settled = fill(state, &set, desired, &revisions);
+    if settled && shrink(state, &set, desired) && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
+        replace_one(state, &set, desired, &revisions);
     }
-    status(state, key, &set, wanted, &revisions);
+    status(state, key, &set, desired, &revisions);
 }
 
 /// The current and update `ControllerRevision`s.
@@ -50,10 +50,10 @@ fn pod_key(set: &Value, ordinal: usize) -> Key {
 }
 
 /// Creates missing pods. Returns whether every ordinal exists and is ready.
-fn fill(state: &mut SandboxState, set: &Value, wanted: usize, revisions: &Revisions) -> bool {
+fn fill(state: &mut SandboxState, set: &Value, desired: usize, revisions: &Revisions) -> bool {
     let parallel = set["spec"]["podManagementPolicy"] == "Parallel";
     let mut settled = true;
-    for ordinal in 0..wanted {
+    for ordinal in 0..desired {
         let key = pod_key(set, ordinal);
         match state.get(&PODS, &key) {
             Some(pod) if health(&pod).alive && health(&pod).ready => continue,
@@ -80,11 +80,11 @@ fn fill(state: &mut SandboxState, set: &Value, wanted: usize, revisions: &Revisi
 }
 
 /// Deletes the highest surplus ordinal. Returns whether there were none.
-fn shrink(state: &mut SandboxState, set: &Value, wanted: usize) -> bool {
+fn shrink(state: &mut SandboxState, set: &Value, desired: usize) -> bool {
     let uid = set["metadata"]["uid"].as_str().unwrap_or_default();
     let surplus = state.dependents(uid, PODS.id).into_iter().filter_map(|key| {
         let ordinal: usize = key.1.rsplit_once('-')?.1.parse().ok()?;
-        (ordinal >= wanted).then_some((ordinal, key))
+        (ordinal >= desired).then_some((ordinal, key))
     });
     let Some((_, key)) = surplus.max() else { return true };
     if state.get(&PODS, &key).is_some_and(|pod| health(&pod).alive) {
@@ -93,8 +93,8 @@ fn shrink(state: &mut SandboxState, set: &Value, wanted: usize) -> bool {
     false
 }
 
-fn replace_one(state: &mut SandboxState, set: &Value, wanted: usize, revisions: &Revisions) {
-    for ordinal in (partition(set)..wanted).rev() {
+fn replace_one(state: &mut SandboxState, set: &Value, desired: usize, revisions: &Revisions) {
+    for ordinal in (partition(set)..desired).rev() {
         let key = pod_key(set, ordinal);
         let Some(pod) = state.get(&PODS, &key) else { return };
         if !is_of(&pod, &revisions.update) {
@@ -108,7 +108,7 @@ fn is_of(pod: &Value, revision: &Value) -> bool {
     pod["metadata"]["labels"][REVISION_HASH] == revision["metadata"]["name"]
 }
 
-fn status(state: &mut SandboxState, key: &Key, set: &Value, wanted: usize, revisions: &Revisions) {
+fn status(state: &mut SandboxState, key: &Key, set: &Value, desired: usize, revisions: &Revisions) {
     let uid = set["metadata"]["uid"].as_str().unwrap_or_default();
     let (mut replicas, mut ready, mut current, mut updated) = (0, 0, 0, 0);
     for key in state.dependents(uid, PODS.id) {
@@ -120,7 +120,7 @@ fn status(state: &mut SandboxState, key: &Key, set: &Value, wanted: usize, revis
         updated += usize::from(health.alive && is_of(&pod, &revisions.update));
     }
     let rolls = set["spec"]["updateStrategy"]["type"] != "OnDelete";
-    let is_done = rolls && [updated, ready, replicas] == [wanted; 3];
+    let is_done = rolls && [updated, ready, replicas] == [desired; 3];
     let current_revision = if is_done { &revisions.update } else { &revisions.current };
     let status = json!({"observedGeneration": set["metadata"]["generation"], "replicas": replicas,
         "readyReplicas": ready, "availableReplicas": ready, "updatedReplicas": updated,

@@ -29,9 +29,9 @@ fn is_same_in(field: &str, a: &Value, b: &Value) -> bool {
         return true;
     }
     match (a, b) {
-        (Value::Object(some), Value::Object(others)) => {
+        (Value::Object(left), Value::Object(others)) => {
             let keys =
-                some.keys().chain(others.keys()).filter(|key| ![TEMPLATE_HASH, ROLLOUT_HASH].contains(&key.as_str()));
+                left.keys().chain(others.keys()).filter(|key| ![TEMPLATE_HASH, ROLLOUT_HASH].contains(&key.as_str()));
             let has_amounts = matches!(field, "requests" | "limits");
             keys.into_iter().all(|key| {
                 let (a, b) = (&a[key], &b[key]);
@@ -42,8 +42,8 @@ fn is_same_in(field: &str, a: &Value, b: &Value) -> bool {
                 if has_amounts { amount(a) == amount(b) } else { is_same_in(key, a, b) }
             })
         }
-        (Value::Array(some), Value::Array(others)) if some.len() == others.len() => {
-            some.iter().zip(others).all(|(a, b)| is_same_in("", a, b))
+        (Value::Array(left), Value::Array(others)) if left.len() == others.len() => {
+            left.iter().zip(others).all(|(a, b)| is_same_in("", a, b))
         }
         _ => is_empty(a) && is_empty(b),
     }
@@ -74,15 +74,15 @@ pub(super) fn newest_revision(state: &mut SandboxState, kind: &'static Kind, own
     let hash = hash(&template, 0);
     template["$patch"] = "replace".into();
     let data = json!({"spec": {"template": template}});
-    let same = all.into_iter().filter(|revision| revision["data"] == data).max_by_key(|revision| number(revision));
+    let matching = all.into_iter().filter(|revision| revision["data"] == data).max_by_key(|revision| number(revision));
     let key = (text(&owner["metadata"]["namespace"]), format!("{}-{hash}", name_of(owner)));
     // Reuse a revision left by a deleted workload of the same name.
-    if let Some(known) = same.or_else(|| state.get(&REVISIONS, &key)) {
+    if let Some(known) = matching.or_else(|| state.get(&REVISIONS, &key)) {
         if number(&known) >= highest {
             return known;
         }
         let key = crate::sandbox::state::key_of(&known);
-        return state.update(&REVISIONS, &key, |one| one["revision"] = (highest + 1).into()).unwrap_or(known);
+        return state.update(&REVISIONS, &key, |revision| revision["revision"] = (highest + 1).into()).unwrap_or(known);
     }
     let mut metadata = state.metadata(&key.0, &key.1);
     metadata["labels"] = owner["spec"]["template"]["metadata"]["labels"].clone();
@@ -119,20 +119,20 @@ mod tests {
 
     #[test]
     fn templates_are_compared_semantically() {
-        let one = template(json!({"app": "web"}), json!("32Mi"));
+        let base = template(json!({"app": "web"}), json!("32Mi"));
         let hashed = json!({"app": "web", TEMPLATE_HASH: "abc"});
         for memory in [json!("0.03125Gi"), json!("33554432"), json!(33_554_432)] {
             let mut other = template(hashed.clone(), memory);
             other["spec"]["volumes"] = json!([]);
-            assert!(is_same(&one, &other), "{other}");
-            assert!(is_same(&other, &one), "{other}");
+            assert!(is_same(&base, &other), "{other}");
+            assert!(is_same(&other, &base), "{other}");
         }
-        let mut more = one.clone();
-        more["spec"]["containers"][0]["resources"]["requests"]["storage"] = "1".into();
-        let others = [template(hashed, json!("33Mi")), template(json!({"app": "api"}), json!("32Mi")), more];
+        let mut extended = base.clone();
+        extended["spec"]["containers"][0]["resources"]["requests"]["storage"] = "1".into();
+        let others = [template(hashed, json!("33Mi")), template(json!({"app": "api"}), json!("32Mi")), extended];
         for other in others {
-            assert!(!is_same(&one, &other), "{other}");
-            assert!(!is_same(&other, &one), "{other}");
+            assert!(!is_same(&base, &other), "{other}");
+            assert!(!is_same(&other, &base), "{other}");
         }
     }
 }

@@ -74,14 +74,15 @@ pub(crate) fn admit_resize(state: &mut SandboxState, uid: &str) {
 }
 
 fn check_fit(state: &SandboxState, run: &KubeletPod, pod: &Value, behaviour: &Behaviour) -> ResizeAdmission {
-    let wanted: Vec<&Value> = resources::long_running(&pod["spec"]).map(|(c, _)| &c["resources"]).collect();
-    let is_same = |(container, wanted): (&KubeletContainer, &&Value)| resources::same(&container.allocated, wanted);
-    if run.containers.iter().zip(&wanted).all(is_same) && resources::same(&run.pod_resources, &pod["spec"]["resources"])
+    let desired: Vec<&Value> = resources::long_running(&pod["spec"]).map(|(c, _)| &c["resources"]).collect();
+    let is_same = |(container, desired): (&KubeletContainer, &&Value)| resources::same(&container.allocated, desired);
+    if run.containers.iter().zip(&desired).all(is_same)
+        && resources::same(&run.pod_resources, &pod["spec"]["resources"])
     {
         return ResizeAdmission::Unchanged;
     }
     let cpu_changes = || {
-        let pairs = run.containers.iter().zip(&wanted);
+        let pairs = run.containers.iter().zip(&desired);
         pairs.into_iter().any(|(c, w)| resources::requests(&c.allocated).cpu != resources::requests(w).cpu)
     };
     if behaviour.static_cpu && resources::qos(&pod["spec"]) == "Guaranteed" && cpu_changes() {
@@ -117,8 +118,8 @@ fn check_fit(state: &SandboxState, run: &KubeletPod, pod: &Value, behaviour: &Be
 fn allocate(state: &mut SandboxState, uid: &str, pod: &Value, generation: i64, behaviour: &Behaviour) {
     let now = state.clock.stamp();
     let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    let wanted = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone());
-    for (container, want) in run.containers.iter_mut().zip(wanted) {
+    let desired = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone());
+    for (container, want) in run.containers.iter_mut().zip(desired) {
         container.allocated = want;
     }
     run.pod_resources = pod["spec"]["resources"].clone();
@@ -180,11 +181,11 @@ fn needs_restart(run: &KubeletPod, pod: &Value, index: usize) -> bool {
     let container = &run.containers[index];
     let spec = spec_of(pod, &container.name);
     ["cpu", "memory"].iter().any(|resource| {
-        let differs = ["requests", "limits"].iter().any(|section| {
+        let is_changed = ["requests", "limits"].iter().any(|section| {
             let of = |block| resources::amount(block, section, resource);
             of(&container.allocated) != of(&container.actual)
         });
-        differs && restarts_for(spec, resource)
+        is_changed && restarts_for(spec, resource)
     })
 }
 
@@ -207,8 +208,8 @@ fn memory_limit_error(run: &KubeletPod, pod: &Value, usage: i64, minor: u32) -> 
     }
     match parts.as_slice() {
         [] => None,
-        [one] => Some(format!("cannot decrease memory limits: {one}")),
-        many => Some(format!("cannot decrease memory limits: [{}]", many.join(", "))),
+        [error] => Some(format!("cannot decrease memory limits: {error}")),
+        errors => Some(format!("cannot decrease memory limits: [{}]", errors.join(", "))),
     }
 }
 

@@ -35,16 +35,16 @@ pub(crate) fn finish(state: &mut SandboxState, uid: &str) {
     else {
         return;
     };
-    let lacks = |resource, needed: Option<i64>| {
+    let is_insufficient = |resource, needed: Option<i64>| {
         resources::amount(&container.actual, "limits", resource)
             .zip(needed)
             .is_some_and(|(limit, needed)| limit < needed)
     };
     let pod_lacks_memory =
         run.stale_memory_limit.zip(behaviour.startup_memory).is_some_and(|(limit, needed)| limit < needed);
-    if pod_lacks_memory || lacks("memory", behaviour.startup_memory) {
+    if pod_lacks_memory || is_insufficient("memory", behaviour.startup_memory) {
         faults::crash(state, uid, epoch, true);
-    } else if lacks("cpu", behaviour.startup_cpu) {
+    } else if is_insufficient("cpu", behaviour.startup_cpu) {
         state.after(STARTUP_TIME, Timer::Startup(uid.to_owned()));
     } else {
         (container.starting, container.ready) = (false, !behaviour.never_ready);

@@ -144,7 +144,7 @@ fn conditions(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: 
     let gates_pass = gates.all(|gate| {
         condition(pod, gate["conditionType"].as_str().unwrap_or_default()).is_some_and(|c| c["status"] == "True")
     });
-    for (kind, holds) in [
+    for (kind, is_true) in [
         ("PodReadyToStartContainers", run.started && !ended),
         ("Initialized", true),
         ("Ready", ready && node_ready && gates_pass),
@@ -153,9 +153,9 @@ fn conditions(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: 
     ] {
         let mut entry = Map::new();
         entry.insert("type".into(), kind.into());
-        entry.insert("status".into(), if holds { "True" } else { "False" }.into());
+        entry.insert("status".into(), if is_true { "True" } else { "False" }.into());
         entry.insert("lastProbeTime".into(), Value::Null);
-        if !holds && matches!(kind, "Ready" | "ContainersReady") && !ready {
+        if !is_true && matches!(kind, "Ready" | "ContainersReady") && !ready {
             entry.insert("reason".into(), reason.into());
             if !message.is_empty() {
                 entry.insert("message".into(), message.clone().into());

@@ -8,8 +8,8 @@ use crate::sandbox::resources::{self, amount, text};
 const RESOURCES: [&str; 2] = ["cpu", "memory"];
 
 pub(crate) fn is_set(spec: &Value) -> bool {
-    let has = |section: &str| spec["resources"][section].as_object().is_some_and(|map| !map.is_empty());
-    has("requests") || has("limits")
+    let has_section = |section: &str| spec["resources"][section].as_object().is_some_and(|map| !map.is_empty());
+    has_section("requests") || has_section("limits")
 }
 
 /// Defaults missing values from the containers. Requests default to the aggregate requests, or to the limit if no
@@ -19,17 +19,18 @@ pub(crate) fn fill(spec: &mut Value) {
         return;
     }
     for resource in RESOURCES {
-        let own = |spec: &Value, section: &str| amount(&spec["resources"], section, resource);
-        let has = |section: &str, container: &Value| amount(&container["resources"], section, resource).is_some();
-        let requested = containers(spec).any(|container| has("requests", container));
-        let limited = containers(spec).all(|container| has("limits", container));
+        let pod_level = |spec: &Value, section: &str| amount(&spec["resources"], section, resource);
+        let container_amount =
+            |section: &str, container: &Value| amount(&container["resources"], section, resource).is_some();
+        let requested = containers(spec).any(|container| container_amount("requests", container));
+        let limited = containers(spec).all(|container| container_amount("limits", container));
         let together = |section: &str| resources::aggregate(spec, section).get(resource);
-        let request = if requested { Some(together("requests")) } else { own(spec, "limits") };
-        let request = own(spec, "requests").or(request);
+        let request = if requested { Some(together("requests")) } else { pod_level(spec, "limits") };
+        let request = pod_level(spec, "requests").or(request);
         let limit = limited.then(|| together("limits").max(request.unwrap_or(0)));
-        let limit = own(spec, "limits").or(limit);
+        let limit = pod_level(spec, "limits").or(limit);
         for (section, value) in [("requests", request), ("limits", limit)] {
-            if let Some(value) = value.filter(|_| own(spec, section).is_none()) {
+            if let Some(value) = value.filter(|_| pod_level(spec, section).is_none()) {
                 spec["resources"][section][resource] = text(resource, value).into();
             }
         }
@@ -45,9 +46,9 @@ fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
 pub(crate) fn check(spec: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     for resource in RESOURCES {
-        let own = |section: &str| amount(&spec["resources"], section, resource);
+        let pod_level = |section: &str| amount(&spec["resources"], section, resource);
         let sum = resources::aggregate(spec, "requests").get(resource);
-        if let Some(request) = own("requests").filter(|request| *request < sum) {
+        if let Some(request) = pod_level("requests").filter(|request| *request < sum) {
             let detail =
                 format!("must be greater than or equal to aggregate container requests of {}", text(resource, sum));
             causes.push(Cause::invalid(
@@ -56,8 +57,8 @@ pub(crate) fn check(spec: &Value) -> Vec<Cause> {
                 &detail,
             ));
         }
-        let Some(limit) = own("limits") else { continue };
-        if let Some(request) = own("requests").filter(|request| *request > limit) {
+        let Some(limit) = pod_level("limits") else { continue };
+        if let Some(request) = pod_level("requests").filter(|request| *request > limit) {
             let detail = format!("must be less than or equal to {resource} limit of {}", text(resource, limit));
             causes.push(Cause::invalid("spec.resources.requests", &text(resource, request), &detail));
         }
@@ -107,9 +108,13 @@ mod tests {
         json!([{"requests": {"memory": "1Gi"}}, {"requests": {"cpu": "100m"}}]),
         json!({"limits": {"cpu": "1"}, "requests": {"cpu": "100m", "memory": "1Gi"}})
     )]
-    fn missing_values_default_from_the_containers(#[case] own: Value, #[case] containers: Value, #[case] want: Value) {
+    fn missing_values_default_from_the_containers(
+        #[case] pod_level: Value,
+        #[case] containers: Value,
+        #[case] want: Value,
+    ) {
         let containers = containers.as_array().unwrap().iter().map(|resources| json!({"resources": resources}));
-        let mut spec = json!({"resources": own, "containers": containers.collect::<Vec<_>>()});
+        let mut spec = json!({"resources": pod_level, "containers": containers.collect::<Vec<_>>()});
         resources::normalise(&mut spec).unwrap();
         fill(&mut spec);
         assert_eq!(spec["resources"], want);

@@ -11,21 +11,21 @@ use crate::sandbox::resources;
 pub(crate) fn prepare(old: &Value, written: &Value) -> Value {
     let mut pod = old.clone();
     for field in ["containers", "initContainers"] {
-        let (Some(before), Some(asked)) = (old["spec"][field].as_array(), written["spec"][field].as_array()) else {
+        let (Some(before), Some(requested)) = (old["spec"][field].as_array(), written["spec"][field].as_array()) else {
             continue;
         };
         let names = |list: &[Value]| list.iter().map(|c| c["name"].clone()).collect::<Vec<_>>();
-        if before.len() != asked.len() {
-            pod["spec"][field] = asked.clone().into();
+        if before.len() != requested.len() {
+            pod["spec"][field] = requested.clone().into();
             continue;
         }
-        let renamed = names(before) != names(asked);
-        for (container, asked) in pod["spec"][field].as_array_mut().into_iter().flatten().zip(asked) {
+        let renamed = names(before) != names(requested);
+        for (container, requested) in pod["spec"][field].as_array_mut().into_iter().flatten().zip(requested) {
             if renamed {
-                container["name"] = asked["name"].clone();
+                container["name"] = requested["name"].clone();
             }
             for key in ["resources", "resizePolicy"] {
-                match asked.get(key).filter(|v| !v.is_null()) {
+                match requested.get(key).filter(|v| !v.is_null()) {
                     Some(value) => container[key] = value.clone(),
                     None => {
                         container.as_object_mut().map(|c| c.remove(key));
@@ -100,12 +100,12 @@ fn pairs<'a>(old: &'a Value, new: &'a Value, field: &'a str) -> impl Iterator<It
 fn removals(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
     for field in ["containers", "initContainers"] {
         for (index, before, after) in pairs(old, new, field) {
-            for (section, word) in [("requests", "requests"), ("limits", "limits")] {
+            for (section, label) in [("requests", "requests"), ("limits", "limits")] {
                 let keys = before["resources"][section].as_object().into_iter().flatten().map(|(key, _)| key);
                 let gone = keys.into_iter().any(|key| after["resources"][section].get(key).is_none());
                 if gone {
                     let at = format!("spec.{field}[{index}].resources.{section}");
-                    causes.push(Cause::forbidden(at, &format!("resource {word} cannot be removed")));
+                    causes.push(Cause::forbidden(at, &format!("resource {label} cannot be removed")));
                 }
             }
         }
@@ -123,7 +123,7 @@ fn memory_limits_of_1_33(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
         let limit = |c: &Value| resources::amount(&c["resources"], "limits", "memory");
         let at = format!("spec.containers[{index}].resources.limits[memory]");
         match (limit(before), limit(after)) {
-            (Some(was), Some(is)) if is < was => {
+            (Some(old_limit), Some(new_limit)) if new_limit < old_limit => {
                 let detail = "memory limits cannot be decreased unless resizePolicy is RestartContainer";
                 causes.push(Cause::forbidden(at, detail));
             }
@@ -149,10 +149,10 @@ fn only_cpu_and_memory(old: &Value, new: &Value, minor: u32, causes: &mut Vec<Ca
         }
         container
     };
-    let touched = ["containers", "initContainers"]
+    let changed = ["containers", "initContainers"]
         .into_iter()
         .any(|field| pairs(old, new, field).any(|(_, a, b)| other_than_mutable(a) != other_than_mutable(b)));
-    if touched {
+    if changed {
         causes.push(Cause::forbidden("spec", "only cpu and memory resources are mutable"));
     }
     let ordinary = pairs(old, new, "initContainers")
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn validation_errors_match_the_api_server() {
         let old = pod(burstable());
-        for (new, words) in [
+        for (new, expected) in [
             (json!({"requests": {"cpu": "30m", "memory": "20Mi"}, "limits": {"memory": "64Mi"}}), ""),
             (
                 json!({"requests": {"memory": "20Mi"}, "limits": {"memory": "64Mi"}}),
@@ -204,7 +204,7 @@ mod tests {
                 "Pod \"a\" is invalid: spec: Forbidden: only cpu and memory resources are mutable",
             ),
         ] {
-            assert_eq!(refusal(&old, new, 37), words);
+            assert_eq!(refusal(&old, new, 37), expected);
         }
     }
 

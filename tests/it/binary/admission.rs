@@ -21,22 +21,22 @@ fn failure(code: u16, reason: &str, message: &str) -> StatusError {
 
 /// Rejects writes to paths with this suffix.
 fn refuse(cluster: &Cluster, end: &'static str, failure: StatusError) {
-    cluster.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-        let is_meant = phase == Phase::Before && seen.method != "GET" && seen.path.ends_with(end);
+    cluster.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        let is_meant = phase == Phase::Before && request.method != "GET" && request.path.ends_with(end);
         if is_meant { Fault::Error(failure.clone()) } else { Fault::None }
     })));
 }
 
 fn writes(cluster: &Cluster, end: &str) -> usize {
-    cluster.sandbox.requests().iter().filter(|seen| seen.method != "GET" && seen.path.ends_with(end)).count()
+    cluster.sandbox.requests().iter().filter(|request| request.method != "GET" && request.path.ends_with(end)).count()
 }
 
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/leases")] end: &'static str) {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    for (code, reason, words) in [
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    for (code, reason, expected) in [
         (400, "", WEBHOOK),
         (409, "", WEBHOOK),
         (429, "", WEBHOOK),
@@ -47,30 +47,30 @@ async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/
         (403, "Forbidden", QUOTA),
         (500, "InternalError", SILENT),
     ] {
-        refuse(&cluster, end, failure(code, reason, words));
+        refuse(&cluster, end, failure(code, reason, expected));
         cluster.sandbox.clear_requests();
-        let ran = desk.run(&ROLLOUT);
-        ran.refused(7, &[words]);
-        for wrong in ["too large", "kapr check", "did not answer"] {
-            assert!(!ran.stderr.contains(wrong), "{wrong:?} for {code}: {}", ran.stderr);
+        let output = workdir.run(&ROLLOUT);
+        output.refused(7, &[expected]);
+        for misleading in ["too large", "kapr check", "did not answer"] {
+            assert!(!output.stderr.contains(misleading), "{misleading:?} for {code}: {}", output.stderr);
         }
-        assert_eq!(writes(&cluster, end), 1, "{code} {words}");
+        assert_eq!(writes(&cluster, end), 1, "{code} {expected}");
     }
     cluster.sandbox.intercept(None);
-    let ran = desk.run(&[&ROLLOUT[..], &["--steps=100%", "--pause=0s", "--min-ready=0s"]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let output = workdir.run(&[&ROLLOUT[..], &["--steps=100%", "--pause=0s", "--min-ready=0s"]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_resize_fails_preflight() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     for code in [400, 403, 409, 429, 500] {
         refuse(&cluster, "/resize", failure(code, "", WEBHOOK));
-        desk.run(&ROLLOUT).refused(7, &[WEBHOOK]);
+        workdir.run(&ROLLOUT).refused(7, &[WEBHOOK]);
     }
     refuse(&cluster, "/resize", failure(500, "InternalError", SILENT));
-    desk.run(&ROLLOUT).refused(7, &["failed calling webhook \"team.example.com\""]);
+    workdir.run(&ROLLOUT).refused(7, &["failed calling webhook \"team.example.com\""]);
     cluster.sandbox.intercept(None);
     cluster.assert_untouched();
 }
@@ -79,35 +79,35 @@ async fn a_rejected_resize_fails_preflight() {
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_eviction_shows_the_message(#[values("api", "drive")] mode: &str) {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let pod = format!("pod/{}", cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap());
     let mode = format!("--mode={mode}");
     let evict = ["evict", &pod, "-n", "shop", "--yes", &mode, "--timeout=8s"];
     refuse(&cluster, "/eviction", failure(403, "", WEBHOOK));
     cluster.sandbox.clear_requests();
-    let ran = desk.run(&evict);
-    assert_eq!(ran.code, Some(7), "{ran:?}");
-    assert!(format!("{}{}", ran.stdout, ran.stderr).contains(WEBHOOK), "{ran:?}");
+    let output = workdir.run(&evict);
+    assert_eq!(output.code, Some(7), "{output:?}");
+    assert!(format!("{}{}", output.stdout, output.stderr).contains(WEBHOOK), "{output:?}");
     assert_eq!(writes(&cluster, "/eviction"), 1, "asked once");
 
     refuse(&cluster, "/eviction", failure(429, "", WEBHOOK));
     cluster.sandbox.clear_requests();
-    let ran = desk.run(&evict);
-    assert_eq!(ran.code, Some(5), "{ran:?}");
+    let output = workdir.run(&evict);
+    assert_eq!(output.code, Some(5), "{output:?}");
     assert_eq!(writes(&cluster, "/eviction"), 2, "and once more after 5 s");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_is_retried_after_429() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let refusal = std::sync::Mutex::new(Some(failure(429, "TooManyRequests", "Too many requests")));
-    cluster.sandbox.intercept(Some(Arc::new(move |_, seen| {
-        refusal.lock().unwrap().take_if(|_| seen.path.ends_with("/resize")).map_or(Fault::None, Fault::Error)
+    cluster.sandbox.intercept(Some(Arc::new(move |_, request| {
+        refusal.lock().unwrap().take_if(|_| request.path.ends_with("/resize")).map_or(Fault::None, Fault::Error)
     })));
-    let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
+    let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     assert_eq!(planned.code, Some(0), "{planned:?}");
-    let asked = cluster.sandbox.requests().into_iter().filter(|seen| seen.path.ends_with("/resize"));
-    assert_eq!(asked.count(), 2);
+    let resizes = cluster.sandbox.requests().into_iter().filter(|request| request.path.ends_with("/resize"));
+    assert_eq!(resizes.count(), 2);
 }

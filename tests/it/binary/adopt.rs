@@ -17,23 +17,23 @@ struct Delivery<'a> {
 
 impl<'a> Delivery<'a> {
     /// Starts `adopt` and waits until its command runs.
-    async fn begin(desk: &'a TestDir, cluster: &'a Cluster) -> Self {
+    async fn begin(workdir: &'a TestDir, cluster: &'a Cluster) -> Self {
         let args = ["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
-        let adopts = desk.command(&args).spawn().unwrap();
+        let adopts = workdir.command(&args).spawn().unwrap();
         let runs = async {
-            while !desk.dir.path().join("runs").exists() {
+            while !workdir.dir.path().join("runs").exists() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
         assert!(tokio::time::timeout(Duration::from_secs(30), runs).await.is_ok(), "the command runs");
-        Self { desk, cluster, adopts }
+        Self { desk: workdir, cluster, adopts }
     }
 
     /// Patches the template to this value and lets the command end.
     async fn end(self, cpu: &str) -> CommandOutput {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
-        let place = "/spec/template/spec/containers/0/resources/requests/cpu";
-        let patch = format!(r#"[{{"op": "replace", "path": "{place}", "value": "{cpu}"}}]"#);
+        let pointer = "/spec/template/spec/containers/0/resources/requests/cpu";
+        let patch = format!(r#"[{{"op": "replace", "path": "{pointer}", "value": "{cpu}"}}]"#);
         self.cluster.sandbox.request("PATCH", path, "application/json-patch+json", patch.into()).await.unwrap();
         self.desk.put("go", "");
         self.adopts.wait_with_output().unwrap().into()
@@ -48,12 +48,12 @@ fn uids(cluster: &Cluster) -> Vec<String> {
 /// A forgotten revert: the template matches the pods, but git has other values.
 #[tokio::test(flavor = "multi_thread")]
 async fn other_values_for_a_workload_that_is_not_held_are_reported() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let set = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--persist=adopt"];
-    let ran = desk.run(&[&set[..], &QUICK[..]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-    let ended = Delivery::begin(&desk, &cluster).await.end("170m").await;
+    let output = workdir.run(&[&set[..], &QUICK[..]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
+    let ended = Delivery::begin(&workdir, &cluster).await.end("170m").await;
     assert_eq!(ended.code, Some(8), "{ended:?}");
     let reported = "changed the resources of deployment/web (app: requests.cpu 150m → 170m)";
     assert!(ended.stderr.contains(reported), "{ended:?}");
@@ -61,12 +61,13 @@ async fn other_values_for_a_workload_that_is_not_held_are_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signal_waits_for_the_command_and_replaces_no_pod() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let ran = desk.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let output =
+        workdir.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
     let before = uids(&cluster);
-    let delivery = Delivery::begin(&desk, &cluster).await;
+    let delivery = Delivery::begin(&workdir, &cluster).await;
     let interrupt = format!("kill -INT {}", delivery.adopts.id());
     assert!(Command::new("sh").args(["-c", &interrupt]).status().unwrap().success());
     let ended = delivery.end("150m").await;
@@ -77,19 +78,20 @@ async fn a_signal_waits_for_the_command_and_replaces_no_pod() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_created_since_the_run_are_resized_first() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let ran = desk.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let output =
+        workdir.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
     let (path, body) = ("/apis/apps/v1/namespaces/shop/deployments/web/scale", r#"{"spec": {"replicas": 4}}"#);
     cluster.sandbox.request("PATCH", path, "application/merge-patch+json", body.into()).await.unwrap();
     cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 4).await.unwrap();
     let before = uids(&cluster);
-    let asked = desk.run(&["adopt", "deploy/web", "-n", "shop"]);
-    let prompt = asked.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(prompt.contains("first resizes 1 pod created since the run"), "{asked:?}");
+    let prompted = workdir.run(&["adopt", "deploy/web", "-n", "shop"]);
+    let prompt = prompted.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(prompt.contains("first resizes 1 pod created since the run"), "{prompted:?}");
 
-    let delivery = Delivery::begin(&desk, &cluster).await;
+    let delivery = Delivery::begin(&workdir, &cluster).await;
     let view = cluster.sandbox.view();
     for pod in view.list("pods", "shop") {
         assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"], "150m");

@@ -14,8 +14,8 @@ fn as_rollout(manifest: &str) -> String {
     manifest.replace("apiVersion: apps/v1\nkind: Deployment", kind).replace("spec:\n  replicas: 3", steps)
 }
 
-async fn cluster(desk: &TestDir) -> Cluster {
-    Cluster::with(desk, as_rollout).await
+async fn cluster(workdir: &TestDir) -> Cluster {
+    Cluster::with(workdir, as_rollout).await
 }
 
 fn text(value: &Value) -> String {
@@ -29,16 +29,16 @@ fn pods(cluster: &Cluster) -> BTreeMap<String, String> {
     view.list("pods", "shop").into_iter().map(|pod| (text(&pod["metadata"]["uid"]), cpu(pod))).collect()
 }
 
-fn run(desk: &TestDir, args: &[&str]) -> CommandOutput {
-    desk.run(&[args, &["rollout/web", "-n", "shop"]].concat())
+fn run(workdir: &TestDir, args: &[&str]) -> CommandOutput {
+    workdir.run(&[args, &["rollout/web", "-n", "shop"]].concat())
 }
 
 const QUICK: [&str; 5] = ["rollout", "--yes", "--steps=1,100%", "--pause=0s", "--min-ready=0s"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rollout_is_resized_adopted_and_rolled_back() {
-    let desk = TestDir::new();
-    let cluster = cluster(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = cluster(&workdir).await;
     let before = pods(&cluster);
     let assert_settled = |cpu: &str| {
         let view = cluster.sandbox.view();
@@ -49,37 +49,37 @@ async fn a_rollout_is_resized_adopted_and_rolled_back() {
         let want = before.keys().map(|uid| (uid.clone(), cpu.to_owned())).collect::<BTreeMap<_, _>>();
         assert_eq!(pods(&cluster), want, "the same pods");
     };
-    let ran = run(&desk, &[&QUICK[..], &["--set=app=requests.cpu=150m", "--persist=adopt", "-o=json"]].concat());
-    assert_eq!(ran.code, Some(0), "{}{}", ran.stdout, ran.stderr);
-    let result = ran.stdout.lines().last().and_then(|line| serde_json::from_str::<Value>(line).ok()).unwrap();
+    let output = run(&workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m", "--persist=adopt", "-o=json"]].concat());
+    assert_eq!(output.code, Some(0), "{}{}", output.stdout, output.stderr);
+    let result = output.stdout.lines().last().and_then(|line| serde_json::from_str::<Value>(line).ok()).unwrap();
     assert_eq!((&result["workload"]["kind"], &result["outcome"]), (&json!("Rollout"), &json!("Persisted")));
     assert_settled("150m");
-    let undone = run(&desk, &["rollback", "--yes"]);
+    let undone = run(&workdir, &["rollback", "--yes"]);
     assert_eq!(undone.code, Some(0), "{}{}", undone.stdout, undone.stderr);
     assert_settled("100m");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_is_refused_during_an_update() {
-    let desk = TestDir::new();
-    let cluster = cluster(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = cluster(&workdir).await;
     let body = json!({"spec": {"template": {"metadata": {"annotations": {"news": "yes"}}}}});
     cluster.sandbox.request("PATCH", PATH, "application/merge-patch+json", body.to_string().into()).await.unwrap();
     let has_canary = |view: &kapr::sandbox::ClusterSnapshot| view.list("replicasets", "shop").len() == 2;
     cluster.sandbox.wait_until(std::time::Duration::from_secs(30), has_canary).await.unwrap();
-    let refused = run(&desk, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat());
+    let refused = run(&workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat());
     refused.refused(7, &["rollout/web is in the middle of an update", "kubectl argo rollouts get rollout web -n shop"]);
     cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unsupported_options_name_the_alternative() {
-    let desk = TestDir::new();
-    let cluster = cluster(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = cluster(&workdir).await;
     let set = "--set=app=requests.cpu=150m";
-    run(&desk, &[&QUICK[..], &[set, "--persist=pods"]].concat()).refused(7, &["--persist=adopt puts the values"]);
-    run(&desk, &["export", set]).refused(2, &["would replace all containers of rollout/web", "--format=json6902"]);
-    let patch = run(&desk, &["export", set, "--format=json6902"]);
+    run(&workdir, &[&QUICK[..], &[set, "--persist=pods"]].concat()).refused(7, &["--persist=adopt puts the values"]);
+    run(&workdir, &["export", set]).refused(2, &["would replace all containers of rollout/web", "--format=json6902"]);
+    let patch = run(&workdir, &["export", set, "--format=json6902"]);
     assert!(patch.stdout.contains("/spec/template/spec/containers/0/resources/requests/cpu"), "{}", patch.stdout);
     cluster.assert_untouched();
 }
@@ -89,18 +89,18 @@ async fn patch(cluster: &Cluster, path: &str, value: Value) {
     cluster.sandbox.request("PATCH", PATH, "application/json-patch+json", body.into()).await.unwrap();
 }
 
-fn adopt(desk: &TestDir) -> CommandOutput {
-    run(desk, &[&QUICK[..], &["--set=app=requests.cpu=150m", "--persist=adopt"]].concat())
+fn adopt(workdir: &TestDir) -> CommandOutput {
+    run(workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m", "--persist=adopt"]].concat())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_manifest_restores_the_old_values() {
-    let desk = TestDir::new();
-    let cluster = cluster(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = cluster(&workdir).await;
     let old = cluster.sandbox.view().get("rollouts", "shop", "web").unwrap()["spec"]["template"].clone();
-    let adopted = adopt(&desk);
+    let adopted = adopt(&workdir);
     assert_eq!(adopted.code, Some(0), "{adopted:?}");
-    assert!(!run(&desk, &["status"]).stdout.contains("stale"));
+    assert!(!run(&workdir, &["status"]).stdout.contains("stale"));
     patch(&cluster, "/spec/strategy", json!({"canary": {}})).await;
     patch(&cluster, "/spec/template", old).await;
     let is_restored = |view: &kapr::sandbox::ClusterSnapshot| {
@@ -112,32 +112,32 @@ async fn the_old_manifest_restores_the_old_values() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_warns_about_a_stale_hash() {
-    let desk = TestDir::new();
-    let cluster = cluster(&desk).await;
-    assert_eq!(adopt(&desk).code, Some(0));
+    let workdir = TestDir::new();
+    let cluster = cluster(&workdir).await;
+    assert_eq!(adopt(&workdir).code, Some(0));
     let reset = json!({"status": {"collisionCount": null}}).to_string();
     cluster
         .sandbox
         .request("PATCH", &format!("{PATH}/status"), "application/merge-patch+json", reset.into())
         .await
         .unwrap();
-    let status = run(&desk, &["status"]);
+    let status = run(&workdir, &["status"]);
     assert!(status.stdout.contains("stale pod template hash"), "{status:?}");
-    let status: Value = serde_json::from_str(&run(&desk, &["status", "-o=json"]).stdout).unwrap();
+    let status: Value = serde_json::from_str(&run(&workdir, &["status", "-o=json"]).stdout).unwrap();
     assert!(text(&status["staleHash"]["repair"]).ends_with(r#"'{"status":{"collisionCount":1}}'"#), "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn numbers_and_empty_values_in_the_template_keep_the_pods() {
-    let desk = TestDir::new();
-    let cluster = Cluster::with(&desk, |manifest| {
+    let workdir = TestDir::new();
+    let cluster = Cluster::with(&workdir, |manifest| {
         as_rollout(manifest).replace("limits: {memory: 128Mi}}", "limits: {cpu: '1'}}\n        env: [{name: PROXY}]")
     })
     .await;
     patch(&cluster, "/spec/template/spec/containers/0/resources/limits/cpu", 1.into()).await;
     patch(&cluster, "/spec/template/spec/containers/0/env/0/value", "".into()).await;
     let before = pods(&cluster);
-    let adopted = adopt(&desk);
+    let adopted = adopt(&workdir);
     assert_eq!(adopted.code, Some(0), "{adopted:?}");
     assert_eq!(pods(&cluster), before.into_keys().map(|uid| (uid, "150m".to_owned())).collect());
     assert_eq!(cluster.sandbox.view().list("replicasets", "shop").len(), 1);
@@ -145,18 +145,18 @@ async fn numbers_and_empty_values_in_the_template_keep_the_pods() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blue_green_is_refused_before_any_write() {
-    let desk = TestDir::new();
-    let cluster = cluster(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = cluster(&workdir).await;
     patch(&cluster, "/spec/strategy", json!({"blueGreen": {"activeService": "web"}})).await;
-    adopt(&desk).refused(7, &["is not a canary Rollout"]);
+    adopt(&workdir).refused(7, &["is not a canary Rollout"]);
     cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn holding_warns_that_scaling_stops() {
-    let desk = TestDir::new();
-    let _cluster = cluster(&desk).await;
-    assert_eq!(run(&desk, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat()).code, Some(0));
-    let asked = run(&desk, &["adopt", "--hold"]);
-    assert!(asked.stderr.contains("does not scale a paused"), "{asked:?}");
+    let workdir = TestDir::new();
+    let _cluster = cluster(&workdir).await;
+    assert_eq!(run(&workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat()).code, Some(0));
+    let prompted = run(&workdir, &["adopt", "--hold"]);
+    assert!(prompted.stderr.contains("does not scale a paused"), "{prompted:?}");
 }

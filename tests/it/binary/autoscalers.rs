@@ -17,9 +17,9 @@ async fn scale(cluster: &Cluster, metric: &str, owner: &str) {
     let current = json!({"type": "Resource", "resource": {"name": "cpu", "current": {"averageUtilization": 80}}});
     let status = json!({"status": {"currentReplicas": 5, "desiredReplicas": 5, "currentMetrics": [current]}});
     let path = "/apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers/keda-hpa-web/status";
-    let answer =
+    let response =
         cluster.sandbox.request("PATCH", path, "application/merge-patch+json", status.to_string().into()).await;
-    answer.unwrap();
+    response.unwrap();
 }
 
 const OF_PODS: &str = "{type: Resource, resource: {name: cpu, target: {type: Utilization, averageUtilization: 80}}}";
@@ -37,11 +37,11 @@ fn advice(values: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recommender_output_excludes_autoscaled_requests() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     scale(&cluster, OF_PODS, BY_KEDA).await;
-    desk.put("vpa.yaml", advice("{cpu: 250m, memory: 96Mi}"));
-    let planned = desk.run(&["plan", "-f", "vpa.yaml", "-n", "shop", "-o", "json"]);
+    workdir.put("vpa.yaml", advice("{cpu: 250m, memory: 96Mi}"));
+    let planned = workdir.run(&["plan", "-f", "vpa.yaml", "-n", "shop", "-o", "json"]);
     assert_eq!(planned.code, Some(0), "{planned:?}");
     assert_eq!(
         planned.stderr,
@@ -51,8 +51,8 @@ async fn recommender_output_excludes_autoscaled_requests() {
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     assert_eq!(plan["target"], json!({"app": {"requests": {"memory": "96Mi"}, "limits": {"memory": "192Mi"}}}));
 
-    desk.put("vpa.yaml", advice("{cpu: 250m}"));
-    let refused = desk.run(&["rollout", "-f", "vpa.yaml", "-n", "shop", "--yes"]);
+    workdir.put("vpa.yaml", advice("{cpu: 250m}"));
+    let refused = workdir.run(&["rollout", "-f", "vpa.yaml", "-n", "shop", "--yes"]);
     refused.refused(
         7,
         &[
@@ -65,19 +65,19 @@ async fn recommender_output_excludes_autoscaled_requests() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_explicit_value_warns_about_the_hpa_target() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     scale(&cluster, OF_PODS, "").await;
     let plan = ["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=250m", "-o", "json"];
-    let concerns = || {
-        let planned = desk.run(&plan);
+    let warnings = || {
+        let planned = workdir.run(&plan);
         let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
         assert_eq!(plan["target"], json!({"app": {"requests": {"cpu": "250m"}}}));
         plan["pods"][0]["concerns"].clone()
     };
     let message = "HorizontalPodAutoscaler \"keda-hpa-web\" targets 80% of requests.cpu: 80m per pod now, 200m after the resize; at the current load this metric scales to about 2 pods instead of 5";
     assert_eq!(
-        concerns(),
+        warnings(),
         json!([{
             "code": "hpa", "name": "keda-hpa-web", "by": "HorizontalPodAutoscaler \"keda-hpa-web\"", "key": "requests.cpu",
             "percent": 80, "before": 80, "after": 200, "pods": [5, 2], "message": message,
@@ -85,7 +85,7 @@ async fn an_explicit_value_warns_about_the_hpa_target() {
     );
     // The metric is for another container.
     scale(&cluster, OF_ANOTHER, "").await;
-    assert_eq!(concerns(), json!([]));
+    assert_eq!(warnings(), json!([]));
     cluster.assert_untouched();
 }
 
@@ -104,7 +104,7 @@ spec: {containers: [{name: app, image: a, resources: {requests: {cpu: 1500m}}}]}
 /// Pods request 300m and 1500m of 2 CPUs. At 600m, the scheduler preempts the other pod.
 #[tokio::test(flavor = "multi_thread")]
 async fn preempted_pods_are_in_the_result_and_the_report() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let nodes = vec![NodeConfig::new("only", "2", "64Gi")];
     let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
     let change = |web: &str| {
@@ -112,34 +112,34 @@ async fn preempted_pods_are_in_the_result_and_the_report() {
         let rest = rest.replace("    spec:\n", "    spec:\n      priorityClassName: high\n");
         format!("{namespace}---{OTHERS}{rest}")
     };
-    let cluster = Cluster::with_config(&desk, config, change).await;
+    let cluster = Cluster::with_config(&workdir, config, change).await;
     let all = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == 4).await;
     all.unwrap_or_else(|_| panic!("all run"));
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes", "-n", "shop"];
     let rollout = [&["rollout", "deploy/web", "--set=app=requests.cpu=200m"], &quick[..]].concat();
-    desk.run(&rollout).refused(7, &["shop/spare", "--allow-preemption"]);
-    let ran = desk.run(&[&rollout[..], &["--allow-preemption"]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-    let words = "1 pod preempted by the scheduler: shop/spare";
-    assert!(ran.stdout.contains(&format!("preempted     {words}\n")), "{}", ran.stdout);
+    workdir.run(&rollout).refused(7, &["shop/spare", "--allow-preemption"]);
+    let output = workdir.run(&[&rollout[..], &["--allow-preemption"]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
+    let expected = "1 pod preempted by the scheduler: shop/spare";
+    assert!(output.stdout.contains(&format!("preempted     {expected}\n")), "{}", output.stdout);
     let json = |verb: &str| -> Value {
-        serde_json::from_str(&desk.run(&[verb, "deploy/web", "-n", "shop", "-o", "json"]).stdout).unwrap()
+        serde_json::from_str(&workdir.run(&[verb, "deploy/web", "-n", "shop", "-o", "json"]).stdout).unwrap()
     };
     assert_eq!(json("report")["workloads"][0]["preempted"], json!(["shop/spare"]));
-    let page = desk.run(&["report", "deploy/web", "-n", "shop", "-o", "markdown"]);
+    let page = workdir.run(&["report", "deploy/web", "-n", "shop", "-o", "markdown"]);
     assert!(page.stdout.contains("Preemption") && page.stdout.contains("shop/spare"), "{}", page.stdout);
     // The rollback preempts nothing.
-    let back = desk.run(&["rollback", "deploy/web", "-n", "shop", "--yes", "-o", "json"]);
-    assert_eq!(back.code, Some(0), "{back:?}");
+    let rollback = workdir.run(&["rollback", "deploy/web", "-n", "shop", "--yes", "-o", "json"]);
+    assert_eq!(rollback.code, Some(0), "{rollback:?}");
 }
 
 /// Detects Karpenter from a node label, and the cluster autoscaler from its status ConfigMap.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_autoscaler_is_reported_once() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let notes = |flags: &[&str]| {
-        let planned = desk
+        let planned = workdir
             .run(&[&["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=250m", "-o", "json"], flags].concat());
         let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
         plan["notes"].clone()
@@ -156,9 +156,9 @@ async fn a_node_autoscaler_is_reported_once() {
     assert_eq!(notes(&[]), json!([]), "it is not there any more");
     let now = jiff::Timestamp::now().strftime("%Y-%m-%d %H:%M:%S").to_string();
     cluster.sandbox.apply_yaml(&status(&now)).await.unwrap();
-    let reported = |who: &str| {
+    let reported = |subject: &str| {
         json!([format!(
-            "{who} manages this cluster's nodes: a rescheduled pod gets app: requests.cpu 100m from the \
+            "{subject} manages this cluster's nodes: a rescheduled pod gets app: requests.cpu 100m from the \
              template, not these values; --persist=adopt keeps them"
         )])
     };

@@ -53,10 +53,10 @@ fn many() -> Vec<u8> {
 #[case::empty(b"", &["file.yaml contains no recommendation"])]
 #[case::web_page(b"<!DOCTYPE html><html>\n", &["file.yaml:1:1"])]
 #[case::name_with_escapes(&with("  containers:\n  - name: \"a\\e[31m\"\n    requests: {cpu: 1}\n"), &["file.yaml:6:", "\\u{1b}[31m"])]
-fn files(#[case] content: &[u8], #[case] words: &[&str]) {
-    let desk = TestDir::new();
-    desk.put("file.yaml", content);
-    desk.run(&["revision", "-f", "file.yaml", "-n", "shop"]).refused(2, words);
+fn files(#[case] content: &[u8], #[case] expected: &[&str]) {
+    let workdir = TestDir::new();
+    workdir.put("file.yaml", content);
+    workdir.run(&["revision", "-f", "file.yaml", "-n", "shop"]).refused(2, expected);
 }
 
 #[rstest]
@@ -72,23 +72,23 @@ fn files(#[case] content: &[u8], #[case] words: &[&str]) {
 #[case::plain_http("http://ann:hunter2@example.com/x", "http://example.com/x is not allowed: use https")]
 #[case::another_scheme("ftp://ann:hunter2@example.com/x", "ftp://example.com/x is not allowed: use https")]
 #[case::endless("/dev/zero", "/dev/zero is more than 256.0 MiB")]
-fn sources(#[case] source: &str, #[case] words: &str) {
-    let desk = TestDir::new();
-    std::fs::create_dir(desk.dir.path().join("folder")).unwrap();
-    let mut ended = desk.run(&["revision", "-f", source, "-n", "shop"]);
+fn sources(#[case] source: &str, #[case] expected: &str) {
+    let workdir = TestDir::new();
+    std::fs::create_dir(workdir.dir.path().join("folder")).unwrap();
+    let mut ended = workdir.run(&["revision", "-f", source, "-n", "shop"]);
     assert!(!ended.stderr.contains("hunter"), "{}", ended.stderr);
     // On a busy machine, a notice about the slow read comes first.
     ended.stderr = ended.stderr.split_inclusive('\n').skip_while(|line| line.starts_with("waiting for")).collect();
-    ended.refused(2, &[words]);
+    ended.refused(2, &[expected]);
 }
 
 #[test]
 #[cfg(unix)]
 fn a_blocked_pipe_prints_a_notice() {
-    let desk = TestDir::new();
-    let pipe = desk.dir.path().join("pipe");
+    let workdir = TestDir::new();
+    let pipe = workdir.dir.path().join("pipe");
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-    let mut child = desk.command(&["revision", "-f", "pipe", "-n", "shop"]).spawn().unwrap();
+    let mut child = workdir.command(&["revision", "-f", "pipe", "-n", "shop"]).spawn().unwrap();
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(child.stderr.take().unwrap()), &mut line).unwrap();
     assert_eq!(line, "waiting for pipe: no end of input yet (press Ctrl-C to cancel)\n");
@@ -116,11 +116,11 @@ fn a_blocked_pipe_prints_a_notice() {
 #[case::escapes(&["--set=a\x1b[2J=requests.cpu=1"], &["container name \"a\\u{1b}[2J\" is not a valid name"])]
 #[case::namespace(&["-n", "../kube-system"], &["namespace \"../kube-system\" is not a valid name"])]
 #[tokio::test(flavor = "multi_thread")]
-async fn flags(#[case] more: &[&str], #[case] words: &[&str]) {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+async fn flags(#[case] extra_args: &[&str], #[case] expected: &[&str]) {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let line = ["rollout", "deploy/web", "-n", "shop", "--yes", "--set=app=requests.cpu=150m"];
-    desk.run(&[&line[..], more].concat()).refused(2, words);
+    workdir.run(&[&line[..], extra_args].concat()).refused(2, expected);
     cluster.assert_untouched();
 }
 
@@ -136,10 +136,10 @@ async fn flags(#[case] more: &[&str], #[case] words: &[&str]) {
 #[case::nothing_named(&["deploy/web"], 2, &["no recommendation was given"])]
 #[case::empty(&["deploy/", "--set=app=requests.cpu=1"], 2, &["names no workload"])]
 #[tokio::test(flavor = "multi_thread")]
-async fn missing_or_invalid_targets(#[case] more: &[&str], #[case] code: i32, #[case] words: &[&str]) {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    desk.run(&[&["rollout", "-n", "shop", "--yes"], more].concat()).refused(code, words);
+async fn missing_or_invalid_targets(#[case] extra_args: &[&str], #[case] code: i32, #[case] expected: &[&str]) {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    workdir.run(&[&["rollout", "-n", "shop", "--yes"], extra_args].concat()).refused(code, expected);
     cluster.assert_untouched();
 }
 
@@ -151,9 +151,9 @@ async fn missing_or_invalid_targets(#[case] more: &[&str], #[case] code: i32, #[
 #[case("abort")]
 #[case("denied")]
 fn names_cannot_escape_the_request_path(#[case] verb: &str) {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     for name in ["deploy/../x", "deploy/..", "deploy/a%2e", "deploy/a\x1b[2J", "deploy/a\u{202e}b"] {
-        let ended = desk.run(&[verb, name, "-n", "shop", "--server=http://127.0.0.1:1"]);
+        let ended = workdir.run(&[verb, name, "-n", "shop", "--server=http://127.0.0.1:1"]);
         // Either the name or the unreachable server is reported first. Neither sends a request.
         assert!(matches!(ended.code, Some(1 | 2)), "{ended:?}");
         super::process::assert_printable(&ended.stderr);
@@ -167,20 +167,20 @@ fn names_cannot_escape_the_request_path(#[case] verb: &str) {
 #[case::nul("nul", "kubeconfig nul is not valid: unexpected character")]
 #[case::absent("absent", "kubeconfig absent does not exist")]
 #[case::another_file("other", "user \"ann\" in kubeconfig other is not valid")]
-fn kubeconfigs(#[case] name: &str, #[case] words: &str) {
-    let desk = TestDir::new();
-    std::fs::create_dir(desk.dir.path().join("folder")).unwrap();
-    desk.put("empty", "");
-    desk.put("garbage", (0..=255).collect::<Vec<u8>>());
-    desk.put("nul", "clusters: [\0\x1b[2J");
-    desk.put(
+fn kubeconfigs(#[case] name: &str, #[case] expected: &str) {
+    let workdir = TestDir::new();
+    std::fs::create_dir(workdir.dir.path().join("folder")).unwrap();
+    workdir.put("empty", "");
+    workdir.put("garbage", (0..=255).collect::<Vec<u8>>());
+    workdir.put("nul", "clusters: [\0\x1b[2J");
+    workdir.put(
         "other",
         "current-context: dev\ncontexts: [{name: dev, context: {cluster: one, user: ann}}]\n\
          clusters: [{name: one, cluster: {server: 'https://127.0.0.1:1'}}]\nusers:\n- name: ann\n  user: s3cret-hunter\n",
     );
     for command in [&["status"][..], &["check"], &["rollout", "deploy/web", "--set=a=requests.cpu=1", "--yes"]] {
-        let ended = desk.run(&[command, &["--kubeconfig", name]].concat());
-        ended.refused(2, &[words, "hint: specify another file with --kubeconfig"]);
+        let ended = workdir.run(&[command, &["--kubeconfig", name]].concat());
+        ended.refused(2, &[expected, "hint: specify another file with --kubeconfig"]);
         assert!(!ended.stderr.contains("hunter"), "{}", ended.stderr);
     }
 }

@@ -66,17 +66,17 @@ const JSON: &str = "Content-Type: application/json";
     ),
     "cannot read the server version: a"
 )]
-fn not_an_api_server(#[case] answer: Vec<u8>, #[case] words: &str) {
-    let desk = TestDir::new();
-    let server = format!("http://{}", answering(answer));
+fn not_an_api_server(#[case] response: Vec<u8>, #[case] expected: &str) {
+    let workdir = TestDir::new();
+    let server = format!("http://{}", answering(response));
     for command in [&["status"][..], &["plan", "deploy/web", "--set=a=requests.cpu=1"], &["resume", "deploy/web"]] {
-        let ended = desk.run(&[command, &["--server", &server, IMPATIENT]].concat());
-        ended.refused(1, &["cannot read the server version", words, "hint: `kubectl cluster-info`"]);
+        let ended = workdir.run(&[command, &["--server", &server, IMPATIENT]].concat());
+        ended.refused(1, &["cannot read the server version", expected, "hint: `kubectl cluster-info`"]);
         assert!(!ended.stderr.contains("hunter"), "{}", ended.stderr);
     }
-    let checked = desk.run(&["check", "--server", &server, IMPATIENT]);
+    let checked = workdir.run(&["check", "--server", &server, IMPATIENT]);
     assert_eq!(checked.code, Some(7));
-    assert!(checked.stdout.contains(words), "{}", checked.stdout);
+    assert!(checked.stdout.contains(expected), "{}", checked.stdout);
     super::process::assert_printable(&checked.stdout);
 }
 
@@ -90,20 +90,20 @@ fn not_an_api_server(#[case] answer: Vec<u8>, #[case] words: &str) {
     "server address \"https://127.0.0.1:1\" is not a URL"
 )]
 #[case::credentials("http://ann:hunter2@127.0.0.1:1", 1, "cannot reach the API server http://127.0.0.1:1")]
-fn addresses(#[case] server: &str, #[case] code: i32, #[case] words: &str) {
-    let desk = TestDir::new();
-    let ended = desk.run(&["status", "-v=9", "--server", server]);
+fn addresses(#[case] server: &str, #[case] code: i32, #[case] expected: &str) {
+    let workdir = TestDir::new();
+    let ended = workdir.run(&["status", "-v=9", "--server", server]);
     assert_eq!(ended.code, Some(code), "{ended:?}");
-    assert!(ended.stderr.contains(words), "{}", ended.stderr);
+    assert!(ended.stderr.contains(expected), "{}", ended.stderr);
     assert!(!ended.stderr.contains("hunter") && !ended.stderr.contains("hun/ter"), "{}", ended.stderr);
 }
 
 #[test]
 fn a_version_cannot_draw_on_the_terminal() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let body = r#"{"major":"1","minor":"37","gitVersion":"v1.37.2\u001b[2J\nforged\u202e","platform":"x"}"#;
     let server = format!("http://{}", answering(http("200 OK", JSON, body)));
-    let checked = desk.run(&["check", "--server", &server]);
+    let checked = workdir.run(&["check", "--server", &server]);
     assert!(checked.stdout.contains("server version v1.37.2\n"), "{}", checked.stdout);
     super::process::assert_printable(&checked.stdout);
     // A response that is not an access review must not be reported as a denial.

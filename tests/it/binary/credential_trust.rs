@@ -36,17 +36,17 @@ async fn has_received_the_token(server: &MockServer) -> bool {
 #[case::plan(&["plan", "--history=1h"])]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_downloaded_recommendation_cannot_send_a_local_file(#[case] command: &[&str]) {
-    let (desk, server) = (TestDir::new(), server().await);
-    let cluster = Cluster::start(&desk).await;
-    desk.put("token", TOKEN);
+    let (workdir, server) = (TestDir::new(), server().await);
+    let cluster = Cluster::start(&workdir).await;
+    workdir.put("token", TOKEN);
     let (file, url) = (format!("-f={}/web.yaml", server.uri()), format!("--prometheus-url={}/", server.uri()));
 
-    let refused = desk.run(&[command, &[&file]].concat());
+    let refused = workdir.run(&[command, &[&file]].concat());
     refused.refused(7, &["/token from this machine", &format!("{url} --prometheus-token-file=token")]);
     assert!(!has_received_the_token(&server).await);
     cluster.assert_untouched();
 
-    desk.run(&[command, &[&file, &url, "--prometheus-token-file=token"]].concat());
+    workdir.run(&[command, &[&file, &url, "--prometheus-token-file=token"]].concat());
     assert!(has_received_the_token(&server).await);
 }
 
@@ -68,11 +68,11 @@ async fn only_its_author_resumes_a_run_with_credentials_without_naming_them() {
     assert_eq!(started.code, Some(5), "{started:?}");
 
     let resume = ["resume", "deploy/web", "-n=shop", "--yes", "--timeout=1s"];
-    let words = ["the record of deployment/web would send /", &flags.join(" ")];
-    admin.run(&resume).refused(7, &words);
-    admin.run(&rollout).refused(7, &words);
-    admin.run(&[&resume[..], &flags[..1]].concat()).refused(7, &words);
-    admin.run(&[&resume[..], &flags[1..]].concat()).refused(7, &words);
+    let expected = ["the record of deployment/web would send /", &flags.join(" ")];
+    admin.run(&resume).refused(7, &expected);
+    admin.run(&rollout).refused(7, &expected);
+    admin.run(&[&resume[..], &flags[..1]].concat()).refused(7, &expected);
+    admin.run(&[&resume[..], &flags[1..]].concat()).refused(7, &expected);
     let fleet = admin.run(&[&resume[..], &["--parallel=2"]].concat());
     assert!(fleet.code != Some(0) && fleet.stdout.contains("refused"), "{fleet:?}");
 

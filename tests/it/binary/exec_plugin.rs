@@ -19,23 +19,23 @@ fn plugin(mode: &str, script: &str) -> Value {
     }})
 }
 
-fn wait_for(what: &str, mut seen: impl FnMut() -> bool) {
-    eventually_blocking(what, || seen().then_some(()));
+fn wait_for(description: &str, mut condition: impl FnMut() -> bool) {
+    eventually_blocking(description, || condition().then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_url_is_visible_while_the_plugin_waits() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));
     let script = "echo 'log in at http://localhost:8000' >&2; while [ ! -e done ]; do sleep 0.01; done; \
                   echo '{status: {token: t}}'";
-    desk.put("config", proxy.kubeconfig(&plugin("Never", script)));
-    let mut child = desk.command(&["status", "-n", "shop"]).spawn().unwrap();
+    workdir.put("config", proxy.kubeconfig(&plugin("Never", script)));
+    let mut child = workdir.command(&["status", "-n", "shop"]).spawn().unwrap();
     let mut output = [0; 32];
     child.stderr.as_mut().unwrap().read_exact(&mut output).unwrap();
     assert_eq!(output, *b"log in at http://localhost:8000\n");
-    desk.put("done", "");
+    workdir.put("done", "");
     assert!(child.wait().unwrap().success());
     tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
 }
@@ -58,11 +58,11 @@ impl Terminal {
             OpenOptions::new().read(true).write(true).open(std::ffi::OsStr::from_bytes(name.to_bytes())).unwrap();
         let keys = File::from(keys);
         let screen = Arc::new(Mutex::new(vt100::Parser::new(24, 80, 0)));
-        let (shown, mut from) = (screen.clone(), keys.try_clone().unwrap());
+        let (captured, mut from) = (screen.clone(), keys.try_clone().unwrap());
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
             while let Ok(count @ 1..) = from.read(&mut bytes) {
-                shown.lock().unwrap().process(&bytes[..count]);
+                captured.lock().unwrap().process(&bytes[..count]);
             }
         });
         Self { keys, screen, side }
@@ -79,18 +79,20 @@ impl Terminal {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prompt_during_a_run_suspends_the_live_view() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));
     let accepted = Arc::new(Mutex::new("Bearer one"));
-    let wanted = accepted.clone();
-    proxy.set(
-        move |asked| {
-            if asked.authorization == *wanted.lock().unwrap() { ProxyFault::Pass } else { ProxyFault::Refused(401) }
-        },
-    );
+    let accepted_token = accepted.clone();
+    proxy.set(move |request| {
+        if request.authorization == *accepted_token.lock().unwrap() {
+            ProxyFault::Pass
+        } else {
+            ProxyFault::Refused(401)
+        }
+    });
     let script = "printf 'Password for ann: ' >&2; read -r p; echo \"{status: {token: $p}}\"";
-    desk.put("config", proxy.kubeconfig(&plugin("IfAvailable", script)));
+    workdir.put("config", proxy.kubeconfig(&plugin("IfAvailable", script)));
 
     let mut terminal = Terminal::open();
     let line = [
@@ -104,7 +106,7 @@ async fn a_prompt_during_a_run_suspends_the_live_view() {
         "--pause=3s",
         "--min-ready=0s",
     ];
-    let mut command = desk.command(&line);
+    let mut command = workdir.command(&line);
     command.env("TERM", "xterm").stdin(terminal.side()).stderr(terminal.side());
     let mut child = command.spawn().unwrap();
     wait_for("the first question", || terminal.text().contains("Password for ann:"));

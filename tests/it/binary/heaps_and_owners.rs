@@ -10,40 +10,40 @@ const IMAGE: &str = "        image: kapr.test/busybox:1\n";
 const NO_ANALYSIS: &str = "lower values are not checked against metrics; add --analyze auto";
 
 /// The pods have a memory limit of 128Mi.
-async fn started_with(desk: &TestDir, container: &str) -> Cluster {
-    Cluster::with(desk, |manifest| manifest.replace(IMAGE, &format!("{IMAGE}{container}"))).await
+async fn started_with(workdir: &TestDir, container: &str) -> Cluster {
+    Cluster::with(workdir, |manifest| manifest.replace(IMAGE, &format!("{IMAGE}{container}"))).await
 }
 
-fn run(desk: &TestDir, verb: &str, limit: &str, more: &[&str]) -> CommandOutput {
+fn run(workdir: &TestDir, verb: &str, limit: &str, extra_args: &[&str]) -> CommandOutput {
     let set = format!("--set=app=limits.memory={limit},requests.memory=32Mi");
-    desk.run(&[&[verb, "deploy/web", "-n", "shop", &set], more].concat())
+    workdir.run(&[&[verb, "deploy/web", "-n", "shop", &set], extra_args].concat())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let options = "        env: [{name: JAVA_TOOL_OPTIONS, value: \"-Dtoken=hunter2 -Xmx100m\"}]\n";
-    let cluster = started_with(&desk, options).await;
+    let cluster = started_with(&workdir, options).await;
 
-    let words = [
+    let expected = [
         "container app would have limits.memory 64Mi, but the heap of the JVM may grow to 100Mi",
         "set the limit to 125Mi or more",
     ];
-    let refused = run(&desk, "rollout", "64Mi", &["--yes"]);
-    refused.refused(7, &words);
-    let planned = run(&desk, "plan", "64Mi", &["--exit-code"]);
+    let refused = run(&workdir, "rollout", "64Mi", &["--yes"]);
+    refused.refused(7, &expected);
+    let planned = run(&workdir, "plan", "64Mi", &["--exit-code"]);
     assert_eq!(planned.code, Some(7), "{planned:?}");
     assert!(planned.stdout.contains("blocked    deployment/web: container app would have"), "{}", planned.stdout);
 
-    let shown = run(&desk, "plan", "120Mi", &["-o", "json"]);
-    let plan: Value = serde_json::from_str(&shown.stdout).unwrap();
+    let json_plan = run(&workdir, "plan", "120Mi", &["-o", "json"]);
+    let plan: Value = serde_json::from_str(&json_plan.stdout).unwrap();
     let want = json!([{
         "container": "app", "pods": 3, "before": 134_217_728, "after": 125_829_120, "restarts": false, "runtime": "JVM",
         "setting": "-Xmx", "variable": "JAVA_TOOL_OPTIONS", "most": {"bytes": 104_857_600}, "verdict": "tight",
     }]);
     assert_eq!(plan["runtimes"], want);
     assert_eq!(plan["objections"], json!([]));
-    for ended in [refused, planned, shown] {
+    for ended in [refused, planned, json_plan] {
         assert!(!format!("{ended:?}").contains("hunter2"), "{ended:?}");
     }
     cluster.assert_untouched();
@@ -51,9 +51,9 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_raised_limit_does_not_grow_the_heap() {
-    let desk = TestDir::new();
-    let cluster = started_with(&desk, "        args: [\"--max-old-space-size=64\"]\n").await;
-    let planned = run(&desk, "plan", "256Mi", &["-o", "json"]);
+    let workdir = TestDir::new();
+    let cluster = started_with(&workdir, "        args: [\"--max-old-space-size=64\"]\n").await;
+    let planned = run(&workdir, "plan", "256Mi", &["-o", "json"]);
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     let want = "container app: Node.js read its limit at startup and will not use the increase: the heap stays at 64Mi \
                 (--max-old-space-size)";
@@ -63,26 +63,26 @@ async fn a_raised_limit_does_not_grow_the_heap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_are_read_in_config_maps_and_never_in_secrets() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let env = "        envFrom: [{configMapRef: {name: settings}}]\n        env:\n        - name: _JAVA_OPTIONS\n          \
                valueFrom: {secretKeyRef: {name: hidden, key: options, optional: true}}\n";
     let map = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: shop}\ndata: {GOMEMLIMIT: 100MiB}\n";
-    let cluster = Cluster::with(&desk, |manifest| {
+    let cluster = Cluster::with(&workdir, |manifest| {
         let manifest = manifest.replace(IMAGE, &format!("{IMAGE}{env}"));
         // The ConfigMap must exist before the pods start.
         manifest.replacen("---\n", &format!("{map}---\n"), 1)
     });
     let cluster = cluster.await;
-    run(&desk, "rollout", "64Mi", &["--yes"])
+    run(&workdir, "rollout", "64Mi", &["--yes"])
         .refused(7, &["the memory of the Go runtime may grow to 100Mi (GOMEMLIMIT)"]);
-    let planned = run(&desk, "plan", "126Mi", &["-o", "json"]);
+    let planned = run(&workdir, "plan", "126Mi", &["-o", "json"]);
     let want = "container app: _JAVA_OPTIONS comes from a Secret, which is never read: it is unknown whether the heap of the JVM \
                 fits limits.memory 126Mi";
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     assert_eq!(plan["notes"], json!([want, kapr::core::startup::preflight::NOT_TESTED, NO_ANALYSIS]));
     // `plan` works without permission to read ConfigMaps.
     cluster.sandbox.deny(vec![DenyRule::new("get", "", "configmaps", "")]);
-    let planned = run(&desk, "plan", "126Mi", &[]);
+    let planned = run(&workdir, "plan", "126Mi", &[]);
     assert!(
         planned.stdout.contains("envFrom comes from a ConfigMap that cannot be read: it is unknown"),
         "{planned:?}"
@@ -99,13 +99,14 @@ fn owned_by(version: &str, kind: &str) -> impl Fn(&str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_owned_workload_is_refused() {
-    let desk = TestDir::new();
-    let cluster = Cluster::with(&desk, owned_by("postgresql.cnpg.io/v1", "Pooler")).await;
-    let run = |args: &[&str]| desk.run(&[args, &["-n", "shop"]].concat());
-    let words = ["deployment/web belongs to Pooler hello", "spec.template.spec.containers[].resources of Pooler hello"];
+    let workdir = TestDir::new();
+    let cluster = Cluster::with(&workdir, owned_by("postgresql.cnpg.io/v1", "Pooler")).await;
+    let run = |args: &[&str]| workdir.run(&[args, &["-n", "shop"]].concat());
+    let expected =
+        ["deployment/web belongs to Pooler hello", "spec.template.spec.containers[].resources of Pooler hello"];
     let set = "--set=app=requests.cpu=150m";
-    run(&["rollout", "deploy/web", set, "--yes"]).refused(7, &words);
-    run(&["rollout", "deploy/web", set, "--yes", "--persist=adopt"]).refused(7, &words);
+    run(&["rollout", "deploy/web", set, "--yes"]).refused(7, &expected);
+    run(&["rollout", "deploy/web", set, "--yes", "--persist=adopt"]).refused(7, &expected);
     let planned = run(&["plan", "deploy/web", set]);
     assert!(planned.stdout.contains("blocked    deployment/web belongs to Pooler hello"), "{}", planned.stdout);
     let plan: Value = serde_json::from_str(&run(&["plan", "deploy/web", set, "-o", "json"]).stdout).unwrap();
@@ -117,9 +118,9 @@ async fn an_operator_owned_workload_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unknown_owner_is_a_warning() {
-    let desk = TestDir::new();
-    let cluster = Cluster::with(&desk, owned_by("example.com/v1", "Widget")).await;
-    let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--exit-code"]);
+    let workdir = TestDir::new();
+    let cluster = Cluster::with(&workdir, owned_by("example.com/v1", "Widget")).await;
+    let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--exit-code"]);
     assert_eq!(planned.code, Some(10), "{planned:?}");
     let want = "note       deployment/web belongs to Widget hello (example.com), whose controller may overwrite its template\n";
     assert!(planned.stdout.contains(want), "{}", planned.stdout);

@@ -8,45 +8,45 @@ const ROLLOUT: [&str; 6] = ["rollout", "deploy/web", "-n", "shop", "--yes", "--s
 
 #[tokio::test(flavor = "multi_thread")]
 async fn budgets_have_to_be_readable_where_containers_restart() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let restarting = "image: a\n        resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]";
-    let cluster = Cluster::with(&desk, |web| web.replace("image: kapr.test/busybox:1", restarting)).await;
+    let cluster = Cluster::with(&workdir, |web| web.replace("image: kapr.test/busybox:1", restarting)).await;
     cluster.sandbox.deny(vec![DenyRule::new("list", "policy", "poddisruptionbudgets", "")]);
-    let checked = desk.run(&["check", "-n", "shop"]);
+    let checked = workdir.run(&["check", "-n", "shop"]);
     assert_eq!(checked.code, Some(0), "{checked:?}");
     assert!(checked.stdout.contains("without it, resizes that restart containers are refused"), "{}", checked.stdout);
-    desk.run(&ROLLOUT).refused(7, &["would restart", "cannot be read", "poddisruptionbudgets", "kind: RoleBinding"]);
+    workdir.run(&ROLLOUT).refused(7, &["would restart", "cannot be read", "poddisruptionbudgets", "kind: RoleBinding"]);
     cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_reports_a_denied_revision() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let huge = "--set=app=requests.cpu=500";
     let plan = ["plan", "deploy/web", "-n", "shop", huge, "--exit-code"];
-    assert_eq!(desk.run(&plan).code, Some(10));
-    let failed = desk.run(&["rollout", "deploy/web", "-n", "shop", "--yes", huge]);
+    assert_eq!(workdir.run(&plan).code, Some(10));
+    let failed = workdir.run(&["rollout", "deploy/web", "-n", "shop", "--yes", huge]);
     assert_eq!(failed.code, Some(3), "{failed:?}");
-    let planned = desk.run(&plan);
+    let planned = workdir.run(&plan);
     assert_eq!(planned.code, Some(7), "{planned:?}");
-    for words in
+    for phrase in
         ["denied     run 1 by ", "Infeasible", "a rollout is refused until: kubectl kapr allow deployment/web "]
     {
-        assert!(planned.stdout.contains(words), "no {words:?} in {}", planned.stdout);
+        assert!(planned.stdout.contains(phrase), "no {phrase:?} in {}", planned.stdout);
     }
-    let json = desk.run(&[&plan[..], &["-o", "json"]].concat());
+    let json = workdir.run(&[&plan[..], &["-o", "json"]].concat());
     let json: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
     assert_eq!(json["denied"]["cause"]["reason"], "Infeasible");
     // Without --exit-code, a plan exits with 0.
-    assert_eq!(desk.run(&plan[..5]).code, Some(0));
+    assert_eq!(workdir.run(&plan[..5]).code, Some(0));
     drop(cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_permissions_are_listed_with_rbac_manifests() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let denied = [
         ("patch", "", "pods", "resize"),
         ("create", "coordination.k8s.io", "leases", ""),
@@ -54,9 +54,9 @@ async fn missing_permissions_are_listed_with_rbac_manifests() {
     ];
     cluster.sandbox.deny(denied.map(|(verb, group, resource, sub)| DenyRule::new(verb, group, resource, sub)).to_vec());
 
-    let checked = desk.run(&["check", "-n", "shop"]);
+    let checked = workdir.run(&["check", "-n", "shop"]);
     assert_eq!(checked.code, Some(7));
-    for words in [
+    for phrase in [
         "✖ no permission to patch pods/resize",
         "✖ no permission to create leases.coordination.k8s.io",
         "‼ no permission to list poddisruptionbudgets.policy",
@@ -65,13 +65,13 @@ async fn missing_permissions_are_listed_with_rbac_manifests() {
         "namespace: shop",
         "A rollout would be refused.",
     ] {
-        assert!(checked.stdout.contains(words), "no {words:?} in {}", checked.stdout);
+        assert!(checked.stdout.contains(phrase), "no {phrase:?} in {}", checked.stdout);
     }
-    let grant = desk.run(&["check", "-n", "shop", "--grant"]).stdout;
+    let grant = workdir.run(&["check", "-n", "shop", "--grant"]).stdout;
     assert!(checked.stdout.contains(&grant), "{}", checked.stdout);
 
     for line in [&ROLLOUT[..], &["resume", "deploy/web", "-n", "shop"], &["rollback", "deploy/web", "-n", "shop"]] {
-        let refused = desk.run(line);
+        let refused = workdir.run(line);
         refused.refused(
             7,
             &["you may not patch pods/resize, create leases", "in namespace \"shop\"", "kind: RoleBinding"],
@@ -83,10 +83,10 @@ async fn missing_permissions_are_listed_with_rbac_manifests() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_namespace_fails_the_check() {
-    let desk = TestDir::new();
-    let _cluster = Cluster::start(&desk).await;
-    let checked = desk.run(&["check", "-n", "nosuch"]);
+    let workdir = TestDir::new();
+    let _cluster = Cluster::start(&workdir).await;
+    let checked = workdir.run(&["check", "-n", "nosuch"]);
     assert_eq!(checked.code, Some(7), "{checked:?}");
     assert!(checked.stdout.contains("✖ there is no namespace nosuch\n"), "{}", checked.stdout);
-    assert!(desk.run(&["check", "-n", "shop"]).stdout.contains("✔ namespace shop exists\n"));
+    assert!(workdir.run(&["check", "-n", "shop"]).stdout.contains("✔ namespace shop exists\n"));
 }

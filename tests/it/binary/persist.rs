@@ -6,12 +6,12 @@ use super::process::{Cluster, TestDir};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deploying_the_old_manifest_persists_the_values() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     let flags = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes", "--persist=AdmissionOnNextPodTemplateChange"];
-    let ran = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &flags[..]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &flags[..]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
 
     let old = r#"{"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "kapr.test/busybox:2",
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}}}]}}}}"#;
@@ -37,24 +37,24 @@ async fn deploying_the_old_manifest_persists_the_values() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_says_before_and_after_what_new_pods_get() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
     let persist = "--persist=AdmissionOnNextPodTemplateChange";
-    let ran = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m", persist], &quick[..]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m", persist], &quick[..]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
 
     let note = "so this run removes its policy: new pods get app: requests.cpu 100m from the template";
     let one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let planned = run(&["plan", "deploy/web", "--set=app=requests.cpu=200m"]);
     assert!(one_line(&planned.stdout).contains(note), "{planned:?}");
-    let ran = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=200m"], &quick[..]].concat());
-    assert!(one_line(&ran.stderr).contains(note), "{ran:?}");
-    assert!(one_line(&ran.stdout).contains("New pods still get 100m CPU."), "{ran:?}");
+    let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=200m"], &quick[..]].concat());
+    assert!(one_line(&output.stderr).contains(note), "{output:?}");
+    assert!(one_line(&output.stdout).contains("New pods still get 100m CPU."), "{output:?}");
     let undone = run(&["rollback", "deploy/web", "--yes"]);
-    let again = "The next template change applies 150m CPU, as before this run.";
-    assert!(one_line(&undone.stdout).contains(again), "{undone:?}");
+    let reapplied = "The next template change applies 150m CPU, as before this run.";
+    assert!(one_line(&undone.stdout).contains(reapplied), "{undone:?}");
 
     let argo = r#"{"metadata": {"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:shop/web"}}}"#;
     let path = "/apis/apps/v1/namespaces/shop/deployments/web";
@@ -67,13 +67,13 @@ async fn a_run_says_before_and_after_what_new_pods_get() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_field_manager_that_flux_reverts_gets_a_warning() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let flux = "name: web, namespace: shop, labels: {kustomize.toolkit.fluxcd.io/name: shop}";
-    let _cluster = Cluster::with(&desk, |web| web.replace("name: web, namespace: shop", flux)).await;
-    let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
+    let _cluster = Cluster::with(&workdir, |web| web.replace("name: web, namespace: shop", flux)).await;
+    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
-    let ran = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &quick[..]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &quick[..]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
 
     let warning = "Warning: Flux reverts what field manager \"kubectl-mine\" writes to deployment/web";
     for (manager, is_warned) in [("kubectl-mine", true), ("kubectl-kapr", false), ("mine", false)] {
@@ -87,21 +87,21 @@ async fn a_field_manager_that_flux_reverts_gets_a_warning() {
 /// Deploying to a workload that another process has paused would replace its pods.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_deploy_command_runs_only_if_adopt_paused_the_workload() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
-    let ran = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &quick[..]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &quick[..]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
 
-    let mut other = desk.command(&["adopt", "deploy/web", "-n", "shop", "--yes", "--hold"]).spawn().unwrap();
+    let mut other = workdir.command(&["adopt", "deploy/web", "-n", "shop", "--yes", "--hold"]).spawn().unwrap();
     let held = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
         view.list("deployments", "shop").iter().any(|web| web["spec"]["paused"] == true)
     });
     assert!(held.await.is_ok(), "the other process pauses it");
     let late = run(&["adopt", "deploy/web", "--yes", "--", "touch", "delivered"]);
     assert!(!matches!(late.code, Some(0)), "{late:?}");
-    assert!(!desk.dir.path().join("delivered").exists(), "{late:?}");
+    assert!(!workdir.dir.path().join("delivered").exists(), "{late:?}");
     let interrupt = format!("kill -INT {}", other.id());
     assert!(std::process::Command::new("sh").args(["-c", &interrupt]).status().unwrap().success());
     assert_eq!(other.wait().unwrap().code(), Some(130));
@@ -110,5 +110,5 @@ async fn the_deploy_command_runs_only_if_adopt_paused_the_workload() {
     // Once the workload is free, the command runs.
     let args = ["adopt", "deploy/web", "--yes", "--hold-timeout=2s", "--", "touch", "delivered"];
     assert_eq!(run(&args).code, Some(5), "it deploys nothing");
-    assert!(desk.dir.path().join("delivered").exists());
+    assert!(workdir.dir.path().join("delivered").exists());
 }

@@ -4,19 +4,19 @@ use super::process::{Cluster, TestDir};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forgotten_percent_sign_and_a_full_node_are_seen_before_the_run() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     let warnings = [
         "step 10 means 10 pods, and 3 are eligible; did you mean 10%?",
         "a one-pod step is added first",
         "has capacity for at most 2 of 3 pods",
     ];
-    let wanted = ["deploy/web", "--set=app=requests.cpu=6", "--steps=10,50"];
-    let planned = run(&[&["plan"], &wanted[..]].concat());
-    assert!(warnings.iter().all(|doubt| planned.stdout.contains(doubt)), "{}", planned.stdout);
+    let args = ["deploy/web", "--set=app=requests.cpu=6", "--steps=10,50"];
+    let planned = run(&[&["plan"], &args[..]].concat());
+    assert!(warnings.iter().all(|warning| planned.stdout.contains(warning)), "{}", planned.stdout);
     assert!(planned.stdout.contains("time       at least 2m 20s\n"), "{}", planned.stdout);
-    run(&[&["rollout"], &wanted[..]].concat()).refused(2, &warnings);
+    run(&[&["rollout"], &args[..]].concat()).refused(2, &warnings);
 
     let planned = run(&["plan", "deploy/web", "--set=app=requests.cpu=150m", "--steps=1"]);
     assert!(planned.stdout.ends_with("1 to change, 0 at target, 0 refused, 2 in no step\n"), "{}", planned.stdout);
@@ -25,9 +25,9 @@ async fn a_forgotten_percent_sign_and_a_full_node_are_seen_before_the_run() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_that_a_rollout_refuses_stops_a_pipeline() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let code = |set: &str| desk.run(&["plan", "deploy/web", "-n", "shop", "--exit-code", set]).code;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let code = |set: &str| workdir.run(&["plan", "deploy/web", "-n", "shop", "--exit-code", set]).code;
     // A container that no pod has.
     assert_eq!(code("--set=nope=requests.cpu=1"), Some(7));
     assert_eq!(code("--set=app=requests.cpu=150m"), Some(10));
@@ -36,39 +36,39 @@ async fn a_plan_that_a_rollout_refuses_stops_a_pipeline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_several_containers_one_is_named() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let second = "      containers:\n      - {name: log, image: kapr.test/busybox:1}\n";
-    let cluster = Cluster::with(&desk, |manifest| manifest.replace("      containers:\n", second)).await;
-    let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
+    let cluster = Cluster::with(&workdir, |manifest| manifest.replace("      containers:\n", second)).await;
+    let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     planned.refused(2, &["deployment/web has log, app", "--set log=requests.cpu=150m"]);
     drop(cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_container_needs_no_name() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let init = "      initContainers:\n      - {name: setup, image: kapr.test/busybox:1}\n      containers:\n";
-    let cluster = Cluster::with(&desk, |manifest| manifest.replace("      containers:\n", init)).await;
-    let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
+    let cluster = Cluster::with(&workdir, |manifest| manifest.replace("      containers:\n", init)).await;
+    let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     assert!(planned.stdout.contains("change     app: requests.cpu 100m → 150m\n"), "{}", planned.stdout);
     // `revision` does not contact a cluster, so it cannot infer the container.
-    let revision = desk.run(&["revision", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
+    let revision = workdir.run(&["revision", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     revision.refused(2, &["names no container", "--set app=requests.cpu=150m"]);
     cluster.assert_untouched();
 }
 
 #[test]
 fn the_version_is_a_command_too() {
-    let desk = TestDir::new();
-    assert_eq!(desk.run(&["version"]).stdout, desk.run(&["--version"]).stdout);
+    let workdir = TestDir::new();
+    assert_eq!(workdir.run(&["version"]).stdout, workdir.run(&["--version"]).stdout);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_does_not_record_that_values_reached_the_template() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let run = |line: &str| {
-        let ended = desk.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
+        let ended = workdir.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
         assert_eq!(ended.code, Some(0), "{ended:?}");
     };
     run("rollout --set requests.cpu=150m --persist=template --steps=100% --pause=0s --min-ready=0s -y");
@@ -86,7 +86,7 @@ async fn a_plan_does_not_record_that_values_reached_the_template() {
         cluster.sandbox.clear_requests();
         run(line);
         assert_eq!(
-            cluster.sandbox.requests().iter().any(|seen| seen.is_write() && seen.path.contains("/configmaps")),
+            cluster.sandbox.requests().iter().any(|request| request.is_write() && request.path.contains("/configmaps")),
             writes,
             "{line}"
         );

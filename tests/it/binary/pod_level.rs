@@ -5,50 +5,60 @@ use serde_json::{Value, json};
 use super::process::{Cluster, TestDir};
 
 /// A cluster whose template has these pod-level resources.
-async fn cluster(desk: &TestDir, own: &str) -> Cluster {
-    let own = format!("      resources: {own}\n      containers:\n");
-    Cluster::with(desk, |manifest| manifest.replace("      containers:\n", &own)).await
+async fn cluster(workdir: &TestDir, pod_level: &str) -> Cluster {
+    let pod_level = format!("      resources: {pod_level}\n      containers:\n");
+    Cluster::with(workdir, |manifest| manifest.replace("      containers:\n", &pod_level)).await
 }
 
 /// Each pod's pod-level resources in its spec and status.
 fn own(cluster: &Cluster) -> Vec<[Value; 2]> {
     let view = cluster.sandbox.view();
-    let own = |pod: &Value| [pod["spec"]["resources"].clone(), pod["status"]["resources"].clone()];
-    view.list("pods", "shop").into_iter().map(own).collect()
+    let pod_level = |pod: &Value| [pod["spec"]["resources"].clone(), pod["status"]["resources"].clone()];
+    view.list("pods", "shop").into_iter().map(pod_level).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defaulted_values_follow_a_resize_and_its_rollback() {
-    let desk = TestDir::new();
-    let cluster = cluster(&desk, "{limits: {memory: 256Mi}}").await;
-    let run = |args: &[&str]| desk.run(&[args, &["deploy/web", "-n", "shop"]].concat());
+    let workdir = TestDir::new();
+    let cluster = cluster(&workdir, "{limits: {memory: 256Mi}}").await;
+    let run = |args: &[&str]| workdir.run(&[args, &["deploy/web", "-n", "shop"]].concat());
     let with = |cpu: &str| json!({"limits": {"memory": "256Mi"}, "requests": {"cpu": cpu, "memory": "64Mi"}});
-    let is = |cpu: &str| assert_eq!(own(&cluster), vec![[with(cpu), with(cpu)]; 3]);
-    is("100m");
+    let assert_cpu = |cpu: &str| assert_eq!(own(&cluster), vec![[with(cpu), with(cpu)]; 3]);
+    assert_cpu("100m");
 
     let planned = run(&["plan", "--set=app=requests.cpu=150m"]);
     let reported = "pod-level: requests.cpu 100m → 150m, requests.memory 64Mi, limits.memory 256Mi\n";
     assert!(planned.stdout.contains(reported), "{}", planned.stdout);
     let fast = ["--yes", "--steps=1,100%", "--pause=0s", "--min-ready=0s"];
     for cpu in ["150m", "50m"] {
-        let ran = run(&[&["rollout", &format!("--set=app=requests.cpu={cpu}")], &fast[..]].concat());
-        assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-        is(cpu);
+        let output = run(&[&["rollout", &format!("--set=app=requests.cpu={cpu}")], &fast[..]].concat());
+        assert_eq!(output.code, Some(0), "{}", output.stderr);
+        assert_cpu(cpu);
         let status = run(&["status"]);
         let reported = format!("3 pods: requests.cpu {cpu}, requests.memory 64Mi, limits.memory 256Mi\n");
         assert!(status.stdout.contains(&reported), "{}", status.stdout);
         let undone = run(&["rollback", "--yes"]);
         assert_eq!(undone.code, Some(0), "{}", undone.stderr);
-        is("100m");
+        assert_cpu("100m");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn template_values_are_kept_and_bound_the_resize() {
-    let desk = TestDir::new();
-    let cluster = cluster(&desk, "{requests: {cpu: 200m}, limits: {memory: 256Mi}}").await;
+    let workdir = TestDir::new();
+    let cluster = cluster(&workdir, "{requests: {cpu: 200m}, limits: {memory: 256Mi}}").await;
     let rollout = |set: &str| {
-        desk.run(&["rollout", "deploy/web", "-n", "shop", "--yes", "--steps=100%", "--pause=0s", "--min-ready=0s", set])
+        workdir.run(&[
+            "rollout",
+            "deploy/web",
+            "-n",
+            "shop",
+            "--yes",
+            "--steps=100%",
+            "--pause=0s",
+            "--min-ready=0s",
+            set,
+        ])
     };
     rollout("--set=app=limits.memory=512Mi").refused(
         7,
@@ -63,8 +73,8 @@ async fn template_values_are_kept_and_bound_the_resize() {
     );
     cluster.assert_untouched();
     let before = own(&cluster);
-    let ran = rollout("--set=app=requests.cpu=50m");
-    assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-    assert!(ran.stderr.contains("the scheduler still counts the pod-level requests.cpu=200m"), "{}", ran.stderr);
+    let output = rollout("--set=app=requests.cpu=50m");
+    assert_eq!(output.code, Some(0), "{}", output.stderr);
+    assert!(output.stderr.contains("the scheduler still counts the pod-level requests.cpu=200m"), "{}", output.stderr);
     assert_eq!(own(&cluster), before);
 }

@@ -6,14 +6,14 @@ use serde_json::Value;
 
 use super::process::{Cluster, TestDir};
 
-fn run(desk: &TestDir, line: &str) -> String {
-    let ended = desk.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
+fn run(workdir: &TestDir, line: &str) -> String {
+    let ended = workdir.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
     assert_eq!(ended.code, Some(0), "{ended:?}");
     ended.stdout
 }
 
-fn plan(desk: &TestDir, values: &str) -> Value {
-    serde_json::from_str(&run(desk, &format!("plan -o json --set {values}"))).unwrap()
+fn plan(workdir: &TestDir, values: &str) -> Value {
+    serde_json::from_str(&run(workdir, &format!("plan -o json --set {values}"))).unwrap()
 }
 
 /// Adds a line to the container.
@@ -27,9 +27,9 @@ fn with_field(manifest: &str, field: &str) -> String {
 #[case::explicit("command: [java, -Xmx64m, App]", "tooSmall", 1)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_default_heap_is_a_warning(#[case] field: &str, #[case] verdict: &str, #[case] errors: usize) {
-    let desk = TestDir::new();
-    let _cluster = Cluster::with(&desk, |web| with_field(web, field)).await;
-    let plan = plan(&desk, "requests.memory=32Mi,limits.memory=48Mi");
+    let workdir = TestDir::new();
+    let _cluster = Cluster::with(&workdir, |web| with_field(web, field)).await;
+    let plan = plan(&workdir, "requests.memory=32Mi,limits.memory=48Mi");
     assert_eq!(plan["runtimes"][0]["verdict"], verdict);
     assert_eq!(plan["objections"].as_array().unwrap().len(), errors);
     assert_eq!(plan["notes"].to_string().contains("JVM"), errors == 0, "{plan}");
@@ -37,12 +37,12 @@ async fn a_default_heap_is_a_warning(#[case] field: &str, #[case] verdict: &str,
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_heap_follows_the_limit_at_startup_after_adopt() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let command = "command: [java, '-XX:MaxRAMPercentage=50', App]";
-    let _cluster = Cluster::with(&desk, |web| with_field(web, command).replace("128Mi", "4Gi")).await;
+    let _cluster = Cluster::with(&workdir, |web| with_field(web, command).replace("128Mi", "4Gi")).await;
     for values in ["requests.cpu=150m", "limits.memory=3Gi", "limits.memory=2800Mi"] {
-        run(&desk, &format!("rollout --set {values} --persist=adopt --steps=100% --pause=0s --min-ready=0s -y"));
-        let heap = plan(&desk, "limits.memory=1950Mi")["runtimes"][0].clone();
+        run(&workdir, &format!("rollout --set {values} --persist=adopt --steps=100% --pause=0s --min-ready=0s -y"));
+        let heap = plan(&workdir, "limits.memory=1950Mi")["runtimes"][0].clone();
         assert_eq!((&heap["most"]["ofLimit"], &heap["verdict"]), (&(2_u64 << 30).into(), &"tooSmall".into()), "{heap}");
     }
 }
@@ -55,11 +55,11 @@ async fn the_heap_follows_the_limit_at_startup_after_adopt() {
 #[case::on_disk("{sizeLimit: 1Gi}", "96Mi", false)]
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_backed_volumes(#[case] volume: &str, #[case] limit: &str, #[case] warns: bool) {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let volumes = format!("      volumes: [{{name: spool, emptyDir: {volume}}}]\n      containers:");
     let mount = "volumeMounts: [{name: spool, mountPath: /spool}]";
-    let _cluster = Cluster::with(&desk, |web| with_field(web, mount).replace("      containers:", &volumes)).await;
-    let notes = plan(&desk, &format!("limits.memory={limit}"))["notes"].to_string();
+    let _cluster = Cluster::with(&workdir, |web| with_field(web, mount).replace("      containers:", &volumes)).await;
+    let notes = plan(&workdir, &format!("limits.memory={limit}"))["notes"].to_string();
     assert_eq!(notes.contains("emptyDir spool"), warns, "{notes}");
 }
 
@@ -70,16 +70,16 @@ async fn memory_backed_volumes(#[case] volume: &str, #[case] limit: &str, #[case
 #[case::second_node_fits(&["2", "2"], false)]
 #[tokio::test(flavor = "multi_thread")]
 async fn capacity_for_a_surge_pod(#[case] cpus: &[&str], #[case] warns: bool) {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let nodes = cpus.iter().enumerate().map(|(at, cpu)| NodeConfig::new(&format!("n{at}"), cpu, "64Gi")).collect();
     let config = SandboxConfig { nodes, ..SandboxConfig::default() };
-    let cluster = Cluster::with_config(&desk, config, str::to_owned).await;
+    let cluster = Cluster::with_config(&workdir, config, str::to_owned).await;
     let scale = r#"{"spec": {"replicas": 1}}"#.into();
     let path = "/apis/apps/v1/namespaces/shop/deployments/web";
     cluster.sandbox.request("PATCH", path, "application/merge-patch+json", scale).await.unwrap();
     let one_pod =
         cluster.sandbox.wait_until(std::time::Duration::from_mins(1), |view| view.list("pods", "shop").len() == 1);
     one_pod.await.unwrap();
-    assert_eq!(plan(&desk, "requests.cpu=1200m")["notes"].to_string().contains("surge pod"), warns);
-    assert!(!plan(&desk, "requests.cpu=900m")["notes"].to_string().contains("surge pod"));
+    assert_eq!(plan(&workdir, "requests.cpu=1200m")["notes"].to_string().contains("surge pod"), warns);
+    assert!(!plan(&workdir, "requests.cpu=900m")["notes"].to_string().contains("surge pod"));
 }

@@ -85,14 +85,14 @@ impl From<Output> for CommandOutput {
 impl CommandOutput {
     /// Asserts the exit code and a single `error:` with these fragments, without a panic or control characters.
     #[track_caller]
-    pub fn refused(&self, code: i32, words: &[&str]) {
+    pub fn refused(&self, code: i32, expected: &[&str]) {
         assert_eq!(self.code, Some(code), "{self:?}");
         assert!(self.stderr.starts_with("error: "), "{}", self.stderr);
         let errors = self.stderr.lines().filter(|line| line.starts_with("error: ")).count();
         assert_eq!(errors, 1, "{}", self.stderr);
         assert!(!self.stderr.contains("panicked"), "{}", self.stderr);
-        for word in words {
-            assert!(self.stderr.contains(word), "no {word:?} in {}", self.stderr);
+        for phrase in expected {
+            assert!(self.stderr.contains(phrase), "no {phrase:?} in {}", self.stderr);
         }
         assert_printable(&self.stderr);
         assert_printable(&self.stdout);
@@ -102,11 +102,11 @@ impl CommandOutput {
 /// Asserts that the text has no control or invisible characters other than newlines.
 #[track_caller]
 pub fn assert_printable(text: &str) {
-    let bad = text.chars().find(|c| {
+    let control_char = text.chars().find(|c| {
         c.is_control() && *c != '\n'
             || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
     });
-    assert!(bad.is_none(), "{bad:?} in {text:?}");
+    assert!(control_char.is_none(), "{control_char:?} in {text:?}");
 }
 
 /// The sandbox served over HTTP in real time, with a three-pod Deployment `web`.
@@ -116,17 +116,17 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub async fn start(desk: &TestDir) -> Self {
-        Self::with(desk, str::to_owned).await
+    pub async fn start(workdir: &TestDir) -> Self {
+        Self::with(workdir, str::to_owned).await
     }
 
     /// Starts with a modified manifest.
-    pub async fn with(desk: &TestDir, change: impl Fn(&str) -> String) -> Self {
-        Self::with_config(desk, SandboxConfig::default(), change).await
+    pub async fn with(workdir: &TestDir, change: impl Fn(&str) -> String) -> Self {
+        Self::with_config(workdir, SandboxConfig::default(), change).await
     }
 
     /// Starts with a custom sandbox configuration and a modified manifest.
-    pub async fn with_config(desk: &TestDir, config: SandboxConfig, change: impl Fn(&str) -> String) -> Self {
+    pub async fn with_config(workdir: &TestDir, config: SandboxConfig, change: impl Fn(&str) -> String) -> Self {
         let sandbox = Sandbox::start(config).await;
         let manifest = change(&crate::runs::harness::WEB.replace("replicas: 11", "replicas: 3"));
         sandbox.apply_yaml(&manifest).await.unwrap();
@@ -135,7 +135,7 @@ impl Cluster {
             .await
             .unwrap_or_else(|_| panic!("the pods are ready"));
         let served = sandbox.serve("127.0.0.1:0".parse().unwrap()).await.unwrap();
-        desk.put("config", served.kubeconfig());
+        workdir.put("config", served.kubeconfig());
         Self { sandbox, served }
     }
 

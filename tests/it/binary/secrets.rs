@@ -54,18 +54,19 @@ const BASIC: &str = "    username: ann\n    password: hunter2-password\n";
 #[case::flag("    {}\n", &["--token=hunter2-flag"])]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case] flags: &[&str]) {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let front = TlsTerminator::start(cluster.served.address()).await;
-    let (address, authority) = (front.address, front.authority.data());
-    desk.put("config", config(&format!("server: 'https://{address}', certificate-authority-data: {authority}"), user));
-    desk.put(
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let tls = TlsTerminator::start(cluster.served.address()).await;
+    let (address, authority) = (tls.address, tls.authority.data());
+    workdir
+        .put("config", config(&format!("server: 'https://{address}', certificate-authority-data: {authority}"), user));
+    workdir.put(
         "web.yaml",
         "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {kind: Deployment, name: web}\n  \
          containers: [{name: app, requests: {cpu: 150m}}]\n",
     );
     let rollout = ["rollout", "-f", "web.yaml", "--yes", "--pause=0s", "--min-ready=0s", "--steps=100%", "-v=9"];
-    let ended = desk.run(&[&rollout[..], flags].concat());
+    let ended = workdir.run(&[&rollout[..], flags].concat());
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(ended.stderr.contains("PATCH https://"), "the requests are logged: {}", ended.stderr);
     assert_no_secret(&ended);
@@ -81,7 +82,7 @@ async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case
             if verbosity > 0 && verbosity < 9 && line[0] != "status" {
                 continue;
             }
-            let ended = desk.run(&[line, &[&level], flags].concat());
+            let ended = workdir.run(&[line, &[&level], flags].concat());
             assert_eq!(ended.code, Some(0), "{ended:?}");
             assert_no_secret(&ended);
         }
@@ -127,11 +128,11 @@ fn unpacked(object: &Value) -> String {
 #[case::plugin_with_a_wrong_end(&plugin("echo '{\"status\":{\"token\":\"hunter2\",\"expirationTimestamp\":\"hunter2\"}}'"))]
 #[case::plugin_with_a_wrong_certificate(&plugin("echo '{\"status\":{\"clientCertificateData\":\"hunter2\",\"clientKeyData\":\"hunter2\"}}'"))]
 fn a_login_that_fails_quotes_nothing(#[case] user: &str) {
-    let desk = TestDir::new();
-    desk.put("config", config("server: 'https://127.0.0.1:1'", user));
+    let workdir = TestDir::new();
+    workdir.put("config", config("server: 'https://127.0.0.1:1'", user));
     for verbosity in [0, 6, 9] {
         let level = format!("-v={verbosity}");
-        let ended = desk.run(&["status", &level]);
+        let ended = workdir.run(&["status", &level]);
         assert!(matches!(ended.code, Some(1 | 2)), "{ended:?}");
         assert!(ended.stderr.contains("error: "), "{}", ended.stderr);
         assert_no_secret(&ended);
@@ -143,26 +144,26 @@ fn a_login_that_fails_quotes_nothing(#[case] user: &str) {
 #[case::server_with_a_query("http://127.0.0.1:1/?token=hunter2")]
 #[case::slash_in_the_password("http://ann:hunt/er2hunter2@127.0.0.1:1")]
 fn an_address_is_shown_without_its_secrets(#[case] server: &str) {
-    let desk = TestDir::new();
-    desk.put("config", config(&format!("server: '{server}'"), BEARER));
+    let workdir = TestDir::new();
+    workdir.put("config", config(&format!("server: '{server}'"), BEARER));
     for line in [&["status", "-v=9"][..], &["check", "-v=9"], &["check", "-o", "json"]] {
-        assert_no_secret(&desk.run(line));
+        assert_no_secret(&workdir.run(line));
     }
-    desk.put("proxied", config("server: 'http://one.invalid'", BEARER));
-    let mut command = desk.command(&["status", "-v=9", "--kubeconfig=proxied", "--server=https://one.invalid"]);
+    workdir.put("proxied", config("server: 'http://one.invalid'", BEARER));
+    let mut command = workdir.command(&["status", "-v=9", "--kubeconfig=proxied", "--server=https://one.invalid"]);
     assert_no_secret(&command.env("HTTPS_PROXY", "http://ann:hunter2@127.0.0.1:1").output().unwrap().into());
-    let mut command = desk.command(&["status", "-v=9", "--kubeconfig=proxied", "--server=https://one.invalid"]);
+    let mut command = workdir.command(&["status", "-v=9", "--kubeconfig=proxied", "--server=https://one.invalid"]);
     assert_no_secret(&command.env("HTTPS_PROXY", "gopher://ann:hunt/er2hunter2@127.0.0.1:1").output().unwrap().into());
 }
 
 /// These commands print the Prometheus settings.
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_settings_have_no_secrets() {
-    let desk = TestDir::new();
-    let _cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let _cluster = Cluster::start(&workdir).await;
     let settings = ["-n=shop", "--set=app=requests.cpu=150m", "--prometheus-url=http://ann:hunter2@127.0.0.1:1"];
     for line in [&["plan", "deploy/web", "-o=json"][..], &["job", "deploy/web"]] {
-        let ended = desk.run(&[line, &settings[..]].concat());
+        let ended = workdir.run(&[line, &settings[..]].concat());
         assert_eq!(ended.code, Some(0), "{ended:?}");
         assert!(ended.stdout.contains("127.0.0.1:1"), "{ended:?}");
         assert_no_secret(&ended);
@@ -174,8 +175,8 @@ async fn behind_a_login() -> MockServer {
     let recommendation = "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  \
         workload: {kind: Deployment, name: web}\n  containers: [{name: app, requests: {cpu: 150m}}]\n";
     let source = MockServer::start().await;
-    let answer = ResponseTemplate::new(200).set_body_string(recommendation);
-    Mock::given(header("authorization", "Basic YW5uOmh1bnRlcjI=")).respond_with(answer).mount(&source).await;
+    let response = ResponseTemplate::new(200).set_body_string(recommendation);
+    Mock::given(header("authorization", "Basic YW5uOmh1bnRlcjI=")).respond_with(response).mount(&source).await;
     source
 }
 
@@ -194,17 +195,17 @@ pub async fn scraped(prometheus: &str) {
 /// all later output.
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_credentials_are_used_but_never_stored() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
     let address = cluster.served.address().to_string();
-    desk.put("config", config(&format!("server: 'http://{address}'"), BEARER));
-    desk.put("key", "hunter2-file\n");
+    workdir.put("config", config(&format!("server: 'http://{address}'"), BEARER));
+    workdir.put("key", "hunter2-file\n");
     let source = behind_a_login().await;
     let file = source.uri().replace("http://", "http://ann:hunter2@") + "/web.yaml?token=hunter2";
     let prometheus = format!("--prometheus-url=http://ann:hunter2-url@{address}/prometheus?token=hunter2-query");
     let run = |args: &[&str]| {
-        let ended = desk.run(args);
+        let ended = workdir.run(args);
         assert_no_secret(&ended);
         ended
     };
@@ -222,14 +223,14 @@ async fn prometheus_credentials_are_used_but_never_stored() {
     assert!(ended.stderr.contains("--prometheus-header-file X-Api-Key=FILE"), "{}", ended.stderr);
 
     let resume = ["resume", "deploy/web", "--yes", "--timeout=1s"];
-    let words = ["its password or token was not stored with the run: pass --prometheus-user USER", "X-Api-Key=FILE"];
-    run(&resume).refused(7, &words);
-    let given = [prometheus.as_str(), "--prometheus-header-file=x-api-key=key"];
-    assert_eq!(run(&[&resume[..], &given, &["-v=9"]].concat()).code, Some(5));
+    let expected = ["its password or token was not stored with the run: pass --prometheus-user USER", "X-Api-Key=FILE"];
+    run(&resume).refused(7, &expected);
+    let flags = [prometheus.as_str(), "--prometheus-header-file=x-api-key=key"];
+    assert_eq!(run(&[&resume[..], &flags, &["-v=9"]].concat()).code, Some(5));
     let files = ["--prometheus-user=ann", "--prometheus-password-file=key", "--prometheus-header-file=x-api-key=key"];
     run(&[&resume[..], &files].concat()).refused(7, &["--prometheus-url with its full query string"]);
-    let whole = format!("--prometheus-url=http://{address}/prometheus?token=hunter2-query");
-    assert_eq!(run(&[&resume[..], &files, &[whole.as_str()]].concat()).code, Some(5));
+    let full_url = format!("--prometheus-url=http://{address}/prometheus?token=hunter2-query");
+    assert_eq!(run(&[&resume[..], &files, &[full_url.as_str()]].concat()).code, Some(5));
     run(&["resume", "deploy/web", "--yes", "--prometheus-header=hunter2"]).refused(2, &["expected NAME=VALUE"]);
     run(&["check", "--prometheus-service=http://ann:hunter2@p"]).refused(2, &["expected NAMESPACE/NAME:PORT"]);
     run(&["check", &format!("--prometheus-url=http://{address}/prometheus"), "--prometheus-token-file=hunter2"]);
@@ -247,7 +248,7 @@ async fn prometheus_credentials_are_used_but_never_stored() {
         let ended = run(line);
         assert_eq!(ended.code, Some(0), "{ended:?}");
     }
-    let mut proxied = desk.command(&["check", "--prometheus-url=http://p.invalid", "-v=9"]);
+    let mut proxied = workdir.command(&["check", "--prometheus-url=http://p.invalid", "-v=9"]);
     assert_no_secret(&proxied.env("HTTP_PROXY", "http://ann:hunter2@127.0.0.1:1").output().unwrap().into());
     let view = cluster.sandbox.view();
     assert!(view.list("configmaps", "shop").iter().any(|object| unpacked(object).contains("REDACTED")));

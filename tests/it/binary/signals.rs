@@ -8,18 +8,18 @@ use super::process::{Cluster, CommandOutput, TestDir};
 /// `timeout` signals both the process and its process group.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_rapid_signals_stop_gracefully() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let flags = ["--steps=1,100%", "--min-ready=0s", "--pause=1m", "--yes", "-o", "json", "-n", "shop"];
     let args = [&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &flags[..]].concat();
-    let child = desk.command(&args).spawn().unwrap();
-    let begun = cluster.sandbox.wait_until(Duration::from_mins(1), |view| {
+    let child = workdir.command(&args).spawn().unwrap();
+    let has_started = cluster.sandbox.wait_until(Duration::from_mins(1), |view| {
         let pods = view.list("pods", "shop");
         pods.iter().any(|pod| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "150m")
     });
-    assert!(begun.await.is_ok(), "the run has begun");
-    let both = format!("kill -INT {0}; kill -TERM {0}", child.id());
-    assert!(Command::new("sh").args(["-c", &both]).status().unwrap().success());
+    assert!(has_started.await.is_ok(), "the run has begun");
+    let kill_twice = format!("kill -INT {0}; kill -TERM {0}", child.id());
+    assert!(Command::new("sh").args(["-c", &kill_twice]).status().unwrap().success());
     let ended = CommandOutput::from(child.wait_with_output().unwrap());
     assert!(matches!(ended.code, Some(130 | 143)), "{ended:?}");
     // A graceful stop prints a result and releases the lease.

@@ -20,21 +20,21 @@ status:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vertical_pod_autoscaler_is_a_source() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     cluster.sandbox.apply_yaml(AUTOSCALER).await.unwrap();
-    desk.run(&["plan", "-n", "shop", "--from", "vpa/web"]).refused(7, &["no recommendation in its status yet"]);
+    workdir.run(&["plan", "-n", "shop", "--from", "vpa/web"]).refused(7, &["no recommendation in its status yet"]);
     let status = r#"{"status": {"recommendation": {"containerRecommendations": [
         {"containerName": "app", "target": {"cpu": "150m", "memory": "96Mi"}}, {"containerName": "istio-proxy", "target": {"cpu": "10m"}}]}}}"#;
     let path = "/apis/autoscaling.k8s.io/v1/namespaces/shop/verticalpodautoscalers/web/status";
     cluster.sandbox.request("PATCH", path, "application/merge-patch+json", status.into()).await.unwrap();
-    let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
+    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     let planned = run(&["plan", "--from", "vpa/web", "-o", "json"]);
     assert_eq!(planned.code, Some(0), "{planned:?}");
     // The limit stays at twice the request.
     assert!(planned.stdout.contains("201326592") || planned.stdout.contains("192Mi"), "{}", planned.stdout);
     assert_eq!(planned.stderr, "skipped from vpa/web:1: containers that deployment/web does not have: istio-proxy\n");
-    desk.put("vpa.yaml", AUTOSCALER);
+    workdir.put("vpa.yaml", AUTOSCALER);
     assert_eq!(run(&["plan", "-f", "vpa.yaml", "-o", "json"]).stdout, planned.stdout);
     run(&["plan", "--from", "vpa/api"]).refused(7, &["VerticalPodAutoscaler \"api\" not found in namespace \"shop\""]);
     run(&["plan", "--from", "web"]).refused(2, &["write vpa/NAME"]);
@@ -47,13 +47,13 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
 /// The VPA also fits its values to the LimitRange before applying them.
 #[tokio::test(flavor = "multi_thread")]
 async fn values_of_an_autoscaler_are_fitted_into_the_limit_range() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let range = "{apiVersion: v1, kind: LimitRange, metadata: {name: most, namespace: shop}, \
                  spec: {limits: [{type: Container, default: {cpu: '1'}, max: {cpu: '1', memory: 160Mi}}]}}";
     cluster.sandbox.apply_yaml(range).await.unwrap();
-    desk.put("vpa.yaml", AUTOSCALER.split("    - {containerName: istio").next().unwrap());
-    let planned = desk.run(&["plan", "-f", "vpa.yaml", "-n", "shop", "-o", "json"]);
+    workdir.put("vpa.yaml", AUTOSCALER.split("    - {containerName: istio").next().unwrap());
+    let planned = workdir.run(&["plan", "-f", "vpa.yaml", "-n", "shop", "-o", "json"]);
     assert_eq!(
         planned.stderr,
         "vpa.yaml:2 fitted to the limits of namespace shop, as the autoscaler does: \
@@ -64,18 +64,18 @@ async fn values_of_an_autoscaler_are_fitted_into_the_limit_range() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follow_supersedes_a_run_when_the_source_changes() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let file = |cpu: &str| {
         format!(
             "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {{kind: Deployment, name: web}}\n  \
              containers:\n  - {{name: app, requests: {{cpu: {cpu}}}}}\n"
         )
     };
-    desk.put("web.yaml", file("150m"));
+    workdir.put("web.yaml", file("150m"));
     // The pause outlasts the test's timeout, so only the new recommendation can end it.
     let flags = ["--steps=1,100%", "--min-ready=0s", "--pause=1m", "--yes", "--follow", "-o", "json", "-n", "shop"];
-    let child = desk.command(&[&["rollout", "-f", "web.yaml"], &flags[..]].concat()).spawn().unwrap();
+    let child = workdir.command(&[&["rollout", "-f", "web.yaml"], &flags[..]].concat()).spawn().unwrap();
     let at = |cpu: &'static str| {
         cluster.sandbox.wait_until(Duration::from_mins(1), move |view| {
             let pods = view.list("pods", "shop");
@@ -83,8 +83,8 @@ async fn follow_supersedes_a_run_when_the_source_changes() {
         })
     };
     assert!(at("150m").await.is_ok(), "the first step was made");
-    desk.put("web.yaml", "half: [writ");
-    desk.put("web.yaml", file("170m"));
+    workdir.put("web.yaml", "half: [writ");
+    workdir.put("web.yaml", file("170m"));
     assert!(at("170m").await.is_ok(), "the new recommendation was taken up");
     let kill = std::process::Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap();
     assert!(kill.success());

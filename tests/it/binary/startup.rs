@@ -6,8 +6,8 @@ use super::process::{Cluster, CommandOutput, TestDir};
 
 const CUT: &str = "deployment/web -n shop --set limits.memory=100Mi --steps=100% --pause=0s --min-ready=0s";
 
-fn kapr(desk: &TestDir, line: &str) -> CommandOutput {
-    desk.run(&line.split(' ').collect::<Vec<_>>())
+fn kapr(workdir: &TestDir, line: &str) -> CommandOutput {
+    workdir.run(&line.split(' ').collect::<Vec<_>>())
 }
 
 #[track_caller]
@@ -20,64 +20,64 @@ fn assert_says(text: &str, phrases: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unsafe_modes_are_refused_before_any_write() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let cluster =
-        Cluster::with(&desk, |web| web.replace("replicas: 3", "replicas: 3\n  strategy: {type: Recreate}")).await;
-    kapr(&desk, &format!("rollout {CUT} --verify-startup -y")).refused(7, &["Recreate", "--verify-startup=replace"]);
-    kapr(&desk, &format!("rollout {CUT} --verify-startup=replace -y")).refused(7, &["--persist=adopt"]);
+        Cluster::with(&workdir, |web| web.replace("replicas: 3", "replicas: 3\n  strategy: {type: Recreate}")).await;
+    kapr(&workdir, &format!("rollout {CUT} --verify-startup -y")).refused(7, &["Recreate", "--verify-startup=replace"]);
+    kapr(&workdir, &format!("rollout {CUT} --verify-startup=replace -y")).refused(7, &["--persist=adopt"]);
     for fleet in ["", " --parallel=2"] {
-        let plan = kapr(&desk, &format!("plan {CUT} --verify-startup --exit-code{fleet}"));
+        let plan = kapr(&workdir, &format!("plan {CUT} --verify-startup --exit-code{fleet}"));
         assert_eq!(plan.code, Some(7));
         assert_says(&plan.stdout, &["Recreate"]);
     }
-    let job = kapr(&desk, &format!("job {CUT} --verify-startup=replace --persist=adopt"));
+    let job = kapr(&workdir, &format!("job {CUT} --verify-startup=replace --persist=adopt"));
     assert_says(&job.stdout, &["verifyStartup", "pods/eviction"]);
     cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     for line in [format!("plan {CUT}"), format!("plan {CUT} --parallel=2"), format!("rollout {CUT} -y")] {
-        assert_says(&kapr(&desk, &line).stdout, &["startup was not tested", "--verify-startup"]);
+        assert_says(&kapr(&workdir, &line).stdout, &["startup was not tested", "--verify-startup"]);
     }
     let checks = ["resize applied: passed", "readiness: passed", "metrics: not checked", "startup: not checked"];
-    assert_says(&kapr(&desk, "status deployment/web -n shop").stdout, &checks);
-    assert_says(&kapr(&desk, "report deployment/web -n shop -o markdown").stdout, &checks);
+    assert_says(&kapr(&workdir, "status deployment/web -n shop").stdout, &checks);
+    assert_says(&kapr(&workdir, "report deployment/web -n shop -o markdown").stdout, &checks);
 
     let pod = cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap().to_owned();
     cluster.sandbox.oom_kill("shop", &pod);
-    assert!(Command::new("git").args(["init", "--quiet"]).current_dir(desk.dir.path()).status().unwrap().success());
+    assert!(Command::new("git").args(["init", "--quiet"]).current_dir(workdir.dir.path()).status().unwrap().success());
     for line in [
         "adopt deployment/web -n shop -y",
         "commit deployment/web -n shop -y",
         &format!("rollout {CUT} --persist=pods -y"),
     ] {
-        kapr(&desk, line).refused(7, &[&pod, "OOMKilled", "kapr rollback", "--allow-unhealthy"]);
+        kapr(&workdir, line).refused(7, &[&pod, "OOMKilled", "kapr rollback", "--allow-unhealthy"]);
     }
-    desk.put("web.yaml", crate::runs::harness::WEB);
+    workdir.put("web.yaml", crate::runs::harness::WEB);
     for line in ["export deployment/web -n shop", "inject --proven -f web.yaml"] {
-        let printed = kapr(&desk, line);
+        let printed = kapr(&workdir, line);
         assert_says(&printed.stdout, &["100Mi"]);
         assert_says(&printed.stderr, &["Warning", &pod]);
     }
-    let status = kapr(&desk, "status deployment/web -n shop").stdout;
+    let status = kapr(&workdir, "status deployment/web -n shop").stdout;
     assert_says(&status, &["OOMKilled", "readiness: failed"]);
     assert!(!status.contains('✔') && !status.contains("kapr adopt"), "{status}");
-    assert_eq!(kapr(&desk, "adopt deployment/web -n shop -y --allow-unhealthy").code, Some(0));
+    assert_eq!(kapr(&workdir, "adopt deployment/web -n shop -y --allow-unhealthy").code, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_requested_check_is_never_skipped_silently() {
-    let desk = TestDir::new();
-    let _cluster = Cluster::start(&desk).await;
-    let interrupted = kapr(&desk, &format!("rollout {CUT} --steps=1,100% --pause=10m --timeout=5s -y"));
+    let workdir = TestDir::new();
+    let _cluster = Cluster::start(&workdir).await;
+    let interrupted = kapr(&workdir, &format!("rollout {CUT} --steps=1,100% --pause=10m --timeout=5s -y"));
     assert_eq!(interrupted.code, Some(5), "{interrupted:?}");
     let checked = format!("rollout {CUT} --verify-startup -y");
-    kapr(&desk, &checked).refused(7, &["was started without --verify-startup", "kapr rollback"]);
+    kapr(&workdir, &checked).refused(7, &["was started without --verify-startup", "kapr rollback"]);
 
-    assert_eq!(kapr(&desk, "rollback deployment/web -n shop -y").code, Some(0));
-    assert_says(&kapr(&desk, &checked).stdout, &["startup: passed"]);
-    assert_says(&kapr(&desk, &checked).stderr, &["was not repeated", "kapr adopt"]);
+    assert_eq!(kapr(&workdir, "rollback deployment/web -n shop -y").code, Some(0));
+    assert_says(&kapr(&workdir, &checked).stdout, &["startup: passed"]);
+    assert_says(&kapr(&workdir, &checked).stderr, &["was not repeated", "kapr adopt"]);
 }

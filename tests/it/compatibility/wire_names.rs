@@ -24,18 +24,20 @@ struct Collector {
 
 /// The comma-separated arguments of `#[NAME(…)]`.
 fn arguments(attributes: &[Attribute], name: &str) -> Vec<String> {
-    let lists =
-        attributes.iter().filter(|one| one.path().is_ident(name)).filter_map(|one| one.meta.require_list().ok());
+    let lists = attributes
+        .iter()
+        .filter(|attribute| attribute.path().is_ident(name))
+        .filter_map(|attribute| attribute.meta.require_list().ok());
     let text = lists.map(|list| list.tokens.to_string()).collect::<Vec<_>>().join(",");
     text.replace([' ', '"'], "").split(',').map(str::to_owned).collect()
 }
 
 fn has(attributes: &[Attribute], name: &str, argument: &str) -> bool {
-    arguments(attributes, name).iter().any(|one| one.rsplit("::").next() == Some(argument))
+    arguments(attributes, name).iter().any(|item| item.rsplit("::").next() == Some(argument))
 }
 
 fn serde_option(attributes: &[Attribute], key: &str) -> Option<String> {
-    arguments(attributes, "serde").iter().find_map(|one| Some(one.strip_prefix(key)?.strip_prefix('=')?.to_owned()))
+    arguments(attributes, "serde").iter().find_map(|item| Some(item.strip_prefix(key)?.strip_prefix('=')?.to_owned()))
 }
 
 fn wire_name(ident: &Ident, attributes: &[Attribute], rule: Option<&str>) -> String {
@@ -50,9 +52,9 @@ fn wire_name(ident: &Ident, attributes: &[Attribute], rule: Option<&str>) -> Str
 }
 
 fn field_names(fields: &Fields, rule: Option<&str>) -> Names {
-    let named =
+    let serialized =
         fields.iter().filter(|field| !has(&field.attrs, "serde", "skip") && !has(&field.attrs, "serde", "flatten"));
-    named.filter_map(|field| Some(wire_name(field.ident.as_ref()?, &field.attrs, rule))).collect()
+    serialized.filter_map(|field| Some(wire_name(field.ident.as_ref()?, &field.attrs, rule))).collect()
 }
 
 fn string(expression: &syn::Expr) -> Option<String> {
@@ -97,8 +99,8 @@ impl Visit<'_> for Collector {
     fn visit_macro(&mut self, call: &syn::Macro) {
         if self.prints && call.path.segments.last().is_some_and(|last| last.ident == "json") {
             let (entry, text) = (Regex::new(r#""(\w+)" :(?: "(\w+)")?"#).unwrap(), call.tokens.to_string());
-            let name = |found: regex::Captures<'_>| {
-                found.iter().skip(1).flatten().map(|part| part.as_str()).collect::<Vec<_>>().join("=")
+            let name = |captures: regex::Captures<'_>| {
+                captures.iter().skip(1).flatten().map(|part| part.as_str()).collect::<Vec<_>>().join("=")
             };
             self.groups.insert(entry.captures_iter(&text).map(name).collect());
         }

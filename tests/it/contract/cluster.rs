@@ -159,32 +159,32 @@ impl Cluster {
 
     /// Waits until a pod satisfies the predicate.
     pub async fn wait(&self, name: &str, predicate: impl Fn(&Value) -> bool) -> Value {
-        let (found, _) = self.follow(name, "0", predicate).await;
-        found
+        let (pod, _) = self.follow(name, "0", predicate).await;
+        pod
     }
 
     /// Watches a pod from `version` until it satisfies the predicate. Returns the final state and all observed states.
     pub async fn follow(&self, name: &str, version: &str, predicate: impl Fn(&Value) -> bool) -> (Value, Vec<Value>) {
-        let seen = std::sync::Mutex::new(Vec::new());
+        let observed = std::sync::Mutex::new(Vec::new());
         let wait = async {
             let params = WatchParams::default().fields(&format!("metadata.name={name}")).timeout(280);
             let mut stream = self.pods().watch(&params, version).await.expect("a watch").boxed();
             while let Some(event) = stream.try_next().await.expect("a watch event") {
                 let (WatchEvent::Added(pod) | WatchEvent::Modified(pod)) = event else { continue };
                 let pod = serde_json::to_value(pod).expect("JSON");
-                seen.lock().expect("a lock").push(pod.clone());
+                observed.lock().expect("a lock").push(pod.clone());
                 if predicate(&pod) {
                     return pod;
                 }
             }
             panic!("the watch of {name} ended");
         };
-        let found = tokio::time::timeout(TIMEOUT, wait).await;
-        let seen = seen.into_inner().expect("a lock");
-        match found {
-            Ok(pod) => (pod, seen),
+        let result = tokio::time::timeout(TIMEOUT, wait).await;
+        let observed = observed.into_inner().expect("a lock");
+        match result {
+            Ok(pod) => (pod, observed),
             Err(tokio::time::error::Elapsed { .. }) => {
-                panic!("{name} did not reach the expected state; last: {:#}", seen.last().unwrap_or(&Value::Null))
+                panic!("{name} did not reach the expected state; last: {:#}", observed.last().unwrap_or(&Value::Null))
             }
         }
     }

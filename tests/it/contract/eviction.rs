@@ -24,8 +24,8 @@ pub async fn budget_allows_none(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
     budget(cluster, 1, 0).await;
     let refusal = evict(cluster, "a", json!({})).await.expect_err("the budget allows none");
-    let words = "Cannot evict pod as it would violate the pod's disruption budget.";
-    assert_eq!(refusal.all(), (429, "TooManyRequests", words));
+    let expected = "Cannot evict pod as it would violate the pod's disruption budget.";
+    assert_eq!(refusal.all(), (429, "TooManyRequests", expected));
     assert_eq!(refusal.cause(), "DisruptionBudget");
     let cause = &refusal.status["details"]["causes"][0]["message"];
     assert_eq!(cause, "The disruption budget p needs 1 healthy pods and has 1 currently");
@@ -46,10 +46,10 @@ pub async fn uid_precondition(cluster: &Cluster) {
     let refusal = evict(cluster, "a", json!({"preconditions": {"uid": other}})).await.expect_err("the UID differs");
     assert_eq!((refusal.code, refusal.reason()), (409, "Conflict"));
     assert!(refusal.message().contains("the UID in the precondition"), "{refusal:?}");
-    let answer = evict(cluster, "a", json!({"preconditions": {"uid": pod["metadata"]["uid"]}})).await;
-    let answer = answer.expect("the UID matches");
+    let response = evict(cluster, "a", json!({"preconditions": {"uid": pod["metadata"]["uid"]}})).await;
+    let response = response.expect("the UID matches");
     assert_eq!(
-        (&answer["kind"], &answer["status"], &answer["code"]),
+        (&response["kind"], &response["status"], &response["code"]),
         (&json!("Status"), &json!("Success"), &json!(201))
     );
     let refusal = evict(cluster, "nobody", json!({})).await.expect_err("there is none");

@@ -14,23 +14,24 @@ pub async fn memory_limit_below_usage(cluster: &Cluster) {
     new["spec"]["containers"][0]["readinessProbe"] =
         json!({"exec": {"command": ["test", "-e", "/tmp/full"]}, "periodSeconds": 1});
     cluster.pod_of(new).await;
-    let (pod, seen) = lower_until_refused(cluster).await;
-    let first = seen.iter().find_map(|p| condition(p, "PodResizeInProgress")).expect("it was in progress");
+    let (pod, observed) = lower_until_refused(cluster).await;
+    let first = observed.iter().find_map(|p| condition(p, "PodResizeInProgress")).expect("it was in progress");
     assert_eq!(first.get("reason"), None, "there is no reason at first");
     let progress = condition(&pod, "PodResizeInProgress").expect("just seen");
     assert_eq!(progress["reason"], "Error");
-    let words = progress["message"].as_str().expect("a message");
+    let message = progress["message"].as_str().expect("a message");
     let container = "attempting to set container \"app\" memory limit (33554432) below current usage (";
     // The kubelet may also mention the pod-level limit, depending on the age of its stats.
-    let both = "[attempting to set pod memory limit (33554432) below current usage (";
-    let rest = words.strip_prefix("cannot decrease memory limits: ").expect("the expected prefix");
-    assert!(rest.starts_with(container) || (rest.starts_with(both) && rest.contains(container)), "{words}");
+    let expected = "[attempting to set pod memory limit (33554432) below current usage (";
+    let rest = message.strip_prefix("cannot decrease memory limits: ").expect("the expected prefix");
+    assert!(rest.starts_with(container) || (rest.starts_with(expected) && rest.contains(container)), "{message}");
     assert_eq!(app_status(&pod)["resources"]["limits"]["memory"], "100Mi", "the old limit stays");
     assert_eq!(pod["status"]["observedGeneration"], pod["metadata"]["generation"]);
-    let back = cluster.resize("a", &to(json!({"limits": {"memory": "100Mi"}}))).await.expect("the resize is reverted");
-    let generation = &back["metadata"]["generation"];
+    let restored =
+        cluster.resize("a", &to(json!({"limits": {"memory": "100Mi"}}))).await.expect("the resize is reverted");
+    let generation = &restored["metadata"]["generation"];
     let done = |p: &Value| p["status"]["observedGeneration"] == *generation && applied(p, "10m");
-    let (pod, _) = cluster.follow("a", version(&back), done).await;
+    let (pod, _) = cluster.follow("a", version(&restored), done).await;
     assert_eq!(app_status(&pod)["restartCount"], 0);
 }
 
@@ -38,21 +39,21 @@ pub async fn memory_limit_below_usage(cluster: &Cluster) {
 /// revert and retry.
 async fn lower_until_refused(cluster: &Cluster) -> (Value, Vec<Value>) {
     for _ in 0..10 {
-        let answer =
+        let response =
             cluster.resize("a", &to(json!({"limits": {"memory": "32Mi"}}))).await.expect("the resize is accepted");
         let refused = |p: &Value| {
             let message = condition(p, "PodResizeInProgress").map_or("", |c| c["message"].as_str().unwrap_or(""));
             message.contains("below current usage")
         };
         let lowered = |p: &Value| app_status(p)["resources"]["limits"]["memory"] == "32Mi" && applied(p, "10m");
-        let (pod, seen) = cluster.follow("a", version(&answer), |p| refused(p) || lowered(p)).await;
+        let (pod, observed) = cluster.follow("a", version(&response), |p| refused(p) || lowered(p)).await;
         if refused(&pod) {
-            return (pod, seen);
+            return (pod, observed);
         }
-        let back =
+        let restored =
             cluster.resize("a", &to(json!({"limits": {"memory": "100Mi"}}))).await.expect("the resize is reverted");
-        let whole = |p: &Value| app_status(p)["resources"]["limits"]["memory"] == "100Mi" && applied(p, "10m");
-        cluster.follow("a", version(&back), whole).await;
+        let is_restored = |p: &Value| app_status(p)["resources"]["limits"]["memory"] == "100Mi" && applied(p, "10m");
+        cluster.follow("a", version(&restored), is_restored).await;
     }
     panic!("the kubelet never saw the usage");
 }

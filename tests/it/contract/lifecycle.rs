@@ -80,28 +80,28 @@ async fn begun(cluster: &Cluster) -> String {
 }
 
 #[track_caller]
-fn refused(answer: Result<Value, ApiErrorResponse>, code: u16, words: &str) {
-    let refusal = answer.expect_err(words);
+fn refused(response: Result<Value, ApiErrorResponse>, code: u16, expected: &str) {
+    let refusal = response.expect_err(expected);
     assert_eq!(refusal.code, code, "{refusal:?}");
-    assert!(refusal.message().ends_with(words), "expected the end\n{words}\nin\n{}", refusal.message());
+    assert!(refusal.message().ends_with(expected), "expected the end\n{expected}\nin\n{}", refusal.message());
 }
 
 pub async fn lifecycle_discovery(cluster: &Cluster) {
-    let found = cluster.send("GET", GROUP, "application/json", &Value::Null).await;
+    let discovery = cluster.send("GET", GROUP, "application/json", &Value::Null).await;
     let mut with_responders = pod("p", burstable());
     with_responders["spec"]["evictionResponders"] = json!([{"name": A, "priority": 1000}]);
-    let kept = cluster.create(with_responders.clone()).await.expect("a pod");
+    let created = cluster.create(with_responders.clone()).await.expect("a pod");
     if cluster.minor < 37 {
-        assert_eq!(found.expect_err("there is none").code, 404);
-        assert_eq!(kept["spec"].get("evictionResponders"), None);
+        assert_eq!(discovery.expect_err("there is none").code, 404);
+        assert_eq!(created["spec"].get("evictionResponders"), None);
         return;
     }
-    let found = found.expect("a list");
+    let discovery = discovery.expect("a list");
     let names: Vec<&str> =
-        found["resources"].as_array().into_iter().flatten().filter_map(|r| r["name"].as_str()).collect();
+        discovery["resources"].as_array().into_iter().flatten().filter_map(|r| r["name"].as_str()).collect();
     assert_eq!(names, ["evictionrequests", "evictionrequests/status", "evictions", "evictions/status"]);
-    assert_eq!(kept["spec"]["evictionResponders"], json!([{"name": A, "priority": 1000}]));
-    for (name, priority, words) in [
+    assert_eq!(created["spec"]["evictionResponders"], json!([{"name": A, "priority": 1000}]));
+    for (name, priority, expected) in [
         ("plain", 1000, "name: Invalid value: \"plain\": must include a prefix (e.g. 'example.com/key')"),
         (
             "a.k8s.io/x",
@@ -113,7 +113,7 @@ pub async fn lifecycle_discovery(cluster: &Cluster) {
     ] {
         with_responders["metadata"]["name"] = "q".into();
         with_responders["spec"]["evictionResponders"] = json!([{"name": name, "priority": priority}]);
-        refused(cluster.create(with_responders.clone()).await, 422, words);
+        refused(cluster.create(with_responders.clone()).await, 422, expected);
     }
 }
 
@@ -123,8 +123,8 @@ pub async fn eviction_requests(cluster: &Cluster) {
             json!({"target": {"pod": {"name": "web", "uid": uid}}, "requester": requester, "intent": "Eviction"});
         named("EvictionRequest", "r", json!({"spec": spec}))
     };
-    let words = "spec.target.pod.uid: Invalid value: \"x\": must be a lowercase UUID in 8-4-4-4-12 format";
-    refused(cluster.create(request("kapr.dev/cli", "x")).await, 422, words);
+    let expected = "spec.target.pod.uid: Invalid value: \"x\": must be a lowercase UUID in 8-4-4-4-12 format";
+    refused(cluster.create(request("kapr.dev/cli", "x")).await, 422, expected);
     refused(cluster.create(request("", UID)).await, 422, "spec.requester: Required value");
     let created = cluster.create(request("kapr.dev/cli", UID)).await.expect("a request");
     assert_eq!((&created["metadata"]["generation"], &created["status"]), (&json!(1), &json!({})));
@@ -143,10 +143,10 @@ pub async fn eviction_requests(cluster: &Cluster) {
         let body = status(json!(2), failed);
         cluster.send("PATCH", &at, APPLY, &body).await.expect("the conditions of a request go both ways");
     }
-    let words = "status.observedGeneration: Invalid value: 1: may not be decreased from 2";
-    refused(cluster.send("PATCH", &at, APPLY, &status(json!(1), "False")).await, 422, words);
-    let words = "status.observedGeneration: Invalid value: null: field cannot be cleared once set";
-    refused(cluster.send("PATCH", &at, APPLY, &status(Value::Null, "False")).await, 422, words);
+    let expected = "status.observedGeneration: Invalid value: 1: may not be decreased from 2";
+    refused(cluster.send("PATCH", &at, APPLY, &status(json!(1), "False")).await, 422, expected);
+    let expected = "status.observedGeneration: Invalid value: null: field cannot be cleared once set";
+    refused(cluster.send("PATCH", &at, APPLY, &status(Value::Null, "False")).await, 422, expected);
 }
 
 pub async fn first_status_of_an_eviction(cluster: &Cluster) {
@@ -155,8 +155,8 @@ pub async fn first_status_of_an_eviction(cluster: &Cluster) {
     let active = ["Active", "Inactive", "Inactive"];
     let (now, old) = (time(0), time(-60));
     let next = "must be one of: Active, because this responder is next in line";
-    let over = "must be one of: Inactive, because the eviction request has finished processing";
-    for (states, start, failed, words) in [
+    let when_finished = "must be one of: Inactive, because the eviction request has finished processing";
+    for (states, start, failed, expected) in [
         (waiting, None, "False", format!("status.targetResponders[0].state: Invalid value: \"Inactive\": {next}")),
         (
             active,
@@ -165,16 +165,21 @@ pub async fn first_status_of_an_eviction(cluster: &Cluster) {
             "responders[0].startTime: Required value: is required for an active responder".to_owned(),
         ),
         (active, Some(&old), "False", format!("startTime: Invalid value: \"{old}\": must be set to the present time")),
-        (active, Some(&now), "True", format!("status.targetResponders[0].state: Invalid value: \"Active\": {over}")),
+        (
+            active,
+            Some(&now),
+            "True",
+            format!("status.targetResponders[0].state: Invalid value: \"Active\": {when_finished}"),
+        ),
     ] {
         let body = status(states, [start.map(String::as_str), None, None], failed);
-        refused(apply(cluster, "e/status", "driver", body).await, 422, &words);
+        refused(apply(cluster, "e/status", "driver", body).await, 422, &expected);
     }
-    let mut alone = status(active, [Some(&now), None, None], "False");
-    alone["status"].as_object_mut().map(|s| s.remove("responders"));
-    let words = "status.responders: Invalid value: null: must be the same length as status.targetResponders and contain \
+    let mut partial = status(active, [Some(&now), None, None], "False");
+    partial["status"].as_object_mut().map(|s| s.remove("responders"));
+    let expected = "status.responders: Invalid value: null: must be the same length as status.targetResponders and contain \
         the same keys]";
-    refused(apply(cluster, "e/status", "driver", alone).await, 422, words);
+    refused(apply(cluster, "e/status", "driver", partial).await, 422, expected);
     let canceled = status(waiting, [None, None, None], "True");
     let written = apply(cluster, "e/status", "driver", canceled).await.expect("canceled before it began");
     assert_eq!(written["status"]["conditions"][0]["status"], "True");
@@ -185,15 +190,15 @@ pub async fn reports_of_a_responder(cluster: &Cluster) {
     let say = |name: &'static str, fields: Value| apply(cluster, "e/status", "mine", report(name, fields));
     let (early, late, now) = (time(-20), time(40), time(0));
     let at = "status.responders[0]";
-    let words = format!("{at}.heartbeatTime: Invalid value: \"{early}\": must occur after {at}.startTime");
-    refused(say(A, json!({"heartbeatTime": early})).await, 422, &words);
-    let words = format!("{at}.heartbeatTime: Invalid value: \"{late}\": must be set to the present time");
-    refused(say(A, json!({"heartbeatTime": late})).await, 422, &words);
-    let words = "status.responders[0].message: Too long: may not be more than 4000 characters";
-    refused(say(A, json!({"message": "x".repeat(4001)})).await, 422, words);
+    let expected = format!("{at}.heartbeatTime: Invalid value: \"{early}\": must occur after {at}.startTime");
+    refused(say(A, json!({"heartbeatTime": early})).await, 422, &expected);
+    let expected = format!("{at}.heartbeatTime: Invalid value: \"{late}\": must be set to the present time");
+    refused(say(A, json!({"heartbeatTime": late})).await, 422, &expected);
+    let expected = "status.responders[0].message: Too long: may not be more than 4000 characters";
+    refused(say(A, json!({"message": "x".repeat(4001)})).await, 422, expected);
     refused(say(B, json!({"heartbeatTime": now})).await, 422, "field is immutable");
-    let words = "must be the same length as status.targetResponders and contain the same keys";
-    refused(say("c.example.com/x", json!({"heartbeatTime": now})).await, 422, words);
+    let expected = "must be the same length as status.targetResponders and contain the same keys";
+    refused(say("c.example.com/x", json!({"heartbeatTime": now})).await, 422, expected);
     let output = say(A, json!({"heartbeatTime": now, "expectedCompletionTime": time(600), "message": "half"})).await;
     let output = &output.expect("a report")["status"]["responders"][0];
     assert_eq!((&output["message"], &output["startTime"]), (&json!("half"), &json!(start)));
@@ -202,8 +207,8 @@ pub async fn reports_of_a_responder(cluster: &Cluster) {
     assert_eq!(less["status"]["responders"][0], json!({"name": A, "startTime": start, "heartbeatTime": now}));
     let done = say(A, json!({"heartbeatTime": now, "completionTime": now})).await.expect("the end");
     assert_eq!(done["status"]["targetResponders"][0]["state"], "Active", "the server does not advance responders");
-    let words = "completionTime: Invalid value: null: field cannot be cleared once set";
-    refused(say(A, json!({"heartbeatTime": now})).await, 422, words);
+    let expected = "completionTime: Invalid value: null: field cannot be cleared once set";
+    refused(say(A, json!({"heartbeatTime": now})).await, 422, expected);
 }
 
 pub async fn responder_state_transitions(cluster: &Cluster) {
@@ -212,13 +217,13 @@ pub async fn responder_state_transitions(cluster: &Cluster) {
     let now = time(0);
     let drive = |states, started, failed| apply(cluster, "e/status", "driver", status(states, started, failed));
     let early = drive(["Interrupted", "Active", "Inactive"], [first, Some(&now), None], "False").await;
-    let words = "must stay Active because the responder is in progress and it should report \
+    let expected = "must stay Active because the responder is in progress and it should report \
         status.responders.heartbeatTime or status.responders.completionTime";
-    refused(early, 422, words);
-    let both = drive(["Active", "Inactive", "Inactive"], [first, None, None], "True").await;
-    let words = "state: Invalid value: \"Active\": must be one of: Canceled, Completed, Interrupted, because the eviction \
+    refused(early, 422, expected);
+    let two_active = drive(["Active", "Inactive", "Inactive"], [first, None, None], "True").await;
+    let expected = "state: Invalid value: \"Active\": must be one of: Canceled, Completed, Interrupted, because the eviction \
         request has finished processing";
-    refused(both, 422, words);
+    refused(two_active, 422, expected);
     let done = report(A, json!({"completionTime": now}));
     apply(cluster, "e/status", "mine", done.clone()).await.expect("the end of the first");
     let moved = drive(["Completed", "Active", "Inactive"], [first, Some(&now), None], "False").await.expect("its turn");
@@ -229,39 +234,39 @@ pub async fn responder_state_transitions(cluster: &Cluster) {
     apply(cluster, "e/status", "mine", done).await.expect("the same again is no change");
     let canceled = ["Completed", "Canceled", "Inactive"];
     drive(canceled, [first, Some(&now), None], "True").await.expect("canceled in one write");
-    let back = drive(canceled, [first, Some(&now), None], "False").await;
-    refused(back, 422, "Failed condition status cannot be reverted");
-    let again = drive(["Completed", "Canceled", "Active"], [first, Some(&now), Some(&now)], "True").await;
-    refused(again, 422, "must be one of: Inactive, because final state is immutable");
+    let reverted = drive(canceled, [first, Some(&now), None], "False").await;
+    refused(reverted, 422, "Failed condition status cannot be reverted");
+    let reactivated = drive(["Completed", "Canceled", "Active"], [first, Some(&now), Some(&now)], "True").await;
+    refused(reactivated, 422, "must be one of: Inactive, because final state is immutable");
 }
 
 pub async fn field_managers(cluster: &Cluster) {
     begun(cluster).await;
     let at = format!(".status.responders[name=\"{A}\"]");
     let other = report(A, json!({"startTime": time(5)}));
-    let words = format!("conflict with \"driver\" with subresource \"status\": {at}.startTime");
-    refused(apply(cluster, "e/status", "mine", other).await, 409, &words);
+    let expected = format!("conflict with \"driver\" with subresource \"status\": {at}.startTime");
+    refused(apply(cluster, "e/status", "mine", other).await, 409, &expected);
     let now = time(0);
     apply(cluster, "e/status", "mine", report(A, json!({"heartbeatTime": now}))).await.expect("mine");
-    let words = format!("conflict with \"mine\" with subresource \"status\": {at}.heartbeatTime");
+    let expected = format!("conflict with \"mine\" with subresource \"status\": {at}.heartbeatTime");
     let foreign = report(A, json!({"heartbeatTime": time(9)}));
-    refused(apply(cluster, "e/status", "other", foreign.clone()).await, 409, &words);
+    refused(apply(cluster, "e/status", "other", foreign.clone()).await, 409, &expected);
     apply(cluster, "e/status", "other&force=true", foreign).await.expect("forced");
     let mut dead = report(A, json!({"message": "for another"}));
     dead["metadata"]["uid"] = UID.into();
-    let words = format!("metadata.uid: Invalid value: \"{UID}\": field is immutable");
-    refused(apply(cluster, "e/status", "third&force=true", dead).await, 422, &words);
+    let expected = format!("metadata.uid: Invalid value: \"{UID}\": field is immutable");
+    refused(apply(cluster, "e/status", "third&force=true", dead).await, 422, &expected);
     refused(apply(cluster, "nobody/status", "mine", report(A, json!({}))).await, 404, "\"nobody\" not found");
     let guarded = json!({"metadata": {"uid": UID}, "spec": target()});
-    let words = format!("uid mismatch: the provided object specified uid {UID}, and no existing object was found");
-    refused(apply(cluster, "nobody", "driver", guarded).await, 409, &words);
+    let expected = format!("uid mismatch: the provided object specified uid {UID}, and no existing object was found");
+    refused(apply(cluster, "nobody", "driver", guarded).await, 409, &expected);
     let managers = apply(cluster, "e", "driver", json!({"spec": target()})).await.expect("no change");
     let managers = managers["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
-    let mine = managers.iter().find(|m| m["manager"] == "other").expect("the forced one");
+    let own_entry = managers.iter().find(|m| m["manager"] == "other").expect("the forced one");
     let owned = json!({".": {}, "f:heartbeatTime": {}, "f:name": {}});
     let item = format!("k:{{\"name\":\"{A}\"}}");
-    assert_eq!(mine["fieldsV1"], json!({"f:status": {"f:responders": {item: owned}}}));
-    assert_eq!((&mine["operation"], &mine["subresource"]), (&json!("Apply"), &json!("status")));
+    assert_eq!(own_entry["fieldsV1"], json!({"f:status": {"f:responders": {item: owned}}}));
+    assert_eq!((&own_entry["operation"], &own_entry["subresource"]), (&json!("Apply"), &json!("status")));
 }
 
 pub async fn evictions_are_garbage_collected(cluster: &Cluster) {

@@ -19,15 +19,17 @@ pub async fn config_map_compare_and_swap(cluster: &Cluster) {
     let second = cluster.patch_config_map("c", swap(&old, "2")).await.expect("the version is right");
     assert_ne!(version(&second), old);
     let stale = cluster.patch_config_map("c", swap(&old, "3")).await;
-    let words = "Operation cannot be fulfilled on configmaps \"c\": the object has been modified; please apply your changes to the latest version and try again";
-    assert!(matches!(stale, Err(kube::Error::Api(s)) if s.code == 409 && s.reason == "Conflict" && s.message == words));
+    let expected = "Operation cannot be fulfilled on configmaps \"c\": the object has been modified; please apply your changes to the latest version and try again";
+    assert!(
+        matches!(stale, Err(kube::Error::Api(s)) if s.code == 409 && s.reason == "Conflict" && s.message == expected)
+    );
     let path = format!("{}/c", cluster.collection(&created_kind("ConfigMap")));
-    let mut put = config_map("c", "4");
-    put["metadata"]["resourceVersion"] = old.into();
-    let refusal = cluster.send("PUT", &path, "application/json", &put).await.expect_err("stale");
-    assert_eq!(refusal.all(), (409, "Conflict", words));
-    let same = cluster.patch_config_map("c", json!({"data": {"k": "2"}})).await.expect("no change");
-    assert_eq!(version(&same), version(&second), "a patch that changes nothing writes nothing");
+    let mut replacement = config_map("c", "4");
+    replacement["metadata"]["resourceVersion"] = old.into();
+    let refusal = cluster.send("PUT", &path, "application/json", &replacement).await.expect_err("stale");
+    assert_eq!(refusal.all(), (409, "Conflict", expected));
+    let unchanged = cluster.patch_config_map("c", json!({"data": {"k": "2"}})).await.expect("no change");
+    assert_eq!(version(&unchanged), version(&second), "a patch that changes nothing writes nothing");
     let refusal = cluster.create(config_map("c", "5")).await.expect_err("it is there");
     assert_eq!(refusal.all(), (409, "AlreadyExists", "configmaps \"c\" already exists"));
 }
@@ -45,8 +47,8 @@ pub async fn lease_conflict(cluster: &Cluster) {
     assert_eq!(refusal.all(), (409, "AlreadyExists", "leases.coordination.k8s.io \"l\" already exists"));
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases/l", cluster.namespace);
     let patch = json!({"metadata": {"resourceVersion": version(&created)}, "spec": {"holderIdentity": "b"}});
-    let taken = cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect("taken over");
-    assert_eq!(taken["spec"]["holderIdentity"], "b");
+    let acquired = cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect("taken over");
+    assert_eq!(acquired["spec"]["holderIdentity"], "b");
     let refusal = cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect_err("too late");
     assert_eq!((refusal.code, refusal.reason()), (409, "Conflict"));
 
@@ -57,8 +59,8 @@ pub async fn lease_conflict(cluster: &Cluster) {
     assert_eq!((refusal.code, refusal.reason()), (422, "Invalid"));
     let freed = json!({"spec": {"holderIdentity": null}});
     cluster.send("PATCH", &path, "application/merge-patch+json", &freed).await.expect("given back");
-    let taken = cluster.send("PATCH", &path, "application/json-patch+json", &free).await.expect("it is free");
-    assert_eq!(taken["spec"]["holderIdentity"], "c");
+    let acquired = cluster.send("PATCH", &path, "application/json-patch+json", &free).await.expect("it is free");
+    assert_eq!(acquired["spec"]["holderIdentity"], "c");
 }
 
 pub async fn pages(cluster: &Cluster) {
@@ -107,10 +109,10 @@ pub async fn watch_from_a_version(cluster: &Cluster) {
     let path = format!("{}/w", cluster.collection(&created_kind("ConfigMap")));
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
     let params = WatchParams::default().fields("metadata.name=w");
-    let seen = events(cluster, params, version(&created), 2).await;
-    assert_eq!((seen[0].0.as_str(), &seen[0].2["data"]["k"]), ("MODIFIED", &json!("2")));
-    assert_eq!((seen[1].0.as_str(), &seen[1].2["data"]["k"]), ("DELETED", &json!("2")));
-    assert_ne!(version(&seen[1].2), version(&seen[0].2), "a deletion has a version of its own");
+    let received = events(cluster, params, version(&created), 2).await;
+    assert_eq!((received[0].0.as_str(), &received[0].2["data"]["k"]), ("MODIFIED", &json!("2")));
+    assert_eq!((received[1].0.as_str(), &received[1].2["data"]["k"]), ("DELETED", &json!("2")));
+    assert_ne!(version(&received[1].2), version(&received[0].2), "a deletion has a version of its own");
 }
 
 pub async fn watch_with_a_selector(cluster: &Cluster) {
@@ -119,8 +121,8 @@ pub async fn watch_with_a_selector(cluster: &Cluster) {
         let patch = json!({"metadata": {"labels": {"on": on}}});
         cluster.patch_config_map("s", patch).await.expect("a patch");
     }
-    let seen = events(cluster, WatchParams::default().labels("on=yes"), version(&created), 2).await;
-    let kinds: Vec<&str> = seen.iter().map(|(kind, ..)| kind.as_str()).collect();
+    let received = events(cluster, WatchParams::default().labels("on=yes"), version(&created), 2).await;
+    let kinds: Vec<&str> = received.iter().map(|(kind, ..)| kind.as_str()).collect();
     assert_eq!(kinds, ["ADDED", "DELETED"], "an object that stops matching is deleted for this watch");
 }
 
@@ -129,12 +131,12 @@ pub async fn label_selector(cluster: &Cluster) {
         cluster.create(config_map(name, "")).await.expect("a ConfigMap");
     }
     let maps: Api<ConfigMap> = cluster.api();
-    for (selector, wanted) in
+    for (selector, expected) in
         [("n in (a,c)", vec!["a", "c"]), ("n=b", vec!["b"]), ("n,n!=b", vec!["a", "c"]), ("n=x", vec![])]
     {
         let list = maps.list(&ListParams::default().labels(selector)).await.expect("a list");
         let names: Vec<String> = list.items.into_iter().filter_map(|m| m.metadata.name).collect();
-        assert_eq!(names, wanted, "{selector}");
+        assert_eq!(names, expected, "{selector}");
     }
     let path = format!("{}?fieldSelector=foo%3Dbar", cluster.collection(&created_kind("Pod")));
     let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("no such field");
@@ -159,17 +161,17 @@ pub async fn deployment_generations(cluster: &Cluster) {
     let created = cluster.create(workload("Deployment", 2)).await.expect("a Deployment");
     assert_eq!(created["metadata"]["generation"], 1);
     let path = format!("/apis/apps/v1/namespaces/{}/deployments/web", cluster.namespace);
-    let up = |n: u64| move |d: &Value| d["status"]["readyReplicas"] == n && d["status"]["updatedReplicas"] == n;
-    let object = wait_for(cluster, &path, up(2)).await;
+    let has_ready = |n: u64| move |d: &Value| d["status"]["readyReplicas"] == n && d["status"]["updatedReplicas"] == n;
+    let object = wait_for(cluster, &path, has_ready(2)).await;
     assert_eq!(object["status"]["observedGeneration"], 1);
     let labels = json!({"metadata": {"labels": {"x": "y"}}});
-    let answer = cluster.send("PATCH", &path, "application/merge-patch+json", &labels).await.expect("a patch");
-    assert_eq!(answer["metadata"]["generation"], 1, "labels do not count");
+    let response = cluster.send("PATCH", &path, "application/merge-patch+json", &labels).await.expect("a patch");
+    assert_eq!(response["metadata"]["generation"], 1, "labels do not count");
     let scale = json!({"spec": {"replicas": 1}});
-    let answer = cluster.send("PATCH", &format!("{path}/scale"), "application/merge-patch+json", &scale).await;
-    let answer = answer.expect("a scale");
-    assert_eq!((&answer["kind"], &answer["spec"]["replicas"]), (&json!("Scale"), &json!(1)));
-    let object = wait_for(cluster, &path, |d| d["status"]["observedGeneration"] == 2 && up(1)(d)).await;
+    let response = cluster.send("PATCH", &format!("{path}/scale"), "application/merge-patch+json", &scale).await;
+    let response = response.expect("a scale");
+    assert_eq!((&response["kind"], &response["spec"]["replicas"]), (&json!("Scale"), &json!(1)));
+    let object = wait_for(cluster, &path, |d| d["status"]["observedGeneration"] == 2 && has_ready(1)(d)).await;
     assert_eq!(object["metadata"]["generation"], 2);
     let pods = cluster.pods().list(&ListParams::default().labels("app=web")).await.expect("pods");
     let pod = pods.items.iter().find(|p| p.metadata.deletion_timestamp.is_none()).expect("one is left");
@@ -192,12 +194,12 @@ pub async fn stateful_names(cluster: &Cluster) {
     assert_eq!(first["metadata"]["labels"]["controller-revision-hash"], set["status"]["updateRevision"]);
     let uid = first["metadata"]["uid"].clone();
     cluster.send("DELETE", &cluster.pod_path("web-0"), "application/json", &Value::Null).await.expect("a deletion");
-    let again = cluster.wait("web-0", |p| p["metadata"]["uid"] != uid && super::cluster::ready(p)).await;
+    let recreated = cluster.wait("web-0", |p| p["metadata"]["uid"] != uid && super::cluster::ready(p)).await;
     let mut patch = cpu("20m");
     patch["metadata"] = json!({"uid": uid});
     let refusal = cluster.resize("web-0", &patch).await.expect_err("the name is another pod's now");
     assert!(refusal.message().contains("metadata.uid: Invalid value"), "{refusal:?}");
-    assert_eq!(again["metadata"]["generation"], 1);
+    assert_eq!(recreated["metadata"]["generation"], 1);
 }
 
 pub async fn delete_preconditions(cluster: &Cluster) {
@@ -215,8 +217,8 @@ pub async fn delete_preconditions(cluster: &Cluster) {
         cluster.send("DELETE", &path, "application/json", &options).await.expect_err("the resourceVersion differs");
     assert!(refusal.message().contains("the ResourceVersion in the precondition (1) does not match"));
     let options = json!({"preconditions": {"uid": created["metadata"]["uid"]}});
-    let answer = cluster.send("DELETE", &path, "application/json", &options).await.expect("the UID matches");
-    assert_eq!((&answer["kind"], &answer["status"]), (&json!("Status"), &json!("Success")));
+    let response = cluster.send("DELETE", &path, "application/json", &options).await.expect("the UID matches");
+    assert_eq!((&response["kind"], &response["status"]), (&json!("Status"), &json!("Success")));
 }
 
 pub async fn delete_with_a_body_ignores_the_query(cluster: &Cluster) {
@@ -234,8 +236,8 @@ pub async fn delete_with_a_body_ignores_the_query(cluster: &Cluster) {
 pub async fn metadata_only(cluster: &Cluster) {
     cluster.create(config_map("m", "1")).await.expect("a ConfigMap");
     let maps: Api<ConfigMap> = cluster.api();
-    let one = maps.get_metadata("m").await.expect("an answer");
-    assert_eq!(one.metadata.name.as_deref(), Some("m"));
+    let metadata = maps.get_metadata("m").await.expect("an answer");
+    assert_eq!(metadata.metadata.name.as_deref(), Some("m"));
     let list = maps.list_metadata(&ListParams::default().labels("n=m")).await.expect("a list");
     assert_eq!(list.items.len(), 1);
 }
@@ -244,19 +246,19 @@ pub async fn access_review(cluster: &Cluster) {
     let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview", "spec": {
         "resourceAttributes": {"verb": "patch", "resource": "pods", "subresource": "resize", "namespace": cluster.namespace}}});
     let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-    let answer = cluster.send("POST", path, "application/json", &review).await.expect("an answer");
-    assert_eq!(answer["status"]["allowed"], true);
+    let response = cluster.send("POST", path, "application/json", &review).await.expect("an answer");
+    assert_eq!(response["status"]["allowed"], true);
 }
 
 pub async fn not_found_errors(cluster: &Cluster) {
     let ns = &cluster.namespace;
-    for (path, words) in [
+    for (path, expected) in [
         (format!("/apis/apps/v1/namespaces/{ns}/deployments/x"), "deployments.apps \"x\" not found"),
         (format!("/api/v1/namespaces/{ns}/pods/x"), "pods \"x\" not found"),
         (format!("/api/v1/namespaces/{ns}/nope"), "the server could not find the requested resource"),
     ] {
         let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("nothing there");
-        assert_eq!(refusal.all(), (404, "NotFound", words));
+        assert_eq!(refusal.all(), (404, "NotFound", expected));
     }
     let refusal = cluster.send("GET", "/apis/nope.example/v1", "application/json", &Value::Null).await;
     assert_eq!(refusal.expect_err("nothing there").code, 404);

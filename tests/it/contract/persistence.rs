@@ -82,7 +82,7 @@ async fn remove(cluster: &Cluster, draft: &PolicyManifest) {
 fn state(workload: &Value) -> (Value, Option<&str>) {
     let template = &workload["spec"]["template"];
     let containers = template["spec"]["containers"].as_array().unwrap();
-    let app = containers.iter().find(|one| one["name"] == "app").unwrap();
+    let app = containers.iter().find(|container| container["name"] == "app").unwrap();
     (app["resources"].clone(), template["metadata"]["annotations"]["kapr.dev/revision"].as_str())
 }
 
@@ -111,9 +111,9 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     assert_eq!(stale["metadata"]["generation"], image["metadata"]["generation"], "and rolls nothing out");
     let stale = patch(STRATEGIC, &app(base(), "kapr.test/busybox:1")).await;
     assert_eq!(state(&stale), (want(), mark), "with another change it is the same");
-    let mut own = base();
-    own["requests"]["cpu"] = "70m".into();
-    assert_eq!(state(&patch(STRATEGIC, &app(own.clone(), "")).await), (own, None), "a user's own values win");
+    let mut declared = base();
+    declared["requests"]["cpu"] = "70m".into();
+    assert_eq!(state(&patch(STRATEGIC, &app(declared.clone(), "")).await), (declared, None), "a user's own values win");
     assert_eq!(state(&patch(STRATEGIC, &app(base(), "")).await), (want(), mark), "the old ones do not");
     patch(MERGE, &json!({"metadata": {"annotations": {"kapr.dev/persist": "off"}}})).await;
     assert_eq!(state(&patch(STRATEGIC, &app(base(), "")).await).0, base(), "opted out");

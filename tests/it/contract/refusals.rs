@@ -10,7 +10,7 @@ const IMMUTABLE: &str = "only cpu and memory resources are mutable";
 pub async fn refused_by_validation(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
     let at = "spec.containers[0].resources";
-    for (patch, cause, words) in [
+    for (patch, cause, expected) in [
         (to(json!({"requests": {"cpu": null}})), "FieldValueForbidden", format!("{at}.requests: Forbidden: resource requests cannot be removed")),
         (to(json!({"limits": {"memory": null}})), "FieldValueForbidden", format!("{at}.limits: Forbidden: resource limits cannot be removed")),
         (to(json!({"requests": {"memory": "64Mi"}})), "FieldValueInvalid",
@@ -26,7 +26,7 @@ pub async fn refused_by_validation(cluster: &Cluster) {
             "[spec.containers[0].image: Required value, spec.containers: Forbidden: containers may not be added or removed on resize]".to_owned()),
     ] {
         let refusal = cluster.resize("a", &patch).await.expect_err("it is refused");
-        assert_eq!(refusal.all(), (422, "Invalid", format!("Pod \"a\" is invalid: {words}").as_str()));
+        assert_eq!(refusal.all(), (422, "Invalid", format!("Pod \"a\" is invalid: {expected}").as_str()));
         assert_eq!(refusal.cause(), cause);
     }
     cluster.pod("best", json!({})).await;
@@ -37,8 +37,8 @@ pub async fn refused_by_validation(cluster: &Cluster) {
 pub async fn refused_by_the_main_endpoint(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
     let path = cluster.pod_path("a");
-    let answer = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &cpu("20m")).await;
-    let refusal = answer.expect_err("it is refused");
+    let response = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &cpu("20m")).await;
+    let refusal = response.expect_err("it is refused");
     assert_eq!((refusal.code, refusal.reason()), (422, "Invalid"));
     assert!(refusal.message().starts_with(
         "Pod \"a\" is invalid: spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`"
@@ -51,23 +51,23 @@ pub async fn refused_patches(cluster: &Cluster) {
     let json_patch = |op: &str, value: &str| -> Value {
         json!([{"op": op, "path": "/spec/containers/0/resources/requests/cpu", "value": value}])
     };
-    let answer = cluster.send("PATCH", &path, "application/json-patch+json", &json_patch("test", "99m")).await;
-    let refusal = answer.expect_err("the test fails");
-    let words = "the server rejected our request due to an error in our request";
-    assert_eq!(refusal.all(), (422, "Invalid", words));
-    let answer = cluster.send("PATCH", &path, "application/merge-patch+json", &cpu("20m")).await;
-    let refusal = answer.expect_err("a JSON merge replaces the list");
+    let response = cluster.send("PATCH", &path, "application/json-patch+json", &json_patch("test", "99m")).await;
+    let refusal = response.expect_err("the test fails");
+    let expected = "the server rejected our request due to an error in our request";
+    assert_eq!(refusal.all(), (422, "Invalid", expected));
+    let response = cluster.send("PATCH", &path, "application/merge-patch+json", &cpu("20m")).await;
+    let refusal = response.expect_err("a JSON merge replaces the list");
     assert!(refusal.message().contains("resource limits cannot be removed"), "{refusal:?}");
-    let answer = cluster.send("PATCH", &path, "text/plain", &json!({})).await;
-    assert_eq!(answer.expect_err("not a patch").code, 415);
-    let answer = cluster.send_bytes("PATCH", &path, "application/strategic-merge-patch+json", b"{bad".to_vec()).await;
-    assert_eq!(answer.expect_err("not JSON").code, 400);
-    let answer = cluster.resize("a", &cpu("abc")).await.expect_err("not a quantity");
-    assert_eq!(answer.code, 422);
-    assert!(answer.message().contains("quantities must match the regular expression"), "{answer:?}");
+    let response = cluster.send("PATCH", &path, "text/plain", &json!({})).await;
+    assert_eq!(response.expect_err("not a patch").code, 415);
+    let response = cluster.send_bytes("PATCH", &path, "application/strategic-merge-patch+json", b"{bad".to_vec()).await;
+    assert_eq!(response.expect_err("not JSON").code, 400);
+    let response = cluster.resize("a", &cpu("abc")).await.expect_err("not a quantity");
+    assert_eq!(response.code, 422);
+    assert!(response.message().contains("quantities must match the regular expression"), "{response:?}");
     assert_eq!(cluster.get("a").await["metadata"]["generation"], before["metadata"]["generation"]);
-    let answer = cluster.send("PATCH", &path, "application/json-patch+json", &json_patch("replace", "20m")).await;
-    assert_eq!(answer.expect("a JSON patch works")["metadata"]["generation"], 2);
+    let response = cluster.send("PATCH", &path, "application/json-patch+json", &json_patch("replace", "20m")).await;
+    assert_eq!(response.expect("a JSON patch works")["metadata"]["generation"], 2);
     let refusal = cluster.resize("nobody", &cpu("20m")).await.expect_err("there is none");
     assert_eq!(refusal.all(), (404, "NotFound", "pods \"nobody\" not found"));
 }
@@ -78,20 +78,20 @@ pub async fn node_capacity(cluster: &Cluster) {
     if cluster.minor >= 36 {
         for path in ["a/resize", "a/resize?dryRun=All"] {
             let path = cluster.pod_path(path);
-            let answer = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &patch).await;
-            let refusal = answer.expect_err("the node is too small");
-            let words = "pods \"a\" is forbidden: node didn't have enough allocatable resources: cpu, requested: 200000, allocatable: 2000";
-            assert_eq!(refusal.all(), (403, "Forbidden", words));
+            let response = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &patch).await;
+            let refusal = response.expect_err("the node is too small");
+            let expected = "pods \"a\" is forbidden: node didn't have enough allocatable resources: cpu, requested: 200000, allocatable: 2000";
+            assert_eq!(refusal.all(), (403, "Forbidden", expected));
             assert_eq!(refusal.cause(), "NodeCapacity");
         }
         return;
     }
-    let answer = cluster.resize("a", &patch).await.expect("an older server accepts it");
+    let response = cluster.resize("a", &patch).await.expect("an older server accepts it");
     let pod = cluster.wait("a", |p| super::cluster::condition(p, "PodResizePending").is_some()).await;
     let pending = super::cluster::condition(&pod, "PodResizePending").expect("just seen");
     assert_eq!(pending["reason"], "Infeasible");
     assert_eq!(pending["message"], "Node didn't have enough capacity: cpu, requested: 200000, capacity: 2000");
-    assert_eq!(pending["observedGeneration"], answer["metadata"]["generation"]);
+    assert_eq!(pending["observedGeneration"], response["metadata"]["generation"]);
     assert_eq!(pod["status"].get("resize"), None);
 }
 
@@ -100,7 +100,7 @@ pub async fn limit_range(cluster: &Cluster) {
     let range = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "l"},
         "spec": {"limits": [{"type": "Container", "max": {"cpu": "100m"}, "min": {"cpu": "5m"}}]}});
     cluster.create(range).await.expect("a LimitRange");
-    for (patch, words) in [
+    for (patch, expected) in [
         (
             to(json!({"limits": {"cpu": "200m"}})),
             "pods \"a\" is forbidden: maximum cpu usage per Container is 100m, but limit is 200m",
@@ -112,8 +112,8 @@ pub async fn limit_range(cluster: &Cluster) {
     ] {
         for query in ["", "?dryRun=All"] {
             let path = cluster.pod_path(&format!("a/resize{query}"));
-            let answer = eventually_refused(cluster, &path, &patch).await;
-            assert_eq!((answer.code, answer.reason(), answer.message()), (403, "Forbidden", words));
+            let response = eventually_refused(cluster, &path, &patch).await;
+            assert_eq!((response.code, response.reason(), response.message()), (403, "Forbidden", expected));
         }
     }
 }
@@ -123,8 +123,8 @@ async fn eventually_refused(cluster: &Cluster, path: &str, patch: &Value) -> sup
     let dry = if path.contains('?') { path.to_owned() } else { format!("{path}?dryRun=All") };
     let dry_run = async || cluster.send("PATCH", &dry, "application/strategic-merge-patch+json", patch).await.err();
     eventually("a refusal", dry_run).await;
-    let answer = cluster.send("PATCH", path, "application/strategic-merge-patch+json", patch).await;
-    answer.expect_err("it is refused")
+    let response = cluster.send("PATCH", path, "application/strategic-merge-patch+json", patch).await;
+    response.expect_err("it is refused")
 }
 
 pub async fn quota(cluster: &Cluster) {
@@ -134,8 +134,8 @@ pub async fn quota(cluster: &Cluster) {
     cluster.create(quota).await.expect("a quota");
     let path = cluster.pod_path("a/resize");
     let refusal = eventually_refused(cluster, &path, &cpu("60m")).await;
-    let words = "pods \"a\" is forbidden: exceeded quota: q, requested: requests.cpu=50m, used: requests.cpu=10m, limited: requests.cpu=50m";
-    assert_eq!(refusal.all(), (403, "Forbidden", words));
+    let expected = "pods \"a\" is forbidden: exceeded quota: q, requested: requests.cpu=50m, used: requests.cpu=10m, limited: requests.cpu=50m";
+    assert_eq!(refusal.all(), (403, "Forbidden", expected));
     cluster.resize("a", &cpu("40m")).await.expect("within the quota");
 }
 
@@ -146,8 +146,8 @@ pub async fn wrong_uid(cluster: &Cluster) {
     patch["metadata"] = json!({"uid": other});
     let refusal = cluster.resize("a", &patch).await.expect_err("the UID differs");
     let value = if cluster.minor < 38 { format!("\"{other}\"") } else { "null".to_owned() };
-    let words = format!("Pod \"a\" is invalid: metadata.uid: Invalid value: {value}: field is immutable");
-    assert_eq!(refusal.all(), (422, "Invalid", words.as_str()));
+    let expected = format!("Pod \"a\" is invalid: metadata.uid: Invalid value: {value}: field is immutable");
+    assert_eq!(refusal.all(), (422, "Invalid", expected.as_str()));
     patch["metadata"]["uid"] = cluster.get("a").await["metadata"]["uid"].clone();
     cluster.resize("a", &patch).await.expect("the UID matches");
 }
@@ -159,12 +159,12 @@ pub async fn order_of_containers(cluster: &Cluster) {
     let cpu = |name: &str| json!({"name": name, "resources": {"requests": {"cpu": "20m"}}});
     let patch = json!({"spec": {"containers": [cpu("other"), cpu("app")]}});
     let refusal = cluster.resize("a", &patch).await.expect_err("the patch's order becomes the pod's");
-    let words = "containers may not be renamed or reordered on resize";
-    let words = format!(
-        "Pod \"a\" is invalid: [spec.containers[0].name: Forbidden: {words}, spec.containers[1].name: Forbidden: {words}]"
+    let expected = "containers may not be renamed or reordered on resize";
+    let expected = format!(
+        "Pod \"a\" is invalid: [spec.containers[0].name: Forbidden: {expected}, spec.containers[1].name: Forbidden: {expected}]"
     );
     if cluster.minor >= 36 {
-        assert_eq!(refusal.all(), (422, "Invalid", words.as_str()));
+        assert_eq!(refusal.all(), (422, "Invalid", expected.as_str()));
     } else {
         assert_eq!(refusal.code, 422);
     }
@@ -179,6 +179,6 @@ pub async fn stale_version(cluster: &Cluster) {
     let mut patch = cpu("30m");
     patch["metadata"] = json!({"resourceVersion": old});
     let refusal = cluster.resize("a", &patch).await.expect_err("the pod was changed since");
-    let words = "Operation cannot be fulfilled on pods \"a\": the object has been modified; please apply your changes to the latest version and try again";
-    assert_eq!(refusal.all(), (409, "Conflict", words));
+    let expected = "Operation cannot be fulfilled on pods \"a\": the object has been modified; please apply your changes to the latest version and try again";
+    assert_eq!(refusal.all(), (409, "Conflict", expected));
 }

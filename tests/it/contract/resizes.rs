@@ -11,13 +11,13 @@ pub async fn status_order(cluster: &Cluster) {
     let before = cluster.pod("a", burstable()).await;
     assert_eq!(before["metadata"]["generation"], 1);
     assert_eq!(before["status"]["observedGeneration"], 1);
-    let answer = cluster.resize("a", &cpu("20m")).await.expect("a resize");
-    assert_eq!(answer["metadata"]["generation"], 2);
-    assert_eq!(answer["status"]["observedGeneration"], 1);
-    assert_eq!(actual_cpu(&answer), "10m");
-    let (last, seen) = cluster.follow("a", version(&answer), |p| applied(p, "20m")).await;
+    let response = cluster.resize("a", &cpu("20m")).await.expect("a resize");
+    assert_eq!(response["metadata"]["generation"], 2);
+    assert_eq!(response["status"]["observedGeneration"], 1);
+    assert_eq!(actual_cpu(&response), "10m");
+    let (last, observed) = cluster.follow("a", version(&response), |p| applied(p, "20m")).await;
     let of_new = |p: &&Value| p["status"]["observedGeneration"] == 2;
-    for state in seen.iter().filter(of_new).filter(|p| actual_cpu(p) == "10m") {
+    for state in observed.iter().filter(of_new).filter(|p| actual_cpu(p) == "10m") {
         // New generation, old resources: only the condition shows that the resize is in progress.
         assert_eq!(app_status(state)["allocatedResources"]["cpu"], "20m");
         let progress = condition(state, "PodResizeInProgress").expect("it is in progress");
@@ -26,7 +26,7 @@ pub async fn status_order(cluster: &Cluster) {
     }
     if cluster.sandbox.is_some() {
         // A real kubelet under load may write both steps as one.
-        let first = seen.iter().find(of_new).expect("the kubelet saw it");
+        let first = observed.iter().find(of_new).expect("the kubelet saw it");
         assert_eq!(actual_cpu(first), "10m");
     }
     assert_eq!(app_status(&last)["restartCount"], 0);
@@ -39,53 +39,53 @@ pub async fn status_order(cluster: &Cluster) {
 
 pub async fn no_change(cluster: &Cluster) {
     let before = cluster.pod("a", burstable()).await;
-    let answer = cluster.resize("a", &cpu("0.01")).await.expect("an equivalent quantity");
-    assert_eq!(answer["metadata"]["generation"], 1);
-    assert_eq!(answer["spec"]["containers"][0]["resources"], before["spec"]["containers"][0]["resources"]);
+    let response = cluster.resize("a", &cpu("0.01")).await.expect("an equivalent quantity");
+    assert_eq!(response["metadata"]["generation"], 1);
+    assert_eq!(response["spec"]["containers"][0]["resources"], before["spec"]["containers"][0]["resources"]);
 }
 
 pub async fn dry_run(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
     let path = cluster.pod_path("a/resize?dryRun=All");
-    let answer = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &cpu("20m")).await;
-    let answer = answer.expect("the dry run is accepted");
-    assert_eq!(answer["spec"]["containers"][0]["resources"]["requests"]["cpu"], "20m");
-    assert_eq!(answer["metadata"]["generation"], 2);
+    let response = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &cpu("20m")).await;
+    let response = response.expect("the dry run is accepted");
+    assert_eq!(response["spec"]["containers"][0]["resources"]["requests"]["cpu"], "20m");
+    assert_eq!(response["metadata"]["generation"], 2);
     let now = cluster.get("a").await;
     assert_eq!(now["metadata"]["generation"], 1);
     assert_eq!(now["spec"]["containers"][0]["resources"]["requests"]["cpu"], "10m");
     let path = cluster.pod_path("a/resize?dryRun=wrong");
-    let answer = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &json!({})).await;
-    assert_eq!(answer.expect_err("no such dry run").code, 422);
+    let response = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &json!({})).await;
+    assert_eq!(response.expect_err("no such dry run").code, 422);
 }
 
 /// Creates two pods on a 2-CPU node, and resizes the first so that it is deferred.
 async fn defer_a_resize(cluster: &Cluster) -> Value {
     cluster.pod("a", json!({"requests": {"cpu": "10m"}})).await;
     cluster.pod("big", json!({"requests": {"cpu": "800m"}})).await;
-    let answer = cluster.resize("a", &cpu("1300m")).await.expect("the resize is accepted");
+    let response = cluster.resize("a", &cpu("1300m")).await.expect("the resize is accepted");
     // A busy kubelet may write the condition before it updates observedGeneration.
     let reported = |p: &Value| condition(p, "PodResizePending").is_some() && p["status"]["observedGeneration"] == 2;
-    let (pod, seen) = cluster.follow("a", version(&answer), reported).await;
+    let (pod, observed) = cluster.follow("a", version(&response), reported).await;
     let pending = condition(&pod, "PodResizePending").expect("just seen");
     assert_eq!(pending["reason"], "Deferred");
-    let words = pending["message"].as_str().expect("a message");
-    assert!(words.starts_with("Node didn't have enough resource: cpu, requested: 1300, used: "), "{words}");
-    assert!(words.ends_with("capacity: 2000"), "{words}");
+    let message = pending["message"].as_str().expect("a message");
+    assert!(message.starts_with("Node didn't have enough resource: cpu, requested: 1300, used: "), "{message}");
+    assert!(message.ends_with("capacity: 2000"), "{message}");
     assert_eq!(pending["observedGeneration"], 2);
     assert_eq!(actual_cpu(&pod), "10m");
     assert_eq!(app_status(&pod)["allocatedResources"]["cpu"], "10m");
-    assert!(seen.iter().all(|p| condition(p, "PodResizeInProgress").is_none()));
+    assert!(observed.iter().all(|p| condition(p, "PodResizeInProgress").is_none()));
     pod
 }
 
 pub async fn deferred_until_capacity_is_free(cluster: &Cluster) {
     defer_a_resize(cluster).await;
     // Restoring the old values cancels a deferred resize.
-    let back = cluster.resize("a", &cpu("10m")).await.expect("the resize is reverted");
-    cluster.follow("a", version(&back), |p| p["status"]["observedGeneration"] == 3 && applied(p, "10m")).await;
-    let answer = cluster.resize("a", &cpu("1300m")).await.expect("once more");
-    let (pod, _) = cluster.follow("a", version(&answer), |p| condition(p, "PodResizePending").is_some()).await;
+    let restored = cluster.resize("a", &cpu("10m")).await.expect("the resize is reverted");
+    cluster.follow("a", version(&restored), |p| p["status"]["observedGeneration"] == 3 && applied(p, "10m")).await;
+    let response = cluster.resize("a", &cpu("1300m")).await.expect("once more");
+    let (pod, _) = cluster.follow("a", version(&response), |p| condition(p, "PodResizePending").is_some()).await;
     cluster.resize("big", &cpu("10m")).await.expect("it shrinks");
     let (done, _) = cluster.follow("a", version(&pod), |p| applied(p, "1300m")).await;
     assert_eq!(done["metadata"]["generation"], 4);
@@ -96,20 +96,20 @@ pub async fn restart_container(cluster: &Cluster) {
     new["spec"]["containers"][0]["resizePolicy"] =
         json!([{"resourceName": "memory", "restartPolicy": "RestartContainer"}]);
     let before = cluster.pod_of(new).await;
-    let answer = cluster.resize("a", &cpu("20m")).await.expect("a resize of CPU");
-    let (pod, _) = cluster.follow("a", version(&answer), |p| applied(p, "20m")).await;
+    let response = cluster.resize("a", &cpu("20m")).await.expect("a resize of CPU");
+    let (pod, _) = cluster.follow("a", version(&response), |p| applied(p, "20m")).await;
     assert_eq!(app_status(&pod)["restartCount"], 0, "only memory restarts");
     let patch = to(json!({"requests": {"memory": "20Mi"}, "limits": {"memory": "40Mi"}}));
-    let answer = cluster.resize("a", &patch).await.expect("a resize of memory");
+    let response = cluster.resize("a", &patch).await.expect("a resize of memory");
     let done = |p: &Value| app_status(p)["restartCount"] == 1 && applied(p, "20m");
-    let (pod, seen) = cluster.follow("a", version(&answer), done).await;
+    let (pod, observed) = cluster.follow("a", version(&response), done).await;
     assert_ne!(app_status(&pod)["containerID"], app_status(&before)["containerID"]);
     assert!(app_status(&pod)["lastState"].get("terminated").is_some());
     assert_eq!(app_status(&pod)["resources"]["limits"]["memory"], "40Mi");
     assert_eq!(pod["metadata"]["uid"], before["metadata"]["uid"]);
     // A real kubelet without a probe often writes one status for the whole restart, so unreadiness may not be visible.
     // The status with the new values always counts the restart.
-    assert!(seen.iter().all(|p| app_status(p)["resources"]["limits"]["memory"] != "40Mi"
+    assert!(observed.iter().all(|p| app_status(p)["resources"]["limits"]["memory"] != "40Mi"
         || app_status(p)["restartCount"] == 1
         || app_status(p)["state"].get("running").is_none()));
 }
@@ -122,20 +122,20 @@ pub async fn sidecar(cluster: &Cluster) {
     let before = cluster.pod_of(new).await;
     assert_eq!(before["status"]["initContainerStatuses"][0]["resources"]["requests"]["cpu"], "10m");
     let patch = json!({"spec": {"initContainers": [{"name": "side", "resources": {"requests": {"cpu": "20m"}}}]}});
-    let answer = cluster.resize("a", &patch).await.expect("a resize");
+    let response = cluster.resize("a", &patch).await.expect("a resize");
     let done = |p: &Value| {
         let side = &p["status"]["initContainerStatuses"][0];
         side["resources"]["requests"]["cpu"] == "20m" && applied(p, "10m")
     };
-    let (pod, _) = cluster.follow("a", version(&answer), done).await;
+    let (pod, _) = cluster.follow("a", version(&response), done).await;
     assert_eq!(pod["status"]["initContainerStatuses"][0]["restartCount"], 0);
 }
 
 pub async fn adds_a_limit(cluster: &Cluster) {
     cluster.pod("a", json!({"requests": {"cpu": "10m"}})).await;
-    let answer = cluster.resize("a", &to(json!({"limits": {"cpu": "50m"}}))).await.expect("a limit is added");
+    let response = cluster.resize("a", &to(json!({"limits": {"cpu": "50m"}}))).await.expect("a limit is added");
     let done = |p: &Value| app_status(p)["resources"]["limits"]["cpu"] == "50m" && applied(p, "10m");
-    cluster.follow("a", version(&answer), done).await;
+    cluster.follow("a", version(&response), done).await;
     let refusal = cluster.resize("a", &to(json!({"limits": {"cpu": null}}))).await.expect_err("it stays");
     assert!(refusal.message().contains("resource limits cannot be removed"));
 }
@@ -150,10 +150,10 @@ pub async fn whole_pod(cluster: &Cluster) {
         assert!(refusal.message().contains("pods with pod-level resources cannot be resized"), "{}", refusal.message());
         return;
     }
-    let own =
+    let pod_level =
         |cpu: &str| json!({"requests": {"cpu": cpu, "memory": "16Mi"}, "limits": {"cpu": "100m", "memory": "64Mi"}});
-    assert_eq!((&before["spec"]["resources"], &before["status"]["resources"]), (&own("10m"), &own("10m")));
-    for (patch, words) in [
+    assert_eq!((&before["spec"]["resources"], &before["status"]["resources"]), (&pod_level("10m"), &pod_level("10m")));
+    for (patch, expected) in [
         (
             cpu("20m"),
             "spec.resources.requests[cpu]: Invalid value: \"10m\": must be greater than or equal to aggregate container requests of 20m",
@@ -164,27 +164,27 @@ pub async fn whole_pod(cluster: &Cluster) {
         ),
         (json!({"spec": {"resources": {"limits": {"cpu": null}}}}), "pod-level resource limits cannot be removed"),
     ] {
-        let refusal = cluster.resize("a", &patch).await.expect_err(words);
-        assert!(refusal.message().contains(words), "{}", refusal.message());
+        let refusal = cluster.resize("a", &patch).await.expect_err(expected);
+        assert!(refusal.message().contains(expected), "{}", refusal.message());
     }
-    let mut both = cpu("20m");
-    both["spec"]["resources"] = json!({"requests": {"cpu": "20m"}});
-    let answer = cluster.resize("a", &both).await.expect("both together");
-    let done = |p: &Value| applied(p, "20m") && p["status"]["resources"] == own("20m");
-    cluster.follow("a", version(&answer), done).await;
+    let mut combined = cpu("20m");
+    combined["spec"]["resources"] = json!({"requests": {"cpu": "20m"}});
+    let response = cluster.resize("a", &combined).await.expect("both together");
+    let done = |p: &Value| applied(p, "20m") && p["status"]["resources"] == pod_level("20m");
+    cluster.follow("a", version(&response), done).await;
 }
 
 pub async fn events(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
-    let answer = cluster.resize("a", &cpu("20m")).await.expect("a resize");
-    cluster.follow("a", version(&answer), |p| applied(p, "20m")).await;
+    let response = cluster.resize("a", &cpu("20m")).await.expect("a resize");
+    cluster.follow("a", version(&response), |p| applied(p, "20m")).await;
     let path = format!("/api/v1/namespaces/{}/events?fieldSelector=involvedObject.name%3Da", cluster.namespace);
-    let wanted: &[(&str, &str)] = if cluster.minor >= 35 {
+    let expected: &[(&str, &str)] = if cluster.minor >= 35 {
         &[("ResizeStarted", "Pod resize started: "), ("ResizeCompleted", "Pod resize completed: ")]
     } else {
         &[("ResizeCompleted", "Pod resize completed: ")]
     };
-    for (reason, start) in wanted {
+    for (reason, start) in expected {
         let find = |list: &Value| list["items"].as_array()?.iter().find(|event| event["reason"] == *reason).cloned();
         let list = wait_for(cluster, &path, |list| find(list).is_some()).await;
         let event = find(&list).expect("it was there");
@@ -205,9 +205,9 @@ pub async fn events(cluster: &Cluster) {
 pub async fn managed_fields(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
     let path = cluster.pod_path("a/resize?fieldManager=contract");
-    let answer = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &cpu("20m")).await;
-    let answer = answer.expect("a resize");
-    let entries = answer["metadata"]["managedFields"].as_array().expect("entries");
+    let response = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &cpu("20m")).await;
+    let response = response.expect("a resize");
+    let entries = response["metadata"]["managedFields"].as_array().expect("entries");
     let entry = entries.iter().find(|e| e["manager"] == "contract").expect("ours");
     assert_eq!((&entry["operation"], &entry["subresource"]), (&json!("Update"), &json!("resize")));
     assert_eq!(entry["apiVersion"], "v1");

@@ -51,16 +51,17 @@ impl<'a> Web<'a> {
     async fn rolled_out(&self) -> Value {
         self.until(|web| {
             let status = &web["status"];
-            let wanted = web["spec"].get("replicas").unwrap_or(&status["desiredNumberScheduled"]);
-            let has = |fields: &[&str]| fields.iter().all(|field| status[*field] == *wanted);
+            let desired = web["spec"].get("replicas").unwrap_or(&status["desiredNumberScheduled"]);
+            let all_match = |fields: &[&str]| fields.iter().all(|field| status[*field] == *desired);
             let is_done = match web["kind"].as_str() {
-                Some("DaemonSet") => has(&["updatedNumberScheduled", "numberAvailable"]),
+                Some("DaemonSet") => all_match(&["updatedNumberScheduled", "numberAvailable"]),
                 Some("StatefulSet") => {
-                    has(&["updatedReplicas", "readyReplicas"]) && status["currentRevision"] == status["updateRevision"]
+                    all_match(&["updatedReplicas", "readyReplicas"])
+                        && status["currentRevision"] == status["updateRevision"]
                 }
-                _ => has(&["replicas", "updatedReplicas", "availableReplicas"]),
+                _ => all_match(&["replicas", "updatedReplicas", "availableReplicas"]),
             };
-            *wanted != 0 && status["observedGeneration"] == web["metadata"]["generation"] && is_done
+            *desired != 0 && status["observedGeneration"] == web["metadata"]["generation"] && is_done
         })
         .await
     }
@@ -75,9 +76,9 @@ impl<'a> Web<'a> {
     /// Its ReplicaSets or `ControllerRevisions`, the newest last.
     async fn templates(&self, plural: &str) -> Vec<Value> {
         let mut list = self.list(&format!("/apis/apps/v1/namespaces/{}/{plural}", self.cluster.namespace)).await;
-        let number = |one: &Value| {
-            let note = &one["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
-            one["revision"].as_u64().or_else(|| note.as_str()?.parse().ok())
+        let number = |object: &Value| {
+            let note = &object["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
+            object["revision"].as_u64().or_else(|| note.as_str()?.parse().ok())
         };
         list.sort_by_key(number);
         list
@@ -87,12 +88,12 @@ impl<'a> Web<'a> {
     async fn pods(&self) -> BTreeMap<String, [String; 3]> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let pods = self.list(self.cluster.pod_path("").trim_end_matches('/')).await;
-        let facts = pods.iter().map(|pod| {
+        let summaries = pods.iter().map(|pod| {
             let app = &pod["spec"]["containers"][0];
-            let facts = [&pod["metadata"]["uid"], &app["resources"]["requests"]["cpu"], &app["image"]];
-            (text(&pod["metadata"]["name"]), facts.map(text))
+            let fields = [&pod["metadata"]["uid"], &app["resources"]["requests"]["cpu"], &app["image"]];
+            (text(&pod["metadata"]["name"]), fields.map(text))
         });
-        facts.collect()
+        summaries.collect()
     }
 
     /// Resizes the pods that request 10m, and returns all pods.
@@ -160,9 +161,9 @@ pub async fn a_deployment_matches_replica_sets_by_template(cluster: &Cluster) {
     let set = web.templates("replicasets").await.remove(0);
     let name = set["metadata"]["name"].as_str().expect("a name");
     let path = format!("/apis/apps/v1/namespaces/{}/replicasets/{name}", cluster.namespace);
-    let mut same = template("0.02", FIRST);
-    same["spec"]["containers"][0]["resources"]["limits"] = json!({"memory": "0.03125Gi"});
-    cluster.send("PATCH", &path, STRATEGIC, &json!({"spec": {"template": same}})).await.expect("a patch");
+    let mut equivalent = template("0.02", FIRST);
+    equivalent["spec"]["containers"][0]["resources"]["limits"] = json!({"memory": "0.03125Gi"});
+    cluster.send("PATCH", &path, STRATEGIC, &json!({"spec": {"template": equivalent}})).await.expect("a patch");
     web.until(|web| web["status"]["updatedReplicas"] == 3).await;
     assert_eq!(web.replace(&young.0).await.0, "20m");
     web.patch(json!({"spec": {"paused": null}})).await;
@@ -201,8 +202,8 @@ pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
     assert_eq!(web.pods().await["web-2"][1], "10m", "below the partition");
     let pods = web.resize().await;
     web.label("web-0", update).await;
-    let one = web.until(|web| web["status"]["updatedReplicas"] == 1).await;
-    assert_eq!(one["status"]["currentReplicas"], 2);
+    let partial = web.until(|web| web["status"]["updatedReplicas"] == 1).await;
+    assert_eq!(partial["status"]["currentReplicas"], 2);
     let (cpu, labels) = web.replace("web-1").await;
     assert_eq!((cpu.as_str(), &labels[HASH]), ("10m", current), "still below the partition");
     web.resize().await;
@@ -224,7 +225,7 @@ pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
     web.patch(json!({"spec": {"template": template("20m", FIRST)}})).await;
     assert_eq!(&web.rolled_out().await["status"]["updateRevision"], update, "it came back");
     let numbers: Vec<Value> =
-        web.templates("controllerrevisions").await.iter().map(|one| one["revision"].clone()).collect();
+        web.templates("controllerrevisions").await.iter().map(|revision| revision["revision"].clone()).collect();
     assert_eq!(numbers, [1, 3, 4], "with the highest number");
 
     web.patch(json!({"spec": {"updateStrategy": {"$retainKeys": ["type"], "type": "OnDelete"}}})).await;
@@ -238,7 +239,7 @@ pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
     let web = Web::create(cluster, "DaemonSet", 0).await;
     let pods = web.resize().await;
     let name = pods.keys().next().expect("one pod");
-    let own = web.until(|_| true).await["spec"]["updateStrategy"].clone();
+    let original = web.until(|_| true).await["spec"]["updateStrategy"].clone();
     let held = json!({"$retainKeys": ["type"], "type": "OnDelete", "rollingUpdate": null});
     let held = web.patch(json!({"spec": {"updateStrategy": held, "template": template("20m", FIRST)}})).await;
     assert_eq!(held["spec"]["updateStrategy"], json!({"type": "OnDelete"}));
@@ -248,7 +249,7 @@ pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
     let hash = &revisions[1]["metadata"]["labels"][HASH];
     web.label(name, hash).await;
     web.rolled_out().await;
-    web.patch(json!({"spec": {"updateStrategy": own}})).await;
+    web.patch(json!({"spec": {"updateStrategy": original}})).await;
     web.rolled_out().await;
     assert_eq!(web.pods().await, pods);
     let (cpu, labels) = web.replace(name).await;

@@ -11,8 +11,8 @@ const SET: &str = "app=requests.cpu=25m";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
 /// Pod UIDs and restart counts.
-fn restarts_by_uid(place: &TestNamespace) -> Vec<(String, u64)> {
-    place.pods("web").iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
+fn restarts_by_uid(ns: &TestNamespace) -> Vec<(String, u64)> {
+    ns.pods("web").iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
 }
 
 /// The same manifest with another request and another image.
@@ -33,8 +33,8 @@ impl Workload<'_> {
     /// The template has this value, the workload is released, and `kubectl rollout status` succeeds.
     #[track_caller]
     fn assert_settled(&self, cpu: &str) {
-        let seen = self.place.get(&[&self.name]);
-        let spec = &seen["spec"];
+        let live = self.place.get(&[&self.name]);
+        let spec = &live["spec"];
         assert_eq!(spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], cpu);
         let strategy = &spec["updateStrategy"];
         assert!(spec["paused"].is_null() && strategy["type"] != "OnDelete", "held: {spec}");
@@ -53,45 +53,45 @@ fn a_template_is_adopted_and_rolled_back(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38, V1_34)] version: Version,
 ) {
-    let place = TestNamespace::open(version, "adopt");
+    let ns = TestNamespace::open(version, "adopt");
     let pods = if kind == "DaemonSet" { 1 } else { 3 };
     let manifest = workload(kind, "web", pods, vec![container("app")]);
-    place.start(&manifest, pods);
-    let web = Workload { place: &place, name: format!("{}/web", kind.to_lowercase()) };
-    let before = restarts_by_uid(&place);
+    ns.start(&manifest, pods);
+    let web = Workload { place: &ns, name: format!("{}/web", kind.to_lowercase()) };
+    let before = restarts_by_uid(&ns);
 
-    place.rollout(&web.name, SET, &AT_ONCE).expect(0);
-    let ran = place.spawn(&["adopt", &web.name, "--yes", "-o=json"]).wait().expect(0);
-    assert_eq!(ran.result()["outcome"], "Persisted");
+    ns.rollout(&web.name, SET, &AT_ONCE).expect(0);
+    let output = ns.spawn(&["adopt", &web.name, "--yes", "-o=json"]).wait().expect(0);
+    assert_eq!(output.result()["outcome"], "Persisted");
     web.assert_settled("25m");
     // Applying a manifest with the same value changes nothing.
-    place.apply(&changed(&manifest, "25m", "kapr.test/busybox:1"));
+    ns.apply(&changed(&manifest, "25m", "kapr.test/busybox:1"));
     web.assert_settled("25m");
-    assert_eq!(restarts_by_uid(&place), before);
-    place.assert_all_at("web", "requests.cpu", "25m");
+    assert_eq!(restarts_by_uid(&ns), before);
+    ns.assert_all_at("web", "requests.cpu", "25m");
 
-    let ran = place.spawn(&["rollback", &web.name, "--yes", "-o=json"]).wait().expect(0);
-    assert_eq!(ran.result()["outcome"], "RolledBack");
+    let output = ns.spawn(&["rollback", &web.name, "--yes", "-o=json"]).wait().expect(0);
+    assert_eq!(output.result()["outcome"], "RolledBack");
     web.assert_settled(CPU);
-    assert_eq!(restarts_by_uid(&place), before);
-    place.assert_all_at("web", "requests.cpu", CPU);
+    assert_eq!(restarts_by_uid(&ns), before);
+    ns.assert_all_at("web", "requests.cpu", CPU);
     assert!(web.sets() <= 1);
 
     // With --persist=adopt. Later pod replacements and rollouts work normally.
-    place.rollout(&web.name, SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
-    assert_eq!(restarts_by_uid(&place), before);
-    let gone = place.pods("web").remove(0);
-    place.kubectl(&["delete", "pod", &gone.name, "--wait=false"]);
-    wait_for("its end", || place.pods("web").iter().all(|pod| pod.uid != gone.uid).then_some(()));
-    place.ready_pods("web", pods);
-    place.assert_all_at("web", "requests.cpu", "25m");
-    place.kubectl(&["set", "image", &web.name, "app=kapr.test/busybox:2"]);
+    ns.rollout(&web.name, SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
+    assert_eq!(restarts_by_uid(&ns), before);
+    let gone = ns.pods("web").remove(0);
+    ns.kubectl(&["delete", "pod", &gone.name, "--wait=false"]);
+    wait_for("its end", || ns.pods("web").iter().all(|pod| pod.uid != gone.uid).then_some(()));
+    ns.ready_pods("web", pods);
+    ns.assert_all_at("web", "requests.cpu", "25m");
+    ns.kubectl(&["set", "image", &web.name, "app=kapr.test/busybox:2"]);
     web.assert_settled("25m");
-    place.kubectl(&["rollout", "undo", &web.name]);
+    ns.kubectl(&["rollout", "undo", &web.name]);
     web.assert_settled("25m");
-    let pods = place.ready_pods("web", pods);
+    let pods = ns.ready_pods("web", pods);
     assert!(pods.iter().all(|pod| pod.json["spec"]["containers"][0]["image"] == "kapr.test/busybox:1"));
-    place.assert_all_at("web", "requests.cpu", "25m");
+    ns.assert_all_at("web", "requests.cpu", "25m");
 }
 
 #[rstest]
@@ -100,70 +100,69 @@ fn a_later_apply_may_change_the_strategy(
     #[values("StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_37)] version: Version,
 ) {
-    let place = TestNamespace::open(version, "owner");
+    let ns = TestNamespace::open(version, "owner");
     let manifest = workload(kind, "web", 1, vec![container("app")]);
-    place.start(&manifest, 1);
-    place
-        .rollout(&format!("{}/web", kind.to_lowercase()), SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat())
-        .expect(0);
+    ns.start(&manifest, 1);
+    ns.rollout(&format!("{}/web", kind.to_lowercase()), SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
     let mut manifest = changed(&manifest, "25m", "kapr.test/busybox:1");
     let rolling = if kind == "DaemonSet" { json!({"maxUnavailable": 2}) } else { json!({"partition": 1}) };
     manifest["spec"]["updateStrategy"] = json!({"rollingUpdate": rolling});
     // Fails on a conflict.
-    place.send(&["apply", "--server-side"], &manifest);
+    ns.send(&["apply", "--server-side"], &manifest);
 }
 
 /// The Deployment controller prefers the oldest ReplicaSet with a matching template.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open(version, "twin");
+    let ns = TestNamespace::open(version, "twin");
     let manifest = deployment("web", 2);
-    place.start(&changed(&manifest, "25m", "kapr.test/busybox:1"), 2);
-    place.apply(&manifest);
-    place.rolled_out("deployment/web");
-    place.ready_pods("web", 2);
-    let before = restarts_by_uid(&place);
-    place.rollout("web", SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
-    let web = Workload { place: &place, name: "deployment/web".to_owned() };
+    ns.start(&changed(&manifest, "25m", "kapr.test/busybox:1"), 2);
+    ns.apply(&manifest);
+    ns.rolled_out("deployment/web");
+    ns.ready_pods("web", 2);
+    let before = restarts_by_uid(&ns);
+    ns.rollout("web", SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
+    let web = Workload { place: &ns, name: "deployment/web".to_owned() };
     web.assert_settled("25m");
-    assert_eq!((restarts_by_uid(&place), web.sets()), (before, 1));
+    assert_eq!((restarts_by_uid(&ns), web.sets()), (before, 1));
 }
 
 /// Pods that the old template creates during the hold are resized too.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open(version, "held");
+    let ns = TestNamespace::open(version, "held");
     let manifest = deployment("web", 2);
-    place.start(&manifest, 2);
-    let before = restarts_by_uid(&place);
-    place.rollout("web", SET, &AT_ONCE).expect(0);
-    let mut held = place.spawn(&["adopt", "deployment/web", "--hold", "--yes", "-o=json"]);
+    ns.start(&manifest, 2);
+    let before = restarts_by_uid(&ns);
+    ns.rollout("web", SET, &AT_ONCE).expect(0);
+    let mut held = ns.spawn(&["adopt", "deployment/web", "--hold", "--yes", "-o=json"]);
     held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
-    place.kubectl(&["scale", "deployment/web", "--replicas=3"]);
-    place.ready_pods("web", 3);
+    ns.kubectl(&["scale", "deployment/web", "--replicas=3"]);
+    ns.ready_pods("web", 3);
     let mut delivered = changed(&manifest, "25m", "kapr.test/busybox:1");
     delivered["spec"].as_object_mut().unwrap().remove("replicas");
-    place.send(&["apply", "--server-side", "--force-conflicts"], &delivered);
+    ns.send(&["apply", "--server-side", "--force-conflicts"], &delivered);
     assert_eq!(held.wait().expect(0).result()["outcome"], "Persisted");
-    let web = Workload { place: &place, name: "deployment/web".to_owned() };
+    let web = Workload { place: &ns, name: "deployment/web".to_owned() };
     web.assert_settled("25m");
     assert_eq!(web.sets(), 1);
-    let after = restarts_by_uid(&place);
-    assert!(after.len() == 3 && before.iter().all(|life| after.contains(life)), "{before:?} {after:?}");
-    place.assert_all_at("web", "requests.cpu", "25m");
+    let after = restarts_by_uid(&ns);
+    assert!(after.len() == 3 && before.iter().all(|entry| after.contains(entry)), "{before:?} {after:?}");
+    ns.assert_all_at("web", "requests.cpu", "25m");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "letgo");
+    let ns = TestNamespace::open(version, "letgo");
     let manifest = deployment("web", 2);
-    place.start(&manifest, 2);
-    place.rollout("web", SET, &AT_ONCE).expect(0);
-    let web = Workload { place: &place, name: "deployment/web".to_owned() };
-    let adopt = |more: &[&str]| place.spawn(&[&["adopt", "deployment/web", "--yes", "-o=json"], more].concat());
+    ns.start(&manifest, 2);
+    ns.rollout("web", SET, &AT_ONCE).expect(0);
+    let web = Workload { place: &ns, name: "deployment/web".to_owned() };
+    let adopt =
+        |extra_args: &[&str]| ns.spawn(&[&["adopt", "deployment/web", "--yes", "-o=json"], extra_args].concat());
     adopt(&["--hold", "--hold-timeout=2s"]).wait().expect(5);
     web.assert_settled(CPU);
     let failed = adopt(&["--", "false"]).wait().expect(1);
@@ -174,23 +173,23 @@ fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
     held.signal("INT");
     held.wait().expect(130);
     web.assert_settled(CPU);
-    place.assert_all_at("web", "requests.cpu", "25m");
+    ns.assert_all_at("web", "requests.cpu", "25m");
 
     // A manifest that changes more than the values causes a normal rollout.
-    let before = restarts_by_uid(&place);
+    let before = restarts_by_uid(&ns);
     let mut held = adopt(&["--hold"]);
     held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
-    place.apply(&changed(&manifest, "25m", "kapr.test/busybox:2"));
-    let ran = held.wait().expect(0);
-    assert!(ran.stdout.contains("a normal rollout replaces the pods"), "{ran:?}");
+    ns.apply(&changed(&manifest, "25m", "kapr.test/busybox:2"));
+    let output = held.wait().expect(0);
+    assert!(output.stdout.contains("a normal rollout replaces the pods"), "{output:?}");
     web.assert_settled("25m");
-    let after = place.ready_pods("web", 2);
+    let after = ns.ready_pods("web", 2);
     assert!(after.iter().all(|pod| before.iter().all(|(uid, _)| *uid != pod.uid)));
 
     // A paused workload is refused.
-    place.kubectl(&["rollout", "pause", "deployment/web"]);
-    let ran =
-        place.spawn(&["rollout", "deployment/web", "--set=app=requests.cpu=30m", "--persist=adopt", "--yes"]).wait();
-    assert!(ran.expect(7).stderr.contains("deployment/web is paused: `kubectl rollout resume` first"));
-    assert_eq!(place.get(&["deployment/web"])["spec"]["paused"], json!(true));
+    ns.kubectl(&["rollout", "pause", "deployment/web"]);
+    let output =
+        ns.spawn(&["rollout", "deployment/web", "--set=app=requests.cpu=30m", "--persist=adopt", "--yes"]).wait();
+    assert!(output.expect(7).stderr.contains("deployment/web is paused: `kubectl rollout resume` first"));
+    assert_eq!(ns.get(&["deployment/web"])["spec"]["paused"], json!(true));
 }

@@ -30,14 +30,14 @@ fn names() -> impl Iterator<Item = (String, String, usize)> {
 }
 
 impl Repository {
-    fn new(place: &TestNamespace) -> Self {
+    fn new(ns: &TestNamespace) -> Self {
         let folder = tempfile::tempdir().unwrap();
         // The application is named after the folder.
-        let path = folder.path().join(&place.namespace);
+        let path = folder.path().join(&ns.namespace);
         std::fs::create_dir(&path).unwrap();
         for ((_, name, pods), (kind, _)) in names().zip(KINDS) {
             let mut manifest = workload(kind, &name, pods, vec![container("app")]);
-            manifest["metadata"]["namespace"] = place.namespace.as_str().into();
+            manifest["metadata"]["namespace"] = ns.namespace.as_str().into();
             std::fs::write(path.join(format!("{name}.yaml")), kapr::manifest::export::yaml(&manifest)).unwrap();
         }
         let repository = Self { _folder: folder, path };
@@ -60,9 +60,9 @@ impl Repository {
     fn git(&self, args: &[&str]) -> String {
         let mut git = Command::new("git");
         git.arg("-C").arg(&self.path).env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_CONFIG_NOSYSTEM", "1");
-        let ran = git.args(args).output().unwrap();
-        assert!(ran.status.success(), "git {args:?}: {}", String::from_utf8_lossy(&ran.stderr));
-        String::from_utf8(ran.stdout).unwrap()
+        let output = git.args(args).output().unwrap();
+        assert!(output.status.success(), "git {args:?}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
     }
 
     fn commit(&self, subject: &str) {
@@ -81,38 +81,38 @@ impl Repository {
     }
 }
 
-fn restarts_by_uid(place: &TestNamespace) -> Vec<(String, u64)> {
-    let pods = names().flat_map(|(_, name, pods)| place.ready_pods(&name, pods));
+fn restarts_by_uid(ns: &TestNamespace) -> Vec<(String, u64)> {
+    let pods = names().flat_map(|(_, name, pods)| ns.ready_pods(&name, pods));
     pods.map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
 }
 
-fn assert_cpu(place: &TestNamespace, cpu: &str) {
+fn assert_cpu(ns: &TestNamespace, cpu: &str) {
     for (workload, name, _) in names() {
-        let seen = place.get(&[&workload])["spec"]["template"]["spec"]["containers"][0].clone();
-        assert_eq!(seen["resources"]["requests"]["cpu"], cpu, "{workload}");
-        place.rolled_out(&workload);
-        place.assert_all_at(&name, "requests.cpu", cpu);
+        let live = ns.get(&[&workload])["spec"]["template"]["spec"]["containers"][0].clone();
+        assert_eq!(live["resources"]["requests"]["cpu"], cpu, "{workload}");
+        ns.rolled_out(&workload);
+        ns.assert_all_at(&name, "requests.cpu", cpu);
     }
 }
 
 /// Resizes every workload without persisting the values.
-fn validate(place: &TestNamespace) {
+fn validate(ns: &TestNamespace) {
     for (workload, ..) in names() {
-        place.rollout(&workload, SET, &AT_ONCE).expect(0);
+        ns.rollout(&workload, SET, &AT_ONCE).expect(0);
     }
 }
 
-fn adopt(place: &TestNamespace, command: &[&str]) {
+fn adopt(ns: &TestNamespace, command: &[&str]) {
     let workloads = names().map(|(workload, ..)| workload).collect::<Vec<_>>();
     let workloads = workloads.iter().map(String::as_str).collect::<Vec<_>>();
-    place.spawn(&[&["adopt"], &workloads[..], &["--yes", "--"], command].concat()).wait().expect(0);
+    ns.spawn(&[&["adopt"], &workloads[..], &["--yes", "--"], command].concat()).wait().expect(0);
 }
 
 /// Whether the tool reports this commit as synced and healthy.
-fn is_synced(place: &TestNamespace, tool: &str, commit: &str) -> bool {
-    let name = &place.namespace;
+fn is_synced(ns: &TestNamespace, tool: &str, commit: &str) -> bool {
+    let name = &ns.namespace;
     let get = |kind: &str, namespace: &str| -> Value {
-        let text = place.kubectl(&["get", kind, name, "-n", namespace, "-o", "json"]);
+        let text = ns.kubectl(&["get", kind, name, "-n", namespace, "-o", "json"]);
         serde_json::from_str(&text).unwrap()
     };
     if tool == "argocd" {
@@ -122,7 +122,7 @@ fn is_synced(place: &TestNamespace, tool: &str, commit: &str) -> bool {
             && status["health"]["status"] == "Healthy";
     }
     let status = get("kustomization", "flux-system")["status"].clone();
-    let ready = status["conditions"].as_array().into_iter().flatten().find(|one| one["type"] == "Ready");
+    let ready = status["conditions"].as_array().into_iter().flatten().find(|condition| condition["type"] == "Ready");
     let has_it = status["lastAppliedRevision"].as_str().is_some_and(|revision| revision.ends_with(commit));
     has_it && ready.is_some_and(|ready| ready["status"] == "True")
 }
@@ -140,61 +140,60 @@ fn flux_replaces_no_pod(#[values(V1_34)] version: Version) {
 }
 
 fn sync_replaces_no_pod(version: Version, tool: &str) {
-    let place = TestNamespace::open(version, "sync");
-    assert!(place.has(tool), "the cluster has no {tool}");
-    let repository = Repository::new(&place);
+    let ns = TestNamespace::open(version, "sync");
+    assert!(ns.has(tool), "the cluster has no {tool}");
+    let repository = Repository::new(&ns);
     let path = repository.path.to_str().unwrap();
-    let deliver = || place.cluster(&["deliver", path]);
-    let wait_for_sync = |what: &str| {
+    let deliver = || ns.cluster(&["deliver", path]);
+    let wait_for_sync = |description: &str| {
         let commit = repository.git(&["rev-parse", "HEAD"]);
-        wait_for(what, || is_synced(&place, tool, commit.trim()).then_some(()));
+        wait_for(description, || is_synced(&ns, tool, commit.trim()).then_some(()));
     };
     deliver();
-    let before = restarts_by_uid(&place);
+    let before = restarts_by_uid(&ns);
     wait_for_sync("the first sync");
 
-    validate(&place);
-    let refused = place.spawn(&["adopt", "deployment/web-deployment", "--yes"]).wait().expect(7);
+    validate(&ns);
+    let refused = ns.spawn(&["adopt", "deployment/web-deployment", "--yes"]).wait().expect(7);
     assert!(refused.stderr.contains("would revert the template to the one in git"), "{refused:?}");
     // The pull request recipe of docs/guides/manifests.md.
     let clone = repository.clone_on_branch("resize");
-    let committed =
-        place.spawn(&["commit", "--repo", clone.path.to_str().unwrap(), "--strict", "--yes"]).wait().expect(0);
+    let committed = ns.spawn(&["commit", "--repo", clone.path.to_str().unwrap(), "--strict", "--yes"]).wait().expect(0);
     assert!(committed.stderr.contains("-- MERGE-COMMAND"), "{committed:?}");
     assert_eq!(clone.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "one commit for each workload");
     clone.git(&["push", "-qu", "origin", "resize"]);
     let script = std::env::var("KAPR_KUBE_DIR").unwrap() + "/cluster";
     let merge = r#"git -C "$1" merge -q resize && "$0" deliver "$1" --dir "$2""#;
-    adopt(&place, &["sh", "-c", merge, &script, path, place.dir()]);
+    adopt(&ns, &["sh", "-c", merge, &script, path, ns.dir()]);
     wait_for_sync("the sync of the validated values");
-    assert_eq!(restarts_by_uid(&place), before);
-    assert_cpu(&place, "25m");
+    assert_eq!(restarts_by_uid(&ns), before);
+    assert_cpu(&ns, "25m");
 
     // Roll back the pods first, then git.
     for (workload, ..) in names() {
-        let undone = place.spawn(&["rollback", &workload, "--yes"]).wait().expect(0);
+        let undone = ns.spawn(&["rollback", &workload, "--yes"]).wait().expect(0);
         assert!(undone.stderr.contains("revert the change in git"), "{undone:?}");
     }
     repository.set_cpu("25m", CPU);
-    adopt(&place, &[&script, "deliver", path, "--dir", place.dir()]);
+    adopt(&ns, &[&script, "deliver", path, "--dir", ns.dir()]);
     wait_for_sync("the sync of the old values");
-    assert_eq!(restarts_by_uid(&place), before);
-    assert_cpu(&place, CPU);
+    assert_eq!(restarts_by_uid(&ns), before);
+    assert_cpu(&ns, CPU);
 
     // Without kapr.
     repository.set_cpu(CPU, "30m");
     deliver();
     wait_for_sync("the sync of other values");
-    let after = restarts_by_uid(&place);
+    let after = restarts_by_uid(&ns);
     assert!(after.iter().all(|(uid, _)| before.iter().all(|(old, _)| old != uid)), "every pod was replaced");
     let kind = if tool == "argocd" { ["application", "argocd"] } else { ["kustomization", "flux-system"] };
-    place.kubectl(&["delete", kind[0], &place.namespace, "-n", kind[1], "--wait=false"]);
+    ns.kubectl(&["delete", kind[0], &ns.namespace, "-n", kind[1], "--wait=false"]);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "helm");
+    let ns = TestNamespace::open(version, "helm");
     let tools = TestNamespace::unpack("gitops");
     let helm = tools.join("helm").to_str().unwrap().to_owned();
     let chart = tempfile::tempdir().unwrap();
@@ -206,16 +205,16 @@ fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_37)] version: Version) 
         std::fs::write(chart.path().join("templates").join(format!("{name}.yaml")), manifest).unwrap();
     }
     let chart = chart.path().to_str().unwrap();
-    let (kubeconfig, namespace) = (place.kubeconfig.to_str().unwrap(), place.namespace.as_str());
+    let (kubeconfig, namespace) = (ns.kubeconfig.to_str().unwrap(), ns.namespace.as_str());
     let upgrade = |cpu: &'static str| {
         let value = if cpu == CPU { "cpu=20m" } else { "cpu=25m" };
         ["upgrade", "--install", "shop", chart, "-n", namespace, "--kubeconfig", kubeconfig, "--set", value, "--wait"]
     };
-    let ran = Command::new(&helm).args(upgrade(CPU)).output().unwrap();
-    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
-    let before = restarts_by_uid(&place);
-    validate(&place);
-    adopt(&place, &[&[helm.as_str()], &upgrade("25m")[..]].concat());
-    assert_eq!(restarts_by_uid(&place), before);
-    assert_cpu(&place, "25m");
+    let output = Command::new(&helm).args(upgrade(CPU)).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let before = restarts_by_uid(&ns);
+    validate(&ns);
+    adopt(&ns, &[&[helm.as_str()], &upgrade("25m")[..]].concat());
+    assert_eq!(restarts_by_uid(&ns), before);
+    assert_cpu(&ns, "25m");
 }

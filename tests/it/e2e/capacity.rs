@@ -25,98 +25,98 @@ fn wait_deferred(running: &mut Running) -> String {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn deferred_continues_when_capacity_is_freed(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "room");
-    place.start(&deployment("web", 1), 1);
-    place.start(&blocker("1200m"), 1);
-    let mut running = place.spawn_rollout("web", LARGE, &[]);
-    let words = wait_deferred(&mut running);
-    assert!(words.contains("Node didn't have enough resource: cpu"), "{words}");
+    let ns = TestNamespace::open_exclusive(version, "room");
+    ns.start(&deployment("web", 1), 1);
+    ns.start(&blocker("1200m"), 1);
+    let mut running = ns.spawn_rollout("web", LARGE, &[]);
+    let message = wait_deferred(&mut running);
+    assert!(message.contains("Node didn't have enough resource: cpu"), "{message}");
     let waiting =
         running.wait_event("the wait", |event| event["kind"] == "Waiting" && event["on"]["reason"] == "Deferred");
-    assert_eq!(waiting["on"]["message"], words);
+    assert_eq!(waiting["on"]["message"], message);
     assert!(waiting["on"]["until"].is_string(), "{waiting}");
 
-    place.kubectl(&["scale", "deployment/blocker", "--replicas=0"]);
-    let ran = running.wait().expect(0);
-    assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
-    place.assert_all_at("web", "requests.cpu", "900m");
+    ns.kubectl(&["scale", "deployment/blocker", "--replicas=0"]);
+    let output = running.wait().expect(0);
+    assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
+    ns.assert_all_at("web", "requests.cpu", "900m");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "deferred");
-    place.start(&deployment("web", 2), 2);
-    place.start(&blocker("1100m"), 1);
-    let ran = place.rollout("web", LARGE, &["--steps=100%", "--deferred-timeout=3s"]).expect(3);
+    let ns = TestNamespace::open_exclusive(version, "deferred");
+    ns.start(&deployment("web", 2), 2);
+    ns.start(&blocker("1100m"), 1);
+    let output = ns.rollout("web", LARGE, &["--steps=100%", "--deferred-timeout=3s"]).expect(3);
     assert!(
-        ran.pod_messages("Deferred")[0].contains("Node didn't have enough resource: cpu"),
+        output.pod_messages("Deferred")[0].contains("Node didn't have enough resource: cpu"),
         "{:?}",
-        ran.pod_messages("Deferred")
+        output.pod_messages("Deferred")
     );
-    assert_eq!(ran.result()["cause"]["reason"], "DeferredTooLong");
-    assert_eq!(ran.pod_messages("Restored").len(), 2);
-    place.assert_all_at("web", "requests.cpu", CPU);
-    place.rollout("web", LARGE, &[]).expect(7);
+    assert_eq!(output.result()["cause"]["reason"], "DeferredTooLong");
+    assert_eq!(output.pod_messages("Restored").len(), 2);
+    ns.assert_all_at("web", "requests.cpu", CPU);
+    ns.rollout("web", LARGE, &[]).expect(7);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "skip");
-    place.start(&deployment("web", 2), 2);
+    let ns = TestNamespace::open_exclusive(version, "skip");
+    ns.start(&deployment("web", 2), 2);
     // Leaves capacity for exactly one of the two resizes.
-    place.start(&blocker("650m"), 1);
+    ns.start(&blocker("650m"), 1);
     let flags = ["--steps=100%", "--deferred-timeout=3s", "--on-deferred=skip"];
-    let ran = place.rollout("web", "app=requests.cpu=700m", &flags).expect(8);
-    assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
-    let left_out = ran.result()["pods"].as_array().unwrap().iter().filter(|pod| pod["state"] == "Skipped").count();
-    assert_eq!((left_out, place.count_at("web", "requests.cpu", "700m")), (1, 1));
+    let output = ns.rollout("web", "app=requests.cpu=700m", &flags).expect(8);
+    assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
+    let left_out = output.result()["pods"].as_array().unwrap().iter().filter(|pod| pod["state"] == "Skipped").count();
+    assert_eq!((left_out, ns.count_at("web", "requests.cpu", "700m")), (1, 1));
     wait_for("the pod that was left out at its old values", || {
-        (place.count_at("web", "requests.cpu", CPU) == 1).then_some(())
+        (ns.count_at("web", "requests.cpu", CPU) == 1).then_some(())
     });
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_rollback_without_capacity_leaves_no_pending_resize(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "back");
+    let ns = TestNamespace::open_exclusive(version, "back");
     let mut app = container("app");
     app["resources"]["requests"]["cpu"] = json!("700m");
-    place.start(&workload("Deployment", "web", 2, vec![app]), 2);
+    ns.start(&workload("Deployment", "web", 2, vec![app]), 2);
     let way_back = "node localhost: the resize frees 1350m of requests.cpu; if other pods take that capacity, a rollback is Deferred";
-    let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=25m"]).expect(0);
+    let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=25m"]).expect(0);
     assert!(planned.stdout.contains(way_back), "{}", planned.stdout);
-    place.rollout("web", "app=requests.cpu=25m", &["--steps=100%", "--deferred-timeout=3s"]).expect(0);
+    ns.rollout("web", "app=requests.cpu=25m", &["--steps=100%", "--deferred-timeout=3s"]).expect(0);
 
-    place.start(&blocker("1400m"), 1);
-    let undone = place.kapr(&["rollback", "deploy/web", "--yes"]).expect(4);
+    ns.start(&blocker("1400m"), 1);
+    let undone = ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(4);
     assert!(undone.stderr.contains("node localhost has capacity for none of 2 pods"), "{}", undone.stderr);
-    assert!(place.pods("web").iter().all(|pod| undone.stderr.contains(&pod.name)), "{}", undone.stderr);
+    assert!(ns.pods("web").iter().all(|pod| undone.stderr.contains(&pod.name)), "{}", undone.stderr);
     // A pending resize would block new pods from the node.
-    place.assert_all_at("web", "requests.cpu", "25m");
+    ns.assert_all_at("web", "requests.cpu", "25m");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_memory_limit_below_usage_fails_with_the_kubelets_message(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "memory");
+    let ns = TestNamespace::open_exclusive(version, "memory");
     let mut app = script("app", "dd if=/dev/zero of=/dev/shm/held bs=1M count=40 2>/dev/null; exec sleep 100000");
     app["resources"]["limits"] = json!({"memory": "96Mi"});
-    place.start(&workload("Deployment", "web", 3, vec![app]), 3);
+    ns.start(&workload("Deployment", "web", 3, vec![app]), 3);
     // The kubelet only sees the usage after its next stats collection.
     wait_for("40 MiB held", || {
-        let pods = place.pods("web");
+        let pods = ns.pods("web");
         pods.iter()
-            .all(|pod| place.kubectl(&["exec", &pod.name, "--", "du", "-m", "/dev/shm/held"]).starts_with("40"))
+            .all(|pod| ns.kubectl(&["exec", &pod.name, "--", "du", "-m", "/dev/shm/held"]).starts_with("40"))
             .then_some(())
     });
-    let ran = place.rollout("web", "app=limits.memory=24Mi", &["--steps=2,100%"]).expect(3);
-    let output = ran.pod_messages("Failed").pop().unwrap_or_else(|| panic!("never Failed: {}", ran.stdout));
+    let result = ns.rollout("web", "app=limits.memory=24Mi", &["--steps=2,100%"]).expect(3);
+    let output = result.pod_messages("Failed").pop().unwrap_or_else(|| panic!("never Failed: {}", result.stdout));
     assert!(output.contains("below current usage"), "{output}");
-    let cause = ran.result()["cause"].clone();
+    let cause = result.result()["cause"].clone();
     assert_eq!(cause["reason"], "ResizeFailed");
     assert!(cause["message"].as_str().unwrap().contains("below current usage"), "{cause}");
-    place.assert_all_at("web", "limits.memory", "96Mi");
-    assert!(place.pods("web").iter().all(|pod| pod.restarts("app") == 0));
+    ns.assert_all_at("web", "limits.memory", "96Mi");
+    assert!(ns.pods("web").iter().all(|pod| pod.restarts("app") == 0));
 }

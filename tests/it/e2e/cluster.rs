@@ -56,29 +56,29 @@ impl TestNamespace {
             .map_or_else(|_| PathBuf::from("kubectl"), |folder| PathBuf::from(folder.trim()).join("kubectl"));
         // Tests with the same subject may share a process.
         let namespace = format!("e2e-{subject}-{}-{}", std::process::id(), PLACES.fetch_add(1, Ordering::Relaxed));
-        let place = Self { namespace, kubeconfig: dir.join("kubeconfig"), kubectl, dir };
-        place.kubectl(&["create", "namespace", &place.namespace]);
+        let ns = Self { namespace, kubeconfig: dir.join("kubeconfig"), kubectl, dir };
+        ns.kubectl(&["create", "namespace", &ns.namespace]);
         // Admission rejects pods until it exists.
-        wait_for("the default service account", || place.try_kubectl(&["get", "serviceaccount", "default"], "").ok());
-        place
+        wait_for("the default service account", || ns.try_kubectl(&["get", "serviceaccount", "default"], "").ok());
+        ns
     }
 
     /// Like `open`, but also waits for earlier namespaces to terminate, so the test has the node to itself.
     pub fn open_exclusive(version: Version, subject: &str) -> Self {
-        let place = Self::open(version, subject);
+        let ns = Self::open(version, subject);
         wait_for("the end of earlier namespaces", || {
-            let phases = place.kubectl(&["get", "namespaces", "-o", "jsonpath={.items[*].status.phase}"]);
+            let phases = ns.kubectl(&["get", "namespaces", "-o", "jsonpath={.items[*].status.phase}"]);
             (!phases.contains("Terminating")).then_some(())
         });
-        place
+        ns
     }
 
     /// Stops or starts a cluster component, such as `["stop", "etcd", "--kill"]`, with the script in `KAPR_KUBE_DIR`.
     pub fn cluster(&self, args: &[&str]) {
         let folder = std::env::var_os("KAPR_KUBE_DIR").expect("KAPR_KUBE_DIR is set by tests/e2e.sh");
         let mut command = Command::new(PathBuf::from(folder).join("cluster"));
-        let ran = command.args(args).arg("--dir").arg(&self.dir).output().unwrap();
-        assert!(ran.status.success(), "cluster {args:?}: {}", String::from_utf8_lossy(&ran.stderr));
+        let output = command.args(args).arg("--dir").arg(&self.dir).output().unwrap();
+        assert!(output.status.success(), "cluster {args:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
     /// The cluster's state directory.
@@ -94,8 +94,8 @@ impl TestNamespace {
     /// Unpacks a tool bundled with the clusters and returns its directory.
     pub fn unpack(name: &str) -> PathBuf {
         let folder = std::env::var_os("KAPR_KUBE_DIR").expect("KAPR_KUBE_DIR is set by tests/e2e.sh");
-        let ran = Command::new(PathBuf::from(folder).join("cluster")).args(["unpack", name]).output().unwrap();
-        PathBuf::from(String::from_utf8(ran.stdout).unwrap().trim())
+        let output = Command::new(PathBuf::from(folder).join("cluster")).args(["unpack", name]).output().unwrap();
+        PathBuf::from(String::from_utf8(output.stdout).unwrap().trim())
     }
 
     /// The address of the cluster's Prometheus, which scrapes the node every second.
@@ -134,8 +134,8 @@ impl TestNamespace {
         self.try_kubectl(args, "").unwrap_or_else(|error| panic!("kubectl {args:?}: {error}"))
     }
 
-    pub fn get(&self, what: &[&str]) -> Value {
-        serde_json::from_str(&self.kubectl(&[&["get", "-o", "json"], what].concat())).unwrap()
+    pub fn get(&self, args: &[&str]) -> Value {
+        serde_json::from_str(&self.kubectl(&[&["get", "-o", "json"], args].concat())).unwrap()
     }
 
     pub fn apply(&self, manifest: &Value) {
@@ -143,11 +143,11 @@ impl TestNamespace {
     }
 
     /// Passes a manifest to a kubectl verb such as `replace`, retrying on conflict.
-    pub fn send(&self, how: &[&str], manifest: &Value) -> String {
-        let (args, text) = ([how, &["-f", "-"]].concat(), manifest.to_string());
-        wait_for(&format!("kubectl {how:?}"), || match self.try_kubectl(&args, &text) {
+    pub fn send(&self, verb: &[&str], manifest: &Value) -> String {
+        let (args, text) = ([verb, &["-f", "-"]].concat(), manifest.to_string());
+        wait_for(&format!("kubectl {verb:?}"), || match self.try_kubectl(&args, &text) {
             Err(error) if error.contains("(Conflict)") => None,
-            sent => Some(sent.unwrap_or_else(|error| panic!("kubectl {how:?}: {error}"))),
+            sent => Some(sent.unwrap_or_else(|error| panic!("kubectl {verb:?}: {error}"))),
         })
     }
 
@@ -229,7 +229,7 @@ impl Pod {
 
     fn find(lists: [&Value; 2], container: &str) -> Value {
         let all = lists.into_iter().filter_map(Value::as_array).flatten();
-        all.into_iter().find(|each| each["name"] == container).cloned().unwrap_or_default()
+        all.into_iter().find(|entry| entry["name"] == container).cloned().unwrap_or_default()
     }
 
     /// The spec and status values for a key such as `limits.memory`.
@@ -237,9 +237,9 @@ impl Pod {
         let (kind, resource) = key.split_once('.').unwrap();
         let spec = &self.json["spec"];
         let want = Self::find([&spec["containers"], &spec["initContainers"]], container);
-        let have = self.status(container);
+        let actual = self.status(container);
         let of = |value: &Value| value["resources"][kind][resource].as_str().map(str::to_owned);
-        (of(&want), of(&have))
+        (of(&want), of(&actual))
     }
 
     fn status(&self, container: &str) -> Value {

@@ -34,10 +34,10 @@ pub struct CrashProxy {
 }
 
 impl CrashProxy {
-    pub fn open(place: &TestNamespace, moment: WriteCrashPoint) -> Self {
-        let mut proxy = Command::new(place.kubectl_path())
+    pub fn open(ns: &TestNamespace, crash_point: WriteCrashPoint) -> Self {
+        let mut proxy = Command::new(ns.kubectl_path())
             .arg("--kubeconfig")
-            .arg(&place.kubeconfig)
+            .arg(&ns.kubeconfig)
             .args(["proxy", "--port=0"])
             .stdout(Stdio::piped())
             .spawn()
@@ -54,7 +54,7 @@ impl CrashProxy {
         let address = listener.local_addr().unwrap();
         std::fs::write(&kubeconfig, kapr::sandbox::kubeconfig(address)).unwrap();
         let (close, closed) = mpsc::channel();
-        let gate = Arc::new(CrashProxyState { upstream, moment, writes: AtomicUsize::new(0), close });
+        let gate = Arc::new(CrashProxyState { upstream, moment: crash_point, writes: AtomicUsize::new(0), close });
         serving.spawn(serve(listener, gate));
         Self { kubeconfig, closed, _folder: folder, _serving: serving, proxy }
     }
@@ -74,17 +74,17 @@ struct CrashProxyState {
     close: mpsc::Sender<()>,
 }
 
-async fn serve(listener: TcpListener, way: Arc<CrashProxyState>) {
+async fn serve(listener: TcpListener, state: Arc<CrashProxyState>) {
     let client = Client::builder(TokioExecutor::new()).build(HttpConnector::new());
     while let Ok((stream, _)) = listener.accept().await {
-        let (way, client) = (Arc::clone(&way), client.clone());
-        let pass = service_fn(move |request| pass(Arc::clone(&way), client.clone(), request));
+        let (state, client) = (Arc::clone(&state), client.clone());
+        let pass = service_fn(move |request| pass(Arc::clone(&state), client.clone(), request));
         tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), pass));
     }
 }
 
 async fn pass(
-    way: Arc<CrashProxyState>,
+    state: Arc<CrashProxyState>,
     client: Client<HttpConnector, Incoming>,
     mut request: Request<Incoming>,
 ) -> Result<Response<http_body_util::combinators::BoxBody<bytes::Bytes, hyper::Error>>, hyper_util::client::legacy::Error>
@@ -93,19 +93,19 @@ async fn pass(
     // Access reviews and dry runs are not writes. Events are sent in the background, so they have no fixed position.
     let is_ignored = ["authorization.k8s.io", "dryRun=All", "/events"].iter().any(|part| path.contains(part));
     let is_write = request.method() != "GET" && !is_ignored;
-    let number = if is_write { way.writes.fetch_add(1, Ordering::SeqCst) + 1 } else { 0 };
-    if matches!(way.moment, WriteCrashPoint::Before(at) if at == number) {
-        return close(&way).await;
+    let number = if is_write { state.writes.fetch_add(1, Ordering::SeqCst) + 1 } else { 0 };
+    if matches!(state.moment, WriteCrashPoint::Before(at) if at == number) {
+        return close(&state).await;
     }
-    *request.uri_mut() = format!("http://{}{path}", way.upstream).parse().expect("a path is one");
-    let answer = client.request(request).await?;
-    if matches!(way.moment, WriteCrashPoint::After(at) if at == number) {
-        return close(&way).await;
+    *request.uri_mut() = format!("http://{}{path}", state.upstream).parse().expect("a path is one");
+    let response = client.request(request).await?;
+    if matches!(state.moment, WriteCrashPoint::After(at) if at == number) {
+        return close(&state).await;
     }
-    Ok(answer.map(BodyExt::boxed))
+    Ok(response.map(BodyExt::boxed))
 }
 
-async fn close<T>(way: &CrashProxyState) -> T {
-    let _ = way.close.send(());
+async fn close<T>(state: &CrashProxyState) -> T {
+    let _ = state.close.send(());
     std::future::pending().await
 }

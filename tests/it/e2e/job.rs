@@ -24,35 +24,35 @@ fn recommendation(name: &str) -> Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "job");
+    let ns = TestNamespace::open(version, "job");
     let Some(image) = std::env::var_os("KAPR_E2E_IMAGE") else {
         panic!("KAPR_E2E_IMAGE names no archive: tests/e2e.sh makes it");
     };
-    place.cluster(&["load", image.to_str().unwrap()]);
-    place.start(&deployment("slow", 2), 2);
-    place.start(&deployment("quick", 1), 1);
-    place.start(&workload("Deployment", "bad", 1, vec![script("app", SENSITIVE)]), 1);
-    let file = std::env::temp_dir().join(format!("{}.json", place.namespace));
+    ns.cluster(&["load", image.to_str().unwrap()]);
+    ns.start(&deployment("slow", 2), 2);
+    ns.start(&deployment("quick", 1), 1);
+    ns.start(&workload("Deployment", "bad", 1, vec![script("app", SENSITIVE)]), 1);
+    let file = std::env::temp_dir().join(format!("{}.json", ns.namespace));
     let items = ["slow", "quick", "bad"].map(recommendation);
     let all = json!({"apiVersion": "v1", "kind": "List", "items": items});
     std::fs::write(&file, all.to_string()).unwrap();
 
     let flags = ["--steps=1,100%", "--pause=12s", "--min-ready=3s", "--max-failed=1", "--image=kubectl-kapr:e2e"];
-    let printed = place.kapr(&[&["job", "-f", file.to_str().unwrap(), "--name=fleet"], &flags[..]].concat()).expect(0);
+    let printed = ns.kapr(&[&["job", "-f", file.to_str().unwrap(), "--name=fleet"], &flags[..]].concat()).expect(0);
     std::fs::remove_file(&file).unwrap();
-    place.try_kubectl(&["apply", "-f", "-"], &printed.stdout).unwrap();
+    ns.try_kubectl(&["apply", "-f", "-"], &printed.stdout).unwrap();
 
     // Delete the Job pod that runs `slow` during its first pause.
     let worker = wait_for("the first pod of `slow` at its value", || {
-        (place.count_at("slow", "requests.cpu", "25m") == 1).then(|| place.holder("slow"))?
+        (ns.count_at("slow", "requests.cpu", "25m") == 1).then(|| ns.holder("slow"))?
     });
     let index =
         worker.strip_prefix("job@fleet-").and_then(|rest| rest.split(':').next()).unwrap_or_else(|| panic!("{worker}"));
     let selector = format!("job-name=fleet,batch.kubernetes.io/job-completion-index={index}");
-    place.kubectl(&["delete", "pod", "-l", &selector, "--wait=false"]);
+    ns.kubectl(&["delete", "pod", "-l", &selector, "--wait=false"]);
 
     let status = wait_for("the end of the Job", || {
-        let status = place.get(&["job", "fleet"])["status"].clone();
+        let status = ns.get(&["job", "fleet"])["status"].clone();
         let is_over = |of: &Value| ["Complete", "Failed"].contains(&of["type"].as_str()?).then_some(());
         status["conditions"].as_array()?.iter().find_map(is_over).map(|()| status.clone())
     });
@@ -61,12 +61,12 @@ fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
         (&json!(2), Some(1)),
         "{status}"
     );
-    place.assert_all_at("slow", "requests.cpu", "25m");
-    place.assert_all_at("quick", "requests.cpu", "25m");
-    place.assert_all_at("bad", "requests.cpu", CPU);
+    ns.assert_all_at("slow", "requests.cpu", "25m");
+    ns.assert_all_at("quick", "requests.cpu", "25m");
+    ns.assert_all_at("bad", "requests.cpu", CPU);
     // One run each: the replacement pod resumed the existing run.
-    let listed: Value = serde_json::from_str(&place.kapr(&["status", "-o=json"]).expect(0).stdout).unwrap();
-    let runs = listed["items"].as_array().unwrap().iter().map(|one| (&one["run"]["run"], &one["run"]["state"]));
+    let listed: Value = serde_json::from_str(&ns.kapr(&["status", "-o=json"]).expect(0).stdout).unwrap();
+    let runs = listed["items"].as_array().unwrap().iter().map(|item| (&item["run"]["run"], &item["run"]["state"]));
     let want = ["RolledBack", "ValidatedWithoutPersistence", "ValidatedWithoutPersistence"];
     assert!(
         runs.clone().eq(want.map(|state| (json!(1), json!(state))).iter().map(|(run, state)| (run, state))),

@@ -33,61 +33,61 @@ fn small(name: &str) -> serde_json::Value {
 }
 
 /// Returns whether the process was killed before it finished.
-fn killed_at(place: &TestNamespace, name: &str, moment: Duration) -> bool {
-    let running = place.spawn_rollout(name, SET, &["--steps=1,2,100%"]);
-    let begun = Instant::now();
-    wait_for("the moment", || (begun.elapsed() >= moment).then_some(()));
+fn killed_at(ns: &TestNamespace, name: &str, delay: Duration) -> bool {
+    let running = ns.spawn_rollout(name, SET, &["--steps=1,2,100%"]);
+    let started = Instant::now();
+    wait_for("the moment", || (started.elapsed() >= delay).then_some(()));
     running.kill().code.is_none()
 }
 
 /// Finishes the run. Returns whether any work was left.
-fn finish(place: &TestNamespace, name: &str) -> bool {
+fn finish(ns: &TestNamespace, name: &str) -> bool {
     let workload = format!("deployment/{name}");
-    let resumed = place.spawn(&["resume", &workload, "--yes", "-o=json"]).wait();
+    let resumed = ns.spawn(&["resume", &workload, "--yes", "-o=json"]).wait();
     // The run never started, or has already ended.
     if resumed.code == Some(7) {
-        let ran = place.rollout(name, SET, &["--steps=1,2,100%"]);
-        assert_eq!(ran.code, Some(0), "{name}: {}{}", ran.stdout, ran.stderr);
-        !ran.stdout.contains("unchanged")
+        let output = ns.rollout(name, SET, &["--steps=1,2,100%"]);
+        assert_eq!(output.code, Some(0), "{name}: {}{}", output.stdout, output.stderr);
+        !output.stdout.contains("unchanged")
     } else {
         assert_eq!(resumed.code, Some(0), "{name}: {}{}", resumed.stdout, resumed.stderr);
         true
     }
 }
 
-fn check(place: &TestNamespace, name: &str, worked: bool) {
-    place.assert_all_at(name, "requests.cpu", "8m");
-    assert!(place.pods(name).iter().all(|pod| pod.json["metadata"]["generation"] == 2), "{name}: patched twice");
-    let run = place.last_run(name);
+fn check(ns: &TestNamespace, name: &str, succeeded: bool) {
+    ns.assert_all_at(name, "requests.cpu", "8m");
+    assert!(ns.pods(name).iter().all(|pod| pod.json["metadata"]["generation"] == 2), "{name}: patched twice");
+    let run = ns.last_run(name);
     let ended = matches!(&run.stage, Stage::Ended { outcome: RunOutcome::ValidatedWithoutPersistence, .. });
     assert!(ended, "{name}: {:?}", run.stage);
     assert_eq!((run.started.run, run.pods.len()), (1, PODS), "{name}");
     // If it was killed between ending and releasing, the lease is left to expire.
-    assert!(!worked || place.holder(name).is_none(), "{name}");
+    assert!(!succeeded || ns.holder(name).is_none(), "{name}");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "kills");
-    let place = Arc::new(place);
+    let ns = TestNamespace::open_exclusive(version, "kills");
+    let ns = Arc::new(ns);
     let names = (0..MOMENTS).map(|n| format!("web-{n}")).collect::<Vec<_>>();
     for name in &names {
-        place.apply(&small(name));
+        ns.apply(&small(name));
     }
     for name in &names {
-        drop(place.ready_pods(name, PODS));
+        drop(ns.ready_pods(name, PODS));
     }
-    let mut dice = SeededRng(5);
+    let mut rng = SeededRng(5);
     let part = SPAN / u32::try_from(MOMENTS).unwrap();
     let moments =
-        (0..MOMENTS).map(|n| part * u32::try_from(n).unwrap() + part * u32::try_from(dice.below(1000)).unwrap() / 1000);
-    let threads = names.into_iter().zip(moments).map(|(name, moment)| {
-        let place = place.clone();
+        (0..MOMENTS).map(|n| part * u32::try_from(n).unwrap() + part * u32::try_from(rng.below(1000)).unwrap() / 1000);
+    let threads = names.into_iter().zip(moments).map(|(name, delay)| {
+        let ns = ns.clone();
         std::thread::spawn(move || {
-            let killed = killed_at(&place, &name, moment);
-            let worked = finish(&place, &name);
-            check(&place, &name, worked);
+            let killed = killed_at(&ns, &name, delay);
+            let succeeded = finish(&ns, &name);
+            check(&ns, &name, succeeded);
             killed
         })
     });
@@ -98,10 +98,10 @@ fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
 }
 
 /// Runs `adopt` and kills it at this moment. Returns `false` if it ended first.
-fn adopt_killed(place: &TestNamespace, workload: &str, moment: WriteCrashPoint) -> bool {
-    let gate = CrashProxy::open(place, moment);
+fn adopt_killed(ns: &TestNamespace, workload: &str, crash_point: WriteCrashPoint) -> bool {
+    let gate = CrashProxy::open(ns, crash_point);
     let args = ["adopt", workload, "--yes", "-o=json", "--kubeconfig", gate.kubeconfig.to_str().unwrap()];
-    let mut adopting = place.spawn(&args);
+    let mut adopting = ns.spawn(&args);
     let is_closed = wait_for("the moment, or the end", || {
         let closed = gate.closed.try_recv().is_ok();
         (closed || adopting.has_ended()).then_some(closed)
@@ -111,47 +111,47 @@ fn adopt_killed(place: &TestNamespace, workload: &str, moment: WriteCrashPoint) 
 }
 
 /// Finishes the adoption from a new process.
-fn finish_adoption(place: &TestNamespace, workload: &str) {
-    let again = |verb| place.spawn(&[verb, workload, "--yes", "-o=json"]).wait();
-    let resumed = again("resume");
+fn finish_adoption(ns: &TestNamespace, workload: &str) {
+    let rerun = |verb| ns.spawn(&[verb, workload, "--yes", "-o=json"]).wait();
+    let resumed = rerun("resume");
     // Nothing was recorded yet, or the adoption has already ended.
-    let ran = if resumed.code == Some(7) { again("adopt") } else { resumed };
-    assert_eq!(ran.code, Some(0), "{workload}: {}{}", ran.stdout, ran.stderr);
+    let output = if resumed.code == Some(7) { rerun("adopt") } else { resumed };
+    assert_eq!(output.code, Some(0), "{workload}: {}{}", output.stdout, output.stderr);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "adopted");
-    let place = Arc::new(place);
+    let ns = TestNamespace::open_exclusive(version, "adopted");
+    let ns = Arc::new(ns);
     let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
     // One more than the highest number of writes, so that the last case is not interrupted.
     let moments = (1..=WRITES + 2).flat_map(|n| [WriteCrashPoint::Before(n), WriteCrashPoint::After(n)]).enumerate();
     // One kind per moment: every combination at once would overload two CPUs.
-    let threads = moments.map(|(at, moment)| {
+    let threads = moments.map(|(at, crash_point)| {
         let kind = kinds[at % kinds.len()];
-        let (place, name) = (Arc::clone(&place), format!("web-{at}"));
+        let (ns, name) = (Arc::clone(&ns), format!("web-{at}"));
         let mut app = container("app");
         app["resources"] = json!({"requests": {"cpu": "5m", "memory": "4Mi"}});
-        place.apply(&workload(kind, &name, 1, vec![app]));
+        ns.apply(&workload(kind, &name, 1, vec![app]));
         std::thread::spawn(move || {
-            let before = place.ready_pods(&name, 1);
+            let before = ns.ready_pods(&name, 1);
             let workload = format!("{}/{name}", kind.to_lowercase());
-            place.spawn_rollout(&workload, SET, &["--steps=100%", "--pause=0s"]).wait().expect(0);
-            let killed = adopt_killed(&place, &workload, moment);
-            finish_adoption(&place, &workload);
-            let spec = place.get(&[&workload])["spec"].clone();
+            ns.spawn_rollout(&workload, SET, &["--steps=100%", "--pause=0s"]).wait().expect(0);
+            let killed = adopt_killed(&ns, &workload, crash_point);
+            finish_adoption(&ns, &workload);
+            let spec = ns.get(&[&workload])["spec"].clone();
             let cpu = &spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"];
             let strategy = &spec["updateStrategy"];
             let is_free = spec["paused"].is_null() && strategy["type"] != "OnDelete";
-            assert!(*cpu == "8m" && is_free, "{workload} {moment:?}: {spec}");
-            assert_eq!(strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0), 0, "{workload} {moment:?}");
-            place.rolled_out(&workload);
-            let after = place.pods(&name);
-            let lives =
+            assert!(*cpu == "8m" && is_free, "{workload} {crash_point:?}: {spec}");
+            assert_eq!(strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0), 0, "{workload} {crash_point:?}");
+            ns.rolled_out(&workload);
+            let after = ns.pods(&name);
+            let restarts =
                 |pods: &[Pod]| pods.iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect::<Vec<_>>();
-            assert_eq!(lives(&after), lives(&before), "{workload} {moment:?}");
-            assert_eq!(killed, at / 2 < WRITES + usize::from(kind != "Deployment"), "{workload} {moment:?}");
+            assert_eq!(restarts(&after), restarts(&before), "{workload} {crash_point:?}");
+            assert_eq!(killed, at / 2 < WRITES + usize::from(kind != "Deployment"), "{workload} {crash_point:?}");
         })
     });
     for thread in threads.collect::<Vec<_>>() {

@@ -21,8 +21,8 @@ fn web() -> Value {
 
 /// Asserts that the container order and the other values are preserved.
 #[track_caller]
-fn assert_values(what: &str, object: &str) {
-    let object: Value = serde_json::from_str(object).unwrap_or_else(|error| panic!("{what}: {error}: {object}"));
+fn assert_values(label: &str, object: &str) {
+    let object: Value = serde_json::from_str(object).unwrap_or_else(|error| panic!("{label}: {error}: {object}"));
     let spec = &object["spec"]["template"]["spec"];
     let blocks = |list: &str| {
         let items = spec[list].as_array().unwrap().iter();
@@ -31,65 +31,65 @@ fn assert_values(what: &str, object: &str) {
     assert_eq!(
         blocks("containers"),
         r#""log" {"requests":{"cpu":"20m","memory":"16Mi"}}; "app" {"requests":{"cpu":"25m","memory":"16Mi"}}"#,
-        "{what}"
+        "{label}"
     );
-    assert_eq!(blocks("initContainers"), r#""proxy" {"requests":{"cpu":"20m","memory":"20Mi"}}"#, "{what}");
+    assert_eq!(blocks("initContainers"), r#""proxy" {"requests":{"cpu":"20m","memory":"20Mi"}}"#, "{label}");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn kubectl_accepts_every_export_format(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "export");
-    place.start(&web(), 1);
-    place.rollout("web", "app=requests.cpu=25m", &["--steps=100%", "--set=proxy=requests.memory=20Mi"]).expect(0);
+    let ns = TestNamespace::open(version, "export");
+    ns.start(&web(), 1);
+    ns.rollout("web", "app=requests.cpu=25m", &["--steps=100%", "--set=proxy=requests.memory=20Mi"]).expect(0);
     let folder = tempfile::tempdir().unwrap();
-    let put = |name: &str, text: &str| {
+    let write_file = |name: &str, text: &str| {
         let path = folder.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     };
-    let export = |format: &str| place.kapr(&["export", "deploy/web", "--format", format]).expect(0).stdout;
+    let export = |format: &str| ns.kapr(&["export", "deploy/web", "--format", format]).expect(0).stdout;
     let dry = ["--dry-run=server", "-o", "json"];
 
-    let file = put("strategic", &export("strategic"));
+    let file = write_file("strategic", &export("strategic"));
     let patch = ["patch", "deploy/web", "--patch-file", &file];
-    assert_values("strategic", &place.kubectl(&[&patch[..], &dry].concat()));
-    let file = put("json6902", &export("json6902"));
+    assert_values("strategic", &ns.kubectl(&[&patch[..], &dry].concat()));
+    let file = write_file("json6902", &export("json6902"));
     let patch = ["patch", "deploy/web", "--type", "json", "--patch-file", &file];
-    assert_values("json6902", &place.kubectl(&[&patch[..], &dry].concat()));
-    let file = put("ssa", &export("ssa"));
+    assert_values("json6902", &ns.kubectl(&[&patch[..], &dry].concat()));
+    let file = write_file("ssa", &export("ssa"));
     let apply = ["apply", "--server-side", "--force-conflicts", "-f", &file];
-    assert_values("ssa", &place.kubectl(&[&apply[..], &dry].concat()));
+    assert_values("ssa", &ns.kubectl(&[&apply[..], &dry].concat()));
 
-    put("all/web.json", &web().to_string());
-    put("all/kapr/kustomization.yaml", &export("kustomize"));
-    put("all/kustomization.yaml", "resources: [web.json]\ncomponents: [kapr]\n");
-    let built = place.kubectl(&["kustomize", folder.path().join("all").to_str().unwrap()]);
-    assert_values("kustomize", &place.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &built).unwrap());
+    write_file("all/web.json", &web().to_string());
+    write_file("all/kapr/kustomization.yaml", &export("kustomize"));
+    write_file("all/kustomization.yaml", "resources: [web.json]\ncomponents: [kapr]\n");
+    let built = ns.kubectl(&["kustomize", folder.path().join("all").to_str().unwrap()]);
+    assert_values("kustomize", &ns.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &built).unwrap());
 
-    let file = put("web.json", &web().to_string());
+    let file = write_file("web.json", &web().to_string());
     let values = ["--set=app=requests.cpu=25m", "--set=proxy=requests.memory=20Mi"];
-    let injected = place.kapr(&[&["inject", "deploy/web", "-f", &file], &values[..]].concat()).expect(0).stdout;
-    assert_values("inject", &place.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &injected).unwrap());
+    let injected = ns.kapr(&[&["inject", "deploy/web", "-f", &file], &values[..]].concat()).expect(0).stdout;
+    assert_values("inject", &ns.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &injected).unwrap());
 }
 
 /// Installs the `VerticalPodAutoscaler` CRD and leaves it in the cluster.
-fn install_autoscalers(place: &TestNamespace) {
+fn install_autoscalers(ns: &TestNamespace) {
     let cluster =
         std::path::PathBuf::from(std::env::var_os("KAPR_KUBE_DIR").expect("set by tests/e2e.sh")).join("cluster");
     let unpacked = Command::new(cluster).args(["unpack", "extras"]).output().unwrap();
     let folder = String::from_utf8(unpacked.stdout).unwrap();
-    place.kubectl(&["apply", "--server-side", "-f", &format!("{}/crds/vpa-1.8.1.yaml", folder.trim())]);
-    place.kubectl(&["wait", "--for=condition=Established", "crd/verticalpodautoscalers.autoscaling.k8s.io"]);
+    ns.kubectl(&["apply", "--server-side", "-f", &format!("{}/crds/vpa-1.8.1.yaml", folder.trim())]);
+    ns.kubectl(&["wait", "--for=condition=Established", "crd/verticalpodautoscalers.autoscaling.k8s.io"]);
 }
 
 /// Writes the status as a recommender would.
-fn recommend(place: &TestNamespace, cpu: &str) {
+fn recommend(ns: &TestNamespace, cpu: &str) {
     let status =
         json!({"recommendation": {"containerRecommendations": [{"containerName": "app", "target": {"cpu": cpu}}]}});
     let patch = json!({"status": status}).to_string();
-    place.kubectl(&["patch", "vpa", "web", "--subresource", "status", "--type", "merge", "--patch", &patch]);
+    ns.kubectl(&["patch", "vpa", "web", "--subresource", "status", "--type", "merge", "--patch", &patch]);
 }
 
 fn autoscaler() -> Value {
@@ -107,19 +107,19 @@ fn autoscaler() -> Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_real_autoscaler_is_followed(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "vpa");
-    install_autoscalers(&place);
-    place.start(&workload("Deployment", "web", 2, vec![container("app")]), 2);
-    place.apply(&autoscaler());
-    recommend(&place, "25m");
+    let ns = TestNamespace::open(version, "vpa");
+    install_autoscalers(&ns);
+    ns.start(&workload("Deployment", "web", 2, vec![container("app")]), 2);
+    ns.apply(&autoscaler());
+    recommend(&ns, "25m");
     // The pause exceeds the test's timeout, so only the new recommendation can end it.
     let flags = ["--steps=1,100%", "--min-ready=0s", "--pause=2m", "--follow", "--yes", "-o", "json"];
-    let mut run = place.spawn(&[&["rollout", "--from", "vpa/web"], &flags[..]].concat());
+    let mut run = ns.spawn(&[&["rollout", "--from", "vpa/web"], &flags[..]].concat());
     run.wait_at_target(0);
-    recommend(&place, "30m");
+    recommend(&ns, "30m");
     let second = run.wait_event("the second run", |event| event["kind"] == "Started" && event["supersedes"] == 1);
     assert_eq!(second["target"]["app"]["requests"]["cpu"], "30m", "{second}");
-    wait_for("a pod of the second run", || (place.count_at("web", "requests.cpu", "30m") == 1).then_some(()));
+    wait_for("a pod of the second run", || (ns.count_at("web", "requests.cpu", "30m") == 1).then_some(()));
     run.signal("INT");
     run.wait().expect(130);
 }

@@ -21,9 +21,9 @@ fn let_pass(since: Instant, seconds: u64) {
 }
 
 /// A run whose second step has just begun.
-fn in_the_second_step(place: &TestNamespace, more: &[&str]) -> Running {
-    place.start(&deployment("web", 6), 6);
-    let mut running = place.spawn_rollout("web", SET, &[&["--steps=1,100%", "--min-ready=5s"], more].concat());
+fn in_the_second_step(ns: &TestNamespace, extra_args: &[&str]) -> Running {
+    ns.start(&deployment("web", 6), 6);
+    let mut running = ns.spawn_rollout("web", SET, &[&["--steps=1,100%", "--min-ready=5s"], extra_args].concat());
     running.wait_event("step 1", |event| event["kind"] == "StepStarted" && event["step"] == 1);
     running
 }
@@ -33,15 +33,15 @@ fn is_about_the_server(event: &Value) -> bool {
 }
 
 /// Expects a validated run with no rollback and one patch per pod.
-fn ends_well(place: &TestNamespace, running: Running) {
-    let ran = running.wait().expect(0);
-    assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
-    assert!(ran.of_kind("RollbackStarted").is_empty());
-    place.assert_all_at("web", "requests.cpu", "25m");
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
-    assert_eq!(place.holder("web"), None);
-    let reported = ran.events().into_iter().filter(is_about_the_server).count();
-    assert!(reported <= 20, "the outage was reported {reported} times:\n{}", ran.stdout);
+fn ends_well(ns: &TestNamespace, running: Running) {
+    let output = running.wait().expect(0);
+    assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
+    assert!(output.of_kind("RollbackStarted").is_empty());
+    ns.assert_all_at("web", "requests.cpu", "25m");
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
+    assert_eq!(ns.holder("web"), None);
+    let reported = output.events().into_iter().filter(is_about_the_server).count();
+    assert!(reported <= 20, "the outage was reported {reported} times:\n{}", output.stdout);
 }
 
 #[rstest]
@@ -50,29 +50,29 @@ fn the_run_waits_out_an_api_server_or_etcd_outage(
     #[values("kube-apiserver", "etcd")] process: &str,
     #[values(V1_38)] version: Version,
 ) {
-    let place = TestNamespace::open_exclusive(version, "outage");
-    let mut running = in_the_second_step(&place, &[]);
-    place.cluster(&["stop", process, "--kill"]);
+    let ns = TestNamespace::open_exclusive(version, "outage");
+    let mut running = in_the_second_step(&ns, &[]);
+    ns.cluster(&["stop", process, "--kill"]);
     let since = Instant::now();
     let reported = running.wait_event("told of it", is_about_the_server);
     assert!(since.elapsed() <= Duration::from_secs(5), "told after {:?}", since.elapsed());
     assert!(!reported["on"]["message"].as_str().unwrap().is_empty(), "{reported}");
     let_pass(since, 20);
-    place.cluster(&["start", process]);
-    ends_well(&place, running);
+    ns.cluster(&["start", process]);
+    ends_well(&ns, running);
     // Its watches back off for up to a minute after an outage, which would delay the next test.
-    place.cluster(&["stop", "kube-controller-manager"]);
-    place.cluster(&["start", "kube-controller-manager"]);
+    ns.cluster(&["stop", "kube-controller-manager"]);
+    ns.cluster(&["start", "kube-controller-manager"]);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "kubelet");
-    place.start(&deployment("web", 4), 4);
-    let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=5s", "--resize-timeout=150s"]);
+    let ns = TestNamespace::open_exclusive(version, "kubelet");
+    ns.start(&deployment("web", 4), 4);
+    let mut running = ns.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=5s", "--resize-timeout=150s"]);
     running.wait_at_target(0);
-    place.cluster(&["stop", "kubelet"]);
+    ns.cluster(&["stop", "kubelet"]);
     let since = Instant::now();
     // The API server accepts the second step's patches, but no kubelet applies them.
     let waiting = running.wait_event("the wait for the kubelet", |event| {
@@ -81,44 +81,44 @@ fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
     assert!(waiting["on"]["until"].is_string(), "{waiting}");
     let_pass(since, 60);
     wait_for("the pods of a node that is not ready are not ready", || {
-        place.pods("web").iter().all(|pod| !pod.ready).then_some(())
+        ns.pods("web").iter().all(|pod| !pod.ready).then_some(())
     });
-    place.cluster(&["start", "kubelet"]);
-    ends_well(&place, running);
+    ns.cluster(&["start", "kubelet"]);
+    ends_well(&ns, running);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "prometheus");
+    let ns = TestNamespace::open_exclusive(version, "prometheus");
     let mut app = script("app", "while :; do i=0; while [ $i -lt 500 ]; do i=$((i+1)); done; usleep 40000; done");
     app["resources"]["limits"] = json!({"cpu": "300m", "memory": "24Mi"});
-    place.start(&workload("Deployment", "web", 2, vec![app]), 2);
-    let url = format!("--prometheus-url={}", place.prometheus());
+    ns.start(&workload("Deployment", "web", 2, vec![app]), 2);
+    let url = format!("--prometheus-url={}", ns.prometheus());
     let flags = ["--steps=1", "--analyze=cpu-throttling", "--lookback=30s", "--collection-lag=3s", &url];
     let set = "app=limits.memory=28Mi";
     let mut running = wait_for("series of the pods", || {
-        let mut running = place.spawn_rollout("web", set, &flags);
+        let mut running = ns.spawn_rollout("web", set, &flags);
         running.has_event(|event| event["kind"] == "AnalysisStarted").then_some(running)
     });
     running.wait_event("the settle gate", |event| event["on"]["reason"] == "Settling");
-    place.cluster(&["stop", "prometheus"]);
+    ns.cluster(&["stop", "prometheus"]);
     let held = running.wait().expect(11);
-    place.cluster(&["start", "prometheus"]);
+    ns.cluster(&["start", "prometheus"]);
     let result = held.result();
     assert_eq!(result["outcome"], "Inconclusive");
     assert!(result["message"].as_str().unwrap().contains("query failed 4 times in a row"), "{result}");
     let errors = held.of_kind("Looked").into_iter().filter(|event| event["look"]["outcome"]["outcome"] == "Error");
     assert_eq!(errors.count(), 4);
     assert!(held.of_kind("RollbackStarted").is_empty());
-    let record = place.record("deployment-web");
+    let record = ns.record("deployment-web");
     assert!(record.active().is_some() && record.compacted.denied.is_empty(), "{record:?}");
-    assert_eq!(place.count_at("web", "limits.memory", "28Mi"), 1);
-    assert_eq!(place.holder("web"), None);
+    assert_eq!(ns.count_at("web", "limits.memory", "28Mi"), 1);
+    assert_eq!(ns.holder("web"), None);
 
-    let resumed = place.spawn(&["resume", "deploy/web", "--yes", "-o=json"]).wait().expect(0);
+    let resumed = ns.spawn(&["resume", "deploy/web", "--yes", "-o=json"]).wait().expect(0);
     assert_eq!(resumed.result()["outcome"], "ValidatedWithoutPersistence");
-    let pods = place.pods("web");
+    let pods = ns.pods("web");
     assert_eq!(pods.iter().filter(|pod| pod.json["metadata"]["generation"] == 2).count(), 1);
 }
 
@@ -131,42 +131,40 @@ impl Drop for Cordoned<'_> {
     }
 }
 
-fn drain(place: &TestNamespace) -> Cordoned<'_> {
-    let cordoned = Cordoned(place);
-    place.kubectl(&["drain", "localhost", "--pod-selector=app=web", "--disable-eviction=false", "--timeout=60s"]);
+fn drain(ns: &TestNamespace) -> Cordoned<'_> {
+    let cordoned = Cordoned(ns);
+    ns.kubectl(&["drain", "localhost", "--pod-selector=app=web", "--disable-eviction=false", "--timeout=60s"]);
     cordoned
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "drained");
-    place.start(&deployment("web", 3), 3);
-    let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s"]);
+    let ns = TestNamespace::open_exclusive(version, "drained");
+    ns.start(&deployment("web", 3), 3);
+    let mut running = ns.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s"]);
     running.wait_at_target(0);
-    let cordoned = drain(&place);
+    let cordoned = drain(&ns);
     running.wait_event("the wait for pods", |event| event["on"]["reason"] == "NoPods");
     drop(cordoned);
     // The replacement pods are resized.
-    let ran = running.wait().expect(0);
-    assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
-    place.assert_all_at("web", "requests.cpu", "25m");
+    let output = running.wait().expect(0);
+    assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
+    ns.assert_all_at("web", "requests.cpu", "25m");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_drained_node_stays_cordoned(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "away");
-    place.start(&deployment("web", 3), 3);
+    let ns = TestNamespace::open_exclusive(version, "away");
+    ns.start(&deployment("web", 3), 3);
     let flags = ["--steps=1,100%", "--pause=60s", "--resize-timeout=8s"];
-    let mut running = place.spawn_rollout("web", SET, &flags);
+    let mut running = ns.spawn_rollout("web", SET, &flags);
     running.wait_at_target(0);
-    let _cordoned = drain(&place);
-    let ran = running.wait().expect(3);
-    assert_eq!(ran.result()["cause"]["reason"], "NothingLeft");
-    let record = place.record("deployment-web");
+    let _cordoned = drain(&ns);
+    let output = running.wait().expect(3);
+    assert_eq!(output.result()["cause"]["reason"], "NothingLeft");
+    let record = ns.record("deployment-web");
     assert!(record.active().is_none() && record.compacted.denied.is_empty(), "{record:?}");
-    assert!(
-        place.pods("web").iter().all(|pod| pod.json["spec"]["containers"][0]["resources"]["requests"]["cpu"] == CPU)
-    );
+    assert!(ns.pods("web").iter().all(|pod| pod.json["spec"]["containers"][0]["resources"]["requests"]["cpu"] == CPU));
 }

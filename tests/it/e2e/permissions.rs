@@ -24,85 +24,85 @@ fn rules(without: &str) -> Value {
 }
 
 /// Applies the rules as a Role in the test namespace.
-fn grant(place: &TestNamespace, rules: &Value) {
-    place.apply(&json!({
+fn grant(ns: &TestNamespace, rules: &Value) {
+    ns.apply(&json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "kapr"}, "rules": rules,
     }));
 }
 
-fn bind(place: &TestNamespace, user: &str) {
-    place.kubectl(&["create", "rolebinding", user, "--role=kapr", &format!("--user={user}")]);
-    wait_allowed(place, user, true, &["list", "pods"]);
+fn bind(ns: &TestNamespace, user: &str) {
+    ns.kubectl(&["create", "rolebinding", user, "--role=kapr", &format!("--user={user}")]);
+    wait_allowed(ns, user, true, &["list", "pods"]);
 }
 
 /// Waits for an RBAC change to reach the authorizer.
-fn wait_allowed(place: &TestNamespace, user: &str, allowed: bool, question: &[&str]) {
+fn wait_allowed(ns: &TestNamespace, user: &str, allowed: bool, question: &[&str]) {
     let user = format!("--as={user}");
     super::wait_for("the authorizer to know", || {
-        let answer = place.try_kubectl(&[&["auth", "can-i"], question, &[user.as_str()]].concat(), "");
-        (answer.is_ok() == allowed).then_some(())
+        let response = ns.try_kubectl(&[&["auth", "can-i"], question, &[user.as_str()]].concat(), "");
+        (response.is_ok() == allowed).then_some(())
     });
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "document");
-    place.start(&deployment("web", 3), 3);
-    grant(&place, &rules(""));
-    bind(&place, "mia");
+    let ns = TestNamespace::open(version, "document");
+    ns.start(&deployment("web", 3), 3);
+    grant(&ns, &rules(""));
+    bind(&ns, "mia");
     let mia = "--as=mia";
-    let checked = place.kapr(&["check", mia]).expect(0);
+    let checked = ns.kapr(&["check", mia]).expect(0);
     assert!(checked.stdout.contains("every permission that a rollout in namespace"), "{}", checked.stdout);
     assert!(!checked.stdout.contains('✖'), "{}", checked.stdout);
-    place.kapr(&["plan", "deploy/web", "--set", SET, "--exit-code", mia]).expect(10);
-    place.rollout("web", SET, &["--dry-run=server", mia, "-o=json"]).expect(0);
+    ns.kapr(&["plan", "deploy/web", "--set", SET, "--exit-code", mia]).expect(10);
+    ns.rollout("web", SET, &["--dry-run=server", mia, "-o=json"]).expect(0);
 
-    let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s", mia]);
+    let mut running = ns.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s", mia]);
     running.wait_at_target(0);
     running.signal("INT");
     running.wait().expect(130);
-    let status = place.kapr(&["status", "deploy/web", mia]).expect(0);
+    let status = ns.kapr(&["status", "deploy/web", mia]).expect(0);
     assert!(status.stdout.contains("kubectl kapr resume"), "{}", status.stdout);
-    place.kapr(&["resume", "deploy/web", "--yes", "-o=json", mia]).expect(0);
-    place.assert_all_at("web", "requests.cpu", "25m");
-    place.kapr(&["history", "deploy/web", mia]).expect(0);
-    place.kapr(&["rollback", "deploy/web", "--yes", mia]).expect(0);
-    place.assert_all_at("web", "requests.cpu", CPU);
+    ns.kapr(&["resume", "deploy/web", "--yes", "-o=json", mia]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", "25m");
+    ns.kapr(&["history", "deploy/web", mia]).expect(0);
+    ns.kapr(&["rollback", "deploy/web", "--yes", mia]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", CPU);
 
-    place.rollout("web", "app=requests.cpu=500", &["--steps=1,100%", mia]).expect(3);
-    let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=500", "--exit-code", mia]).expect(7);
+    ns.rollout("web", "app=requests.cpu=500", &["--steps=1,100%", mia]).expect(3);
+    let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=500", "--exit-code", mia]).expect(7);
     assert!(planned.stdout.contains("kubectl kapr allow deployment/web"), "{}", planned.stdout);
-    let denied = place.kapr(&["denied", "deploy/web", "-o=json", mia]).expect(0);
-    let record = place.record("deployment-web");
+    let denied = ns.kapr(&["denied", "deploy/web", "-o=json", mia]).expect(0);
+    let record = ns.record("deployment-web");
     let revision = record.compacted.denied.keys().next().unwrap();
     assert!(denied.stdout.contains(&revision[..10]), "{}", denied.stdout);
-    place.kapr(&["allow", "deploy/web", revision, mia]).expect(0);
-    place.kapr(&["status", mia]).expect(0);
+    ns.kapr(&["allow", "deploy/web", revision, mia]).expect(0);
+    ns.kapr(&["status", mia]).expect(0);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn check_grants_what_the_built_in_roles_lack(#[values(V1_38)] version: Version, #[values("edit", "admin")] role: &str) {
-    let place = TestNamespace::open(version, role);
-    place.start(&deployment("web", 2), 2);
-    place.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=grantee"]);
-    wait_allowed(&place, "grantee", true, &["list", "pods"]);
-    let checked = place.kapr(&["check", "--as=grantee"]).expect(7);
+    let ns = TestNamespace::open(version, role);
+    ns.start(&deployment("web", 2), 2);
+    ns.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=grantee"]);
+    wait_allowed(&ns, "grantee", true, &["list", "pods"]);
+    let checked = ns.kapr(&["check", "--as=grantee"]).expect(7);
     assert!(checked.stdout.contains("✖ no permission to patch pods/resize"), "{}", checked.stdout);
     assert_eq!(checked.stdout.matches('✖').count(), 1, "{}", checked.stdout);
-    let grant = place.kapr(&["check", "--as=grantee", "--grant"]).stdout;
+    let grant = ns.kapr(&["check", "--as=grantee", "--grant"]).stdout;
     assert!(checked.stdout.contains(&grant), "{}", checked.stdout);
-    let refused = place.rollout("web", SET, &["--as=grantee"]).expect(7);
+    let refused = ns.rollout("web", SET, &["--as=grantee"]).expect(7);
     assert!(refused.stderr.contains("you may not patch pods/resize"), "{}", refused.stderr);
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 
     // The manifests that `check` prints are sufficient.
-    place.try_kubectl(&["apply", "-f", "-"], &grant).unwrap();
-    wait_allowed(&place, "grantee", true, &["patch", "pods", "--subresource=resize"]);
-    place.kapr(&["check", "--as=grantee"]).expect(0);
-    place.rollout("web", SET, &["--as=grantee", "--steps=100%"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", "25m");
+    ns.try_kubectl(&["apply", "-f", "-"], &grant).unwrap();
+    wait_allowed(&ns, "grantee", true, &["patch", "pods", "--subresource=resize"]);
+    ns.kapr(&["check", "--as=grantee"]).expect(0);
+    ns.rollout("web", SET, &["--as=grantee", "--steps=100%"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", "25m");
 }
 
 #[rstest]
@@ -117,16 +117,16 @@ fn a_revoked_permission_stops_the_run(
     #[case] resource: &str,
     #[case] question: &[&str],
 ) {
-    let place = TestNamespace::open(version, &format!("lost-{}", resource.replace('/', "-")));
-    place.start(&deployment("web", 3), 3);
-    grant(&place, &rules(""));
-    bind(&place, "mia");
-    let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=25s", "--as=mia"]);
+    let ns = TestNamespace::open(version, &format!("lost-{}", resource.replace('/', "-")));
+    ns.start(&deployment("web", 3), 3);
+    grant(&ns, &rules(""));
+    bind(&ns, "mia");
+    let mut running = ns.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=25s", "--as=mia"]);
     running.wait_at_target(0);
     if resource.is_empty() {
-        place.kubectl(&["delete", "rolebinding", "mia"]);
+        ns.kubectl(&["delete", "rolebinding", "mia"]);
     } else {
-        grant(&place, &rules(resource));
+        grant(&ns, &rules(resource));
     }
     let stopped = running.wait().expect(i32::from(Exit::Refused.code()));
     let result = stopped.result();
@@ -134,8 +134,8 @@ fn a_revoked_permission_stops_the_run(
     let message = result["message"].as_str().unwrap();
     assert!(message.contains("User \"mia\" cannot") && message.contains(resource), "{message}");
     assert!(result["next"].to_string().contains("kubectl kapr resume"), "{result}");
-    assert_eq!(place.count_at("web", "requests.cpu", "25m"), 1);
-    let record = place.record("deployment-web");
+    assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 1);
+    let record = ns.record("deployment-web");
     assert!(record.compacted.denied.is_empty());
     let run = record.active().unwrap();
     // The stop is recorded if the record is still writable.
@@ -143,14 +143,14 @@ fn a_revoked_permission_stops_the_run(
         assert!(matches!(run.stopped, Some(StopReason::Refused { .. })), "{:?}", run.stopped);
     }
 
-    wait_allowed(&place, "mia", false, question);
-    let early = place.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(7);
+    wait_allowed(&ns, "mia", false, question);
+    let early = ns.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(7);
     assert!(early.stderr.contains(question[0]), "{}", early.stderr);
-    grant(&place, &rules(""));
+    grant(&ns, &rules(""));
     if resource.is_empty() {
-        bind(&place, "mia");
+        bind(&ns, "mia");
     }
-    wait_allowed(&place, "mia", true, question);
-    place.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", "25m");
+    wait_allowed(&ns, "mia", true, question);
+    ns.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", "25m");
 }

@@ -31,21 +31,25 @@ impl Story<'_> {
     fn requests(template: &Value, container: &str) -> Value {
         let lists = [&template["spec"]["containers"], &template["spec"]["initContainers"]];
         let mut all = lists.into_iter().filter_map(Value::as_array).flatten();
-        all.find(|one| one["name"] == container)
-            .map(|one| one["resources"]["requests"]["cpu"].clone())
+        all.find(|entry| entry["name"] == container)
+            .map(|entry| entry["resources"]["requests"]["cpu"].clone())
             .unwrap_or_default()
     }
 
     /// Performs a write, then checks the CPU requests, the revision annotation, and whether the template changed.
     #[track_caller]
-    fn expect(&self, what: &str, write: impl FnOnce(), cpu: [&str; 3], carries: bool, changes: bool) {
+    fn expect(&self, label: &str, write: impl FnOnce(), cpu: [&str; 3], has_revision: bool, changes: bool) {
         write();
         let after = self.template();
         let before = self.last.replace(after.clone());
-        let has = ["app", "side", "proxy"].map(|name| Self::requests(&after, name));
-        assert_eq!(has, cpu.map(Value::from), "{what}");
-        assert_eq!(after["metadata"]["annotations"]["kapr.dev/revision"].is_string(), carries, "{what}: annotation");
-        assert_eq!(before != after, changes, "{what}: whether anything rolls out");
+        let actual = ["app", "side", "proxy"].map(|name| Self::requests(&after, name));
+        assert_eq!(actual, cpu.map(Value::from), "{label}");
+        assert_eq!(
+            after["metadata"]["annotations"]["kapr.dev/revision"].is_string(),
+            has_revision,
+            "{label}: annotation"
+        );
+        assert_eq!(before != after, changes, "{label}: whether anything rolls out");
     }
 
     fn kubectl(&self, verb: &[&str], rest: &[&str]) {
@@ -53,10 +57,10 @@ impl Story<'_> {
     }
 
     /// Sends a modified copy of the manifest with kubectl.
-    fn send(&self, how: &[&str], change: impl FnOnce(&mut Value)) {
+    fn send(&self, verb: &[&str], change: impl FnOnce(&mut Value)) {
         let mut manifest = self.manifest.clone();
         change(&mut manifest);
-        self.place.send(how, &manifest);
+        self.place.send(verb, &manifest);
     }
 }
 
@@ -94,117 +98,126 @@ fn what_each_write_does_to_the_template(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38)] version: Version,
 ) {
-    let place = TestNamespace::open(version, &format!("persist-{}", kind.to_lowercase()));
+    let ns = TestNamespace::open(version, &format!("persist-{}", kind.to_lowercase()));
     let name = format!("{}/web", kind.to_lowercase());
-    let story = Story { place: &place, name: name.clone(), manifest: manifest(kind), last: RefCell::default() };
-    place.start(&story.manifest, 1);
-    story.last.replace(story.template());
+    let fixture = Story { place: &ns, name: name.clone(), manifest: manifest(kind), last: RefCell::default() };
+    ns.start(&fixture.manifest, 1);
+    fixture.last.replace(fixture.template());
     let set = "app=requests.cpu=25m,limits.memory=24Mi";
-    let more = ["--set=side=requests.cpu=15m", "--set=proxy=requests.cpu=15m", TEMPLATE, "--persist-warn"];
-    let ran = place.rollout(&name, set, &[&AT_ONCE[..], &more].concat()).expect(0);
-    assert_eq!(ran.result()["outcome"], "ValidatedAwaitingPersistence");
+    let extra_args = ["--set=side=requests.cpu=15m", "--set=proxy=requests.cpu=15m", TEMPLATE, "--persist-warn"];
+    let output = ns.rollout(&name, set, &[&AT_ONCE[..], &extra_args].concat()).expect(0);
+    assert_eq!(output.result()["outcome"], "ValidatedAwaitingPersistence");
 
     // Writes that do not change the template do not apply the values.
     if kind != "DaemonSet" {
-        story.expect("scale", || story.kubectl(&["scale"], &["--replicas=2"]), BASE, false, false);
+        fixture.expect("scale", || fixture.kubectl(&["scale"], &["--replicas=2"]), BASE, false, false);
     }
-    story.expect("label", || story.kubectl(&["label"], &["team=a"]), BASE, false, false);
-    story.expect("annotate", || story.kubectl(&["annotate"], &["team=a"]), BASE, false, false);
-    story.expect("the same manifest", || story.send(&["apply"], |_| {}), BASE, false, false);
-    story.send(&["diff"], |_| {});
+    fixture.expect("label", || fixture.kubectl(&["label"], &["team=a"]), BASE, false, false);
+    fixture.expect("annotate", || fixture.kubectl(&["annotate"], &["team=a"]), BASE, false, false);
+    fixture.expect("the same manifest", || fixture.send(&["apply"], |_| {}), BASE, false, false);
+    fixture.send(&["diff"], |_| {});
 
     // After an image change, new pods have the values.
-    story.expect("a new image", || story.send(&["apply"], image(2)), WANT, true, true);
-    place.rolled_out(&name);
+    fixture.expect("a new image", || fixture.send(&["apply"], image(2)), WANT, true, true);
+    ns.rolled_out(&name);
     let pods = super::wait_for("the old pods to go", || {
-        let pods = place.pods("web");
+        let pods = ns.pods("web");
         pods.iter().all(|pod| pod.json["spec"]["containers"][0]["image"] == "kapr.test/busybox:2").then_some(pods)
     });
     assert!(pods.iter().all(|pod| pod.has("app", "requests.cpu", "25m")), "{pods:?}");
     // The next command to observe this records it.
-    let status = place.kapr(&["status", &name, "-o=json"]).expect(0);
+    let status = ns.kapr(&["status", &name, "-o=json"]).expect(0);
     assert_eq!(serde_json::from_str::<Value>(&status.stdout).unwrap()["run"]["state"], "Persisted");
-    let record = place.record(&format!("{}-web", kind.to_lowercase()));
+    let record = ns.record(&format!("{}-web", kind.to_lowercase()));
     assert!(record.compacted.persistence.unwrap().persisted.is_some());
     if kind != "DaemonSet" {
-        story.expect("scale to nothing", || story.kubectl(&["scale"], &["--replicas=0"]), WANT, true, false);
+        fixture.expect("scale to nothing", || fixture.kubectl(&["scale"], &["--replicas=0"]), WANT, true, false);
     }
 
-    held(&story);
-    own_values(&story);
-    opted_out(&story);
+    held(&fixture);
+    own_values(&fixture);
+    opted_out(&fixture);
 }
 
 /// Reapplying the old manifest by any method changes nothing.
-fn held(story: &Story<'_>) {
-    for how in [&["apply"][..], &["replace"], &SERVER_SIDE] {
-        let what = format!("the old manifest by kubectl {how:?}");
+fn held(fixture: &Story<'_>) {
+    for verb in [&["apply"][..], &["replace"], &SERVER_SIDE] {
+        let label = format!("the old manifest by kubectl {verb:?}");
         // `replace` resets the replica count, which is not part of the template.
-        story.expect(&what, || story.send(how, image(2)), WANT, true, false);
+        fixture.expect(&label, || fixture.send(verb, image(2)), WANT, true, false);
     }
-    if story.manifest["kind"] != "DaemonSet" {
-        story.kubectl(&["scale"], &["--replicas=0"]);
+    if fixture.manifest["kind"] != "DaemonSet" {
+        fixture.kubectl(&["scale"], &["--replicas=0"]);
     }
-    story.expect(
+    fixture.expect(
         "the old resources by hand",
-        || story.kubectl(&["set", "resources"], &["-c=app", "--requests=cpu=20m,memory=16Mi", "--limits=memory=16Mi"]),
+        || {
+            fixture
+                .kubectl(&["set", "resources"], &["-c=app", "--requests=cpu=20m,memory=16Mi", "--limits=memory=16Mi"])
+        },
         WANT,
         true,
         false,
     );
-    story.expect("restart", || story.kubectl(&["rollout", "restart"], &[]), WANT, true, true);
-    story.expect("undo", || story.kubectl(&["rollout", "undo"], &["--to-revision=1"]), WANT, true, true);
-    assert_eq!(story.template()["spec"]["containers"][0]["image"], "kapr.test/busybox:1", "the image goes back");
+    fixture.expect("restart", || fixture.kubectl(&["rollout", "restart"], &[]), WANT, true, true);
+    fixture.expect("undo", || fixture.kubectl(&["rollout", "undo"], &["--to-revision=1"]), WANT, true, true);
+    assert_eq!(fixture.template()["spec"]["containers"][0]["image"], "kapr.test/busybox:1", "the image goes back");
 }
 
 /// User-set values win; the other containers keep the persisted ones.
-fn own_values(story: &Story<'_>) {
-    let own = |manifest: &mut Value| {
+fn own_values(fixture: &Story<'_>) {
+    let set_values = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = json!("30m");
     };
-    story.expect("own values", || story.send(&["apply"], own), ["30m", WANT[1], WANT[2]], false, true);
-    story.expect("the old ones again", || story.send(&["apply"], |_| {}), WANT, true, true);
+    fixture.expect("own values", || fixture.send(&["apply"], set_values), ["30m", WANT[1], WANT[2]], false, true);
+    fixture.expect("the old ones again", || fixture.send(&["apply"], |_| {}), WANT, true, true);
     let reordered = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap().reverse();
     };
-    story.expect("another order", || story.send(&["replace"], reordered), WANT, true, true);
-    assert_eq!(story.template()["spec"]["containers"][0]["name"], "side", "the order is the user's");
+    fixture.expect("another order", || fixture.send(&["replace"], reordered), WANT, true, true);
+    assert_eq!(fixture.template()["spec"]["containers"][0]["name"], "side", "the order is the user's");
     let storage = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["ephemeral-storage"] =
             json!("1Mi");
     };
-    story.expect("one more key", || story.send(&["replace"], storage), [BASE[0], WANT[1], WANT[2]], false, true);
+    fixture.expect("one more key", || fixture.send(&["replace"], storage), [BASE[0], WANT[1], WANT[2]], false, true);
     let doubled = |manifest: &mut Value| {
         let twice = json!([{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]);
         manifest["spec"]["template"]["spec"]["containers"][0]["env"] = twice;
     };
-    story.expect("a name twice in env", || story.send(&["replace"], doubled), WANT, true, true);
-    assert_eq!(story.template()["spec"]["containers"][0]["env"].as_array().unwrap().len(), 2);
+    fixture.expect("a name twice in env", || fixture.send(&["replace"], doubled), WANT, true, true);
+    assert_eq!(fixture.template()["spec"]["containers"][0]["env"].as_array().unwrap().len(), 2);
 }
 
 /// Opting out, and a workload recreated under the same name.
-fn opted_out(story: &Story<'_>) {
-    let place = story.place;
-    story.kubectl(&["annotate"], &["kapr.dev/persist=off"]);
-    story.expect("opted out", || story.send(&["apply"], |_| {}), BASE, true, true);
-    story.kubectl(&["annotate"], &["kapr.dev/persist-"]);
-    story.expect("back in", || story.kubectl(&["rollout", "restart"], &[]), WANT, true, true);
-    story.expect("made again", || story.send(&["replace", "--force", "--grace-period=0"], |_| {}), BASE, false, true);
-    story.expect("its next image", || story.send(&["apply"], image(2)), BASE, false, true);
+fn opted_out(fixture: &Story<'_>) {
+    let ns = fixture.place;
+    fixture.kubectl(&["annotate"], &["kapr.dev/persist=off"]);
+    fixture.expect("opted out", || fixture.send(&["apply"], |_| {}), BASE, true, true);
+    fixture.kubectl(&["annotate"], &["kapr.dev/persist-"]);
+    fixture.expect("back in", || fixture.kubectl(&["rollout", "restart"], &[]), WANT, true, true);
+    fixture.expect(
+        "made again",
+        || fixture.send(&["replace", "--force", "--grace-period=0"], |_| {}),
+        BASE,
+        false,
+        true,
+    );
+    fixture.expect("its next image", || fixture.send(&["apply"], image(2)), BASE, false, true);
 
-    let listed = place.kapr(&["persist", "status", "-o=json"]).expect(0);
+    let listed = ns.kapr(&["persist", "status", "-o=json"]).expect(0);
     let listed = serde_json::from_str::<Value>(&listed.stdout).unwrap();
-    let roles = listed["items"].as_array().unwrap().iter().map(|one| one["role"].clone()).collect::<Vec<_>>();
+    let roles = listed["items"].as_array().unwrap().iter().map(|item| item["role"].clone()).collect::<Vec<_>>();
     assert_eq!(roles, ["Orphaned", "Pointless"]);
-    place.kapr(&["persist", "prune", "--yes"]).expect(0);
-    assert_eq!(policies(place), [""; 0]);
+    ns.kapr(&["persist", "prune", "--yes"]).expect(0);
+    assert_eq!(policies(ns), [""; 0]);
 }
 
 /// Names of the policies for this namespace.
-fn policies(place: &TestNamespace) -> Vec<String> {
+fn policies(ns: &TestNamespace) -> Vec<String> {
     let kinds = "mutatingadmissionpolicies,mutatingadmissionpolicybindings,validatingadmissionpolicies,validatingadmissionpolicybindings";
-    let names = place.kubectl(&["get", kinds, "-o=name"]);
-    names.lines().filter(|name| name.contains(&format!("-{}.", place.namespace))).map(str::to_owned).collect()
+    let names = ns.kubectl(&["get", kinds, "-o=name"]);
+    names.lines().filter(|name| name.contains(&format!("-{}.", ns.namespace))).map(str::to_owned).collect()
 }
 
 #[rstest]
@@ -213,24 +226,24 @@ fn new_pods_get_the_values_before_the_template_has_them(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38)] version: Version,
 ) {
-    let place = TestNamespace::open(version, &format!("newborn-{}", kind.to_lowercase()));
+    let ns = TestNamespace::open(version, &format!("newborn-{}", kind.to_lowercase()));
     let name = format!("{}/web", kind.to_lowercase());
     let manifest = workload(kind, "web", 1, vec![sized("app", "20m", "16Mi")]);
-    let old = place.start(&manifest, 1).remove(0);
-    let ran = place.rollout(&name, "app=requests.cpu=25m", &[&AT_ONCE[..], &["--persist=pods"]].concat()).expect(0);
+    let old = ns.start(&manifest, 1).remove(0);
+    let output = ns.rollout(&name, "app=requests.cpu=25m", &[&AT_ONCE[..], &["--persist=pods"]].concat()).expect(0);
     assert_eq!(
-        (&ran.result()["outcome"], &ran.result()["bornWith"]),
+        (&output.result()["outcome"], &output.result()["bornWith"]),
         (&json!("ValidatedAwaitingPersistence"), &json!({}))
     );
 
-    place.kubectl(&["delete", "pod", &old.name, "--grace-period=0", "--force"]);
+    ns.kubectl(&["delete", "pod", &old.name, "--grace-period=0", "--force"]);
     let pods = super::wait_for("a pod in its place", || {
-        Some(place.pods("web")).filter(|pods| pods.len() == 1 && pods[0].uid != old.uid)
+        Some(ns.pods("web")).filter(|pods| pods.len() == 1 && pods[0].uid != old.uid)
     });
     assert_eq!(pods[0].values("app", "requests.cpu").0.unwrap(), "25m");
-    let template = place.get(&[&name])["spec"]["template"].clone();
+    let template = ns.get(&[&name])["spec"]["template"].clone();
     assert_eq!(template["spec"]["containers"][0]["resources"]["requests"]["cpu"], "20m");
-    let status = place.kapr(&["status", &name, "-o=json"]).expect(0);
+    let status = ns.kapr(&["status", &name, "-o=json"]).expect(0);
     let status = serde_json::from_str::<Value>(&status.stdout).unwrap();
     assert_eq!(
         (&status["pods"][0]["lostWhenReplaced"], &status["pods"][0]["values"][0]["policy"]),
@@ -238,92 +251,92 @@ fn new_pods_get_the_values_before_the_template_has_them(
     );
 
     // Clearing removes the policies and the persistence record.
-    place.kapr(&["persist", "clear", &name, "--yes"]).expect(0);
-    assert_eq!(policies(&place), [""; 0]);
-    assert_eq!(place.record(&format!("{}-web", kind.to_lowercase())).compacted.persistence, None);
+    ns.kapr(&["persist", "clear", &name, "--yes"]).expect(0);
+    assert_eq!(policies(&ns), [""; 0]);
+    assert_eq!(ns.record(&format!("{}-web", kind.to_lowercase())).compacted.persistence, None);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "again");
-    place.start(&deployment("web", 2), 2);
+    let ns = TestNamespace::open(version, "again");
+    ns.start(&deployment("web", 2), 2);
     let next_image = || {
-        let sent = place.try_kubectl(
+        let sent = ns.try_kubectl(
             &["set", "image", "deployment/web", "app=kapr.test/busybox:2", "--dry-run=server", "-o=json"],
             "",
         );
         let template = serde_json::from_str::<Value>(&sent.unwrap()).unwrap()["spec"]["template"].clone();
         template["spec"]["containers"][0]["resources"]["requests"]["cpu"].as_str().unwrap().to_owned()
     };
-    place.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
+    ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
     assert_eq!(next_image(), "25m");
 
     // While the next revision is being tested, the first is no longer pending.
-    let mut running = place.spawn_rollout("web", "app=requests.cpu=30m", &["--steps=1,100%", "--pause=60s", TEMPLATE]);
+    let mut running = ns.spawn_rollout("web", "app=requests.cpu=30m", &["--steps=1,100%", "--pause=60s", TEMPLATE]);
     running.wait_at_target(0);
     assert_eq!(next_image(), "20m");
     running.signal("INT");
     running.wait().expect(130);
-    let record = place.record("deployment-web");
+    let record = ns.record("deployment-web");
     assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
     // The rollback restores the pods' previous values, which differ from the template.
-    place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", "25m");
+    ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", "25m");
 
     // Rolling back a later revision leaves the first one in the template.
-    place.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
-    place.kubectl(&["scale", "deployment/web", "--replicas=1"]);
-    place.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
-    place.rolled_out("deployment/web");
-    super::wait_for("one pod", || (place.pods("web").len() == 1).then_some(()));
-    place.rollout("web", "app=requests.cpu=30m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
-    place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", "25m");
-    place.apply(&deployment("web", 1));
-    let template = place.get(&["deployment/web"])["spec"]["template"].clone();
+    ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
+    ns.kubectl(&["scale", "deployment/web", "--replicas=1"]);
+    ns.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
+    ns.rolled_out("deployment/web");
+    super::wait_for("one pod", || (ns.pods("web").len() == 1).then_some(()));
+    ns.rollout("web", "app=requests.cpu=30m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
+    ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", "25m");
+    ns.apply(&deployment("web", 1));
+    let template = ns.get(&["deployment/web"])["spec"]["template"].clone();
     assert_eq!(template["spec"]["containers"][0]["resources"]["requests"]["cpu"], "25m", "still held");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] version: Version) {
-    let place = TestNamespace::open(version, "persist");
-    place.start(&deployment("web", 1), 1);
-    let refused = place.rollout("web", "app=requests.cpu=25m", &[TEMPLATE]).expect(7);
+    let ns = TestNamespace::open(version, "persist");
+    ns.start(&deployment("web", 1), 1);
+    let refused = ns.rollout("web", "app=requests.cpu=25m", &[TEMPLATE]).expect(7);
     for part in ["v1.34.4", "1.36", "kubectl kapr export deployment/web"] {
         assert!(refused.stderr.contains(part), "no {part:?} in {}", refused.stderr);
     }
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
 }
 
 /// A run removes a pending policy, and its rollback restores it unchanged.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "persist-again");
-    place.start(&deployment("web", 2), 2);
-    place.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
-    let name = format!("kapr-template-{}.deployments.web", place.namespace);
+    let ns = TestNamespace::open(version, "persist-again");
+    ns.start(&deployment("web", 2), 2);
+    ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
+    let name = format!("kapr-template-{}.deployments.web", ns.namespace);
     let policy = || {
-        let found = place.try_kubectl(&["get", "mutatingadmissionpolicy", &name, "-o=json"], "").ok()?;
-        let found = serde_json::from_str::<Value>(&found).unwrap();
-        Some((found["spec"].clone(), found["metadata"]["annotations"].clone()))
+        let policy = ns.try_kubectl(&["get", "mutatingadmissionpolicy", &name, "-o=json"], "").ok()?;
+        let policy = serde_json::from_str::<Value>(&policy).unwrap();
+        Some((policy["spec"].clone(), policy["metadata"]["annotations"].clone()))
     };
     let before = policy();
     assert!(before.is_some());
-    let ran = place.rollout("web", "app=requests.cpu=30m", &AT_ONCE).expect(0);
+    let output = ns.rollout("web", "app=requests.cpu=30m", &AT_ONCE).expect(0);
     assert!(
-        ran.stderr.contains("so this run removes its policy: new pods get app: requests.cpu 20m"),
+        output.stderr.contains("so this run removes its policy: new pods get app: requests.cpu 20m"),
         "{}",
-        ran.stderr
+        output.stderr
     );
     assert_eq!(policy(), None);
-    let undone = place.kapr(&["rollback", "deployment/web", "--yes", "-o=json"]).expect(0);
+    let undone = ns.kapr(&["rollback", "deployment/web", "--yes", "-o=json"]).expect(0);
     assert_eq!(undone.result()["keptAgain"]["app"]["requests"]["cpu"], "25m");
     assert_eq!(policy(), before);
-    place.assert_all_at("web", "requests.cpu", "25m");
-    place.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
-    place.rolled_out("deployment/web");
-    assert_eq!(Story::requests(&place.get(&["deployment/web"])["spec"]["template"], "app"), "25m");
+    ns.assert_all_at("web", "requests.cpu", "25m");
+    ns.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
+    ns.rolled_out("deployment/web");
+    assert_eq!(Story::requests(&ns.get(&["deployment/web"])["spec"]["template"], "app"), "25m");
 }

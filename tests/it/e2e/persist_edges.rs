@@ -20,67 +20,67 @@ const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "author");
-    place.start(&deployment("web", 1), 1);
-    place.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
-    place.kubectl(&["create", "role", "resize", "--verb=patch", "--resource=pods/resize"]);
-    place.kubectl(&["create", "rolebinding", "resize", "--role=resize", "--user=eve"]);
-    let may = ["auth", "can-i", "patch", "pods", "--subresource=resize", "--as=eve"];
-    super::wait_for("the permission", || place.try_kubectl(&may, "").ok());
+    let ns = TestNamespace::open(version, "author");
+    ns.start(&deployment("web", 1), 1);
+    ns.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
+    ns.kubectl(&["create", "role", "resize", "--verb=patch", "--resource=pods/resize"]);
+    ns.kubectl(&["create", "rolebinding", "resize", "--role=resize", "--user=eve"]);
+    let can_i = ["auth", "can-i", "patch", "pods", "--subresource=resize", "--as=eve"];
+    super::wait_for("the permission", || ns.try_kubectl(&can_i, "").ok());
 
-    let refused = place.rollout("web", "app=requests.cpu=25m", &[TEMPLATE, "--as=eve"]).expect(7);
+    let refused = ns.rollout("web", "app=requests.cpu=25m", &[TEMPLATE, "--as=eve"]).expect(7);
     for part in
         ["create mutatingadmissionpolicies", "kubectl kapr persist policy deployment/web", "kind: ClusterRole\n"]
     {
         assert!(refused.stderr.contains(part), "no {part:?} in {}", refused.stderr);
     }
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
 
-    let ran = place.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &["--as=eve"]].concat()).expect(0);
-    assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
-    let printed = place.kapr(&["persist", "policy", "deploy/web", "--as=eve"]).expect(0).stdout;
-    place.try_kubectl(&["apply", "-f", "-"], &printed).unwrap();
+    let output = ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &["--as=eve"]].concat()).expect(0);
+    assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
+    let printed = ns.kapr(&["persist", "policy", "deploy/web", "--as=eve"]).expect(0).stdout;
+    ns.try_kubectl(&["apply", "-f", "-"], &printed).unwrap();
     // The user cannot read the policy, but a dry run shows that it is active.
     super::wait_for("the policy to act", || {
-        let status = place.kapr(&["persist", "status", "deploy/web", "--as=eve", "-o=json"]).expect(0);
+        let status = ns.kapr(&["persist", "status", "deploy/web", "--as=eve", "-o=json"]).expect(0);
         let status = serde_json::from_str::<Value>(&status.stdout).unwrap();
         assert!(status["policiesUnknown"].as_str().unwrap().contains("forbidden"), "{status}");
         status["nextChangeBrings"].is_string().then_some(())
     });
     // The policy would conflict with a new recommendation, and the user cannot remove it.
-    let refused = place.rollout("web", "app=requests.cpu=30m", &["--as=eve"]).expect(7);
+    let refused = ns.rollout("web", "app=requests.cpu=30m", &["--as=eve"]).expect(7);
     assert!(refused.stderr.contains("kubectl delete mutatingadmissionpolicybinding"), "{}", refused.stderr);
-    place.assert_all_at("web", "requests.cpu", "25m");
+    ns.assert_all_at("web", "requests.cpu", "25m");
 
-    place.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
-    let status = place.kapr(&["status", "deploy/web", "--as=eve", "-o=json"]).expect(0);
+    ns.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
+    let status = ns.kapr(&["status", "deploy/web", "--as=eve", "-o=json"]).expect(0);
     assert_eq!(serde_json::from_str::<Value>(&status.stdout).unwrap()["run"]["state"], "Persisted");
-    place.kapr(&["persist", "clear", "deploy/web", "--yes"]).expect(0);
+    ns.kapr(&["persist", "clear", "deploy/web", "--yes"]).expect(0);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "quota");
-    place.start(&deployment("web", 1), 1);
-    place.apply(&json!({
+    let ns = TestNamespace::open(version, "quota");
+    ns.start(&deployment("web", 1), 1);
+    ns.apply(&json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "small"},
         "spec": {"hard": {"requests.cpu": "50m"}},
     }));
     super::wait_for("the quota to be counted", || {
-        place.get(&["resourcequota", "small"])["status"]["used"]["requests.cpu"].as_str().map(str::to_owned)
+        ns.get(&["resourcequota", "small"])["status"]["used"]["requests.cpu"].as_str().map(str::to_owned)
     });
     // The quota fits the resized pod, but not a surge pod as well.
-    let refused = place.rollout("web", "app=requests.cpu=40m", &[TEMPLATE]).expect(7);
+    let refused = ns.rollout("web", "app=requests.cpu=40m", &[TEMPLATE]).expect(7);
     assert!(refused.stderr.contains("new pods would be rejected"), "{}", refused.stderr);
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
 }
 
 /// The API server limits CEL cost, and an expression over the limit has no effect.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "cost");
+    let ns = TestNamespace::open(version, "cost");
     let env = (0..1000).map(|n| json!({"name": format!("NAME_{n}"), "value": format!("value{n}")})).collect::<Vec<_>>();
     let large = |n: usize| {
         json!({
@@ -90,17 +90,13 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
     };
     let manifest = workload("Deployment", "web", 0, (0..32).map(large).collect());
     // Too large for the annotation that `kubectl apply` writes.
-    place.try_kubectl(&["create", "-f", "-"], &manifest.to_string()).unwrap();
-    let template = TemplateResources::of(&place.get(&["deployment/web"])).unwrap();
+    ns.try_kubectl(&["create", "-f", "-"], &manifest.to_string()).unwrap();
+    let template = TemplateResources::of(&ns.get(&["deployment/web"])).unwrap();
     let values =
         Resources { requests: Amounts { cpu: Some(Millicores::new(30)), memory: None }, limits: Amounts::default() };
     let target = (0..32).map(|n| (format!("c{n}"), values)).collect::<ContainerResources>();
     let order = PersistRequest {
-        workload: WorkloadRef {
-            kind: WorkloadKind::Deployment,
-            namespace: place.namespace.clone(),
-            name: "web".into(),
-        },
+        workload: WorkloadRef { kind: WorkloadKind::Deployment, namespace: ns.namespace.clone(), name: "web".into() },
         uid: template.uid.clone(),
         revision: Revision::try_from("a".repeat(64)).unwrap().short().to_owned(),
         mode: Persist::AdmissionOnNextPodTemplateChange,
@@ -113,24 +109,24 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
     let PersistDecision::Write { drafts } = decide(&order, &template, None, &[]) else { panic!("nothing to write") };
     // Surface evaluation errors instead of ignoring them.
     let text = drafts[0].text.replace("failurePolicy: Ignore", "failurePolicy: Fail");
-    place.try_kubectl(&["apply", "-f", "-"], &text).unwrap();
+    ns.try_kubectl(&["apply", "-f", "-"], &text).unwrap();
     let cpu = |template: &Value| template["spec"]["containers"][31]["resources"]["requests"]["cpu"].clone();
     let patch =
         json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "kapr.test/busybox:2"}]);
     let change = ["patch", "deployment/web", "--type=json", "--patch", &patch.to_string(), "-o=json"];
     super::wait_for("the policy to act", || {
-        let answer = place.kubectl(&[&change[..], &["--dry-run=server"]].concat());
-        let answer = serde_json::from_str::<Value>(&answer).unwrap();
-        (cpu(&answer["spec"]["template"]) == "30m").then_some(())
+        let response = ns.kubectl(&[&change[..], &["--dry-run=server"]].concat());
+        let response = serde_json::from_str::<Value>(&response).unwrap();
+        (cpu(&response["spec"]["template"]) == "30m").then_some(())
     });
-    let changed = serde_json::from_str::<Value>(&place.kubectl(&change)).unwrap()["spec"]["template"].clone();
+    let changed = serde_json::from_str::<Value>(&ns.kubectl(&change)).unwrap()["spec"]["template"].clone();
     assert_eq!(cpu(&changed), "30m");
     // Reapplying the old manifest compares every field and changes nothing.
     let mut stale = manifest;
     stale["spec"]["template"]["spec"]["containers"][0]["image"] = json!("kapr.test/busybox:2");
-    let held = place.send(&["replace", "-o=json"], &stale);
+    let held = ns.send(&["replace", "-o=json"], &stale);
     assert_eq!(serde_json::from_str::<Value>(&held).unwrap()["spec"]["template"], changed);
     let name = &drafts[0].name;
-    place.kubectl(&["delete", "mutatingadmissionpolicybinding", name]);
-    place.kubectl(&["delete", "mutatingadmissionpolicy", name]);
+    ns.kubectl(&["delete", "mutatingadmissionpolicybinding", name]);
+    ns.kubectl(&["delete", "mutatingadmissionpolicy", name]);
 }

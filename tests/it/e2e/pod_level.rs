@@ -8,67 +8,67 @@ use super::Version::{self, V1_34, V1_37, V1_38};
 use super::workloads::{CPU, MEMORY, container, workload};
 
 /// Starts two pods of two containers, with these pod-level resources.
-fn start(place: &TestNamespace, own: Value) {
+fn start(ns: &TestNamespace, pod_level: Value) {
     let mut web = workload("Deployment", "web", 2, vec![container("app"), container("log")]);
-    web["spec"]["template"]["spec"]["resources"] = own;
-    place.start(&web, 2);
+    web["spec"]["template"]["spec"]["resources"] = pod_level;
+    ns.start(&web, 2);
 }
 
 /// Every pod has these pod-level resources in its spec and status.
 #[track_caller]
-fn assert_pod_level(place: &TestNamespace, want: &Value) {
-    for pod in place.pods("web") {
-        let (asks, has) = (&pod.json["spec"]["resources"], &pod.json["status"]["resources"]);
-        assert_eq!((asks, has), (want, want), "{}", pod.name);
+fn assert_pod_level(ns: &TestNamespace, want: &Value) {
+    for pod in ns.pods("web") {
+        let (desired, actual) = (&pod.json["spec"]["resources"], &pod.json["status"]["resources"]);
+        assert_eq!((desired, actual), (want, want), "{}", pod.name);
     }
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn defaulted_values_follow_a_resize_and_its_rollback(#[values(V1_37, V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "own");
-    start(&place, json!({"limits": {"memory": "64Mi"}}));
+    let ns = TestNamespace::open(version, "own");
+    start(&ns, json!({"limits": {"memory": "64Mi"}}));
     let with = |cpu: &str| json!({"requests": {"cpu": cpu, "memory": "32Mi"}, "limits": {"memory": "64Mi"}});
-    assert_pod_level(&place, &with("40m"));
+    assert_pod_level(&ns, &with("40m"));
     for (cpu, together) in [("30m", "50m"), ("10m", "30m")] {
-        place.rollout("web", &format!("app=requests.cpu={cpu}"), &["--steps=1,100%"]).expect(0);
-        place.assert_all_at("web", "requests.cpu", cpu);
-        assert_pod_level(&place, &with(together));
-        place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
-        place.assert_all_at("web", "requests.cpu", CPU);
-        assert_pod_level(&place, &with("40m"));
+        ns.rollout("web", &format!("app=requests.cpu={cpu}"), &["--steps=1,100%"]).expect(0);
+        ns.assert_all_at("web", "requests.cpu", cpu);
+        assert_pod_level(&ns, &with(together));
+        ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
+        ns.assert_all_at("web", "requests.cpu", CPU);
+        assert_pod_level(&ns, &with("40m"));
     }
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn exceeding_pod_level_resources_is_refused(#[values(V1_37, V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "hold");
-    let own = json!({"requests": {"cpu": "50m", "memory": "40Mi"}, "limits": {"cpu": "100m", "memory": "64Mi"}});
-    start(&place, own.clone());
+    let ns = TestNamespace::open(version, "hold");
+    let pod_level = json!({"requests": {"cpu": "50m", "memory": "40Mi"}, "limits": {"cpu": "100m", "memory": "64Mi"}});
+    start(&ns, pod_level.clone());
     let cases = [
         ("app=requests.cpu=31m", "would need requests.cpu 51m for all of its containers"),
         ("app=limits.memory=65Mi", "container \"app\" would have limits.memory 65Mi"),
     ];
     for (set, output) in cases {
-        let refused = place.rollout("web", set, &["--allow-one-way"]).expect(7);
+        let refused = ns.rollout("web", set, &["--allow-one-way"]).expect(7);
         assert!(refused.stderr.contains(output), "{}", refused.stderr);
     }
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
     // Exactly at the pod-level request.
-    place.rollout("web", "app=requests.cpu=30m", &["--steps=100%"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", "30m");
-    place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", CPU);
-    place.assert_all_at("web", "requests.memory", MEMORY);
-    assert_pod_level(&place, &own);
+    ns.rollout("web", "app=requests.cpu=30m", &["--steps=100%"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", "30m");
+    ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", CPU);
+    ns.assert_all_at("web", "requests.memory", MEMORY);
+    assert_pod_level(&ns, &pod_level);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn kubernetes_1_34_resizes_no_such_pod(#[values(V1_34)] version: Version) {
-    let place = TestNamespace::open(version, "own");
-    start(&place, json!({"limits": {"memory": "64Mi"}}));
-    let refused = place.rollout("web", "app=requests.cpu=30m", &[]).expect(7);
+    let ns = TestNamespace::open(version, "own");
+    start(&ns, json!({"limits": {"memory": "64Mi"}}));
+    let refused = ns.rollout("web", "app=requests.cpu=30m", &[]).expect(7);
     assert!(refused.stderr.contains("resizing it requires Kubernetes 1.36"), "{}", refused.stderr);
 }

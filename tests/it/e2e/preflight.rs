@@ -15,51 +15,51 @@ fn with_resources(name: &str, replicas: usize, resources: Value) -> Value {
 }
 
 #[track_caller]
-fn assert_untouched(place: &TestNamespace, name: &str) {
-    let pods = place.pods(name);
+fn assert_untouched(ns: &TestNamespace, name: &str) {
+    let pods = ns.pods(name);
     assert!(pods.iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn fractional_bytes_are_refused_until_rounded(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "fractions");
+    let ns = TestNamespace::open(version, "fractions");
     let resources = json!({"requests": {"cpu": CPU, "memory": "33554432250m"}, "limits": {"memory": "67108864500m"}});
-    place.start(&with_resources("web", 2, resources), 2);
-    let refused = place.rollout("web", "app=requests.cpu=25m", &[]).expect(7);
-    let whole = "app=requests.memory=33554433,limits.memory=67108865";
-    assert!(refused.stderr.contains(&format!("no resize can complete: also set {whole}")), "{}", refused.stderr);
-    assert_untouched(&place, "web");
+    ns.start(&with_resources("web", 2, resources), 2);
+    let refused = ns.rollout("web", "app=requests.cpu=25m", &[]).expect(7);
+    let rounded = "app=requests.memory=33554433,limits.memory=67108865";
+    assert!(refused.stderr.contains(&format!("no resize can complete: also set {rounded}")), "{}", refused.stderr);
+    assert_untouched(&ns, "web");
 
-    place.rollout("web", &format!("{whole},requests.cpu=25m"), &["--steps=100%"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", "25m");
-    place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", CPU);
+    ns.rollout("web", &format!("{rounded},requests.cpu=25m"), &["--steps=100%"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", "25m");
+    ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", CPU);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_quota_must_fit_all_pods(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "quota");
-    place.apply(&json!({
+    let ns = TestNamespace::open(version, "quota");
+    ns.apply(&json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "team"},
         "spec": {"hard": {"requests.cpu": "150m"}},
     }));
-    place.start(&deployment("web", 5), 5);
+    ns.start(&deployment("web", 5), 5);
     wait_for("the quota to count the pods", || {
-        (place.get(&["resourcequota/team"])["status"]["used"]["requests.cpu"] == "100m").then_some(())
+        (ns.get(&["resourcequota/team"])["status"]["used"]["requests.cpu"] == "100m").then_some(())
     });
-    let room = "ResourceQuota team has capacity for 2 of 5 pods";
-    let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=40m"]).expect(0);
-    assert!(planned.stdout.contains(room), "{}", planned.stdout);
-    let refused = place.rollout("web", "app=requests.cpu=40m", &[]).expect(7);
-    assert!(refused.stderr.contains(room), "{}", refused.stderr);
-    assert_untouched(&place, "web");
+    let expected = "ResourceQuota team has capacity for 2 of 5 pods";
+    let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=40m"]).expect(0);
+    assert!(planned.stdout.contains(expected), "{}", planned.stdout);
+    let refused = ns.rollout("web", "app=requests.cpu=40m", &[]).expect(7);
+    assert!(refused.stderr.contains(expected), "{}", refused.stderr);
+    assert_untouched(&ns, "web");
 }
 
 /// A policy that sets the CPU request to 50m in every resize in this namespace.
-fn floor(place: &TestNamespace) -> String {
-    let name = &place.namespace;
+fn floor(ns: &TestNamespace) -> String {
+    let name = &ns.namespace;
     format!(
         r#"
 apiVersion: admissionregistration.k8s.io/v1
@@ -87,81 +87,81 @@ spec: {{policyName: {name}}}
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_policy_that_changes_a_resize_is_named(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "floor");
-    place.start(&deployment("web", 3), 3);
-    place.try_kubectl(&["apply", "-f", "-"], &floor(&place)).unwrap();
+    let ns = TestNamespace::open(version, "floor");
+    ns.start(&deployment("web", 3), 3);
+    ns.try_kubectl(&["apply", "-f", "-"], &floor(&ns)).unwrap();
     let change = "container app requests.cpu would become 50m, not 30m: ";
     let output = wait_for("the policy to act", || {
-        let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=30m"]).expect(0);
+        let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=30m"]).expect(0);
         planned.stdout.contains(change).then_some(planned.stdout)
     });
     // Policies of other tests may act on resizes too.
-    assert!(output.contains(&format!("MutatingAdmissionPolicy {}", place.namespace)), "{output}");
-    let refused = place.rollout("web", "app=requests.cpu=30m", &["--steps=1,100%"]).expect(7);
+    assert!(output.contains(&format!("MutatingAdmissionPolicy {}", ns.namespace)), "{output}");
+    let refused = ns.rollout("web", "app=requests.cpu=30m", &["--steps=1,100%"]).expect(7);
     assert!(refused.stderr.contains(change), "{}", refused.stderr);
-    assert_untouched(&place, "web");
+    assert_untouched(&ns, "web");
     for kind in ["mutatingadmissionpolicybinding", "mutatingadmissionpolicy"] {
-        place.kubectl(&["delete", kind, &place.namespace]);
+        ns.kubectl(&["delete", kind, &ns.namespace]);
     }
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "loop");
+    let ns = TestNamespace::open(version, "loop");
     let app = script("app", r#"[ "$(hostname)" = web-2 ] && exit 1; exec sleep 100000"#);
-    place.apply(&workload("StatefulSet", "web", 3, vec![app]));
+    ns.apply(&workload("StatefulSet", "web", 3, vec![app]));
     // After its third restart it backs off for 40 s, so it cannot be briefly running when the run starts.
     wait_for("two ready pods and one in a crash loop", || {
-        let pods = place.pods("web");
+        let pods = ns.pods("web");
         let crashes = |pod: &super::Pod| {
             pod.name == "web-2" && pod.json.to_string().contains("CrashLoopBackOff") && pod.restarts("app") >= 3
         };
         (pods.iter().filter(|pod| pod.ready).count() == 2 && pods.iter().any(crashes)).then_some(())
     });
     let flags = ["--set=app=requests.cpu=25m", "--steps=100%", "--pause=0s", "--min-ready=0s", "--resize-timeout=5s"];
-    let ran = place.kapr(&[&["rollout", "statefulset/web", "--yes"], &flags[..]].concat()).expect(8);
-    assert!(ran.stderr.contains("web-2"), "{}", ran.stderr);
-    assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
+    let output = ns.kapr(&[&["rollout", "statefulset/web", "--yes"], &flags[..]].concat()).expect(8);
+    assert!(output.stderr.contains("web-2"), "{}", output.stderr);
+    assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
 }
 
 /// The 1.38 scheduler preempts pods without a PodDisruptionBudget first, and then ignores the budget.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn predicted_victims_match_the_scheduler(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "preempt");
-    let class = &place.namespace;
-    place.apply(&json!({
+    let ns = TestNamespace::open(version, "preempt");
+    let class = &ns.namespace;
+    ns.apply(&json!({
         "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": class}, "value": 1000,
     }));
-    place.apply(&json!({
+    ns.apply(&json!({
         "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "guarded"},
         "spec": {"maxUnavailable": 0, "selector": {"matchLabels": {"app": "guarded"}}},
     }));
     let large = || json!({"requests": {"cpu": "700m"}});
-    let others = ["guarded", "spare"].map(|name| place.start(&with_resources(name, 1, large()), 1).remove(0));
+    let others = ["guarded", "spare"].map(|name| ns.start(&with_resources(name, 1, large()), 1).remove(0));
     let mut web = with_resources("web", 1, json!({"requests": {"cpu": "150m"}}));
     web["spec"]["template"]["spec"]["priorityClassName"] = json!(class);
-    place.start(&web, 1);
+    ns.start(&web, 1);
 
     let is_there = |pod: &super::Pod| {
-        place.pods(pod.json["metadata"]["labels"]["app"].as_str().unwrap()).iter().any(|now| now.uid == pod.uid)
+        ns.pods(pod.json["metadata"]["labels"]["app"].as_str().unwrap()).iter().any(|now| now.uid == pod.uid)
     };
     for (set, leaves) in [("app=requests.cpu=800m", [false, true]), ("app=requests.cpu=1500m", [true, true])] {
         let before = others.each_ref().map(is_there);
-        let refused = place.rollout("web", set, &[]).expect(7);
+        let refused = ns.rollout("web", set, &[]).expect(7);
         assert!(refused.stderr.contains("--allow-preemption"), "{}", refused.stderr);
-        let named = others.each_ref().map(|pod| refused.stderr.contains(&pod.name));
+        let is_named = others.each_ref().map(|pod| refused.stderr.contains(&pod.name));
         assert_eq!(others.each_ref().map(is_there), before, "nothing was changed");
-        let ran = place.rollout("web", set, &["--allow-preemption", "--steps=100%"]).expect(0);
+        let output = ns.rollout("web", set, &["--allow-preemption", "--steps=100%"]).expect(0);
         let left = others.each_ref().map(|pod| !is_there(pod));
         assert_eq!(left, leaves);
-        let result: Value = serde_json::from_str(ran.stdout.lines().last().unwrap()).unwrap();
+        let result: Value = serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap();
         let reported = result["preempted"].to_string();
         assert!((0..2).all(|at| reported.contains(&others[at].name) == (before[at] && left[at])), "{reported}");
-        assert!((0..2).all(|at| named[at] == (before[at] && left[at])), "{named:?}: {}", refused.stderr);
+        assert!((0..2).all(|at| is_named[at] == (before[at] && left[at])), "{is_named:?}: {}", refused.stderr);
     }
     // Frees the node for the tests that start next.
-    place.kubectl(&["delete", "deployment/web", "--cascade=foreground"]);
-    place.kubectl(&["delete", "priorityclass", class]);
+    ns.kubectl(&["delete", "deployment/web", "--cascade=foreground"]);
+    ns.kubectl(&["delete", "priorityclass", class]);
 }

@@ -34,13 +34,13 @@ impl TestNamespace {
     }
 
     /// Runs `rollout deployment/NAME --set SET` to completion, with short pauses and JSON output.
-    pub fn rollout(&self, name: &str, set: &str, more: &[&str]) -> ProcessOutput {
-        self.spawn_rollout(name, set, more).wait()
+    pub fn rollout(&self, name: &str, set: &str, extra_args: &[&str]) -> ProcessOutput {
+        self.spawn_rollout(name, set, extra_args).wait()
     }
 
-    pub fn spawn_rollout(&self, name: &str, set: &str, more: &[&str]) -> Running {
+    pub fn spawn_rollout(&self, name: &str, set: &str, extra_args: &[&str]) -> Running {
         let workload = if name.contains('/') { name.to_owned() } else { format!("deployment/{name}") };
-        self.spawn(&[&["rollout", &workload, "--set", set, "--yes", "-o", "json"], &QUICK[..], more].concat())
+        self.spawn(&[&["rollout", &workload, "--set", set, "--yes", "-o", "json"], &QUICK[..], extra_args].concat())
     }
 
     /// Starts a command with an empty home directory, so that all state comes from the cluster.
@@ -83,23 +83,23 @@ impl Running {
     /// The JSON lines so far.
     pub fn events(&self) -> Vec<Value> {
         let text = self.text("stdout");
-        let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-        whole.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        let complete = text.rfind('\n').map_or("", |end| &text[..end]);
+        complete.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
     /// Waits for the first matching event. Fails if the process exits first.
     #[track_caller]
-    pub fn wait_event(&mut self, what: &str, fits: impl Fn(&Value) -> bool) -> Value {
-        wait_for(what, || {
+    pub fn wait_event(&mut self, description: &str, fits: impl Fn(&Value) -> bool) -> Value {
+        wait_for(description, || {
             let ended = self.child.try_wait().unwrap();
-            let found = self.events().into_iter().find(&fits);
+            let event = self.events().into_iter().find(&fits);
             assert!(
-                found.is_some() || ended.is_none(),
-                "ended ({ended:?}) before {what}:\n{}{}",
+                event.is_some() || ended.is_none(),
+                "ended ({ended:?}) before {description}:\n{}{}",
                 self.text("stdout"),
                 self.text("stderr")
             );
-            found
+            event
         })
     }
 
@@ -107,8 +107,8 @@ impl Running {
     pub fn has_event(&mut self, fits: impl Fn(&Value) -> bool) -> bool {
         wait_for("an event or the end", || {
             let ended = self.child.try_wait().unwrap().is_some();
-            let found = self.events().iter().any(&fits);
-            (found || ended).then_some(found)
+            let has_event = self.events().iter().any(&fits);
+            (has_event || ended).then_some(has_event)
         })
     }
 

@@ -23,9 +23,9 @@ fn autoscaler(cpu: &[(&str, &str)]) -> String {
     .to_string()
 }
 
-fn entry(place: &TestNamespace, name: &str, request: f64) -> Value {
+fn entry(ns: &TestNamespace, name: &str, request: f64) -> Value {
     json!({
-        "object": {"kind": "Deployment", "namespace": place.namespace, "name": name, "container": "app"},
+        "object": {"kind": "Deployment", "namespace": ns.namespace, "name": name, "container": "app"},
         "recommended": {"requests": {"cpu": {"value": request}}, "limits": {"cpu": {"value": 0.08}}},
     })
 }
@@ -33,40 +33,40 @@ fn entry(place: &TestNamespace, name: &str, request: f64) -> Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "advice");
+    let ns = TestNamespace::open(version, "advice");
     let limits = json!([{"type": "Container", "default": {"cpu": "200m"}, "max": {"cpu": "1"}}]);
-    place.apply(&json!({
+    ns.apply(&json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "most"}, "spec": {"limits": limits},
     }));
-    place.start(&deployment("web", 2), 2);
+    ns.start(&deployment("web", 2), 2);
     let folder = tempfile::tempdir().unwrap();
-    let put = |name: &str, text: String| {
+    let write_file = |name: &str, text: String| {
         let path = folder.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     };
 
-    let report = json!({"scans": [entry(&place, "api", 0.12), entry(&place, "web", 0.03)]});
-    let planned = place.kapr(&["plan", "-f", &put("krr.json", report.to_string())]).expect(0);
+    let report = json!({"scans": [entry(&ns, "api", 0.12), entry(&ns, "web", 0.03)]});
+    let planned = ns.kapr(&["plan", "-f", &write_file("krr.json", report.to_string())]).expect(0);
     let left_out = "1 entry: deployment/api (container \"app\": requests.cpu 120m is above";
     assert!(planned.stderr.contains(left_out), "{}", planned.stderr);
 
     // The default limit is ten times the request, so the request is capped at a tenth of the maximum.
-    let file = put("vpa.json", autoscaler(&[("app", "300m")]));
-    let ran = place.kapr(&[&["rollout", "-f", &file], &AT_ONCE[..]].concat()).expect(0);
-    assert!(ran.stderr.contains("app requests.cpu 100m instead of 300m"), "{}", ran.stderr);
-    place.assert_all_at("web", "requests.cpu", "100m");
-    place.assert_all_at("web", "limits.cpu", "1");
+    let file = write_file("vpa.json", autoscaler(&[("app", "300m")]));
+    let output = ns.kapr(&[&["rollout", "-f", &file], &AT_ONCE[..]].concat()).expect(0);
+    assert!(output.stderr.contains("app requests.cpu 100m instead of 300m"), "{}", output.stderr);
+    ns.assert_all_at("web", "requests.cpu", "100m");
+    ns.assert_all_at("web", "limits.cpu", "1");
 }
 
 /// The HPA scales on the request, so the recommended request is skipped.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "scaled");
-    place.start(&deployment("web", 2), 2);
+    let ns = TestNamespace::open(version, "scaled");
+    ns.start(&deployment("web", 2), 2);
     let target = json!({"type": "Utilization", "averageUtilization": 50});
-    place.apply(&json!({
+    ns.apply(&json!({
         "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"},
         "spec": {
             "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "minReplicas": 2, "maxReplicas": 3,
@@ -76,16 +76,16 @@ fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) 
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("vpa.json");
     std::fs::write(&path, autoscaler(&[("app", "60m")])).unwrap();
-    let refused = place.kapr(&["plan", "-f", path.to_str().unwrap()]).expect(7);
+    let refused = ns.kapr(&["plan", "-f", path.to_str().unwrap()]).expect(7);
     assert!(refused.stderr.contains("scales deployment/web on all that"), "{}", refused.stderr);
-    let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=60m"]).expect(0);
+    let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=60m"]).expect(0);
     let reported = "targets 50% of requests.cpu of container \"app\": 10m per pod now, 30m after the resize";
     assert!(planned.stdout.contains(reported), "{}", planned.stdout);
 }
 
 /// A policy that injects a sidecar into the namespace's pods, as a service mesh does.
-fn injector(place: &TestNamespace) -> String {
-    let name = &place.namespace;
+fn injector(ns: &TestNamespace) -> String {
+    let name = &ns.namespace;
     format!(
         r#"
 apiVersion: admissionregistration.k8s.io/v1
@@ -116,33 +116,33 @@ spec: {{policyName: {name}}}
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_sidecar_that_only_the_pods_have_is_resized_and_named(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "mesh");
-    place.try_kubectl(&["apply", "-f", "-"], &injector(&place)).unwrap();
+    let ns = TestNamespace::open(version, "mesh");
+    ns.try_kubectl(&["apply", "-f", "-"], &injector(&ns)).unwrap();
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "try"}, "spec": {"containers": [container("app")]}});
     wait_for("the injector", || {
-        let answer = place.try_kubectl(&["create", "--dry-run=server", "-o=json", "-f", "-"], &pod.to_string()).ok()?;
-        answer.contains("mesh-proxy").then_some(())
+        let response = ns.try_kubectl(&["create", "--dry-run=server", "-o=json", "-f", "-"], &pod.to_string()).ok()?;
+        response.contains("mesh-proxy").then_some(())
     });
-    place.start(&workload("Deployment", "web", 1, vec![container("app")]), 1);
+    ns.start(&workload("Deployment", "web", 1, vec![container("app")]), 1);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("vpa.json");
     std::fs::write(&file, autoscaler(&[("app", "25m"), ("mesh-proxy", "40m")])).unwrap();
-    let ran = place.kapr(&[&["rollout", "-f", file.to_str().unwrap()], &AT_ONCE[..]].concat()).expect(0);
+    let output = ns.kapr(&[&["rollout", "-f", file.to_str().unwrap()], &AT_ONCE[..]].concat()).expect(0);
     assert!(
-        ran.stderr.contains("mesh-proxy is in the pods of deployment/web and not in its template"),
+        output.stderr.contains("mesh-proxy is in the pods of deployment/web and not in its template"),
         "{}",
-        ran.stderr
+        output.stderr
     );
-    let pods = place.pods("web");
+    let pods = ns.pods("web");
     assert!(
         pods.iter().all(|pod| pod.has("mesh-proxy", "requests.cpu", "40m") && pod.has("app", "requests.cpu", "25m"))
     );
 
-    let exported = place.kapr(&["export", "deploy/web", "--format=strategic"]).expect(0);
+    let exported = ns.kapr(&["export", "deploy/web", "--format=strategic"]).expect(0);
     assert!(exported.stderr.contains("the template of deployment/web has no mesh-proxy"), "{}", exported.stderr);
     assert!(exported.stdout.contains("cpu: 25m") && !exported.stdout.contains("mesh-proxy"), "{}", exported.stdout);
     for kind in ["mutatingadmissionpolicybinding", "mutatingadmissionpolicy"] {
-        place.kubectl(&["delete", kind, &place.namespace]);
+        ns.kubectl(&["delete", kind, &ns.namespace]);
     }
 }
 
@@ -150,28 +150,27 @@ fn a_sidecar_that_only_the_pods_have_is_resized_and_named(#[values(V1_37)] versi
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn persist_clear_warns_about_the_next_flux_sync(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "flux");
+    let ns = TestNamespace::open(version, "flux");
     let mut manifest = deployment("web", 1);
     let sync = ["apply", "--server-side", "--force-conflicts", "--field-manager=kustomize-controller", "-f", "-"];
     let image = |manifest: &Value| manifest["spec"]["template"]["spec"]["containers"][0]["image"].clone();
     let cpu = || {
-        let spec = place.get(&["deploy/web"])["spec"]["template"]["spec"].clone();
+        let spec = ns.get(&["deploy/web"])["spec"]["template"]["spec"].clone();
         spec["containers"][0]["resources"]["requests"]["cpu"].clone()
     };
-    place.try_kubectl(&sync, &manifest.to_string()).unwrap();
-    place.ready_pods("web", 1);
-    place
-        .rollout(
-            "web",
-            "app=requests.cpu=25m",
-            &["--steps=100%", "--pause=0s", "--persist=AdmissionOnNextPodTemplateChange"],
-        )
-        .expect(0);
+    ns.try_kubectl(&sync, &manifest.to_string()).unwrap();
+    ns.ready_pods("web", 1);
+    ns.rollout(
+        "web",
+        "app=requests.cpu=25m",
+        &["--steps=100%", "--pause=0s", "--persist=AdmissionOnNextPodTemplateChange"],
+    )
+    .expect(0);
     manifest["spec"]["template"]["spec"]["containers"][0]["image"] = json!("kapr.test/busybox:2");
-    place.try_kubectl(&sync, &manifest.to_string()).unwrap();
-    assert_eq!((image(&place.get(&["deploy/web"])), cpu()), (json!("kapr.test/busybox:2"), json!("25m")));
+    ns.try_kubectl(&sync, &manifest.to_string()).unwrap();
+    assert_eq!((image(&ns.get(&["deploy/web"])), cpu()), (json!("kapr.test/busybox:2"), json!("25m")));
 
-    let cleared = place.kapr(&["persist", "clear", "deploy/web", "--yes"]).expect(0);
+    let cleared = ns.kapr(&["persist", "clear", "deploy/web", "--yes"]).expect(0);
     assert!(
         cleared.stderr.contains("the next Flux sync restores the values in git and replaces all pods"),
         "{}",
@@ -179,6 +178,6 @@ fn persist_clear_warns_about_the_next_flux_sync(#[values(V1_37)] version: Versio
     );
     assert!(cleared.stderr.contains("kubectl kapr export deployment/web"), "{}", cleared.stderr);
     // The next sync does what the warning predicted.
-    place.try_kubectl(&sync, &manifest.to_string()).unwrap();
+    ns.try_kubectl(&sync, &manifest.to_string()).unwrap();
     assert_eq!(cpu(), "20m");
 }

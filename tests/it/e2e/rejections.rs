@@ -15,70 +15,70 @@ const HUGE: &str = "app=requests.cpu=500";
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "huge");
-    place.start(&deployment("web", 3), 3);
-    let ran = place.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
+    let ns = TestNamespace::open(version, "huge");
+    ns.start(&deployment("web", 3), 3);
+    let result = ns.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
 
     // 1.37 rejects the patch and 1.34 reports it through the kubelet, with the same result.
-    let output = ran.pod_messages("Infeasible").pop().unwrap();
+    let output = result.pod_messages("Infeasible").pop().unwrap();
     assert!(output.to_lowercase().contains("node didn't have enough"), "{output}");
-    let result = ran.result();
+    let result = result.result();
     assert_eq!((&result["outcome"], &result["cause"]["reason"]), (&json!("RolledBack"), &json!("Infeasible")));
-    place.assert_all_at("web", "requests.cpu", CPU);
+    ns.assert_all_at("web", "requests.cpu", CPU);
 
-    let record = place.record("deployment-web");
+    let record = ns.record("deployment-web");
     let run = record.run.clone().unwrap();
     let revision = run.started.revision.clone();
     assert!(matches!(record.denial(&revision).unwrap().cause, Cause::Infeasible { .. }));
     assert_eq!(run.pods.len(), 1, "the first step found it out");
 
     // The denial persists: a retry is refused with the original evidence.
-    let again = place.rollout("web", HUGE, &[]).expect(7);
+    let rerun = ns.rollout("web", HUGE, &[]).expect(7);
     // The quantities are formatted for reading.
     for evidence in ["denied", "infeasible", "500 requested", &revision.to_string(), "kubectl kapr allow"] {
-        assert!(again.stderr.to_lowercase().contains(evidence), "no {evidence:?} in {}", again.stderr);
+        assert!(rerun.stderr.to_lowercase().contains(evidence), "no {evidence:?} in {}", rerun.stderr);
     }
     // After `allow`, the revision runs again.
-    place.kapr(&["allow", "deploy/web", revision.short()]).expect(0);
-    place.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
-    place.assert_all_at("web", "requests.cpu", CPU);
+    ns.kapr(&["allow", "deploy/web", revision.short()]).expect(0);
+    ns.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
+    ns.assert_all_at("web", "requests.cpu", CPU);
     // Other revisions are not affected.
-    place.rollout("web", "app=requests.cpu=25m", &["--steps=100%"]).expect(0);
+    ns.rollout("web", "app=requests.cpu=25m", &["--steps=100%"]).expect(0);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn infeasible_after_a_good_step_brings_every_pod_back(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "mixed");
-    place.start(&deployment("web", 4), 4);
-    let mut running = place.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=50%,100%", "--pause=60s"]);
+    let ns = TestNamespace::open(version, "mixed");
+    ns.start(&deployment("web", 4), 4);
+    let mut running = ns.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=50%,100%", "--pause=60s"]);
     running.wait_at_target(0);
     running.signal("INT");
     running.wait().expect(130);
-    assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
+    assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
 
     // A new revision supersedes the run and fails. Pods return to their values from before both runs.
-    let ran = place.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
-    assert_eq!(ran.result()["cause"]["reason"], "Infeasible");
-    place.assert_all_at("web", "requests.cpu", CPU);
-    let record = place.record("deployment-web");
+    let output = ns.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
+    assert_eq!(output.result()["cause"]["reason"], "Infeasible");
+    ns.assert_all_at("web", "requests.cpu", CPU);
+    let record = ns.record("deployment-web");
     assert_eq!(record.compacted.runs.last().unwrap().outcome, RunOutcome::Superseded { by_run: 2 });
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_added_limit_is_one_way(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "oneway");
-    place.start(&deployment("web", 2), 2);
-    let refused = place.rollout("web", "app=limits.cpu=100m", &[]).expect(7);
+    let ns = TestNamespace::open(version, "oneway");
+    ns.start(&deployment("web", 2), 2);
+    let refused = ns.rollout("web", "app=limits.cpu=100m", &[]).expect(7);
     assert!(refused.stderr.contains("limits.cpu") && refused.stderr.contains("--allow-one-way"), "{}", refused.stderr);
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 
-    place.rollout("web", "app=limits.cpu=100m", &["--allow-one-way", "--steps=100%"]).expect(0);
-    place.assert_all_at("web", "limits.cpu", "100m");
+    ns.rollout("web", "app=limits.cpu=100m", &["--allow-one-way", "--steps=100%"]).expect(0);
+    ns.assert_all_at("web", "limits.cpu", "100m");
 
     // A limit cannot be removed, so the rollback reports that and names the pods.
-    let undone = place.kapr(&["rollback", "deploy/web", "--yes", "-o=json"]).expect(4);
+    let undone = ns.kapr(&["rollback", "deploy/web", "--yes", "-o=json"]).expect(4);
     assert_eq!(undone.pod_messages("NotRestored").len(), 2);
     assert!(
         undone.pod_messages("NotRestored")[0].contains("cannot be removed in place"),
@@ -90,57 +90,57 @@ fn an_added_limit_is_one_way(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_qos_class_change_is_refused(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "qos");
-    place.start(&deployment("web", 1), 1);
+    let ns = TestNamespace::open(version, "qos");
+    ns.start(&deployment("web", 1), 1);
     let set = format!("app=limits.cpu={CPU},limits.memory={MEMORY}");
-    let refused = place.rollout("web", &set, &["--allow-one-way"]).expect(7);
+    let refused = ns.rollout("web", &set, &["--allow-one-way"]).expect(7);
     assert!(refused.stderr.contains("Guaranteed"), "{}", refused.stderr);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_limit_range_fails_preflight(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "ranges");
-    place.start(&deployment("web", 2), 2);
-    place.apply(&json!({
+    let ns = TestNamespace::open(version, "ranges");
+    ns.start(&deployment("web", 2), 2);
+    ns.apply(&json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"},
         "spec": {"limits": [{"type": "Container", "min": {"cpu": "15m"}}]},
     }));
-    let refused = place.rollout("web", "app=requests.cpu=10m", &[]).expect(7);
+    let refused = ns.rollout("web", "app=requests.cpu=10m", &[]).expect(7);
     assert!(refused.stderr.contains("minimum cpu usage per Container is 15m"), "{}", refused.stderr);
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_limit_added_by_admission_is_refused(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "defaults");
-    place.start(&deployment("web", 2), 2);
+    let ns = TestNamespace::open(version, "defaults");
+    ns.start(&deployment("web", 2), 2);
     // The pods predate the LimitRange, so any resize would add its default CPU limit.
-    place.apply(&json!({
+    ns.apply(&json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "default"},
         "spec": {"limits": [{"type": "Container", "default": {"cpu": "200m"}}]},
     }));
-    let refused = place.rollout("web", "app=requests.cpu=25m", &[]).expect(7);
+    let refused = ns.rollout("web", "app=requests.cpu=25m", &[]).expect(7);
     assert!(refused.stderr.contains("a LimitRange would add limits.cpu=200m"), "{}", refused.stderr);
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_role_edit_alone_lacks_the_resize(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "rights");
-    place.start(&deployment("web", 2), 2);
-    place.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
-    let refused = place.rollout("web", "app=requests.cpu=25m", &["--as=eve"]).expect(7);
+    let ns = TestNamespace::open(version, "rights");
+    ns.start(&deployment("web", 2), 2);
+    ns.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
+    let refused = ns.rollout("web", "app=requests.cpu=25m", &["--as=eve"]).expect(7);
     assert!(refused.stderr.contains("patch pods/resize"), "{}", refused.stderr);
 
     // The printed manifest is sufficient.
     let yaml = refused.stderr.split_once("grant it with:\n").unwrap().1;
-    place.try_kubectl(&["apply", "-f", "-"], yaml).unwrap();
+    ns.try_kubectl(&["apply", "-f", "-"], yaml).unwrap();
     super::wait_for("the permission", || {
-        place.try_kubectl(&["auth", "can-i", "patch", "pods", "--subresource=resize", "--as=eve"], "").ok()
+        ns.try_kubectl(&["auth", "can-i", "patch", "pods", "--subresource=resize", "--as=eve"], "").ok()
     });
-    place.rollout("web", "app=requests.cpu=25m", &["--as=eve", "--steps=100%"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", "25m");
+    ns.rollout("web", "app=requests.cpu=25m", &["--as=eve", "--steps=100%"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", "25m");
 }

@@ -11,49 +11,49 @@ const FIRST: &str = "first.acme.io/x";
 const SECOND: &str = "second.acme.io/x";
 
 /// A Deployment whose pods list both responders, and a PDB with `maxUnavailable: 1`.
-fn web(place: &TestNamespace, replicas: usize) {
+fn web(ns: &TestNamespace, replicas: usize) {
     let mut web = deployment("web", replicas);
     web["spec"]["template"]["spec"]["evictionResponders"] =
         json!([{"name": SECOND, "priority": 10000}, {"name": FIRST, "priority": 10001}]);
-    place.start(&web, replicas);
+    ns.start(&web, replicas);
     let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": {"app": "web"}}});
-    place.apply(
+    ns.apply(
         &json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "web"}, "spec": spec}),
     );
 }
 
-fn respond(place: &TestNamespace, name: &str, command: &str) -> Running {
-    let mut running = place.spawn(&["respond", "--name", name, "--exec", command, "-o=json"]);
+fn respond(ns: &TestNamespace, name: &str, command: &str) -> Running {
+    let mut running = ns.spawn(&["respond", "--name", name, "--exec", command, "-o=json"]);
     running.wait_event("it listens", |event| event["kind"] == "Listening");
     running
 }
 
 /// The (pod, responder) activations in the order observed, excluding the evictor.
 fn turns(events: &[Value]) -> Vec<(String, String)> {
-    let mut turns: Vec<(String, String)> = Vec::new();
+    let mut activations: Vec<(String, String)> = Vec::new();
     for event in events.iter().filter(|event| event["kind"] == "Pod") {
         let responders = event["responders"].as_array().into_iter().flatten();
         let active = responders.filter(|responder| responder["state"] == "Active");
         for name in
             active.map(|responder| responder["name"].as_str().unwrap()).filter(|name| name.ends_with("acme.io/x"))
         {
-            let turn = (event["name"].as_str().unwrap().to_owned(), name.to_owned());
-            if turns.last() != Some(&turn) {
-                turns.push(turn);
+            let activation = (event["name"].as_str().unwrap().to_owned(), name.to_owned());
+            if activations.last() != Some(&activation) {
+                activations.push(activation);
             }
         }
     }
-    turns
+    activations
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "respond");
-    web(&place, 3);
-    let first = respond(&place, FIRST, "echo half; sleep 0.5; test -n \"$KAPR_POD_UID\"");
-    let second = respond(&place, SECOND, "exit 3");
-    let evicted = place.kapr(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]).expect(0);
+    let ns = TestNamespace::open(version, "respond");
+    web(&ns, 3);
+    let first = respond(&ns, FIRST, "echo half; sleep 0.5; test -n \"$KAPR_POD_UID\"");
+    let second = respond(&ns, SECOND, "exit 3");
+    let evicted = ns.kapr(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]).expect(0);
     assert_eq!(evicted.result()["pods"].as_array().unwrap().len(), 3, "{}", evicted.stdout);
     for running in [&first, &second] {
         running.signal("TERM");
@@ -62,12 +62,12 @@ fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Vers
     assert_eq!((&first.result()["done"], &second.result()["declined"]), (&json!(3), &json!(3)));
 
     let events = evicted.events();
-    let turns = turns(&events);
+    let activations = turns(&events);
     let expected = events[0]["pods"].as_array().unwrap().iter().flat_map(|pod| {
         let pod = pod.as_str().unwrap().to_owned();
         [(pod.clone(), FIRST.to_owned()), (pod, SECOND.to_owned())]
     });
-    assert_eq!(turns, expected.collect::<Vec<_>>(), "one pod and one responder at a time");
+    assert_eq!(activations, expected.collect::<Vec<_>>(), "one pod and one responder at a time");
     assert!(!first.stderr.contains("warning"), "{}", first.stderr);
 }
 
@@ -75,14 +75,14 @@ fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Vers
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_new_process_continues_after_a_killed_responder(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "followed");
-    web(&place, 1);
-    let mut killed = respond(&place, FIRST, "sleep 1000");
-    let second = respond(&place, SECOND, "true");
-    let evicting = place.spawn(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]);
+    let ns = TestNamespace::open(version, "followed");
+    web(&ns, 1);
+    let mut killed = respond(&ns, FIRST, "sleep 1000");
+    let second = respond(&ns, SECOND, "true");
+    let evicting = ns.spawn(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]);
     killed.wait_event("its turn", |event| event["state"] == "Begun");
     killed.kill();
-    let follower = respond(&place, FIRST, "true");
+    let follower = respond(&ns, FIRST, "true");
     evicting.wait().expect(0);
     for running in [&follower, &second] {
         running.signal("INT");

@@ -21,22 +21,22 @@ fn with_a_replacement(#[values(V1_34)] version: Version) {
 }
 
 fn catches_the_cut(kind: &str, mode: &str, version: Version) {
-    let place = TestNamespace::open(version, "startup");
+    let ns = TestNamespace::open(version, "startup");
     let mut app = script("app", "set -e; dd if=/dev/zero of=/dev/null bs=70M count=1; exec httpd -f");
     app["resources"]["limits"] = json!({"memory": "128Mi"});
     app["readinessProbe"] = json!({"tcpSocket": {"port": 80}, "periodSeconds": 2});
-    let before = place.start(&workload(kind, "web", 2, vec![app]), 2);
+    let before = ns.start(&workload(kind, "web", 2, vec![app]), 2);
     let (name, flag) = (format!("{kind}/web"), format!("--verify-startup={mode}"));
 
-    for (limit, exit, check, kept) in [("32Mi", 3, "failed", "128Mi"), ("100Mi", 0, "passed", "100Mi")] {
-        let ran = place.rollout(&name, &format!("limits.memory={limit}"), &[&flag, "--persist=adopt", "--steps=100%"]);
-        assert_eq!(ran.expect(exit).result()["checks"]["startup"], check);
+    for (limit, exit, check, final_limit) in [("32Mi", 3, "failed", "128Mi"), ("100Mi", 0, "passed", "100Mi")] {
+        let output = ns.rollout(&name, &format!("limits.memory={limit}"), &[&flag, "--persist=adopt", "--steps=100%"]);
+        assert_eq!(output.expect(exit).result()["checks"]["startup"], check);
         assert_eq!(
-            place.get(&[&name])["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["memory"],
-            kept
+            ns.get(&[&name])["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["memory"],
+            final_limit
         );
-        place.assert_all_at("web", "limits.memory", kept);
-        let same_pods = place.ready_pods("web", 2).iter().map(|pod| &pod.uid).eq(before.iter().map(|pod| &pod.uid));
+        ns.assert_all_at("web", "limits.memory", final_limit);
+        let same_pods = ns.ready_pods("web", 2).iter().map(|pod| &pod.uid).eq(before.iter().map(|pod| &pod.uid));
         assert_eq!(same_pods, mode == "pod");
     }
 }

@@ -31,69 +31,69 @@ fn rollout() -> TestCommand<'static> {
     TestCommand::Rollout("app=requests.cpu=150m", adopts())
 }
 
-async fn adopted(stage: &RunHarness) -> RunResult {
-    stage.process("ann").execute(rollout()).await.unwrap()
+async fn adopted(harness: &RunHarness) -> RunResult {
+    harness.process("ann").execute(rollout()).await.unwrap()
 }
 
-fn deployment(stage: &RunHarness) -> Value {
-    stage.sandbox.view().get("deployments", NAMESPACE, "web").unwrap().clone()
+fn deployment(harness: &RunHarness) -> Value {
+    harness.sandbox.view().get("deployments", NAMESPACE, "web").unwrap().clone()
 }
 
 fn cpu_of(template: &Value) -> &str {
     template["spec"]["containers"][0]["resources"]["requests"]["cpu"].as_str().unwrap()
 }
 
-fn uids(stage: &RunHarness) -> BTreeSet<String> {
-    let view = stage.sandbox.view();
+fn uids(harness: &RunHarness) -> BTreeSet<String> {
+    let view = harness.sandbox.view();
     let pods = view.list("pods", NAMESPACE);
     pods.iter().map(|pod| pod["metadata"]["uid"].as_str().unwrap().to_owned()).collect()
 }
 
 /// The Deployment is not paused, it and its only ReplicaSet have this value, and no pod was replaced.
 #[track_caller]
-fn assert_settled(stage: &RunHarness, cpu: &str, pods: &BTreeSet<String>) {
-    let (web, view) = (deployment(stage), stage.sandbox.view());
+fn assert_settled(harness: &RunHarness, cpu: &str, pods: &BTreeSet<String>) {
+    let (web, view) = (deployment(harness), harness.sandbox.view());
     let sets = view.list("replicasets", NAMESPACE);
     assert_ne!(web["spec"]["paused"], true, "it is held");
     assert_eq!(cpu_of(&web["spec"]["template"]), cpu);
     assert_eq!(sets.iter().map(|set| cpu_of(&set["spec"]["template"])).collect::<Vec<_>>(), [cpu]);
-    assert_eq!(&uids(stage), pods);
-    assert!(stage.all_have(cpu), "{:?}", stage.cpus());
+    assert_eq!(&uids(harness), pods);
+    assert!(harness.all_have(cpu), "{:?}", harness.cpus());
 }
 
-async fn patch(stage: &RunHarness, path: &str, body: Value) {
-    stage.sandbox.request("PATCH", path, MERGE, Bytes::from(body.to_string())).await.unwrap();
+async fn patch(harness: &RunHarness, path: &str, body: Value) {
+    harness.sandbox.request("PATCH", path, MERGE, Bytes::from(body.to_string())).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn adoption_and_rollback_keep_the_pods() {
-    let stage = RunHarness::with_eleven_pods().await;
-    let before = uids(&stage);
-    let result = adopted(&stage).await;
+    let harness = RunHarness::with_eleven_pods().await;
+    let before = uids(&harness);
+    let result = adopted(&harness).await;
     assert_eq!((&result.conclusion, result.exit_code, result.new_pod_values.len()), (&PERSISTED, 0, 0));
     tokio::time::sleep(Duration::from_mins(1)).await;
-    assert_settled(&stage, "150m", &before);
+    assert_settled(&harness, "150m", &before);
 
     // A pod created from the new template is rolled back with the others.
-    patch(&stage, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
-    stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
-    let twelve = uids(&stage);
-    let result = stage.process("bob").execute(TestCommand::RollBack).await.unwrap();
+    patch(&harness, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
+    harness.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
+    let twelve = uids(&harness);
+    let result = harness.process("bob").execute(TestCommand::RollBack).await.unwrap();
     assert!(matches!(result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{result:?}");
     tokio::time::sleep(Duration::from_mins(1)).await;
-    assert_settled(&stage, "100m", &twelve);
+    assert_settled(&harness, "100m", &twelve);
 }
 
 /// The restored values include other keys that an earlier run validated.
 #[tokio::test(start_paused = true)]
 async fn a_rollback_keeps_earlier_values_validated() {
-    let stage = RunHarness::with_eleven_pods().await;
+    let harness = RunHarness::with_eleven_pods().await;
     let plain = || Policy { steps: "100%".parse().unwrap(), ..policy() };
     for values in ["app=requests.cpu=150m,limits.memory=256Mi", "app=requests.cpu=200m"] {
-        stage.process("ann").execute(TestCommand::Rollout(values, plain())).await.unwrap();
+        harness.process("ann").execute(TestCommand::Rollout(values, plain())).await.unwrap();
     }
-    stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    let proven = preflight::adoptable_values(&stage.record().await, &web()).unwrap();
+    harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    let proven = preflight::adoptable_values(&harness.record().await, &web()).unwrap();
     assert_eq!(proven.target, *recommendation("app=requests.cpu=150m,limits.memory=256Mi").containers());
 }
 
@@ -111,9 +111,9 @@ async fn killed_at_every_write_of_the_rollback() {
     let rolled_back = |end: &Conclusion| matches!(end, Conclusion::Ended(RunOutcome::RolledBack { .. }));
     let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
     let prepare = async || {
-        let stage = RunHarness::with_eleven_pods().await;
-        adopted(&stage).await;
-        stage
+        let harness = RunHarness::with_eleven_pods().await;
+        adopted(&harness).await;
+        harness
     };
     let points = crash_at_every_write(prepare, || TestCommand::RollBack, || TestCommand::RollBack, end).await;
     assert!(points > 15, "only {points} points");
@@ -121,50 +121,51 @@ async fn killed_at_every_write_of_the_rollback() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_hold_is_released_despite_failed_requests() {
-    let stage = RunHarness::with_eleven_pods().await;
-    stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    let ann = stage.process("ann");
-    let request = AdoptRequest { until: Some(stage.clock_now() + Duration::from_mins(10)), ..AdoptRequest::default() };
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let ann = harness.process("ann");
+    let request =
+        AdoptRequest { until: Some(harness.clock_now() + Duration::from_mins(10)), ..AdoptRequest::default() };
     let cancel = async {
         assert!(ann.deploy_gate.ready().await);
         let patches = AtomicU32::new(0);
-        stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-            let is_patch = phase == Phase::Before && seen.is_write() && seen.path == DEPLOYMENT;
+        harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+            let is_patch = phase == Phase::Before && request.is_write() && request.path == DEPLOYMENT;
             if is_patch && patches.fetch_add(1, Ordering::Relaxed) < 3 { Fault::Drop } else { Fault::None }
         })));
         ann.deploy_gate.cancel();
     };
     let (result, ()) = tokio::join!(ann.execute(TestCommand::Adopt(request)), cancel);
-    assert_ne!(deployment(&stage)["spec"]["paused"], true, "{result:?}");
+    assert_ne!(deployment(&harness)["spec"]["paused"], true, "{result:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_adoption_ends_if_its_reads_keep_failing() {
-    let stage = RunHarness::with_eleven_pods().await;
-    let (before, held) = (uids(&stage), when_held(&stage));
+    let harness = RunHarness::with_eleven_pods().await;
+    let (before, held) = (uids(&harness), when_held(&harness));
     let fail = async {
         held.notified().await;
-        stage.sandbox.intercept(Some(Arc::new(|_, seen: &LoggedRequest| {
-            let is_list = seen.path.ends_with("/replicasets") && !seen.user_agent.starts_with("sandbox/");
+        harness.sandbox.intercept(Some(Arc::new(|_, request: &LoggedRequest| {
+            let is_list = request.path.ends_with("/replicasets") && !request.user_agent.starts_with("sandbox/");
             if is_list { Fault::Drop } else { Fault::None }
         })));
     };
-    let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_hours(1), adopted(&stage)), fail);
+    let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_hours(1), adopted(&harness)), fail);
     assert_ne!(result.expect("the command ends").exit_code, 0);
 
-    stage.sandbox.intercept(None);
-    stage.process("bob").execute(TestCommand::Resume).await.unwrap();
-    assert_ne!(deployment(&stage)["spec"]["paused"], true);
-    assert_eq!(uids(&stage), before);
+    harness.sandbox.intercept(None);
+    harness.process("bob").execute(TestCommand::Resume).await.unwrap();
+    assert_ne!(deployment(&harness)["spec"]["paused"], true);
+    assert_eq!(uids(&harness), before);
 }
 
 /// Notifies when the first patch has paused the Deployment.
-fn when_held(stage: &RunHarness) -> Arc<Notify> {
+fn when_held(harness: &RunHarness) -> Arc<Notify> {
     let held = Arc::new(Notify::new());
     let reported = Arc::clone(&held);
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-        let is_it = matches!(phase, Phase::After(_)) && seen.method == "PATCH" && seen.path == DEPLOYMENT;
-        if is_it && !seen.query.contains("dryRun") {
+    harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        let is_it = matches!(phase, Phase::After(_)) && request.method == "PATCH" && request.path == DEPLOYMENT;
+        if is_it && !request.query.contains("dryRun") {
             reported.notify_one();
         }
         Fault::None
@@ -174,24 +175,24 @@ fn when_held(stage: &RunHarness) -> Arc<Notify> {
 
 #[tokio::test(start_paused = true)]
 async fn an_autoscaler_scales_in_the_middle() {
-    let stage = RunHarness::with_eleven_pods().await;
-    let (held, ann) = (when_held(&stage), stage.process("ann"));
+    let harness = RunHarness::with_eleven_pods().await;
+    let (held, ann) = (when_held(&harness), harness.process("ann"));
     let scale = async {
         held.notified().await;
-        patch(&stage, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 14}})).await;
+        patch(&harness, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 14}})).await;
     };
     let (result, ()) = tokio::join!(ann.execute(rollout()), scale);
     let result = result.unwrap();
     assert_eq!((&result.conclusion, result.exit_code), (&PERSISTED, 0));
-    stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 14).await.unwrap();
-    assert_settled(&stage, "150m", &uids(&stage));
+    harness.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 14).await.unwrap();
+    assert_settled(&harness, "150m", &uids(&harness));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_interrupt_leaves_the_workload_released() {
     for milliseconds in (0..1500).step_by(150) {
-        let stage = RunHarness::with_eleven_pods().await;
-        let (before, held, ann) = (uids(&stage), when_held(&stage), stage.process("ann"));
+        let harness = RunHarness::with_eleven_pods().await;
+        let (before, held, ann) = (uids(&harness), when_held(&harness), harness.process("ann"));
         let interrupt = async {
             held.notified().await;
             tokio::time::sleep(Duration::from_millis(milliseconds)).await;
@@ -200,30 +201,30 @@ async fn an_interrupt_leaves_the_workload_released() {
         let (result, ()) = tokio::join!(ann.execute(rollout()), interrupt);
         assert_eq!(result.unwrap().conclusion, PERSISTED);
         tokio::time::sleep(Duration::from_mins(1)).await;
-        assert_settled(&stage, "150m", &before);
+        assert_settled(&harness, "150m", &before);
     }
 }
 
 /// The pods are rolled back, and the result names the command that fixes the template.
 #[tokio::test(start_paused = true)]
 async fn a_rollback_reports_a_template_that_it_cannot_restore() {
-    let stage = RunHarness::with_eleven_pods().await;
-    let before = uids(&stage);
-    adopted(&stage).await;
-    patch(&stage, DEPLOYMENT, json!({"spec": {"paused": true}})).await;
-    let result = stage.process("bob").execute(TestCommand::RollBack).await.unwrap();
+    let harness = RunHarness::with_eleven_pods().await;
+    let before = uids(&harness);
+    adopted(&harness).await;
+    patch(&harness, DEPLOYMENT, json!({"spec": {"paused": true}})).await;
+    let result = harness.process("bob").execute(TestCommand::RollBack).await.unwrap();
     assert!(matches!(result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{result:?}");
-    assert_eq!((result.exit_code, uids(&stage)), (8, before), "{result:?}");
-    assert!(stage.all_have("100m"), "{:?}", stage.cpus());
-    assert_eq!(deployment(&stage)["spec"]["paused"], true, "paused by the user");
+    assert_eq!((result.exit_code, uids(&harness)), (8, before), "{result:?}");
+    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
+    assert_eq!(deployment(&harness)["spec"]["paused"], true, "paused by the user");
     let next = "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi --persist=adopt";
     assert!(result.next.iter().any(|line| line == next), "{:?}", result.next);
 }
 
 #[tokio::test(start_paused = true)]
 async fn differences_from_a_normal_rollout_are_announced() {
-    let stage = RunHarness::with_eleven_pods().await;
-    let ann = stage.process("ann");
+    let harness = RunHarness::with_eleven_pods().await;
+    let ann = harness.process("ann");
     ann.execute(rollout()).await.unwrap();
     let reported = Value::from(ann.events_json()).to_string();
     assert!(reported.contains("`rollout undo`") && reported.contains("--force-conflicts"), "{reported}");
@@ -233,14 +234,14 @@ async fn differences_from_a_normal_rollout_are_announced() {
 async fn a_new_pod_keeps_a_request_that_was_defaulted() {
     let manifest =
         WEB.replace("requests: {cpu: 100m, memory: 64Mi}, limits: {", "requests: {memory: 64Mi}, limits: {cpu: 100m, ");
-    let stage = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
-    let ann = stage.process("ann");
+    let harness = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
+    let ann = harness.process("ann");
     let result = ann.execute(TestCommand::Rollout("app=limits.cpu=200m", adopts())).await.unwrap();
     assert!(Value::from(ann.events_json()).to_string().contains("new resource fields"));
     assert_eq!(result.conclusion, PERSISTED);
-    patch(&stage, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
-    stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
-    assert!(stage.all_have("100m"), "{:?}", stage.cpus());
+    patch(&harness, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
+    harness.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
+    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
 }
 
 /// Another controller keeps reverting the `ReplicaSet`, so that neither the adoption nor its undo can finish.
@@ -249,8 +250,9 @@ async fn reverted_writes_end_with_the_workload_released() {
     let stage = RunHarness::with_eleven_pods().await;
     let written = Arc::new(Notify::new());
     let notify = Arc::clone(&written);
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-        let is_ours = seen.is_write() && seen.path.contains("/replicasets/") && seen.query.contains("fieldManager");
+    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        let is_ours =
+            request.is_write() && request.path.contains("/replicasets/") && request.query.contains("fieldManager");
         if !is_ours || !matches!(phase, Phase::After(_)) {
             return Fault::None;
         }

@@ -19,9 +19,9 @@ fn boosted() -> String {
 }
 
 /// Removes the boost like the VPA updater: the resize first, then the annotation.
-async fn remove_boost(sandbox: &Sandbox, every: Duration) {
+async fn remove_boost(sandbox: &Sandbox, interval: Duration) {
     for pod in sandbox.view().list("pods", NAMESPACE) {
-        tokio::time::sleep(every).await;
+        tokio::time::sleep(interval).await;
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", pod["metadata"]["name"].as_str().unwrap());
         let values = json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": "100m"}}}]}});
         let unmarked = json!({"metadata": {"annotations": {"vpaCpuStartupBoost/app": null}}});
@@ -36,23 +36,27 @@ async fn remove_boost(sandbox: &Sandbox, every: Duration) {
 #[case::just_before(0)]
 #[case::meanwhile(2)]
 #[tokio::test(start_paused = true)]
-async fn a_removed_startup_boost_is_never_restored(#[case] every: u64) {
-    let stage = RunHarness::with(SandboxConfig::default(), &boosted(), 11).await;
-    assert!(stage.all_have("500m"), "{:?}", stage.cpus());
-    let (sandbox, every) = (stage.sandbox.clone(), Duration::from_secs(every));
-    let removal = async move { remove_boost(&sandbox, every).await };
-    if every.is_zero() {
+async fn a_removed_startup_boost_is_never_restored(#[case] interval: u64) {
+    let harness = RunHarness::with(SandboxConfig::default(), &boosted(), 11).await;
+    assert!(harness.all_have("500m"), "{:?}", harness.cpus());
+    let (sandbox, interval) = (harness.sandbox.clone(), Duration::from_secs(interval));
+    let removal = async move { remove_boost(&sandbox, interval).await };
+    if interval.is_zero() {
         removal.await;
     } else {
         tokio::spawn(removal);
     }
-    let ran = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    assert_eq!(ran.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert_eq!(ran.exit_code, 0, "{:?}", ran.pods);
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
-    let back = stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    assert!(matches!(back.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{:?}", back.conclusion);
-    assert!(stage.all_have("100m"), "{:?}", stage.cpus());
+    let output = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    assert_eq!(output.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+    assert_eq!(output.exit_code, 0, "{:?}", output.pods);
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
+    let rollback = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    assert!(
+        matches!(rollback.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })),
+        "{:?}",
+        rollback.conclusion
+    );
+    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
 }
 
 const LOW: &str = "
@@ -72,13 +76,13 @@ async fn preemptions_are_counted_across_a_resume() {
     let manifest = format!("{class}{web}{}{}", LOW.replace("NAME", "low-a"), LOW.replace("NAME", "low-b"));
     let nodes = vec![NodeConfig::new("only", "1", "64Gi")];
     let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
-    let stage = RunHarness::with(config, &manifest, 2).await;
-    let ready = stage.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 4).await;
+    let harness = RunHarness::with(config, &manifest, 2).await;
+    let ready = harness.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 4).await;
     ready.unwrap_or_else(|_| panic!("all run"));
     let policy = Policy { steps: "1,100%".parse().unwrap(), allow_preemption: true, ..policy() };
 
-    let ann = stage.process("ann");
-    let (sandbox, commands) = (stage.sandbox.clone(), ann.commands.clone());
+    let ann = harness.process("ann");
+    let (sandbox, commands) = (harness.sandbox.clone(), ann.commands.clone());
     tokio::spawn(async move {
         let left = sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 3).await;
         left.unwrap_or_else(|_| panic!("one leaves"));
@@ -87,10 +91,10 @@ async fn preemptions_are_counted_across_a_resume() {
     let stopped = ann.execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
     assert_eq!(stopped.conclusion, Conclusion::Stopped(StopReason::Interrupted { signal: 2 }));
     assert_eq!(stopped.preempted.len(), 1);
-    let ended = stage.process("bob").execute(TestCommand::Resume).await.unwrap();
+    let ended = harness.process("bob").execute(TestCommand::Resume).await.unwrap();
     assert_eq!(ended.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert_eq!(ended.preempted, ["shop/low-a", "shop/low-b"]);
-    assert_eq!(stage.record().await.run.unwrap().preempted, ended.preempted);
-    let status = stage.status().await;
+    assert_eq!(harness.record().await.run.unwrap().preempted, ended.preempted);
+    let status = harness.status().await;
     assert_eq!(status.inspection.unwrap().result.unwrap().preempted, ended.preempted);
 }

@@ -15,79 +15,79 @@ use super::harness::{NAMESPACE, RunHarness, TestCommand, policy, web};
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const AWAITING: Conclusion = Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence);
 
-async fn persisted(stage: &RunHarness, cpu: &str, persist: Persist) -> RunResult {
+async fn persisted(harness: &RunHarness, cpu: &str, persist: Persist) -> RunResult {
     let policy = Policy { persist, ..policy() };
-    stage.process("ann").execute(TestCommand::Rollout(&format!("app=requests.cpu={cpu}"), policy)).await.unwrap()
+    harness.process("ann").execute(TestCommand::Rollout(&format!("app=requests.cpu={cpu}"), policy)).await.unwrap()
 }
 
 /// Deploys an image with a manifest that has the original values. Returns the template's resulting CPU request.
-async fn deploy(stage: &RunHarness, image: &str, dry_run: bool) -> Value {
+async fn deploy(harness: &RunHarness, image: &str, dry_run: bool) -> Value {
     let container = json!({"name": "app", "image": image, "resources": {"requests": {"cpu": "100m"}}});
     let patch = json!({"spec": {"template": {"spec": {"containers": [container]}}}}).to_string();
     let path =
         format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web{}", if dry_run { "?dryRun=All" } else { "" });
-    let answer = stage.sandbox.request("PATCH", &path, STRATEGIC, Bytes::from(patch)).await.unwrap();
-    answer["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"].clone()
+    let response = harness.sandbox.request("PATCH", &path, STRATEGIC, Bytes::from(patch)).await.unwrap();
+    response["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"].clone()
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_next_image_change_persists_the_values() {
-    let stage = RunHarness::with_eleven_pods().await;
-    let result = persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
+    let harness = RunHarness::with_eleven_pods().await;
+    let result = persisted(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     assert_eq!((result.conclusion, result.exit_code), (AWAITING, 0));
-    assert_eq!(deploy(&stage, "kapr.test/busybox:2", false).await, "150m");
-    let workload = stage.process("bob").cluster().workload(&web()).await.unwrap().unwrap();
-    assert!(matches!(stage.record().await.persisted_entry(&workload), Some(Entry::Persisted { .. })));
+    assert_eq!(deploy(&harness, "kapr.test/busybox:2", false).await, "150m");
+    let workload = harness.process("bob").cluster().workload(&web()).await.unwrap().unwrap();
+    assert!(matches!(harness.record().await.persisted_entry(&workload), Some(Entry::Persisted { .. })));
     // Reapplying the old manifest changes nothing.
-    assert_eq!(deploy(&stage, "kapr.test/busybox:2", false).await, "150m");
+    assert_eq!(deploy(&harness, "kapr.test/busybox:2", false).await, "150m");
 }
 
 /// The names, annotations and specs of the cluster's policies.
-fn policies(stage: &RunHarness) -> Vec<Value> {
-    let view = stage.sandbox.view();
+fn policies(harness: &RunHarness) -> Vec<Value> {
+    let view = harness.sandbox.view();
     let all = ["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"].map(|plural| view.list(plural, ""));
-    let text = |one: &Value| json!([one["metadata"]["name"], one["metadata"]["annotations"], one["spec"]]);
+    let text = |object: &Value| json!([object["metadata"]["name"], object["metadata"]["annotations"], object["spec"]]);
     all.into_iter().flatten().map(text).collect()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_run_removes_the_pending_policy_and_rollback_restores_it() {
-    let stage = RunHarness::with_eleven_pods().await;
-    persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
-    let before = policies(&stage);
+    let harness = RunHarness::with_eleven_pods().await;
+    persisted(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
+    let before = policies(&harness);
     assert_eq!(before.len(), 2);
-    let result = persisted(&stage, "200m", Persist::None).await;
+    let result = persisted(&harness, "200m", Persist::None).await;
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    let record = stage.record().await;
+    let record = harness.record().await;
     assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
-    assert_eq!(deploy(&stage, "kapr.test/busybox:2", true).await, "100m");
+    assert_eq!(deploy(&harness, "kapr.test/busybox:2", true).await, "100m");
 
     // The rollback restores the pods' previous values and the policy that persists them.
-    let result = stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    let result = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert_eq!(result.restored_persistence["app"].to_string(), "requests.cpu=150m");
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
-    assert_eq!(policies(&stage), before);
-    assert_eq!(deploy(&stage, "kapr.test/busybox:2", true).await, "150m");
-    let record = stage.record().await;
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
+    assert_eq!(policies(&harness), before);
+    assert_eq!(deploy(&harness, "kapr.test/busybox:2", true).await, "150m");
+    let record = harness.record().await;
     assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedAwaitingPersistence);
     assert_eq!(record.compacted.persistence.map(|known| (known.run, known.persisted)), Some((1, None)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_rollback_removes_the_runs_own_policy() {
-    let stage = RunHarness::with_eleven_pods().await;
-    persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
-    stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    assert_eq!(deploy(&stage, "kapr.test/busybox:2", true).await, "100m");
-    assert_eq!((policies(&stage), stage.record().await.compacted.persistence), (Vec::new(), None));
+    let harness = RunHarness::with_eleven_pods().await;
+    persisted(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
+    harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    assert_eq!(deploy(&harness, "kapr.test/busybox:2", true).await, "100m");
+    assert_eq!((policies(&harness), harness.record().await.compacted.persistence), (Vec::new(), None));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_abort_restores_the_previous_policy() {
-    let stage = RunHarness::with_eleven_pods().await;
-    persisted(&stage, "150m", Persist::Pods).await;
-    let before = policies(&stage);
-    let ann = stage.process("ann");
+    let harness = RunHarness::with_eleven_pods().await;
+    persisted(&harness, "150m", Persist::Pods).await;
+    let before = policies(&harness);
+    let ann = harness.process("ann");
     let commands = ann.commands.clone();
     let run = ann.execute(TestCommand::Rollout("app=requests.cpu=200m", policy()));
     let stop = async {
@@ -95,43 +95,43 @@ async fn an_abort_restores_the_previous_policy() {
         commands.send(Command::Interrupt { signal: 2 }).unwrap();
     };
     let _ = tokio::join!(run, stop);
-    assert_eq!(policies(&stage), [Value::Null; 0]);
-    let result = stage.process("bob").execute(TestCommand::Abort).await.unwrap();
+    assert_eq!(policies(&harness), [Value::Null; 0]);
+    let result = harness.process("bob").execute(TestCommand::Abort).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::Aborted { by: "bob@test".into() }));
     assert!(result.new_pod_values.is_empty(), "new pods get the persisted values: {:?}", result.new_pod_values);
-    assert_eq!(policies(&stage), before);
+    assert_eq!(policies(&harness), before);
 }
 
 /// A user who can read but not delete policies changes nothing, and can abort the run.
 #[tokio::test(start_paused = true)]
 async fn without_delete_permission_nothing_changes() {
-    let stage = RunHarness::with_eleven_pods().await;
-    persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
-    let before = policies(&stage);
+    let harness = RunHarness::with_eleven_pods().await;
+    persisted(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
+    let before = policies(&harness);
     let permission = DenyRule::new("delete", "admissionregistration.k8s.io", "mutatingadmissionpolicybindings", "");
-    stage.sandbox.deny(vec![permission]);
-    let refused = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=200m", policy())).await;
+    harness.sandbox.deny(vec![permission]);
+    let refused = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=200m", policy())).await;
     assert!(matches!(refused, Err(kapr::engine::RunError::Engine(_))), "{refused:?}");
-    let result = stage.process("ann").execute(TestCommand::Abort).await.unwrap();
+    let result = harness.process("ann").execute(TestCommand::Abort).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::Aborted { by: "ann@test".into() }));
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
-    assert_eq!(policies(&stage), before);
-    assert_eq!(stage.record().await.compacted.persistence.map(|known| known.run), Some(1));
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
+    assert_eq!(policies(&harness), before);
+    assert_eq!(harness.record().await.compacted.persistence.map(|known| known.run), Some(1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn new_pods_get_the_values_before_the_template_has_them() {
-    let stage = RunHarness::with_eleven_pods().await;
-    let result = persisted(&stage, "150m", Persist::Pods).await;
+    let harness = RunHarness::with_eleven_pods().await;
+    let result = persisted(&harness, "150m", Persist::Pods).await;
     assert_eq!(result.conclusion, AWAITING);
     assert!(result.new_pod_values.is_empty());
-    let pod = stage.sandbox.view().list("pods", NAMESPACE)[0]["metadata"]["name"].as_str().unwrap().to_owned();
+    let pod = harness.sandbox.view().list("pods", NAMESPACE)[0]["metadata"]["name"].as_str().unwrap().to_owned();
     let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{pod}");
-    stage.sandbox.request("DELETE", &path, STRATEGIC, Bytes::new()).await.unwrap();
-    let replaced = stage.sandbox.wait_until(std::time::Duration::from_mins(2), |view| {
-        let names = view.list("pods", NAMESPACE).into_iter().map(|one| one["metadata"]["name"].clone());
+    harness.sandbox.request("DELETE", &path, STRATEGIC, Bytes::new()).await.unwrap();
+    let replaced = harness.sandbox.wait_until(std::time::Duration::from_mins(2), |view| {
+        let names = view.list("pods", NAMESPACE).into_iter().map(|object| object["metadata"]["name"].clone());
         !names.collect::<Vec<_>>().contains(&json!(pod)) && view.ready_pods(NAMESPACE, "web") == 11
     });
     assert!(replaced.await.is_ok());
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 }

@@ -31,12 +31,12 @@ struct FakeHook {
 }
 
 impl FakeHook {
-    fn new(takes: Duration, ends: HookOutcome) -> Self {
-        Self { takes, ends, log: Mutex::default() }
+    fn new(duration: Duration, outcome: HookOutcome) -> Self {
+        Self { takes: duration, ends: outcome, log: Mutex::default() }
     }
 
-    fn log(&self, what: &str, job: &HookInput) {
-        self.log.lock().unwrap().push(format!("{what} {}", job.pod.target.name));
+    fn log(&self, action: &str, job: &HookInput) {
+        self.log.lock().unwrap().push(format!("{action} {}", job.pod.target.name));
     }
 }
 
@@ -76,15 +76,15 @@ struct ResponderOutput {
 
 /// Runs a responder until shutdown.
 async fn respond(
-    stage: &RunHarness,
+    harness: &RunHarness,
     name: &str,
     hook: &impl Hook,
-    closing: watch::Receiver<ShutdownPhase>,
+    shutdown: watch::Receiver<ShutdownPhase>,
 ) -> ResponderOutput {
-    let connection = Connection::from_client(stage.sandbox.client(), NAMESPACE);
+    let connection = Connection::from_client(harness.sandbox.client(), NAMESPACE);
     let (reported, warned) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
-    let tell = |_: Timestamp, event: &Event| match event {
-        Event::Turn(turn) => reported.lock().unwrap().push((turn.state, turn.message.clone())),
+    let report = |_: Timestamp, event: &Event| match event {
+        Event::Turn(change) => reported.lock().unwrap().push((change.state, change.message.clone())),
         Event::Notice { message, .. } => warned.lock().unwrap().push(message.clone()),
         Event::Listening { .. } | Event::Result(_) => {}
     };
@@ -93,13 +93,13 @@ async fn respond(
         assignments: &KubeAssignments::new(&connection),
         lifecycle: &KubeLifecycle::new(&connection, "test"),
         hook,
-        clock: &stage.clock,
+        clock: &harness.clock,
         namespace: Some(NAMESPACE.to_owned()),
         selector: String::new(),
         context: None,
     };
-    let tally = responder.respond(closing, &tell).await;
-    ResponderOutput { tally, turns: reported.into_inner().unwrap(), warnings: warned.into_inner().unwrap() }
+    let totals = responder.respond(shutdown, &report).await;
+    ResponderOutput { tally: totals, turns: reported.into_inner().unwrap(), warnings: warned.into_inner().unwrap() }
 }
 
 fn names(sandbox: &Sandbox) -> Vec<String> {
@@ -133,66 +133,67 @@ fn states(view: &ClusterSnapshot, pod: &str) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn two_responders_run_in_order() {
-    let stage = stage(2).await;
-    let pod = names(&stage.sandbox).remove(0);
-    let (close, closing) = watch::channel(ShutdownPhase::Running);
-    let (one, two) = (FakeHook::new(30 * MINUTE, HookOutcome::Done), FakeHook::new(MINUTE, HookOutcome::Declined));
-    let story = async {
-        request(&stage.sandbox, &pod).await;
+    let harness = stage(2).await;
+    let pod = names(&harness.sandbox).remove(0);
+    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
+    let (first, two) = (FakeHook::new(30 * MINUTE, HookOutcome::Done), FakeHook::new(MINUTE, HookOutcome::Declined));
+    let scenario = async {
+        request(&harness.sandbox, &pod).await;
         let first = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
-        stage.sandbox.wait_until(31 * MINUTE, first).await.expect("more than 20 minutes, with heartbeats");
+        harness.sandbox.wait_until(31 * MINUTE, first).await.expect("more than 20 minutes, with heartbeats");
         assert!(two.log.lock().unwrap().iter().all(|line| line.starts_with("begin")));
         let left = |view: &ClusterSnapshot| holds(view, &pod, "TargetEvicted");
-        let view = stage.sandbox.wait_until(5 * MINUTE, left).await.expect("the evictor comes last");
+        let view = harness.sandbox.wait_until(5 * MINUTE, left).await.expect("the evictor comes last");
         assert_eq!(states(&view, &pod), ["Completed"; 3]);
         close.send(ShutdownPhase::Draining).unwrap();
     };
     let (first, second, ()) = tokio::join!(
-        respond(&stage, FIRST, &one, closing.clone()),
-        respond(&stage, SECOND, &two, closing.clone()),
-        story
+        respond(&harness, FIRST, &first, shutdown.clone()),
+        respond(&harness, SECOND, &two, shutdown.clone()),
+        scenario
     );
     assert_eq!((first.tally.done, first.tally.unfinished, first.warnings), (1, Vec::new(), Vec::new()));
     assert_eq!((second.tally.declined, second.tally.unfinished, second.warnings), (1, Vec::new(), Vec::new()));
     let reported: Vec<ResponderTaskState> = first.turns.iter().map(|(state, _)| *state).collect();
     assert_eq!(reported, [ResponderTaskState::Started, ResponderTaskState::Working, ResponderTaskState::Done]);
-    assert!(!names(&stage.sandbox).contains(&pod));
+    assert!(!names(&harness.sandbox).contains(&pod));
     let refused: Vec<_> =
-        stage.sandbox.requests().into_iter().filter(|seen| matches!(seen.status, 409 | 422)).collect();
+        harness.sandbox.requests().into_iter().filter(|request| matches!(request.status, 409 | 422)).collect();
     assert!(refused.is_empty(), "{refused:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_withdrawal_stops_the_hook() {
-    let stage = stage(1).await;
-    let pod = names(&stage.sandbox).remove(0);
-    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let harness = stage(1).await;
+    let pod = names(&harness.sandbox).remove(0);
+    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
     let hook = FakeHook::new(30 * MINUTE, HookOutcome::Done);
-    let story = async {
-        request(&stage.sandbox, &pod).await;
-        let half = |view: &ClusterSnapshot| eviction(view, &pod)["status"]["responders"][0]["message"] == "half way";
-        stage.sandbox.wait_until(MINUTE, half).await.expect("the line is in the status");
+    let scenario = async {
+        request(&harness.sandbox, &pod).await;
+        let is_halfway =
+            |view: &ClusterSnapshot| eviction(view, &pod)["status"]["responders"][0]["message"] == "half way";
+        harness.sandbox.wait_until(MINUTE, is_halfway).await.expect("the line is in the status");
         let path = format!("/apis/lifecycle.k8s.io/v1alpha1/namespaces/{NAMESPACE}/evictionrequests/{pod}");
         let body = json!({"spec": {"intent": "Withdrawn"}}).to_string();
-        stage.sandbox.request("PATCH", &path, "application/merge-patch+json", body.into()).await.unwrap();
-        stage.sandbox.wait_until(MINUTE, |view| holds(view, &pod, "Failed")).await.expect("canceled");
+        harness.sandbox.request("PATCH", &path, "application/merge-patch+json", body.into()).await.unwrap();
+        harness.sandbox.wait_until(MINUTE, |view| holds(view, &pod, "Failed")).await.expect("canceled");
         while hook.log.lock().unwrap().len() < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         close.send(ShutdownPhase::Draining).unwrap();
     };
-    let (ResponderOutput { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &hook, closing), story);
-    assert_eq!((tally.stopped, tally.unfinished), (1, Vec::new()));
+    let (ResponderOutput { tally: totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
+    assert_eq!((totals.stopped, totals.unfinished), (1, Vec::new()));
     assert_eq!(*hook.log.lock().unwrap(), [format!("begin {pod}"), format!("stop {pod}")]);
-    assert!(names(&stage.sandbox).contains(&pod), "it stays");
+    assert!(names(&harness.sandbox).contains(&pod), "it stays");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_process_continues_after_shutdown() {
-    let stage = stage(1).await;
-    let pod = names(&stage.sandbox).remove(0);
-    request(&stage.sandbox, &pod).await;
-    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let harness = stage(1).await;
+    let pod = names(&harness.sandbox).remove(0);
+    request(&harness.sandbox, &pod).await;
+    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
     let slow = FakeHook::new(30 * MINUTE, HookOutcome::Done);
     let stop = async {
         while slow.log.lock().unwrap().is_empty() {
@@ -200,28 +201,28 @@ async fn a_new_process_continues_after_shutdown() {
         }
         close.send(ShutdownPhase::Stopping).unwrap();
     };
-    let (ResponderOutput { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &slow, closing), stop);
-    assert_eq!(tally.unfinished, [format!("{NAMESPACE}/{pod}")]);
-    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let (ResponderOutput { tally: totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &slow, shutdown), stop);
+    assert_eq!(totals.unfinished, [format!("{NAMESPACE}/{pod}")]);
+    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
     let quick = FakeHook::new(MINUTE, HookOutcome::Done);
     let next = async {
-        let over = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
-        stage.sandbox.wait_until(2 * MINUTE, over).await.expect("restarted and completed");
+        let is_finished = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
+        harness.sandbox.wait_until(2 * MINUTE, is_finished).await.expect("restarted and completed");
         close.send(ShutdownPhase::Draining).unwrap();
     };
-    let (ResponderOutput { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &quick, closing), next);
-    assert_eq!((tally.done, tally.unfinished), (1, Vec::new()));
+    let (ResponderOutput { tally: totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &quick, shutdown), next);
+    assert_eq!((totals.done, totals.unfinished), (1, Vec::new()));
 }
 
 /// Reports alternately get a 503 or lose their response. Completion is still recorded.
 #[tokio::test(start_paused = true)]
 async fn failed_reports_are_retried() {
     const TROUBLES: usize = 7;
-    let stage = stage(1).await;
-    let pod = names(&stage.sandbox).remove(0);
+    let harness = stage(1).await;
+    let pod = names(&harness.sandbox).remove(0);
     let count = AtomicUsize::new(0);
-    stage.sandbox.intercept(Some(Arc::new(move |phase, seen| {
-        if seen.method != "PATCH" || !seen.query.contains("first.acme.io") {
+    harness.sandbox.intercept(Some(Arc::new(move |phase, request| {
+        if request.method != "PATCH" || !request.query.contains("first.acme.io") {
             return Fault::None;
         }
         match (phase, count.load(Ordering::Relaxed)) {
@@ -237,15 +238,15 @@ async fn failed_reports_are_retried() {
             }
         }
     })));
-    request(&stage.sandbox, &pod).await;
-    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    request(&harness.sandbox, &pod).await;
+    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
     let hook = FakeHook::new(Duration::from_secs(2), HookOutcome::Done);
-    let story = async {
-        let over = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
-        stage.sandbox.wait_until(5 * MINUTE, over).await.expect("completion is recorded");
+    let scenario = async {
+        let is_finished = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
+        harness.sandbox.wait_until(5 * MINUTE, is_finished).await.expect("completion is recorded");
         close.send(ShutdownPhase::Draining).unwrap();
     };
-    let (reported, ()) = tokio::join!(respond(&stage, FIRST, &hook, closing), story);
+    let (reported, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
     assert_eq!((reported.tally.done, reported.tally.unfinished), (1, Vec::new()));
     assert_eq!(reported.warnings.len(), TROUBLES, "{:?}", reported.warnings);
     assert_eq!(hook.log.lock().unwrap().len(), 2, "begun once");

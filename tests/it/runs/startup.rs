@@ -39,12 +39,12 @@ fn adopt(verify_startup: Option<StartupMode>) -> TestCommand<'static> {
     TestCommand::Adopt(AdoptRequest { verify_startup, ..AdoptRequest::default() })
 }
 
-async fn run(stage: &RunHarness, wish: TestCommand<'_>) -> RunResult {
-    stage.process("ann").execute(wish).await.unwrap()
+async fn run(harness: &RunHarness, command: TestCommand<'_>) -> RunResult {
+    harness.process("ann").execute(command).await.unwrap()
 }
 
-fn uids(stage: &RunHarness) -> BTreeSet<String> {
-    stage.sandbox.view().list("pods", NAMESPACE).iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
+fn uids(harness: &RunHarness) -> BTreeSet<String> {
+    harness.sandbox.view().list("pods", NAMESPACE).iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
 }
 
 fn memory_limit(pod: &Value) -> &Value {
@@ -53,8 +53,8 @@ fn memory_limit(pod: &Value) -> &Value {
 
 /// The Deployment is not paused, and has exactly its two pods.
 #[track_caller]
-fn assert_limits(stage: &RunHarness, template: &str, pods: &str) {
-    let view = stage.sandbox.view();
+fn assert_limits(harness: &RunHarness, template: &str, pods: &str) {
+    let view = harness.sandbox.view();
     let spec = &view.get("deployments", NAMESPACE, "web").unwrap()["spec"];
     assert_ne!(spec["paused"], true);
     assert_eq!(memory_limit(&spec["template"]), template);
@@ -62,24 +62,24 @@ fn assert_limits(stage: &RunHarness, template: &str, pods: &str) {
     assert_eq!(live.map(memory_limit).collect::<Vec<_>>(), [pods, pods]);
 }
 
-async fn denials(stage: &RunHarness) -> usize {
-    stage.record().await.compacted.denied.len()
+async fn denials(harness: &RunHarness) -> usize {
+    harness.record().await.compacted.denied.len()
 }
 
 /// Returns once the trial pod exists.
-async fn trial_pod(stage: &RunHarness) {
-    stage.sandbox.wait_until(Duration::from_mins(1), |view| view.list("pods", NAMESPACE).len() == 3).await.unwrap();
+async fn trial_pod(harness: &RunHarness) {
+    harness.sandbox.wait_until(Duration::from_mins(1), |view| view.list("pods", NAMESPACE).len() == 3).await.unwrap();
 }
 
 #[rstest]
 #[tokio::test(start_paused = true)]
 async fn a_harmless_cut_passes(#[values((Pod, 2), (Replace, 1))] case: (StartupMode, usize)) {
-    let (stage, (mode, survivors)) = (cluster().await, case);
-    let before = uids(&stage);
-    let result = run(&stage, rollout(HARMLESS, mode)).await;
+    let (harness, (mode, survivors)) = (cluster().await, case);
+    let before = uids(&harness);
+    let result = run(&harness, rollout(HARMLESS, mode)).await;
     assert_eq!((result.exit_code, result.checks.startup, result.startup_untested), (0, Passed, false), "{result:?}");
-    assert_limits(&stage, "110Mi", "110Mi");
-    assert_eq!(uids(&stage).intersection(&before).count(), survivors);
+    assert_limits(&harness, "110Mi", "110Mi");
+    assert_eq!(uids(&harness).intersection(&before).count(), survivors);
     assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Ready).count(), 2);
 }
 
@@ -89,12 +89,12 @@ async fn a_cut_that_breaks_startup_is_denied(
     #[values(Pod, Replace)] mode: StartupMode,
     #[values(TOO_LOW, "app=limits.cpu=150m")] values: &str,
 ) {
-    let stage = cluster().await;
-    let result = run(&stage, rollout(values, mode)).await;
-    assert_eq!((result.exit_code, result.checks.startup, denials(&stage).await), (3, Failed, 1), "{result:?}");
-    assert_limits(&stage, "128Mi", "128Mi");
-    assert_eq!(stage.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
-    assert_eq!(stage.sandbox.requests().iter().any(|request| request.path.ends_with("/resize")), mode == Replace);
+    let harness = cluster().await;
+    let result = run(&harness, rollout(values, mode)).await;
+    assert_eq!((result.exit_code, result.checks.startup, denials(&harness).await), (3, Failed, 1), "{result:?}");
+    assert_limits(&harness, "128Mi", "128Mi");
+    assert_eq!(harness.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
+    assert_eq!(harness.sandbox.requests().iter().any(|request| request.path.ends_with("/resize")), mode == Replace);
 }
 
 #[rstest]
@@ -106,24 +106,24 @@ async fn an_unrelated_failure_denies_nothing(
     #[case] reason: &str,
     #[values(Pod, Replace)] mode: StartupMode,
 ) {
-    let stage = cluster().await;
-    stage.sandbox.behave(NAMESPACE, "web", fault);
-    let result = run(&stage, rollout(HARMLESS, mode)).await;
-    assert_eq!((result.exit_code, result.checks.startup, denials(&stage).await), (11, NotChecked, 0), "{result:?}");
+    let harness = cluster().await;
+    harness.sandbox.behave(NAMESPACE, "web", fault);
+    let result = run(&harness, rollout(HARMLESS, mode)).await;
+    assert_eq!((result.exit_code, result.checks.startup, denials(&harness).await), (11, NotChecked, 0), "{result:?}");
     assert!(result.conclusion.cause().unwrap().to_string().contains(reason), "{result:?}");
-    assert_limits(&stage, "128Mi", "128Mi");
+    assert_limits(&harness, "128Mi", "128Mi");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_disruption_budget_is_respected() {
-    let stage = cluster().await;
+    let harness = cluster().await;
     let budget = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: shop}, \
                   spec: {minAvailable: 2, selector: {matchLabels: {app: web}}}}";
-    stage.sandbox.apply_yaml(budget).await.unwrap();
-    let before = uids(&stage);
-    assert_eq!(run(&stage, rollout(HARMLESS, Replace)).await.exit_code, 11);
-    assert_eq!(uids(&stage), before);
-    assert_limits(&stage, "128Mi", "128Mi");
+    harness.sandbox.apply_yaml(budget).await.unwrap();
+    let before = uids(&harness);
+    assert_eq!(run(&harness, rollout(HARMLESS, Replace)).await.exit_code, 11);
+    assert_eq!(uids(&harness), before);
+    assert_limits(&harness, "128Mi", "128Mi");
 }
 
 #[rstest]
@@ -133,64 +133,64 @@ async fn adopt_checks_an_earlier_run(
     #[values(Persist::None, Persist::Adopt)] persist: Persist,
 ) {
     for (values, exit, limit) in [(HARMLESS, 0, "110Mi"), (TOO_LOW, 3, "128Mi")] {
-        let stage = cluster().await;
-        let unchecked = run(&stage, TestCommand::Rollout(values, Policy { persist, ..policy() })).await;
+        let harness = cluster().await;
+        let unchecked = run(&harness, TestCommand::Rollout(values, Policy { persist, ..policy() })).await;
         assert_eq!((unchecked.exit_code, unchecked.checks.startup, unchecked.startup_untested), (0, NotChecked, true));
-        assert_eq!(run(&stage, adopt(Some(mode))).await.exit_code, exit);
-        assert_limits(&stage, limit, limit);
+        assert_eq!(run(&harness, adopt(Some(mode))).await.exit_code, exit);
+        assert_limits(&harness, limit, limit);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_inconclusive_adopt_keeps_the_run_validated() {
-    let stage = cluster().await;
-    run(&stage, TestCommand::Rollout(HARMLESS, policy())).await;
-    stage.sandbox.behave(NAMESPACE, "web", |b| b.image_pull_fails = true);
-    assert_eq!(run(&stage, adopt(Some(Pod))).await.exit_code, 11);
-    assert_limits(&stage, "128Mi", "110Mi");
-    assert_eq!(run(&stage, adopt(None)).await.exit_code, 0);
+    let harness = cluster().await;
+    run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
+    harness.sandbox.behave(NAMESPACE, "web", |b| b.image_pull_fails = true);
+    assert_eq!(run(&harness, adopt(Some(Pod))).await.exit_code, 11);
+    assert_limits(&harness, "128Mi", "110Mi");
+    assert_eq!(run(&harness, adopt(None)).await.exit_code, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn under_gitops_the_pods_are_restored_and_the_manifest_is_named() {
-    let stage = cluster().await;
-    run(&stage, TestCommand::Rollout(TOO_LOW, policy())).await;
+    let harness = cluster().await;
+    run(&harness, TestCommand::Rollout(TOO_LOW, policy())).await;
     let deliver = async {
-        let paused = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+        let paused = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
             view.get("deployments", NAMESPACE, "web").unwrap()["spec"]["paused"] == true
         });
         paused.await.unwrap();
         let patch =
             json!([{"op": "add", "path": "/spec/template/spec/containers/0/resources/limits/memory", "value": "80Mi"}]);
-        stage
+        harness
             .sandbox
             .request("PATCH", DEPLOYMENT, "application/json-patch+json", patch.to_string().into())
             .await
             .unwrap();
     };
     let request = AdoptRequest {
-        until: Some(stage.clock_now() + Duration::from_mins(10)),
+        until: Some(harness.clock_now() + Duration::from_mins(10)),
         verify_startup: Some(Replace),
         allow_unhealthy: false,
     };
-    let (result, ()) = tokio::join!(run(&stage, TestCommand::Adopt(request)), deliver);
+    let (result, ()) = tokio::join!(run(&harness, TestCommand::Adopt(request)), deliver);
     assert_eq!(result.exit_code, 3, "{result:?}");
     assert_eq!(result.revert_manifest_to, *recommendation("app=limits.memory=128Mi").containers());
-    assert_limits(&stage, "80Mi", "128Mi");
-    assert_eq!(stage.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
+    assert_limits(&harness, "80Mi", "128Mi");
+    assert_eq!(harness.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_interrupt_deletes_the_trial_pod() {
-    let stage = cluster().await;
-    let ann = stage.process("ann");
+    let harness = cluster().await;
+    let ann = harness.process("ann");
     let interrupt = async {
-        trial_pod(&stage).await;
+        trial_pod(&harness).await;
         ann.commands.send(Command::Interrupt { signal: 2 }).unwrap();
     };
     let (result, ()) = tokio::join!(ann.execute(rollout(HARMLESS, Pod)), interrupt);
     assert_eq!(result.unwrap().exit_code, 130);
-    assert_limits(&stage, "128Mi", "128Mi");
+    assert_limits(&harness, "128Mi", "128Mi");
 }
 
 #[rstest]
@@ -223,41 +223,41 @@ async fn killed_before_and_after_every_write(
     #[case] denied: usize,
     #[values(Pod, Replace)] mode: StartupMode,
 ) {
-    for moment in (1..).flat_map(|write| [CrashPoint::Before(write), CrashPoint::After(write)]) {
-        println!("{moment:?}");
-        let stage = cluster().await;
-        let before = uids(&stage);
-        if run_until_crash(&stage, &stage.process("ann"), rollout(values, mode), moment).await {
-            assert!(matches!(moment, CrashPoint::Before(10..)));
+    for crash_point in (1..).flat_map(|write| [CrashPoint::Before(write), CrashPoint::After(write)]) {
+        println!("{crash_point:?}");
+        let harness = cluster().await;
+        let before = uids(&harness);
+        if run_until_crash(&harness, &harness.process("ann"), rollout(values, mode), crash_point).await {
+            assert!(matches!(crash_point, CrashPoint::Before(10..)));
             break;
         }
-        let record = stage.record().await;
+        let record = harness.record().await;
         if record.run.is_none() {
             continue;
         }
         if record.active().is_some() {
-            stage.process("bob").execute(TestCommand::Resume).await.unwrap();
+            harness.process("bob").execute(TestCommand::Resume).await.unwrap();
         }
-        assert_limits(&stage, limit, limit);
-        assert_eq!((denials(&stage).await, stage.sandbox.view().ready_pods(NAMESPACE, "web")), (denied, 2));
-        assert_eq!(before.difference(&uids(&stage)).count(), usize::from(mode == Replace));
+        assert_limits(&harness, limit, limit);
+        assert_eq!((denials(&harness).await, harness.sandbox.view().ready_pods(NAMESPACE, "web")), (denied, 2));
+        assert_eq!(before.difference(&uids(&harness)).count(), usize::from(mode == Replace));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn status_reports_replacements_that_crash() {
-    let stage = cluster().await;
-    run(&stage, TestCommand::Rollout(TOO_LOW, Policy { persist: Persist::Adopt, ..policy() })).await;
+    let harness = cluster().await;
+    run(&harness, TestCommand::Rollout(TOO_LOW, Policy { persist: Persist::Adopt, ..policy() })).await;
     let patch = json!({"spec": {"replicas": 3}}).to_string();
-    stage.sandbox.request("PATCH", DEPLOYMENT, "application/merge-patch+json", patch.into()).await.unwrap();
-    oom_kill(&stage).await;
-    let status = stage.status().await;
+    harness.sandbox.request("PATCH", DEPLOYMENT, "application/merge-patch+json", patch.into()).await.unwrap();
+    oom_kill(&harness).await;
+    let status = harness.status().await;
     assert_eq!(status.unhealthy.iter().map(|pod| pod.reason).collect::<Vec<_>>(), ["OOMKilled"]);
     assert_eq!(status.checks(status.record.run.as_ref().unwrap()).readiness, Failed);
 }
 
-async fn oom_kill(stage: &RunHarness) {
-    let killed = stage.sandbox.wait_until(Duration::from_mins(10), |view| {
+async fn oom_kill(harness: &RunHarness) {
+    let killed = harness.sandbox.wait_until(Duration::from_mins(10), |view| {
         view.list("pods", NAMESPACE).iter().any(|pod| pod["status"].to_string().contains("OOMKilled"))
     });
     killed.await.unwrap();
@@ -265,30 +265,30 @@ async fn oom_kill(stage: &RunHarness) {
 
 #[tokio::test(start_paused = true)]
 async fn an_oom_kill_since_the_run_blocks_adoption() {
-    let stage = cluster().await;
-    stage.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_mins(5)));
-    run(&stage, TestCommand::Rollout(HARMLESS, policy())).await;
-    oom_kill(&stage).await;
-    assert_eq!(run(&stage, adopt(None)).await.exit_code, 7);
+    let harness = cluster().await;
+    harness.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_mins(5)));
+    run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
+    oom_kill(&harness).await;
+    assert_eq!(run(&harness, adopt(None)).await.exit_code, 7);
     // A later CPU change would carry the same memory limit into the template.
     assert_eq!(
-        run(&stage, TestCommand::Rollout("app=requests.cpu=150m", Policy { persist: Persist::Adopt, ..policy() }))
+        run(&harness, TestCommand::Rollout("app=requests.cpu=150m", Policy { persist: Persist::Adopt, ..policy() }))
             .await
             .exit_code,
         7
     );
-    assert_limits(&stage, "128Mi", "110Mi");
-    run(&stage, TestCommand::Adopt(AdoptRequest { allow_unhealthy: true, ..AdoptRequest::default() })).await;
-    assert_limits(&stage, "110Mi", "110Mi");
+    assert_limits(&harness, "128Mi", "110Mi");
+    run(&harness, TestCommand::Adopt(AdoptRequest { allow_unhealthy: true, ..AdoptRequest::default() })).await;
+    assert_limits(&harness, "110Mi", "110Mi");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_oom_kill_at_rolled_back_values_does_not_count() {
-    let stage = cluster().await;
-    run(&stage, TestCommand::Rollout(HARMLESS, policy())).await;
-    stage.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_secs(4)));
-    assert_eq!(run(&stage, TestCommand::Rollout("app=limits.memory=105Mi", policy())).await.exit_code, 3);
-    assert_eq!(stage.status().await.unhealthy, []);
+    let harness = cluster().await;
+    run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
+    harness.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_secs(4)));
+    assert_eq!(run(&harness, TestCommand::Rollout("app=limits.memory=105Mi", policy())).await.exit_code, 3);
+    assert_eq!(harness.status().await.unhealthy, []);
 }
 
 #[rstest]

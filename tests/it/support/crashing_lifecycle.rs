@@ -40,8 +40,8 @@ pub struct CrashingLifecycle {
 }
 
 impl CrashingLifecycle {
-    pub fn new(inner: KubeLifecycle, moment: LifecycleCrashPoint) -> Self {
-        Self { moment: Some(moment), ..Self::without_crash(inner) }
+    pub fn new(inner: KubeLifecycle, crash_point: LifecycleCrashPoint) -> Self {
+        Self { moment: Some(crash_point), ..Self::without_crash(inner) }
     }
 
     pub fn without_crash(inner: KubeLifecycle) -> Self {
@@ -98,7 +98,7 @@ pub async fn process_until<L: Lifecycle + Sync>(
 ) -> EvictResult {
     let operator = "ann@laptop".to_owned();
     let by = EvictionRunner { lifecycle, clock, namespace: namespace.to_owned(), operator, context: None };
-    let intention = EvictionSpec {
+    let spec = EvictionSpec {
         targets: targets.to_vec(),
         mode,
         fallback: Ok(()),
@@ -106,7 +106,7 @@ pub async fn process_until<L: Lifecycle + Sync>(
         deadline: None,
         stops,
     };
-    by.evict(intention, report).await
+    by.evict(spec, report).await
 }
 
 impl Lifecycle for CrashingLifecycle {

@@ -7,26 +7,26 @@ pub const TIMEOUT: Duration = Duration::from_mins(4);
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Polls until `probe` returns a value. Follows tokio's clock, which may be paused.
-pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+pub async fn eventually<T>(description: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         if let Some(value) = probe().await {
             return value;
         }
-        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for: {what}");
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for: {description}");
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
 /// The blocking form, for probes that run a process.
-pub fn eventually_blocking<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+pub fn eventually_blocking<T>(description: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     let deadline = std::time::Instant::now() + TIMEOUT;
     loop {
         let started = std::time::Instant::now();
         if let Some(value) = probe() {
             return value;
         }
-        assert!(std::time::Instant::now() < deadline, "timed out waiting for: {what}");
+        assert!(std::time::Instant::now() < deadline, "timed out waiting for: {description}");
         // Leaves most of the CPU to the cluster.
         std::thread::sleep((started.elapsed() * 4).max(INTERVAL));
     }

@@ -94,7 +94,7 @@ impl Proxy {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let hook: Arc<Mutex<Hook>> = Arc::new(Mutex::new(Arc::new(|_| ProxyFault::Pass)));
         let client = reqwest::Client::builder().tls_danger_accept_invalid_certs(true).no_proxy().build().unwrap();
-        let way = Forwarder { upstream: upstream.trim_end_matches('/').to_owned(), client, hook: hook.clone() };
+        let forwarder = Forwarder { upstream: upstream.trim_end_matches('/').to_owned(), client, hook: hook.clone() };
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
@@ -105,10 +105,10 @@ impl Proxy {
             loop {
                 let Ok((socket, _)) = listener.accept().await else { continue };
                 let _ = socket.set_nodelay(true);
-                let (way, acceptor) = (way.clone(), acceptor.clone());
+                let (forwarder, acceptor) = (forwarder.clone(), acceptor.clone());
                 let service = service_fn(move |request| {
-                    let way = way.clone();
-                    async move { way.answer(request).await }
+                    let forwarder = forwarder.clone();
+                    async move { forwarder.answer(request).await }
                 });
                 tokio::spawn(async move {
                     let Ok(socket) = acceptor.accept(socket).await else { return };
@@ -143,26 +143,28 @@ impl Proxy {
 impl Forwarder {
     async fn answer(&self, request: Request<Incoming>) -> Result<Response<ProxyBody>, Reset> {
         let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let asked = ProxiedRequest {
+        let proxied = ProxiedRequest {
             query: request.uri().query().unwrap_or_default().to_owned(),
             authorization: header(AUTHORIZATION).to_owned(),
         };
         let hook = self.hook.lock().unwrap().clone();
-        let wrong = hook(&asked);
-        match wrong {
+        let fault = hook(&proxied);
+        match fault {
             ProxyFault::Refused(code) => return Ok(status(code)),
             ProxyFault::ResetBefore => return Err(Reset),
             ProxyFault::Delayed(wait) => tokio::time::sleep(wait).await,
             _ => {}
         }
-        let answer = self.pass(request).await?;
-        match wrong {
+        let response = self.pass(request).await?;
+        match fault {
             ProxyFault::RefusedAfter(code) => Ok(status(code)),
             ProxyFault::ResetAfter => Err(Reset),
-            ProxyFault::Truncated | ProxyFault::ResetMidBody => halve(answer, wrong == ProxyFault::ResetMidBody).await,
-            ProxyFault::WatchClosed(after) => Ok(end(answer, after, b"")),
-            ProxyFault::WatchExpired(after) => Ok(end(answer, after, EXPIRED)),
-            _ => Ok(answer),
+            ProxyFault::Truncated | ProxyFault::ResetMidBody => {
+                halve(response, fault == ProxyFault::ResetMidBody).await
+            }
+            ProxyFault::WatchClosed(after) => Ok(end(response, after, b"")),
+            ProxyFault::WatchExpired(after) => Ok(end(response, after, EXPIRED)),
+            _ => Ok(response),
         }
     }
 
@@ -170,18 +172,18 @@ impl Forwarder {
         let (mut parts, body) = request.into_parts();
         let bytes = body.collect().await.map_err(|_| Reset)?.to_bytes();
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-        for own in [HOST, CONTENT_LENGTH, TRANSFER_ENCODING] {
-            parts.headers.remove(own);
+        for hop_by_hop in [HOST, CONTENT_LENGTH, TRANSFER_ENCODING] {
+            parts.headers.remove(hop_by_hop);
         }
-        let asked = self.client.request(parts.method, format!("{}{path}", self.upstream));
+        let builder = self.client.request(parts.method, format!("{}{path}", self.upstream));
         // An unreachable upstream becomes a connection reset.
-        let answer = asked.headers(parts.headers).body(bytes).send().await.map_err(|_| Reset)?;
-        let (code, headers) = (answer.status(), kept(answer.headers()));
-        let chunks = futures::stream::unfold(answer, |mut answer| async move {
-            match answer.chunk().await {
-                Ok(Some(bytes)) => Some((Ok(Frame::data(bytes)), answer)),
+        let response = builder.headers(parts.headers).body(bytes).send().await.map_err(|_| Reset)?;
+        let (code, headers) = (response.status(), kept(response.headers()));
+        let chunks = futures::stream::unfold(response, |mut response| async move {
+            match response.chunk().await {
+                Ok(Some(bytes)) => Some((Ok(Frame::data(bytes)), response)),
                 Ok(None) => None,
-                Err(_) => Some((Err(Reset), answer)),
+                Err(_) => Some((Err(Reset), response)),
             }
         });
         let mut response = Response::new(StreamBody::new(chunks).boxed_unsync());
@@ -192,11 +194,11 @@ impl Forwarder {
 
 /// The response headers, without those that describe framing.
 fn kept(headers: &HeaderMap) -> HeaderMap {
-    let mut kept = headers.clone();
-    for own in [CONTENT_LENGTH, TRANSFER_ENCODING] {
-        kept.remove(own);
+    let mut forwarded = headers.clone();
+    for hop_by_hop in [CONTENT_LENGTH, TRANSFER_ENCODING] {
+        forwarded.remove(hop_by_hop);
     }
-    kept
+    forwarded
 }
 
 /// The API server's response for a status code. A 429 has `Retry-After: 1`.
@@ -227,8 +229,8 @@ fn whole(bytes: Bytes) -> ProxyBody {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
-async fn halve(answer: Response<ProxyBody>, torn: bool) -> Result<Response<ProxyBody>, Reset> {
-    let (parts, body) = answer.into_parts();
+async fn halve(response: Response<ProxyBody>, torn: bool) -> Result<Response<ProxyBody>, Reset> {
+    let (parts, body) = response.into_parts();
     let bytes = body.collect().await?.to_bytes();
     let half = bytes.slice(..bytes.len() / 2);
     if !torn {
@@ -241,10 +243,10 @@ async fn halve(answer: Response<ProxyBody>, torn: bool) -> Result<Response<Proxy
 /// A 410 watch event, captured from a real server.
 const EXPIRED: &[u8] = include_bytes!("../../fixtures/wire/expired.pb");
 
-fn end(answer: Response<ProxyBody>, after: Duration, last: &'static [u8]) -> Response<ProxyBody> {
-    let (parts, body) = answer.into_parts();
+fn end(response: Response<ProxyBody>, after: Duration, last: &'static [u8]) -> Response<ProxyBody> {
+    let (parts, body) = response.into_parts();
     let lines = body.into_data_stream().take_until(Box::pin(tokio::time::sleep(after)));
     let last = futures::stream::iter(Some(Ok(Bytes::from(last))).filter(|_| !last.is_empty()));
-    let pieces = lines.chain(last).map(|piece| piece.map(Frame::data));
+    let pieces = lines.chain(last).map(|chunk| chunk.map(Frame::data));
     Response::from_parts(parts, StreamBody::new(pieces).boxed_unsync())
 }

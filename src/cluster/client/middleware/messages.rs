@@ -45,10 +45,10 @@ pub(super) fn is_review(request: &Request<Body>) -> bool {
 /// Whether a JSON or protobuf body is complete rather than truncated.
 pub(super) fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
     let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    let ends = match kind {
+    let framing = match kind {
         kind if kind.starts_with("application/json") => bytes.trim_ascii_end().ends_with(b"}"),
         kind if kind.starts_with(PROTOBUF) => protobuf::has_complete_object(bytes),
         _ => true,
     };
-    ends || bytes.is_empty()
+    framing || bytes.is_empty()
 }

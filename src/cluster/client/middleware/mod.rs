@@ -225,14 +225,14 @@ impl Middleware {
             run_as_task(Arc::clone(self).renew_expired()).await?;
         }
         let generation = self.current().generation;
-        let again = clone_request(&request);
+        let retry = clone_request(&request);
         let response = self.send_with_deadline(mode, request).await?;
         if response.status() == StatusCode::UNAUTHORIZED
-            && let Some(again) = again
+            && let Some(retry) = retry
             && run_as_task(Arc::clone(self).renew_after_401(generation)).await??
         {
             // An unauthenticated request has no effect, so resending is safe for every verb.
-            let response = self.send_with_deadline(mode, again).await?;
+            let response = self.send_with_deadline(mode, retry).await?;
             if response.status() == StatusCode::UNAUTHORIZED {
                 let link = Arc::clone(self);
                 run_as_task(async move { *link.renewal.lock().await = Some(Instant::now()) }).await?;
@@ -312,7 +312,7 @@ impl Middleware {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let again = clone_request(&request).filter(|_| is_idempotent && attempt < READ_ATTEMPTS);
+            let retry = clone_request(&request).filter(|_| is_idempotent && attempt < READ_ATTEMPTS);
             let once = Box::pin(self.attempt_once(request));
             // Queueing counts toward the deadline, so a stale request is never sent.
             let outcome = if is_limited { self.limiter.run(is_idempotent, once).await } else { once.await };
@@ -329,7 +329,7 @@ impl Middleware {
                 }
                 Ok(_) | Err(_) => return outcome,
             };
-            match again {
+            match retry {
                 // If the retry would pass the deadline, return the server's response rather than a timeout.
                 Some(next) if deadline.is_none_or(|deadline| Instant::now() + pause < deadline) => {
                     tokio::time::sleep(pause).await;
@@ -454,9 +454,9 @@ impl Middleware {
     fn note_date(&self, headers: &HeaderMap, sent_at: Timestamp, latency: Duration) {
         let date = headers.get(DATE).and_then(|date| date.to_str().ok());
         let server = date.and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
-        let half = SignedDuration::try_from(latency / 2);
-        if let (Some(server), Ok(half)) = (server, half) {
-            let skew = (server.timestamp() + SignedDuration::from_millis(500)).duration_since(sent_at + half);
+        let half_latency = SignedDuration::try_from(latency / 2);
+        if let (Some(server), Ok(half_latency)) = (server, half_latency) {
+            let skew = (server.timestamp() + SignedDuration::from_millis(500)).duration_since(sent_at + half_latency);
             *self.clock_skew.lock().unwrap_or_else(PoisonError::into_inner) = Some(skew);
         }
     }

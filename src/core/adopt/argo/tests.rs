@@ -33,7 +33,7 @@ fn rollout() -> WorkloadSnapshot {
 fn planned_adoption(snapshot: &WorkloadSnapshot) -> Result<Adoption, String> {
     match plan_adoption(snapshot, &containers(&[("app", "requests.cpu=30m")]), None) {
         AdoptionPlan::Adoption(adoption) => Ok(*adoption),
-        AdoptionPlan::Refused(why) => Err(why),
+        AdoptionPlan::Refused(reason) => Err(reason),
         AdoptionPlan::NotObserved => panic!("not observed"),
     }
 }
@@ -99,11 +99,11 @@ fn the_old_hash_is_retired_before_the_rollout_resumes() {
 #[test]
 fn undoing_an_unfinished_edit_keeps_the_hash() {
     let (adoption, mut snapshot) = edited();
-    let back = adoption.reversed();
-    assert_eq!(apply_next(&back, &mut snapshot), "rollout");
+    let reversed = adoption.reversed();
+    assert_eq!(apply_next(&reversed, &mut snapshot), "rollout");
     snapshot.workload["status"]["currentPodHash"] = "one".into();
-    assert_eq!([apply_next(&back, &mut snapshot), apply_next(&back, &mut snapshot)], ["patch one", "rollout"]);
-    assert_eq!((next_step(&back, &snapshot), collision_count(&snapshot)), (AdoptionStep::Done, 0));
+    assert_eq!([apply_next(&reversed, &mut snapshot), apply_next(&reversed, &mut snapshot)], ["patch one", "rollout"]);
+    assert_eq!((next_step(&reversed, &snapshot), collision_count(&snapshot)), (AdoptionStep::Done, 0));
 }
 
 #[test]
@@ -129,11 +129,11 @@ fn a_template_that_the_controller_rewrites_is_unchanged() {
 #[case("/spec/template/spec/containers/0/image", json!("mirror/web:1"), "in .spec.template.spec.containers[0].image,")]
 #[case("/status/currentPodHash", json!("two"), "is in the middle of an update")]
 #[case("/spec", json!({"workloadRef": {"kind": "Deployment"}}), "(workloadRef)")]
-fn unsafe_configurations_are_refused(#[case] path: &str, #[case] value: Value, #[case] why: &str) {
+fn unsafe_configurations_are_refused(#[case] path: &str, #[case] value: Value, #[case] reason: &str) {
     let mut snapshot = rollout();
     *snapshot.workload.pointer_mut(path).unwrap() = value;
     let refusal = planned_adoption(&snapshot).unwrap_err();
-    assert!(refusal.contains(why), "{refusal}");
+    assert!(refusal.contains(reason), "{refusal}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn deployment(cpu: &str, of_set: &str) -> WorkloadSnapshot {
 fn planned_adoption(snapshot: &WorkloadSnapshot) -> Result<Adoption, String> {
     match plan_adoption(snapshot, &containers(&[("app", "requests.cpu=30m")]), None) {
         AdoptionPlan::Adoption(adoption) => Ok(*adoption),
-        AdoptionPlan::Refused(why) => Err(why),
+        AdoptionPlan::Refused(reason) => Err(reason),
         AdoptionPlan::NotObserved => Err("not yet".to_owned()),
     }
 }
@@ -54,7 +54,7 @@ fn a_paused_or_updating_deployment_is_refused() {
 #[case(json!({"type": "OnDelete"}), "its strategy OnDelete keeps them until they are deleted")]
 #[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}), "its partition excludes them")]
 #[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}), "`kubectl rollout status` waits for the rollout")]
-fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] why: &str) {
+fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] reason: &str) {
     let mut snapshot = deployment("20m", "20m");
     let mut old = pod(&[("app", "requests.cpu=20m")]);
     (old.name, old.template_hash) = ("db-0".into(), Some("old".into()));
@@ -65,7 +65,7 @@ fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] why: &st
         pods: vec![old],
         ..snapshot
     };
-    assert_eq!(planned_adoption(&snapshot).unwrap_err(), format!("has pods of an older template (db-0): {why}"));
+    assert_eq!(planned_adoption(&snapshot).unwrap_err(), format!("has pods of an older template (db-0): {reason}"));
     snapshot.update_revision = Some("old".into());
     assert!(planned_adoption(&snapshot).is_ok(), "a partition or OnDelete alone is allowed");
 }
@@ -106,10 +106,10 @@ fn undo_requires_the_adopted_values_in_the_template() {
         "paused by the user after the adoption"
     );
     adopted.workload["metadata"]["labels"] = json!({"argocd.argoproj.io/instance": "shop"});
-    let why =
+    let reason =
         "is managed by Argo CD: revert the change in git and apply it under `kubectl kapr adopt`, which keeps the pods"
             .to_owned();
-    assert_eq!(plan_undo(&adoption, &adopted), Some(AdoptionPlan::Refused(why)));
+    assert_eq!(plan_undo(&adoption, &adopted), Some(AdoptionPlan::Refused(reason)));
 }
 
 #[test]
@@ -133,11 +133,11 @@ fn an_unfinished_adoption_is_undone_from_any_point() {
     );
 
     // A template that another tool applied stays, and the ReplicaSet follows it.
-    let brought = Adoption { manifest_deadline: Some(Timestamp::MAX), ..undo };
-    let first = writes(next_step(&brought, &held("30m", "20m")));
+    let with_manifest = Adoption { manifest_deadline: Some(Timestamp::MAX), ..undo };
+    let first = writes(next_step(&with_manifest, &held("30m", "20m")));
     assert!(first.contains("ReplicaSet") && first.contains("30m"), "{first}");
-    assert!(writes(next_step(&brought, &held("30m", "30m"))).contains("remove"), "released");
-    assert_eq!(next_step(&brought, &deployment("30m", "30m")), AdoptionStep::Done);
+    assert!(writes(next_step(&with_manifest, &held("30m", "30m"))).contains("remove"), "released");
+    assert_eq!(next_step(&with_manifest, &deployment("30m", "30m")), AdoptionStep::Done);
 }
 
 /// Others may change the rest of the strategy during the hold.

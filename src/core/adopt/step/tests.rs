@@ -154,8 +154,8 @@ fn set(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
     json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}),
     json!({"type": "OnDelete"})
 )]
-fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] was: Value, #[case] held: Value) {
-    let mut snapshot = set(kind, was.clone());
+fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] original: Value, #[case] held: Value) {
+    let mut snapshot = set(kind, original.clone());
     let adoption = adoption(&snapshot);
     let strategy = "/spec/updateStrategy".to_owned();
     assert_eq!(written(next_step(&adoption, &snapshot))[0], (strategy.clone(), held.clone()));
@@ -172,8 +172,8 @@ fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] 
     let label = "/metadata/labels/controller-revision-hash".to_owned();
     assert_eq!(written(next_step(&adoption, &snapshot)), [(label, "new".into())]);
     snapshot.pods[0].template_hash = Some("new".into());
-    assert_eq!(written(next_step(&adoption, &snapshot)), [(strategy, was.clone())]);
-    snapshot.workload["spec"]["updateStrategy"] = was;
+    assert_eq!(written(next_step(&adoption, &snapshot)), [(strategy, original.clone())]);
+    snapshot.workload["spec"]["updateStrategy"] = original;
     assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Done);
 }
 
@@ -184,8 +184,8 @@ fn an_added_empty_struct_is_a_normal_rollout(#[case] mut snapshot: WorkloadSnaps
     let adoption = adoption(&snapshot);
     snapshot.workload["spec"]["template"] = template(NEW, "web:1");
     snapshot.workload["spec"]["template"]["spec"]["containers"][1]["securityContext"] = json!({});
-    let AdoptionStep::NormalRollout(why) = next_step(&adoption, &snapshot) else { panic!("adopted") };
-    assert!(why.contains("more than the"), "{why}");
+    let AdoptionStep::NormalRollout(reason) = next_step(&adoption, &snapshot) else { panic!("adopted") };
+    assert!(reason.contains("more than the"), "{reason}");
 }
 
 #[test]

@@ -10,8 +10,8 @@ use crate::core::eviction::tests::harness;
 
 impl Availability {
     /// Whether `uid` may be evicted while `leaving` are in flight.
-    fn may_leave(&self, uid: &PodUid, leaving: &BTreeSet<PodUid>, most: usize) -> bool {
-        self.unavailable(leaving.iter()).allows(self.reduces_availability(uid), most)
+    fn may_leave(&self, uid: &PodUid, leaving: &BTreeSet<PodUid>, max_unavailable: usize) -> bool {
+        self.unavailable(leaving.iter()).allows(self.reduces_availability(uid), max_unavailable)
     }
 }
 
@@ -35,13 +35,13 @@ fn leaving(numbers: &[usize]) -> BTreeSet<PodUid> {
 
 #[test]
 fn a_pod_without_a_replacement_counts_until_it_is_gone() {
-    for keeper in [Some(keeper("web")), None] {
+    for controller in [Some(keeper("web")), None] {
         let mut availability = Availability::default();
-        let pods = [0, 1, 2].map(|number| TargetPod { controller: keeper.clone(), ..pod(number, true) });
+        let pods = [0, 1, 2].map(|number| TargetPod { controller: controller.clone(), ..pod(number, true) });
         availability.replace(&pods, |_| true);
-        assert!(!availability.may_leave(&uid(1), &leaving(&[0]), 1), "{keeper:?}");
+        assert!(!availability.may_leave(&uid(1), &leaving(&[0]), 1), "{controller:?}");
         availability.remove(&uid(0));
-        assert_eq!(availability.may_leave(&uid(1), &leaving(&[]), 1), keeper.is_none());
+        assert_eq!(availability.may_leave(&uid(1), &leaving(&[]), 1), controller.is_none());
     }
 }
 
@@ -118,12 +118,12 @@ impl AvailabilityModel {
         self.pods.iter().position(|pod| pod.target.uid == *uid)
     }
 
-    fn apply(&mut self, event: AvailabilityEvent, most: usize) {
+    fn apply(&mut self, event: AvailabilityEvent, max_unavailable: usize) {
         match event {
             AvailabilityEvent::EvictionsStarted => {
                 for pod in &self.pods {
                     let uid = &pod.target.uid;
-                    if !self.leaving.contains(uid) && self.crowd.may_leave(uid, &self.leaving, most) {
+                    if !self.leaving.contains(uid) && self.crowd.may_leave(uid, &self.leaving, max_unavailable) {
                         self.leaving.insert(uid.clone());
                     }
                 }
@@ -160,8 +160,8 @@ impl AvailabilityModel {
 
     /// Ready pods that are not being evicted.
     fn staying(&self) -> usize {
-        let stays = |pod: &&TargetPod| pod.ready && !self.leaving.contains(&pod.target.uid);
-        self.pods.iter().filter(stays).count()
+        let is_available = |pod: &&TargetPod| pod.ready && !self.leaving.contains(&pod.target.uid);
+        self.pods.iter().filter(is_available).count()
     }
 }
 

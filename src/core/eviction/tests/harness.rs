@@ -95,9 +95,9 @@ impl EvictionHarness {
     pub(super) fn step(&mut self) -> bool {
         let Some(controller) = self.other_driver.take() else { return self.step_one() };
         let has_written = self.step_one();
-        let own = std::mem::replace(&mut self.pod_eviction, controller);
+        let requester = std::mem::replace(&mut self.pod_eviction, controller);
         let has_rival_written = self.step_one();
-        self.other_driver = Some(std::mem::replace(&mut self.pod_eviction, own));
+        self.other_driver = Some(std::mem::replace(&mut self.pod_eviction, requester));
         has_written || has_rival_written
     }
 
@@ -202,16 +202,16 @@ impl EvictionHarness {
     /// One letter per responder state, then the reason of the deciding condition: `DAI AwaitingEviction`.
     pub(super) fn shape(&self) -> String {
         let Some(eviction) = self.eviction() else { return "none".to_owned() };
-        let letter = |turn: ResponderState| match turn {
+        let letter = |state: ResponderState| match state {
             ResponderState::Inactive => 'I',
             ResponderState::Active => 'A',
             ResponderState::Interrupted => 'X',
             ResponderState::Canceled => 'C',
             ResponderState::Completed => 'D',
         };
-        let turns = eviction.responders.iter().map(|responder| letter(responder.state)).collect::<String>();
+        let states = eviction.responders.iter().map(|responder| letter(responder.state)).collect::<String>();
         let conditions = &eviction.conditions;
-        let telling = if conditions.has_failed() { &conditions.failed } else { &conditions.evicted };
-        format!("{turns} {}", telling.as_ref().map_or("", |condition| &*condition.reason))
+        let deciding = if conditions.has_failed() { &conditions.failed } else { &conditions.evicted };
+        format!("{states} {}", deciding.as_ref().map_or("", |condition| &*condition.reason))
     }
 }

@@ -25,8 +25,8 @@ fn a_plain_pod_is_evicted_at_once() {
     harness.end_pod();
     harness.settle();
     assert_eq!(harness.shape(), "D PodTerminal");
-    let answered = harness.cache.requests().next().unwrap();
-    assert!(answered.conditions.is_evicted() && answered.observed_generation == Some(1));
+    let request = harness.cache.requests().next().unwrap();
+    assert!(request.conditions.is_evicted() && request.observed_generation == Some(1));
     assert_eq!(harness.pod_eviction.desired, DesiredEviction::Evict, "the pod object still exists");
     harness.remove_pod();
     harness.settle();
@@ -192,9 +192,9 @@ fn a_blocked_evictor_backs_off_exponentially() {
     let entry = harness.eviction().unwrap().responder(EVICTOR).unwrap().clone();
     assert!(entry.message.contains("(attempts=10): Cannot evict pod"), "{}", entry.message);
     assert!(harness.now.duration_since(entry.heartbeat_at.unwrap()).as_secs() <= 180);
-    let shown = pod_event(&harness.pod_eviction, &harness.cache.observe(&target(), harness.now), &[], None);
-    let blocked = shown.blocked.unwrap();
-    assert_eq!((shown.state, blocked.attempts), (PodState::Blocked, 10));
+    let event = pod_event(&harness.pod_eviction, &harness.cache.observe(&target(), harness.now), &[], None);
+    let blocked = event.blocked.unwrap();
+    assert_eq!((event.state, blocked.attempts), (PodState::Blocked, 10));
     assert_eq!(blocked.next_try.duration_since(began).as_secs(), 2435);
     assert_eq!(blocked.message, "Cannot evict pod as it would violate the pod's disruption budget.");
     // A new process retries at once and continues the count.
@@ -209,12 +209,12 @@ fn a_driver_yields_to_another_driver() {
     let mut eviction = harness.eviction().unwrap().clone();
     let driver =
         |manager: &str| Driver { eviction: eviction.uid.clone(), manager: manager.into(), wrote_at: Some(harness.now) };
-    let ours = [driver(CONTROLLER_MANAGER)].into();
-    let theirs = [driver(CONTROLLER_MANAGER), driver("evictionrequest-controller")].into();
-    eviction.drivers = ours;
+    let own_drivers = [driver(CONTROLLER_MANAGER)].into();
+    let with_foreign = [driver(CONTROLLER_MANAGER), driver("evictionrequest-controller")].into();
+    eviction.drivers = own_drivers;
     harness.cache.update_eviction(eviction.clone());
     harness.settle();
-    eviction.drivers = theirs;
+    eviction.drivers = with_foreign;
     harness.cache.update_eviction(eviction);
     let step = harness.pod_eviction.clone().reconcile(&harness.cache.observe(&target(), harness.now));
     assert_eq!(step.yielded_to.as_deref(), Some("evictionrequest-controller"));
@@ -243,12 +243,12 @@ fn a_pod_in_a_scheduling_group_is_refused() {
 fn an_externally_withdrawn_request_is_not_recreated() {
     for is_deleted in [true, false] {
         let mut harness = EvictionHarness::begin(BOTH);
-        let mut own = harness.cache.requests().next().unwrap().clone();
+        let mut request = harness.cache.requests().next().unwrap().clone();
         if is_deleted {
-            harness.cache.mark_deleted(&own.uid);
+            harness.cache.mark_deleted(&request.uid);
         } else {
-            (own.intent, own.generation, own.version) = (Intent::Withdrawn, 2, "999".into());
-            harness.cache.update_request(own);
+            (request.intent, request.generation, request.version) = (Intent::Withdrawn, 2, "999".into());
+            harness.cache.update_request(request);
         }
         assert!(harness.step());
         assert_eq!(harness.shape(), "CII CanceledDueToNoRequesters", "deleted: {is_deleted}");
@@ -261,13 +261,13 @@ fn an_externally_withdrawn_request_is_not_recreated() {
 
 #[test]
 fn a_list_that_is_older_than_a_request_does_not_hide_it() {
-    let own = EvictionHarness::begin(BOTH).cache.requests().next().unwrap().clone();
+    let request = EvictionHarness::begin(BOTH).cache.requests().next().unwrap().clone();
     let mut cache = EvictionCache::default();
-    cache.store_written_request(own.clone());
+    cache.store_written_request(request.clone());
     cache.replace_requests(Vec::new());
-    cache.update_request(own.clone());
+    cache.update_request(request.clone());
     assert_eq!(cache.requests().count(), 1, "the request is newer than the list");
     cache.replace_requests(Vec::new());
-    cache.update_request(own);
+    cache.update_request(request);
     assert_eq!(cache.requests().count(), 0, "a late response does not restore a deleted object");
 }

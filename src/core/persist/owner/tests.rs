@@ -85,8 +85,8 @@ fn an_unknown_owner_gets_a_warning() {
 #[case("service", None)]
 #[case("clusters.cluster.x-k8s.io", None)]
 #[case("cronjob", None)]
-fn operator_managed_types_are_rejected_on_the_command_line(#[case] typed: &str, #[case] want: Option<&str>) {
-    let reported = managed_type_error(typed, "x").map(|error| error.to_string());
+fn operator_managed_types_are_rejected_on_the_command_line(#[case] resource_type: &str, #[case] want: Option<&str>) {
+    let reported = managed_type_error(resource_type, "x").map(|error| error.to_string());
     match want {
         Some(want) => assert!(reported.as_ref().is_some_and(|reported| reported.contains(want)), "{reported:?}"),
         None => assert_eq!(reported, None),

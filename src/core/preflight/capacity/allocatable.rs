@@ -33,16 +33,16 @@ impl PreflightReport {
         let reported = || {
             self.node_capacity_rejections()
                 .find(|(dry_run, _)| dry_run.pods.contains(&first))
-                .map(|(_, why)| shorten_capacity_error(why))
+                .map(|(_, reason)| shorten_capacity_error(reason))
         };
         let node = self.nodes.iter().find(|node| pod.node.as_ref() == Some(&node.name));
-        let why = node.and_then(|node| node.exceeds_allocatable(&pod.effective.after)).or_else(reported)?;
+        let reason = node.and_then(|node| node.exceeds_allocatable(&pod.effective.after)).or_else(reported)?;
         let others = if all.len() > 1 { format!(" (and {} more)", all.len() - 1) } else { String::new() };
-        let then = match spec.policy.on_infeasible {
+        let consequence = match spec.policy.on_infeasible {
             OnInfeasible::Fail => "the run would fail and roll back",
             OnInfeasible::Evict => "it would be evicted",
         };
-        Some(format!("pod {}{others} would be larger than the node ({why}): {then}", pod.name))
+        Some(format!("pod {}{others} would be larger than the node ({reason}): {consequence}", pod.name))
     }
 
     fn node_capacity_rejections(&self) -> impl Iterator<Item = (&DryRunResult, &str)> {

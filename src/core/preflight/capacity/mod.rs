@@ -91,8 +91,8 @@ impl NodeCapacity {
     pub fn exceeds_allocatable(&self, pod: &Resources) -> Option<String> {
         let all = Resources { requests: self.allocatable, limits: Amounts::default() };
         [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().find_map(|key| {
-            let (wanted, all) = pod.get(key).zip(all.get(key)).filter(|(wanted, all)| wanted > all)?;
-            Some(format_shortfall(key, (all, "allocatable"), wanted))
+            let (requested, all) = pod.get(key).zip(all.get(key)).filter(|(requested, all)| requested > all)?;
+            Some(format_shortfall(key, (all, "allocatable"), requested))
         })
     }
 }
@@ -151,38 +151,40 @@ impl Shortage {
 
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { scope, fits, pods, key, wanted, left } = self;
-        let (wanted, left) = in_one_unit(*key, *wanted, *left);
+        let Self { scope, fits, pods, key, wanted: requested, left } = self;
+        let (requested, left) = in_one_unit(*key, *requested, *left);
         let (scope, at_most) = match scope {
             ShortageScope::Node(name) => (format!("node {name}"), "at most "),
             ShortageScope::Quota(name) => (format!("ResourceQuota {name}"), ""),
         };
-        let room = if *fits == 0 { "none".to_owned() } else { format!("{at_most}{fits}") };
+        let fitting = if *fits == 0 { "none".to_owned() } else { format!("{at_most}{fits}") };
         write!(
             f,
-            "{scope} has capacity for {room} of {pods} pods: together they need {wanted} more of {key}, and it has {left} left"
+            "{scope} has capacity for {fitting} of {pods} pods: together they need {requested} more of {key}, and it has {left} left"
         )
     }
 }
 
 /// Formats two amounts for comparison: `3000m` and `1400m`, not `3` and `1400m`.
-fn in_one_unit(key: ResourceKey, wanted: u64, left: u64) -> (String, String) {
+fn in_one_unit(key: ResourceKey, requested: u64, left: u64) -> (String, String) {
     const MEBIBYTE: u64 = 1 << 20;
     // Larger amounts use their usual units.
-    let most = 9999 * if key.is_cpu() { 1 } else { MEBIBYTE };
-    if wanted.max(left) > most {
-        return key.display_pair(wanted, left);
+    let max_exact = 9999 * if key.is_cpu() { 1 } else { MEBIBYTE };
+    if requested.max(left) > max_exact {
+        return key.display_pair(requested, left);
     }
-    let is_whole = |unit: u64| wanted.is_multiple_of(unit) && left.is_multiple_of(unit);
+    let is_whole = |unit: u64| requested.is_multiple_of(unit) && left.is_multiple_of(unit);
     let (wanted_shown, left_shown) = match key {
         ResourceKey::RequestsCpu | ResourceKey::LimitsCpu if !is_whole(1000) => {
-            (format!("{wanted}m"), format!("{left}m"))
+            (format!("{requested}m"), format!("{left}m"))
         }
-        ResourceKey::RequestsMemory | ResourceKey::LimitsMemory if wanted >= MEBIBYTE && !is_whole(MEBIBYTE << 10) => {
-            (format!("{}Mi", wanted.div_ceil(MEBIBYTE)), format!("{}Mi", left / MEBIBYTE))
+        ResourceKey::RequestsMemory | ResourceKey::LimitsMemory
+            if requested >= MEBIBYTE && !is_whole(MEBIBYTE << 10) =>
+        {
+            (format!("{}Mi", requested.div_ceil(MEBIBYTE)), format!("{}Mi", left / MEBIBYTE))
         }
         ResourceKey::RequestsCpu | ResourceKey::LimitsCpu | ResourceKey::RequestsMemory | ResourceKey::LimitsMemory => {
-            (key.display(wanted), key.display(left))
+            (key.display(requested), key.display(left))
         }
     };
     (wanted_shown, if left == 0 { key.display(0) } else { left_shown })
@@ -190,21 +192,22 @@ fn in_one_unit(key: ResourceKey, wanted: u64, left: u64) -> (String, String) {
 
 /// The scarcest resource of each node that lacks capacity.
 pub fn shortages(changes: &[PodResize], nodes: &[NodeCapacity]) -> Vec<Shortage> {
-    let one = |node: &NodeCapacity| {
-        let here = changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)).collect::<Vec<_>>();
-        let there = node.pods.iter().filter(|node_pod| !node_pod.is_nominated);
-        let asked = there.fold(Amounts::default(), |sum, one| sum.combine(one.requests, u64::saturating_add));
+    let node_shortage = |node: &NodeCapacity| {
+        let on_node = changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)).collect::<Vec<_>>();
+        let running = node.pods.iter().filter(|node_pod| !node_pod.is_nominated);
+        let requested = running.fold(Amounts::default(), |sum, pod| sum.combine(pod.requests, u64::saturating_add));
         let of = |requests: Amounts| Resources { requests, limits: Amounts::default() };
-        scarcest(&ShortageScope::Node(node.name.clone()), &here, of(node.allocatable), of(asked))
+        scarcest(&ShortageScope::Node(node.name.clone()), &on_node, of(node.allocatable), of(requested))
     };
-    nodes.iter().filter_map(one).collect()
+    nodes.iter().filter_map(node_shortage).collect()
 }
 
 /// The scarcest resource of each quota that the changes would exceed.
 pub fn over_quota(changes: &[PodResize], quotas: &[QuotaUsage]) -> Vec<Shortage> {
     let pods = changes.iter().collect::<Vec<_>>();
-    let one = |quota: &QuotaUsage| scarcest(&ShortageScope::Quota(quota.name.clone()), &pods, quota.hard, quota.used);
-    quotas.iter().filter_map(one).collect()
+    let quota_shortage =
+        |quota: &QuotaUsage| scarcest(&ShortageScope::Quota(quota.name.clone()), &pods, quota.hard, quota.used);
+    quotas.iter().filter_map(quota_shortage).collect()
 }
 
 /// Warnings for quotas that the run leaves too full for a rolling update's surge pod.
@@ -220,13 +223,13 @@ pub fn quota_surge_warnings(
         before = before.combine(&effective.before, u64::saturating_add);
         after = after.combine(&effective.after, u64::saturating_add);
     }
-    let one = |quota: &QuotaUsage| {
+    let exceeded = |quota: &QuotaUsage| {
         let full = |key: &ResourceKey| {
             let (hard, next) = (quota.hard.get(*key)?, next.get(*key)?);
             let (used, of) = (quota.used.get(*key).unwrap_or(0), |sum: &Resources| sum.get(*key).unwrap_or(0));
-            let then = used.saturating_add(of(&after)).saturating_sub(of(&before));
-            (used.saturating_add(next) <= hard && then <= hard && then.saturating_add(next) > hard)
-                .then(|| (hard - then, next))
+            let projected = used.saturating_add(of(&after)).saturating_sub(of(&before));
+            (used.saturating_add(next) <= hard && projected <= hard && projected.saturating_add(next) > hard)
+                .then(|| (hard - projected, next))
         };
         let (key, (left, next)) = ResourceKey::ALL.into_iter().find_map(|key| Some((key, full(&key)?)))?;
         let (next, left) = in_one_unit(key, next, left);
@@ -235,32 +238,33 @@ pub fn quota_surge_warnings(
             quota.name
         ))
     };
-    quotas.iter().filter_map(one).collect()
+    quotas.iter().filter_map(exceeded).collect()
 }
 
 /// A warning that decreased requests free capacity that a rollback needs again. `None` if no request decreases.
 pub fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool) -> Option<String> {
-    let given = |pod: &PodResize, key: ResourceKey| {
+    let released = |pod: &PodResize, key: ResourceKey| {
         let of = |block: &Resources| block.get(key).unwrap_or(0);
         of(&pod.effective.before).saturating_sub(of(&pod.effective.after))
     };
-    let back = |key: ResourceKey| changes.iter().map(|pod| given(pod, key)).fold(0, u64::saturating_add);
+    let total_released = |key: ResourceKey| changes.iter().map(|pod| released(pod, key)).fold(0, u64::saturating_add);
     let keys = [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
         .into_iter()
-        .filter(|key| back(*key) > 0)
+        .filter(|key| total_released(*key) > 0)
         .collect::<Vec<_>>();
-    let pods = changes.iter().filter(|pod| keys.iter().any(|key| given(pod, *key) > 0)).collect::<Vec<_>>();
+    let pods = changes.iter().filter(|pod| keys.iter().any(|key| released(pod, *key) > 0)).collect::<Vec<_>>();
     let nodes = pods.iter().filter_map(|pod| pod.node.as_deref()).collect::<BTreeSet<_>>();
-    let place = match (nodes.len(), nodes.first()) {
+    let location = match (nodes.len(), nodes.first()) {
         (1, Some(node)) => format!("node {node}"),
         (count, _) => format!("{count} nodes"),
     };
-    let amounts = keys.iter().map(|key| format!("{} of {key}", key.display(back(*key)))).collect::<Vec<_>>();
+    let amounts = keys.iter().map(|key| format!("{} of {key}", key.display(total_released(*key)))).collect::<Vec<_>>();
     let preempts = can_preempt && pods.iter().any(|pod| pod.preempts_below.is_some_and(|priority| priority > 0));
-    let then = if preempts { "preempts them or is Deferred" } else { "is Deferred" };
+    let consequence = if preempts { "preempts them or is Deferred" } else { "is Deferred" };
     let amounts = amounts.join(" and ");
-    (!keys.is_empty())
-        .then(|| format!("{place}: the resize frees {amounts}; if other pods take that capacity, a rollback {then}"))
+    (!keys.is_empty()).then(|| {
+        format!("{location}: the resize frees {amounts}; if other pods take that capacity, a rollback {consequence}")
+    })
 }
 
 fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: Resources) -> Option<Shortage> {
@@ -270,20 +274,20 @@ fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: 
             .map(|pod| (pod.effective.before.get(key).unwrap_or(0), pod.effective.after.get(key).unwrap_or(0)));
         let sums = sums.collect::<Vec<_>>();
         // Capacity that some pods free is available to the others.
-        let back = sums.iter().map(|(before, after)| before.saturating_sub(*after)).sum::<u64>();
-        let left = total.get(key)?.saturating_add(back).saturating_sub(used.get(key).unwrap_or(0));
-        let more = sums.iter().map(|(before, after)| after.saturating_sub(*before));
-        let mut more = more.filter(|more| *more > 0).collect::<Vec<_>>();
-        more.sort_unstable();
-        let wanted = more.iter().fold(0_u64, |sum, one| sum.saturating_add(*one));
+        let decreases = sums.iter().map(|(before, after)| before.saturating_sub(*after)).sum::<u64>();
+        let left = total.get(key)?.saturating_add(decreases).saturating_sub(used.get(key).unwrap_or(0));
+        let increases = sums.iter().map(|(before, after)| after.saturating_sub(*before));
+        let mut increases = increases.filter(|increase| *increase > 0).collect::<Vec<_>>();
+        increases.sort_unstable();
+        let requested = increases.iter().fold(0_u64, |sum, increase| sum.saturating_add(*increase));
         let mut used = 0_u64;
-        let fitting = more.iter().take_while(|one| {
-            used = used.saturating_add(**one);
+        let fitting = increases.iter().take_while(|increase| {
+            used = used.saturating_add(**increase);
             used <= left
         });
-        let missing = more.len() - fitting.count();
+        let missing = increases.len() - fitting.count();
         let (fits, pods, scope) = (pods.len() - missing, pods.len(), scope.clone());
-        (missing > 0).then_some(Shortage { scope, fits, pods, key, wanted, left })
+        (missing > 0).then_some(Shortage { scope, fits, pods, key, wanted: requested, left })
     };
     ResourceKey::ALL.into_iter().filter_map(of).min_by_key(|shortage| shortage.fits)
 }
@@ -340,22 +344,24 @@ mod tests {
     )]
     #[case("requests.cpu=2", "requests.cpu=3", "requests.cpu=10m", None)]
     fn a_node_that_is_too_full(
-        #[case] gives: &str,
-        #[case] asked: &str,
+        #[case] allocatable: &str,
+        #[case] requested: &str,
         #[case] target: &str,
         #[case] want: Option<&str>,
     ) {
-        let named = |index: usize| {
+        let named_pod = |index: usize| {
             let mut pod = testing::pod(&[("app", "requests.cpu=20m,requests.memory=64Mi")]);
             pod.uid = PodUid::new(&format!("pod-{index}"));
             pod
         };
-        let pods = (0..5).map(named).collect::<Vec<_>>();
+        let pods = (0..5).map(named_pod).collect::<Vec<_>>();
         let plan =
             plan(&testing::workload(""), &pods, &testing::containers(&[("app", target)]), &Policy::default(), 37);
-        let found =
-            shortages(&plan.changes(), &[node(gives, asked)]).iter().map(ToString::to_string).collect::<Vec<_>>();
-        assert_eq!(found, want.into_iter().collect::<Vec<_>>());
+        let messages = shortages(&plan.changes(), &[node(allocatable, requested)])
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>();
+        assert_eq!(messages, want.into_iter().collect::<Vec<_>>());
     }
 
     #[rstest]
@@ -381,11 +387,11 @@ mod tests {
     }
 
     fn pods<const N: usize>(list: impl IntoIterator<Item = [(&'static str, &'static str); N]>) -> Vec<PodView> {
-        let named = |(index, containers): (usize, [(&str, &str); N])| {
+        let named_pod = |(index, containers): (usize, [(&str, &str); N])| {
             let uid = PodUid::new(&format!("pod-{index}"));
             PodView { uid, ..testing::pod(&containers) }
         };
-        list.into_iter().enumerate().map(named).collect()
+        list.into_iter().enumerate().map(named_pod).collect()
     }
 
     /// Checks the message for a full node.
@@ -396,8 +402,8 @@ mod tests {
         assert!(want.map_or(output.is_empty(), |want| output.contains(want)), "{output}");
     }
 
-    fn node(gives: &str, asked: &str) -> NodeCapacity {
-        let requests = block(asked).requests;
+    fn node(allocatable: &str, requested: &str) -> NodeCapacity {
+        let requests = block(requested).requests;
         let node_pod = NodePod {
             uid: PodUid::new("all"),
             name: "shop/all".into(),
@@ -409,7 +415,7 @@ mod tests {
         };
         NodeCapacity {
             name: "n1".into(),
-            allocatable: block(gives).requests,
+            allocatable: block(allocatable).requests,
             pods: vec![node_pod],
             ..NodeCapacity::default()
         }
@@ -442,9 +448,9 @@ mod tests {
     fn a_quota_counts_all_pods(#[case] target: &str, #[case] hard: &str, #[case] want: &str) {
         let plan = five(target);
         let quotas = [QuotaUsage { name: "team".into(), hard: block(hard), used: block("requests.cpu=100m") }];
-        let over = over_quota(&plan.changes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
+        let messages = over_quota(&plan.changes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
         let full = quota_surge_warnings(&plan.changes(), &quotas, &testing::workload("requests.cpu=20m").template);
-        assert_eq!([over, full].concat().join("; "), want);
+        assert_eq!([messages, full].concat().join("; "), want);
     }
 
     #[rstest]
@@ -461,6 +467,6 @@ mod tests {
         let changes = five(target).changes();
         let changes = changes.into_iter().map(|change| PodResize { preempts_below, ..change }).collect::<Vec<_>>();
         let output = "node n1: the resize frees 50m of requests.cpu; if other pods take that capacity, a rollback ";
-        assert_eq!(rollback_capacity_warning(&changes, can_preempt), want.map(|then| format!("{output}{then}")));
+        assert_eq!(rollback_capacity_warning(&changes, can_preempt), want.map(|suffix| format!("{output}{suffix}")));
     }
 }

@@ -31,12 +31,12 @@ impl NodeAutoscaler {
         if !persist.is_none() || from_template.is_empty() {
             return None;
         }
-        let keeps = match reference.kind {
+        let advice = match reference.kind {
             // DaemonSet pods are created and deleted with their nodes.
             WorkloadKind::DaemonSet | WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::StatefulSet => {
                 match workload.managed_by {
-                    Some(delivery) => {
-                        format!("`{}` writes them into {}", command("commit", reference), delivery.source())
+                    Some(managed_by) => {
+                        format!("`{}` writes them into {}", command("commit", reference), managed_by.source())
                     }
                     None => "--persist=adopt keeps them".to_owned(),
                 }
@@ -47,7 +47,7 @@ impl NodeAutoscaler {
         };
         Some(format!(
             "{self} manages this cluster's nodes: a rescheduled pod gets {} from the template, not these \
-             values; {keeps}",
+             values; {advice}",
             format_values(&from_template)
         ))
     }

@@ -30,10 +30,10 @@ impl Preemption {
         match self {
             Self::NoVictims => None,
             Self::Victims(pods) => {
-                let named = pods.iter().take(NAMED).map(|pod| &**pod).collect::<Vec<_>>().join(", ");
-                let more = pods.len().saturating_sub(NAMED);
-                let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-                Some(format!("the scheduler would preempt other pods to resize {workload}: {named}{more}"))
+                let listed = pods.iter().take(NAMED).map(|pod| &**pod).collect::<Vec<_>>().join(", ");
+                let omitted = pods.len().saturating_sub(NAMED);
+                let suffix = if omitted > 0 { format!(" and {omitted} more") } else { String::new() };
+                Some(format!("the scheduler would preempt other pods to resize {workload}: {listed}{suffix}"))
             }
             Self::Unknown(pods) => Some(format!(
                 "the scheduler may preempt other pods to resize {workload}: {pods} of its pods grow and have a raised \
@@ -113,16 +113,16 @@ fn victims_on_node(changes: &[PodResize], node: &NodeCapacity) -> Vec<Box<str>> 
     let mut victims = Vec::new();
     for pod in changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)) {
         let Some(at) = node_pods.iter().position(|node_pod| node_pod.uid == pod.uid) else { continue };
-        let mut own = node_pods.remove(at);
+        let mut resized = node_pods.remove(at);
         let of = |block: &Resources| block.requests;
         // The pod overhead is unchanged.
-        let overhead = own.requests.combine(of(&pod.effective.before), u64::saturating_sub);
+        let overhead = resized.requests.combine(of(&pod.effective.before), u64::saturating_sub);
         let requested = overhead.combine(of(&pod.effective.after), u64::saturating_add);
         if let Some(left) = select_victims(node, &mut node_pods, pod.preempts_below, requested) {
-            own.requests = requested;
+            resized.requests = requested;
             victims.extend(left);
         }
-        node_pods.push(own);
+        node_pods.push(resized);
     }
     victims
 }
@@ -135,16 +135,17 @@ fn select_victims(
     requested: Amounts,
 ) -> Option<Vec<Box<str>>> {
     let fits = |sum: Amounts| {
-        let within = |request: Option<u64>, most: Option<u64>| request.unwrap_or(0) <= most.unwrap_or(u64::MAX);
-        let get = |amounts: Amounts, key| Resources { requests: amounts, limits: Amounts::default() }.get(key);
+        let within = |request: Option<u64>, max: Option<u64>| request.unwrap_or(0) <= max.unwrap_or(u64::MAX);
+        let amount = |amounts: Amounts, key| Resources { requests: amounts, limits: Amounts::default() }.get(key);
         [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
             .into_iter()
-            .all(|key| within(get(sum, key), get(node.allocatable, key)))
+            .all(|key| within(amount(sum, key), amount(node.allocatable, key)))
     };
     let add = |sum: Amounts, node_pod: &NodePod| sum.combine(node_pod.requests, u64::saturating_add);
     // Nominated pods count if their priority is at least as high.
-    let counts =
-        |node_pod: &&NodePod| !node_pod.is_nominated || preempts_below.is_none_or(|own| node_pod.priority >= own);
+    let counts = |node_pod: &&NodePod| {
+        !node_pod.is_nominated || preempts_below.is_none_or(|priority| node_pod.priority >= priority)
+    };
     if fits(node_pods.iter().filter(counts).fold(requested, add)) {
         return Some(Vec::new());
     }
@@ -167,14 +168,15 @@ fn select_victims(
         }
     }
     // The scheduler's order is undefined for such ties.
-    let is_tied = |one: &NodePod, other: &NodePod| (one.priority, one.started_at) == (other.priority, other.started_at);
-    let named = victims.into_iter().map(|node_pod| {
+    let is_tied =
+        |left: &NodePod, other: &NodePod| (left.priority, left.started_at) == (other.priority, other.started_at);
+    let names = victims.into_iter().map(|node_pod| {
         let is_ambiguous = reprieved.iter().any(|other| is_tied(other, &node_pod) && other.budgets == node_pod.budgets);
         if is_ambiguous { format!("{} (or another pod of the same age)", node_pod.name).into() } else { node_pod.name }
     });
-    let named = named.collect();
+    let names = names.collect();
     node_pods.extend(reprieved);
-    Some(named)
+    Some(names)
 }
 
 /// The order of reprieve: pods whose PodDisruptionBudget would be violated first, each group by priority and then age.
@@ -227,8 +229,8 @@ mod tests {
         });
         let target = testing::containers(&[("app", &format!("requests.cpu={cpu}"))]);
         let plan = plan(&testing::workload(""), &pods, &target, &Policy::default(), 38);
-        let own = ["high-0", "high-1"].map(|name| node_pod(name, priority.unwrap_or(0), "requests.cpu=150m", 0));
-        let node_pods = own.into_iter().chain(others.iter().cloned()).collect();
+        let own_pods = ["high-0", "high-1"].map(|name| node_pod(name, priority.unwrap_or(0), "requests.cpu=150m", 0));
+        let node_pods = own_pods.into_iter().chain(others.iter().cloned()).collect();
         let allocatable = block("requests.cpu=2,requests.memory=1Gi").requests;
         let mut node = NodeCapacity {
             name: "n1".into(),
@@ -301,8 +303,8 @@ mod tests {
     #[case::as_important(10, "pay/low")]
     #[case::less_important(9, "")]
     fn nominated_pods_count(#[case] priority: i32, #[case] want: &str) {
-        let coming = NodePod { is_nominated: true, ..node_pod("next", priority, "requests.cpu=700m", 0) };
-        let others = [node_pod("low", 0, "requests.cpu=700m", 0), coming];
+        let nominated = NodePod { is_nominated: true, ..node_pod("next", priority, "requests.cpu=700m", 0) };
+        let others = [node_pod("low", 0, "requests.cpu=700m", 0), nominated];
         let left = predict("600m", Some(10), &others, |_| {});
         assert_eq!(left, if want.is_empty() { Preemption::NoVictims } else { Preemption::Victims(vec![want.into()]) });
     }
@@ -315,9 +317,9 @@ mod tests {
         };
         let baselines = vec![testing::containers(&[("app", "requests.cpu=400m")])];
         let restarts = std::collections::BTreeMap::new();
-        let taken = SelectedPod { uid: pod.uid.clone(), name: pod.name.clone(), baseline: 0, restarts };
+        let selected = SelectedPod { uid: pod.uid.clone(), name: pod.name.clone(), baseline: 0, restarts };
         let started = Entry::RunStarted(Box::new(testing::run_started()));
-        let entries = vec![started, Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![taken] }];
+        let entries = vec![started, Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![selected] }];
         let append = Append { schema: SCHEMA, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };
         let run = Record::replay(CompactedHistory::default(), [append]).unwrap().run.unwrap();
         let unrelated = PodView { uid: PodUid::new("other"), ..pod.clone() };

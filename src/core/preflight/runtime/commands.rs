@@ -126,7 +126,7 @@ fn statements(script: &str) -> Option<Vec<Statement>> {
     for (end, separator) in script.match_indices(SEPARATORS) {
         let text = &script[start..end];
         let Some(mut words) = shlex::split(text) else { continue };
-        let is_in_comment = || shlex::split(&format!("{text} x")).is_some_and(|more| more.len() == words.len());
+        let is_in_comment = || shlex::split(&format!("{text} x")).is_some_and(|extended| extended.len() == words.len());
         if separator != "\n" && is_in_comment() {
             continue;
         }

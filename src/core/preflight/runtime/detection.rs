@@ -63,7 +63,7 @@ pub fn detect_heaps(
     workload: &WorkloadView,
     runs: &[RunSummary],
 ) -> Vec<HeapCheck> {
-    let mut found = Vec::new();
+    let mut checks = Vec::new();
     for (container, after) in kind.containers(manifest) {
         let name = text(&container["name"]);
         let restarts = kind.eligible.restarts.iter().any(|restarts| restarts == name);
@@ -79,10 +79,10 @@ pub fn detect_heaps(
             heaps.push(Heap { runtime, setting: "envFrom", variable: None, max, may_be_larger: false });
         }
         let before = limit_of(container);
-        let one = |heap| HeapCheck { container: name.to_owned(), pods: kind.pods, before, after, restarts, heap };
-        found.extend(heaps.into_iter().map(one));
+        let check = |heap| HeapCheck { container: name.to_owned(), pods: kind.pods, before, after, restarts, heap };
+        checks.extend(heaps.into_iter().map(check));
     }
-    found
+    checks
 }
 
 #[cfg(test)]

@@ -54,9 +54,9 @@ fn resolve_value_from(from: &Value, container: &Value, maps: &ConfigMaps, limit:
     }
     if key.is_object() {
         let map = maps.get(text(&key["name"]));
-        let found = map.and_then(|map| map.as_ref()?.get(text(&key["key"])).cloned());
+        let value = map.and_then(|map| map.as_ref()?.get(text(&key["key"])).cloned());
         let may_lack = key["optional"] == true && map.is_none_or(Option::is_some);
-        return found.or_else(|| if may_lack { None } else { hidden(UnknownSource::ConfigMap) });
+        return value.or_else(|| if may_lack { None } else { hidden(UnknownSource::ConfigMap) });
     }
     if resource.is_object() {
         let is_own = [&Value::Null, &container["name"]].contains(&&resource["containerName"]);
@@ -98,13 +98,14 @@ pub fn config_maps(container: &Value) -> BTreeSet<String> {
     let texts =
         texts.chain(items(&container["command"])).chain(items(&container["args"])).map(text).collect::<Vec<_>>();
     let is_named = |name: &str| {
-        let ways = [format!("$({name})"), format!("${{{name}"), format!("${name}")];
-        VARIABLES.contains(&name) || texts.iter().any(|text| ways.iter().any(|way| text.contains(way)))
+        let references = [format!("$({name})"), format!("${{{name}"), format!("${name}")];
+        VARIABLES.contains(&name)
+            || texts.iter().any(|text| references.iter().any(|reference| text.contains(reference)))
     };
     let single = items(&container["env"]).filter(|entry| is_named(text(&entry["name"])));
     let single = single.map(|entry| &entry["valueFrom"]["configMapKeyRef"]["name"]);
-    let whole = items(&container["envFrom"]).map(|source| &source["configMapRef"]["name"]);
-    single.chain(whole).filter_map(Value::as_str).map(str::to_owned).collect()
+    let env_from = items(&container["envFrom"]).map(|source| &source["configMapRef"]["name"]);
+    single.chain(env_from).filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {

@@ -83,10 +83,10 @@ impl Launcher {
     /// The largest heap of any command, since it is not known which branch of a script runs.
     fn largest(&self, commands: &[Command], heap: impl Fn(&Command, &Values) -> Option<Heap>) -> Option<Heap> {
         let is_started = commands.iter().any(|command| self.arguments(command).is_some());
-        let none = Values::new();
+        let empty = Values::new();
         let of = |command: &Command| {
             let is_other_program = is_started && self.arguments(command).is_none();
-            heap(command, if is_other_program { &none } else { &command.environment })
+            heap(command, if is_other_program { &empty } else { &command.environment })
         };
         let heaps = commands.iter().filter_map(of).collect::<Vec<_>>();
         let may_be_larger = heaps.iter().any(|heap| heap.may_be_larger || heap.max.bytes().is_none());
@@ -163,15 +163,15 @@ fn jvm(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
             let (name, text) = names.iter().find_map(|name| Some((name, option.0.strip_prefix(name)?)))?;
             Some(Setting::parse(name.trim_end_matches('='), option.1, text, parse))
         };
-        if let Some(found) = setting(&["-Xmx", "-XX:MaxHeapSize="], jvm_size) {
-            (size, unresolved) = (Some(found), None);
+        if let Some(option) = setting(&["-Xmx", "-XX:MaxHeapSize="], jvm_size) {
+            (size, unresolved) = (Some(option), None);
         }
         initial = setting(&["-Xms", "-XX:InitialHeapSize="], jvm_size).or(initial);
         max_ram = setting(&["-XX:MaxRAM="], jvm_size).or(max_ram);
         let fraction = setting(&["-XX:MaxRAMFraction="], |text| 100_000_u64.checked_div(text.parse().ok()?));
         percentage = setting(&["-XX:MaxRAMPercentage="], thousandths).or(fraction).or(percentage);
         let minimum = setting(&["-XX:MinRAMPercentage="], thousandths);
-        min_percentage = minimum.and_then(|found| found.value.ok()).unwrap_or(min_percentage);
+        min_percentage = minimum.and_then(|option| option.value.ok()).unwrap_or(min_percentage);
         memory = memory.filter(|_| option.0 != "-XX:-UseContainerSupport");
         unresolved = Setting::unresolved(&option).or(unresolved);
     }

@@ -13,9 +13,9 @@ fn at(seconds: i64) -> Timestamp {
 }
 
 /// An Eviction whose first responder is `ME`, started at second 0.
-fn eviction(turn: ResponderState) -> EvictionView {
+fn eviction(state: ResponderState) -> EvictionView {
     let mut responder_status = ResponderView::new(Responder { name: ME.into(), priority: 10_000 });
-    (responder_status.state, responder_status.started_at) = (turn, Some(at(0)));
+    (responder_status.state, responder_status.started_at) = (state, Some(at(0)));
     EvictionView {
         name: "pod-1-web".into(),
         uid: "e".into(),
@@ -90,9 +90,9 @@ fn an_expected_line_sets_the_expected_completion_time() {
 
 #[test]
 fn completion_is_retried_until_it_is_stored() {
-    for (ending, message) in [(HookOutcome::Done, "done"), (HookOutcome::Declined, "declined: too big")] {
+    for (outcome, message) in [(HookOutcome::Done, "done"), (HookOutcome::Declined, "declined: too big")] {
         let mut task = working();
-        task.on_hook_finished(ending, "declined: too big", at(30));
+        task.on_hook_finished(outcome, "declined: too big", at(30));
         assert!(task.has_unreported_completion());
         task.on_report_failed(at(30));
         assert_eq!(task.next(at(30)), ResponderAction::Wait { until: Some(at(30) + Duration::from_millis(500)) });
@@ -132,7 +132,7 @@ fn the_hook_stops_when_the_responder_is_no_longer_active() {
         eviction.conditions.evicted = Some(condition);
         eviction
     };
-    for (observed, words) in [
+    for (observed, expected) in [
         (Some(eviction(ResponderState::Canceled)), "was withdrawn"),
         (Some(eviction(ResponderState::Interrupted)), "heartbeat deadline"),
         (Some(evicted()), "was evicted"),
@@ -140,8 +140,10 @@ fn the_hook_stops_when_the_responder_is_no_longer_active() {
     ] {
         let mut task = working();
         task.set_eviction(observed);
-        let ResponderAction::Stop { why } = task.next(at(5)) else { panic!("the hook was not stopped: {words}") };
-        assert!(why.contains(words), "{why}");
+        let ResponderAction::Stop { why: reason } = task.next(at(5)) else {
+            panic!("the hook was not stopped: {expected}")
+        };
+        assert!(reason.contains(expected), "{reason}");
         task.on_hook_stopped();
         assert!(matches!(task.next(at(5)), ResponderAction::Exit { .. }));
     }

@@ -60,8 +60,8 @@ pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Opti
     for (name, container) in &view.containers {
         let previous = before.get(&**name).copied().unwrap_or(0);
         let allowed = expected.get(&**name).copied().unwrap_or(0);
-        let more = container.restart_count.saturating_sub(previous);
-        let bad = |message: String| Some(Unhealthy { container: name.to_string(), message });
+        let new_restarts = container.restart_count.saturating_sub(previous);
+        let unhealthy = |message: String| Some(Unhealthy { container: name.to_string(), message });
         let ended = match &container.state {
             // It was already stopped before the resize and has not started since.
             _ if container.restart_count < previous => None,
@@ -70,16 +70,16 @@ pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Opti
                 container.previous_termination.as_ref()
             }
             ContainerState::Running { .. } | ContainerState::Waiting { .. } | ContainerState::Unknown => {
-                container.previous_termination.as_ref().filter(|_| more > 0)
+                container.previous_termination.as_ref().filter(|_| new_restarts > 0)
             }
         };
         if ended.is_some_and(|end| &*end.reason == "OOMKilled") {
-            return bad("was killed because it ran out of memory (OOMKilled)".to_owned());
+            return unhealthy("was killed because it ran out of memory (OOMKilled)".to_owned());
         }
-        if more > allowed {
-            return bad(format!(
+        if new_restarts > allowed {
+            return unhealthy(format!(
                 "restarted {}, {} expected{}",
-                times(more),
+                times(new_restarts),
                 if allowed == 0 { "none".to_owned() } else { allowed.to_string() },
                 ended.map(termination_suffix).unwrap_or_default()
             ));
@@ -88,7 +88,7 @@ pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Opti
             && FATAL_WAITING_REASONS.contains(&&**reason)
             && container.restart_count >= previous
         {
-            return bad(format!("does not start: {reason}"));
+            return unhealthy(format!("does not start: {reason}"));
         }
     }
     None
@@ -130,17 +130,17 @@ mod tests {
     #[case(3, 1, None)]
     #[case(3, 0, Some("restarted once, none expected (last termination: Error, exit code 1)"))]
     #[case(5, 1, Some("restarted 3 times, 1 expected (last termination: Error, exit code 1)"))]
-    fn restarts_beyond_the_expected(#[case] is: u32, #[case] expected: u32, #[case] want: Option<&str>) {
-        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (is, Some(end("Error", 1))));
-        let found = check_pod(&view, &counts(2.min(is)), &counts(expected));
-        assert_eq!(found.map(|unhealthy| unhealthy.message).as_deref(), want);
+    fn restarts_beyond_the_expected(#[case] actual: u32, #[case] expected: u32, #[case] want: Option<&str>) {
+        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (actual, Some(end("Error", 1))));
+        let unhealthy = check_pod(&view, &counts(2.min(actual)), &counts(expected));
+        assert_eq!(unhealthy.map(|unhealthy| unhealthy.message).as_deref(), want);
     }
 
     #[test]
     fn out_of_memory_counts_even_when_a_restart_is_expected() {
         let view = pod_with(|c| (c.restart_count, c.previous_termination) = (1, Some(end("OOMKilled", 137))));
-        let found = check_pod(&view, &Restarts::new(), &counts(1)).unwrap();
-        assert!(found.message.contains("OOMKilled"));
+        let unhealthy = check_pod(&view, &Restarts::new(), &counts(1)).unwrap();
+        assert!(unhealthy.message.contains("OOMKilled"));
     }
 
     #[test]

@@ -18,9 +18,9 @@ pub(crate) struct ReadinessLosses {
 /// A running container whose probe fails. A lost node only changes the pod's condition, and is not the change's fault.
 pub(crate) fn unready_container(view: &PodView) -> Option<&str> {
     let mut containers = view.containers.iter();
-    let found =
+    let waiting =
         containers.find(|(_, container)| matches!(container.state, ContainerState::Running { ready: false, .. }));
-    found.map(|(name, _)| &**name)
+    waiting.map(|(name, _)| &**name)
 }
 
 /// Why the step fails, if a resized pod is flapping.

@@ -29,12 +29,12 @@ fn validated_run(persist: Persist) -> Rollout {
         policy: Policy { steps: "100%".parse().unwrap(), persist, ..Policy::default() },
         ..run_started()
     };
-    let taken =
+    let selected =
         SelectedPod { uid: PodUid::new("pod-uid-0"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
     let baselines = vec![containers(&[("app", "requests.cpu=20m,requests.memory=64Mi")])];
     let entries = vec![
         Entry::RunStarted(Box::new(started)),
-        Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![taken] },
+        Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![selected] },
         Entry::AtTarget { step: 0, pods: 1, generations: Generations::default() },
         Entry::Passed { step: 0 },
     ];

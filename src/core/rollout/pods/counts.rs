@@ -77,9 +77,9 @@ impl PodCounts {
             counts.add_stability(uid, pod);
         }
         if let Some(step) = step {
-            let wanted = selection::share(run, step).of(counts.eligible());
-            counts.beyond_step = counts.eligible().saturating_sub(wanted);
-            counts.surplus = counts.touched().saturating_sub(wanted).min(counts.unpatched);
+            let desired = selection::share(run, step).of(counts.eligible());
+            counts.beyond_step = counts.eligible().saturating_sub(desired);
+            counts.surplus = counts.touched().saturating_sub(desired).min(counts.unpatched);
             counts.selected -= counts.surplus;
             counts.selectable += counts.surplus;
             counts.awaited -= counts.surplus;
@@ -100,8 +100,9 @@ impl PodCounts {
     fn add_stability(&mut self, uid: &PodUid, pod: &TrackedRunPod) {
         self.reverted += usize::from(pod.is_reverted());
         self.control_losses = self.control_losses.max(pod.losses.before_resize);
-        let most = self.least_stable.as_ref().map_or(0, |(losses, _)| *losses);
-        if pod.losses.at_target > most && matches!(pod.progress, PodProgress::AtTarget { ready_since: None, .. }) {
+        let max_losses = self.least_stable.as_ref().map_or(0, |(losses, _)| *losses);
+        if pod.losses.at_target > max_losses && matches!(pod.progress, PodProgress::AtTarget { ready_since: None, .. })
+        {
             self.least_stable = Some((pod.losses.at_target, uid.clone()));
         }
     }
@@ -131,8 +132,8 @@ impl PodCounts {
                 self.ready +=
                     usize::from(matches!(pod.progress, PodProgress::AtTarget { awaiting_ready_since: None, .. }));
             }
-            Some(PodDisposition::Selected { step: taken }) => {
-                self.lost += usize::from(step == Some(taken) && !pod.observed.old_template);
+            Some(PodDisposition::Selected { step: selected_in }) => {
+                self.lost += usize::from(step == Some(selected_in) && !pod.observed.old_template);
             }
             Some(PodDisposition::Skipped) => {
                 self.excluded += usize::from(exists && !matches!(pod.progress, PodProgress::Restored));
@@ -160,11 +161,11 @@ impl PodCounts {
             self.resizing += usize::from(!is_deferred);
         }
         // An abort does not wait for pods that it leaves unchanged.
-        let stays = pod.goal == PodGoal::Current && pod.is_settled();
-        if let Some(rank) = pod.state().filter(|_| !stays).and_then(|state| urgency(state, &pod.progress)) {
+        let is_settled = pod.goal == PodGoal::Current && pod.is_settled();
+        if let Some(rank) = pod.state().filter(|_| !is_settled).and_then(|state| urgency(state, &pod.progress)) {
             self.awaited += 1;
             let urgent =
-                |(most, since, _): &(u8, ConnectedInstant, PodUid)| rank > *most || rank == *most && pod.since < *since;
+                |(top, since, _): &(u8, ConnectedInstant, _)| rank > *top || rank == *top && pod.since < *since;
             if self.most_urgent.as_ref().is_none_or(urgent) {
                 self.most_urgent = Some((rank, pod.since, uid.clone()));
             }

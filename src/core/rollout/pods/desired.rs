@@ -17,13 +17,16 @@ pub(crate) fn check_not_foreign(run: &Run, intent: &RecordedPod, view: &PodView)
         let Some(container) = view.containers.get(name.as_str()) else {
             return Err(format!("container {name} is not in the pod"));
         };
-        let given = resize::applied_resources(container).without_empty_limits();
+        let applied = resize::applied_resources(container).without_empty_limits();
         for key in ResourceKey::ALL {
-            let is = container.desired.without_empty_limits().get(key);
-            let known = |is| is_known(run, (name, baseline), key, is);
-            if !(known(is) || view.resize_pending.is_some() && known(given.get(key))) {
-                let shown = is.map_or_else(|| "absent".to_owned(), |value| key.exact(value));
-                return Err(format!("{} set container {name} {key} to {shown}", writer(view.resized_by.as_deref())));
+            let current = container.desired.without_empty_limits().get(key);
+            let known = |current| is_known(run, (name, baseline), key, current);
+            if !(known(current) || view.resize_pending.is_some() && known(applied.get(key))) {
+                let current_text = current.map_or_else(|| "absent".to_owned(), |value| key.exact(value));
+                return Err(format!(
+                    "{} set container {name} {key} to {current_text}",
+                    writer(view.resized_by.as_deref())
+                ));
             }
         }
     }
@@ -31,24 +34,25 @@ pub(crate) fn check_not_foreign(run: &Run, intent: &RecordedPod, view: &PodView)
 }
 
 /// Whether the value is the baseline or the target of this or a superseded run.
-fn is_known(run: &Run, (name, baseline): (&String, &Resources), key: ResourceKey, is: Option<u64>) -> bool {
+fn is_known(run: &Run, (name, baseline): (&String, &Resources), key: ResourceKey, current: Option<u64>) -> bool {
     let mut targets =
         std::iter::once(&run.started.target).chain(&run.superseded_targets).filter_map(|target| target.get(name));
-    is == baseline.get(key) || is.is_some() && targets.any(|block| block.get(key) == is || adds_request(block, key, is))
+    current == baseline.get(key)
+        || current.is_some() && targets.any(|block| block.get(key) == current || adds_request(block, key, current))
 }
 
 /// The API server defaults a missing request to the limit.
-fn adds_request(block: &Resources, key: ResourceKey, is: Option<u64>) -> bool {
+fn adds_request(block: &Resources, key: ResourceKey, current: Option<u64>) -> bool {
     match key {
-        ResourceKey::RequestsCpu => block.get(ResourceKey::LimitsCpu) == is,
-        ResourceKey::RequestsMemory => block.get(ResourceKey::LimitsMemory) == is,
+        ResourceKey::RequestsCpu => block.get(ResourceKey::LimitsCpu) == current,
+        ResourceKey::RequestsMemory => block.get(ResourceKey::LimitsMemory) == current,
         ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => false,
     }
 }
 
 /// The desired resources of the touched containers. A key that this run added cannot be removed in place and is kept.
 pub(crate) fn desired_resources(run: &Run, intent: &RecordedPod, view: &PodView, goal: &PodGoal) -> ContainerResources {
-    let one = |(name, baseline): (&String, &Resources)| {
+    let container_values = |(name, baseline): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
         let now = container.map(|c| c.desired).unwrap_or_default();
         let target = || run.started.target.get(name).copied().unwrap_or_default();
@@ -59,28 +63,28 @@ pub(crate) fn desired_resources(run: &Run, intent: &RecordedPod, view: &PodView,
             // A resize that the kubelet has accepted will complete, even if status does not show all of it yet.
             PodGoal::Current | PodGoal::RestoreAbandoned(_) if resize::is_accepted(view) => now,
             PodGoal::Current | PodGoal::RestoreAbandoned(_) => {
-                let mut given = container.map(resize::applied_resources).unwrap_or_default();
+                let mut applied = container.map(resize::applied_resources).unwrap_or_default();
                 for key in ResourceKey::ALL {
                     // An unknown value is the kubelet's rounding of the spec value.
-                    if !is_known(run, (name, baseline), key, given.get(key)) {
-                        given.set(key, now.get(key));
+                    if !is_known(run, (name, baseline), key, applied.get(key)) {
+                        applied.set(key, now.get(key));
                     }
                 }
-                given
+                applied
             }
         };
         (name.clone(), block)
     };
-    intent.baseline.iter().map(one).collect()
+    intent.baseline.iter().map(container_values).collect()
 }
 
 /// The keys to patch so that the spec matches the desired resources.
 pub(crate) fn changes(run: &Run, intent: &RecordedPod, view: &PodView, goal: &PodGoal) -> ContainerResources {
-    let one = |(name, block): (String, Resources)| {
+    let container_changes = |(name, block): (String, Resources)| {
         let now = view.containers.get(name.as_str())?.desired;
         Some((name, block.changes_from(&now))).filter(|(_, changes)| !changes.is_empty())
     };
-    desired_resources(run, intent, view, goal).into_iter().filter_map(one).collect()
+    desired_resources(run, intent, view, goal).into_iter().filter_map(container_changes).collect()
 }
 
 /// Describes the added keys that a restore cannot remove; empty if there are none.

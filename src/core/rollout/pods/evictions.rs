@@ -51,8 +51,8 @@ pub(crate) fn missing_replicas(
     pods: &BTreeMap<PodUid, TrackedRunPod>,
     observation: &Observation<'_>,
 ) -> usize {
-    let wanted = workload(observation).filter(|_| evicted(pods).next().is_some() && run.started.policy.evicts());
-    wanted.map_or(0, |(_, wanted)| wanted.min(run.started.eligible).saturating_sub(ready(pods).count()))
+    let replicas = workload(observation).filter(|_| evicted(pods).next().is_some() && run.started.policy.evicts());
+    replicas.map_or(0, |(_, desired)| desired.min(run.started.eligible).saturating_sub(ready(pods).count()))
 }
 
 pub(crate) fn awaited_eviction<'a>(
@@ -64,20 +64,20 @@ pub(crate) fn awaited_eviction<'a>(
         return None;
     }
     let last_change = |pod: &TrackedRunPod| pod.since.max(pod.eviction_requested.unwrap_or(pod.since));
-    let there = || evicted(pods).filter(|(_, pod)| !pod.is_gone());
-    if let Some((uid, _)) = there()
+    let terminating = || evicted(pods).filter(|(_, pod)| !pod.is_gone());
+    if let Some((uid, _)) = terminating()
         .filter(|_| !run.is_rolling_back())
         .min_by_key(|(_, pod)| (pod.eviction_requested.is_none(), pod.eviction_requested))
     {
         let since = evicted(pods).map(|(_, pod)| last_change(pod)).max()?;
-        return Some(AwaitedEviction { uid, pending: there().count(), since });
+        return Some(AwaitedEviction { uid, pending: terminating().count(), since });
     }
     let left = || evicted(pods).filter(|(_, pod)| pod.is_gone());
     let (uid, last) = left().max_by_key(|(_, pod)| last_change(pod))?;
     // Neither a pod from a scale-up nor a pod without the values counts as a replacement.
-    let (_, wanted) = workload(observation)?;
-    let have = ready(pods).filter(|pod| pod.observed.spec == SpecMatches::Target).count();
-    let is_missing = ready(pods).count() < wanted.min(run.started.eligible) || have < wanted.min(left().count());
+    let (_, desired) = workload(observation)?;
+    let available = ready(pods).filter(|pod| pod.observed.spec == SpecMatches::Target).count();
+    let is_missing = ready(pods).count() < desired.min(run.started.eligible) || available < desired.min(left().count());
     is_missing.then_some(AwaitedEviction { uid, pending: 0, since: last_change(last) })
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn next_evictions(
     observation: &Observation<'_>,
 ) -> Vec<Target> {
     let policy = &run.started.policy;
-    let Some((workload, wanted)) = workload(observation).filter(|_| policy.evicts() && !run.is_rolling_back()) else {
+    let Some((workload, desired)) = workload(observation).filter(|_| policy.evicts() && !run.is_rolling_back()) else {
         return Vec::new();
     };
     // The template may have changed since the run started.
@@ -117,18 +117,18 @@ pub(crate) fn next_evictions(
     }
     let view =
         |(uid, pod): (&PodUid, &TrackedRunPod)| Some((observation.pods.get(uid)?, pod.eviction_requested.is_some()));
-    let there = evicted(pods).filter(|(_, pod)| !pod.is_gone()).filter_map(view);
-    let (asked, waiting): (Vec<_>, Vec<_>) = there.partition(|(_, asked)| *asked);
-    let in_flight_ready = asked.iter().filter(|(view, _)| view.is_ready()).count();
-    let mut away = UnavailablePods {
-        missing: wanted.saturating_sub(ready(pods).count()),
-        in_flight: asked.len(),
+    let present = evicted(pods).filter(|(_, pod)| !pod.is_gone()).filter_map(view);
+    let (requested, waiting): (Vec<_>, Vec<_>) = present.partition(|(_, is_requested)| *is_requested);
+    let in_flight_ready = requested.iter().filter(|(view, _)| view.is_ready()).count();
+    let mut unavailable = UnavailablePods {
+        missing: desired.saturating_sub(ready(pods).count()),
+        in_flight: requested.len(),
         in_flight_ready,
     };
     let evict_if_allowed = |(view, _): (&PodView, bool)| {
-        let allowed = away.allows(view.is_ready(), policy.max_unavailable);
+        let allowed = unavailable.allows(view.is_ready(), policy.max_unavailable);
         allowed.then(|| {
-            away.add(view.is_ready());
+            unavailable.add(view.is_ready());
             Target { name: view.name.clone(), uid: view.uid.clone() }
         })
     };

@@ -30,11 +30,11 @@ pub(crate) struct StepSlots {
 impl StepSlots {
     pub(crate) fn of(run: &Run, step: usize, counts: &PodCounts) -> Self {
         let eligible = counts.eligible();
-        let wanted = share(run, step).of(eligible);
+        let desired = share(run, step).of(eligible);
         // If the step covers all pods, stopping would spare none. Pods removed by a scale-down do not count as lost.
-        let covers_all = wanted == eligible || eligible + counts.reverted < run.started.eligible;
-        let too_many_lost = !covers_all && counts.lost > wanted;
-        Self { wanted, missing: wanted.saturating_sub(counts.touched()), too_many_lost }
+        let covers_all = desired == eligible || eligible + counts.reverted < run.started.eligible;
+        let too_many_lost = !covers_all && counts.lost > desired;
+        Self { wanted: desired, missing: desired.saturating_sub(counts.touched()), too_many_lost }
     }
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, 
 pub(crate) fn selection_entry(
     run: &Run,
     step: usize,
-    wanted: usize,
+    desired: usize,
     uids: &[PodUid],
     views: &BTreeMap<PodUid, PodView>,
 ) -> (Entry, Vec<Box<str>>) {
@@ -87,7 +87,7 @@ pub(crate) fn selection_entry(
         pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: baseline_index, restarts });
     }
     let names = pods.iter().map(|pod| pod.name.clone()).collect();
-    (Entry::PodsSelected { step, wanted, baselines, pods }, names)
+    (Entry::PodsSelected { step, wanted: desired, baselines, pods }, names)
 }
 
 /// The container's effective resources. A CPU decrease always succeeds unless the whole resize is pending, so a startup
@@ -106,8 +106,9 @@ fn effective_resources(view: &PodView, container: &ContainerView) -> Resources {
 /// The pod's resources before this run, excluding values that were requested but never applied. A pod of a superseded
 /// run keeps that run's baseline, extended by the containers that only this run changes.
 fn baseline(run: &Run, view: &PodView) -> ContainerResources {
-    let has = |name: &String| Some((name.clone(), effective_resources(view, view.containers.get(name.as_str())?)));
-    let mut baseline = run.started.target.keys().filter_map(has).collect::<ContainerResources>();
+    let container_baseline =
+        |name: &String| Some((name.clone(), effective_resources(view, view.containers.get(name.as_str())?)));
+    let mut baseline = run.started.target.keys().filter_map(container_baseline).collect::<ContainerResources>();
     if let Some(earlier) = run.pods.get(&view.uid) {
         baseline.extend(earlier.baseline.iter().map(|(name, block)| (name.clone(), *block)));
     }

@@ -134,8 +134,8 @@ impl PodProgress {
     /// Whether both are the same state, ignoring messages and counters.
     pub(crate) fn is_same_state(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Resizing(one), Self::Resizing(two)) => std::mem::discriminant(one) == std::mem::discriminant(two),
-            (one, two) => std::mem::discriminant(one) == std::mem::discriminant(two),
+            (Self::Resizing(left), Self::Resizing(two)) => std::mem::discriminant(left) == std::mem::discriminant(two),
+            (left, two) => std::mem::discriminant(left) == std::mem::discriminant(two),
         }
     }
 }
@@ -198,8 +198,8 @@ impl TrackedRunPod {
             self.progress,
             PodProgress::Restored | PodProgress::NotRestored(_) | PodProgress::Gone(_) | PodProgress::Foreign(_)
         );
-        let keeps = matches!((&self.progress, &self.goal), (PodProgress::AtTarget { .. }, PodGoal::Current));
-        (is_over || keeps) && self.lost_patch_until.is_none()
+        let is_kept_in_place = matches!((&self.progress, &self.goal), (PodProgress::AtTarget { .. }, PodGoal::Current));
+        (is_over || is_kept_in_place) && self.lost_patch_until.is_none()
     }
 
     /// Marks a pod without a pending resize as final after an abort.
@@ -249,16 +249,16 @@ impl TrackedRunPod {
 
     /// The user-visible state and its message.
     pub(crate) fn state_and_message(&self) -> Option<(PodState, String)> {
-        let words = match (&self.progress, &self.goal) {
+        let message = match (&self.progress, &self.goal) {
             _ if self.is_aborted_off_target() => "left at its current values, with no resize pending".to_owned(),
-            (PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. }, PodGoal::RestoreAbandoned(why))
-            | (PodProgress::NotRestored(why) | PodProgress::Foreign(why), _) => why.to_string(),
+            (PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. }, PodGoal::RestoreAbandoned(reason))
+            | (PodProgress::NotRestored(reason) | PodProgress::Foreign(reason), _) => reason.to_string(),
             (PodProgress::Resizing(state), _) => kubelet_message(state).to_owned(),
             (PodProgress::Failed(_, cause) | PodProgress::DoesNotFit { cause, .. }, _) => cause.message(),
-            (PodProgress::Gone(why), _) => (*why).to_owned(),
+            (PodProgress::Gone(reason), _) => (*reason).to_owned(),
             _ => String::new(),
         };
-        Some((self.state()?, words))
+        Some((self.state()?, message))
     }
 
     /// Handles the response to its patch. The next reconcile evaluates the result.
@@ -268,7 +268,7 @@ impl TrackedRunPod {
             self.lost_patch_until = Some(now + SERVER_REQUEST_TIMEOUT);
         }
         self.mutated |= matches!(response, ResizePatchResult::Mutated { .. });
-        let again = |wait: Duration| PodProgress::NeedsPatch { tries: tries + 1, retry_at: Some(now + wait) };
+        let retry_after = |wait: Duration| PodProgress::NeedsPatch { tries: tries + 1, retry_at: Some(now + wait) };
         let refused = |message: &str, cause: fn(Box<str>, String) -> Cause, state: PodState| {
             PodProgress::Failed(state, Box::new(cause(name.into(), message.to_owned())))
         };
@@ -286,13 +286,15 @@ impl TrackedRunPod {
                 refused(message, |pod, message| Cause::Refused { pod, message }, PodState::Failed)
             }
             // The pod watch reports a deletion, and a lost permission stops the process.
-            ResizePatchResult::Gone | ResizePatchResult::Forbidden { .. } => again(Duration::from_secs(1)),
+            ResizePatchResult::Gone | ResizePatchResult::Forbidden { .. } => retry_after(Duration::from_secs(1)),
             // The throttle schedules the retry. Throttled time does not count toward the pod's timeout.
             ResizePatchResult::Throttled { .. } => {
                 self.attempt_started = None;
-                again(Duration::ZERO)
+                retry_after(Duration::ZERO)
             }
-            ResizePatchResult::Retryable { .. } | ResizePatchResult::Lost { .. } => again(PATCH_BACKOFF.delay(tries)),
+            ResizePatchResult::Retryable { .. } | ResizePatchResult::Lost { .. } => {
+                retry_after(PATCH_BACKOFF.delay(tries))
+            }
         };
     }
 }
@@ -312,8 +314,8 @@ pub(crate) const fn to_pod_state(state: &ResizeState) -> PodState {
 
 /// The kubelet's message.
 pub(crate) fn kubelet_message(state: &ResizeState) -> &str {
-    if let ResizeState::Deferred(words) | ResizeState::Infeasible(words) | ResizeState::Failed(words) = state {
-        words
+    if let ResizeState::Deferred(message) | ResizeState::Infeasible(message) | ResizeState::Failed(message) = state {
+        message
     } else {
         ""
     }

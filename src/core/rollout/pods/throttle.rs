@@ -25,7 +25,9 @@ impl PatchThrottle {
     pub(crate) fn throttled(self, sent: usize, now: ConnectedInstant, resume_at: ConnectedInstant) -> Self {
         let (resume_at, sent) = match self {
             // Another 429 from the same burst.
-            Self::Throttled { resume_at: asked, accepted } if now < asked => (resume_at.max(asked), accepted),
+            Self::Throttled { resume_at: pending_resume, accepted } if now < pending_resume => {
+                (resume_at.max(pending_resume), accepted)
+            }
             Self::Throttled { .. } | Self::Unthrottled => (resume_at, sent),
         };
         Self::Throttled { resume_at, accepted: sent.saturating_sub(1) }
@@ -59,7 +61,8 @@ mod tests {
     #[case::recovered(100, 86_400, 100)]
     fn after_a_burst(#[case] refused: usize, #[case] second: u64, #[case] want: usize) {
         let at = |second| ConnectedInstant::after_start(Duration::from_secs(second));
-        let pace = (0..refused).fold(PatchThrottle::Unthrottled, |pace, _| pace.throttled(100, at(0), at(2)));
-        assert_eq!(pace.concurrency(at(second), &mut Deadlines::at(at(second))), want);
+        let throttle =
+            (0..refused).fold(PatchThrottle::Unthrottled, |throttle, _| throttle.throttled(100, at(0), at(2)));
+        assert_eq!(throttle.concurrency(at(second), &mut Deadlines::at(at(second))), want);
     }
 }

@@ -42,8 +42,8 @@ impl FakeCluster {
         }
     }
 
-    fn revert(&mut self, most: usize) {
-        for pod in self.pods.values_mut().filter(|pod| pod.generation == 2).take(most) {
+    fn revert(&mut self, limit: usize) {
+        for pod in self.pods.values_mut().filter(|pod| pod.generation == 2).take(limit) {
             pod.containers.get_mut("app").unwrap().desired = containers(BEFORE)["app"];
             (pod.generation, pod.resized_by) = (3, Some("rightsizer".into()));
         }

@@ -71,7 +71,9 @@ impl Rollout {
                 }
                 let monitor = self.startup.monitor(&pod, observation.connected_now);
                 match (monitor.observe(&pod, &policy, observation.connected_now, &mut out.deadlines), unschedulable) {
-                    (Some(StartupVerdict::Blocked(message)), Some(why)) => return blocked(format!("{message}: {why}")),
+                    (Some(StartupVerdict::Blocked(message)), Some(reason)) => {
+                        return blocked(format!("{message}: {reason}"));
+                    }
                     (Some(verdict), _) => return Some(verdict),
                     (None, _) => {}
                 }
@@ -96,13 +98,13 @@ impl Rollout {
     }
 
     fn create_trial(&mut self, is_control: bool, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let (values, which) = if is_control {
+        let (values, label) = if is_control {
             (self.control_values(observation), "old values, for comparison")
         } else {
             (self.trial_values(observation), "new values")
         };
         if !std::mem::replace(&mut self.startup.phase.has_acted, true) {
-            out.events.push(notice(&format!("starting trial pod {} with the {which}", self.trial_pod_name())));
+            out.events.push(notice(&format!("starting trial pod {} with the {label}", self.trial_pod_name())));
         }
         let deadline = max_duration(&self.run.started.policy).saturating_add(DEADLINE_MARGIN);
         self.request(Action::CreateTrial { values, deadline }, observation, out);

@@ -183,8 +183,8 @@ impl fmt::Display for Cause {
             Self::Diverged { pod, message } => write!(f, "pod {pod}: the node applied different values: {message}"),
             Self::NotReady { pod, waited } => write!(f, "pod {pod}: at target but not ready after {}", long(waited)),
             Self::Unhealthy { pod, container, message } => write!(f, "pod {pod}, container {container}: {message}"),
-            Self::Analysis { evaluator, message, seen, .. } => {
-                let times = match seen.len() {
+            Self::Analysis { evaluator, message, seen: observed, .. } => {
+                let times = match observed.len() {
                     0 | 1 => String::new(),
                     2 => ", seen twice".to_owned(),
                     n => format!(", seen {n} times"),

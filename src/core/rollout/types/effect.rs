@@ -66,7 +66,7 @@ impl Resize {
             .collect::<Vec<_>>();
         places.sort();
         let pick = |regular: bool| {
-            places.iter().filter(|(_, is, _)| *is == regular).map(|(_, _, name)| name.clone()).collect()
+            places.iter().filter(|(_, is_regular, _)| *is_regular == regular).map(|(_, _, name)| name.clone()).collect()
         };
         let (regular, sidecars) = (pick(true), pick(false));
         let after = |name: &str, container: &ContainerView| {

@@ -149,9 +149,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         // After a stop, only the withdrawal's timers matter.
         let is_running = self.stopped.is_none();
         let forbidden = self.forbidden_since.filter(|_| is_running).map(|since| after(since, FORBIDDEN_GRACE));
-        let neglected = self.pods.values().filter(|_| is_running).filter_map(|slot| slot.stalled_since);
-        let neglected = neglected.map(|since| after(since, CONTROLLER_TIMEOUT));
-        let next = neglected
+        let stalled_since = self.pods.values().filter(|_| is_running).filter_map(|slot| slot.stalled_since);
+        let stall_deadlines = stalled_since.map(|since| after(since, CONTROLLER_TIMEOUT));
+        let next = stall_deadlines
             .chain(slots)
             .chain(self.budgets_due)
             .chain(self.workloads.requeue_at())
@@ -164,13 +164,13 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     fn stop(&mut self, stop: EvictStopReason) {
         let now = self.runner.clock.now();
-        let why = match &stop {
+        let reason = match &stop {
             EvictStopReason::Interrupted { .. } => "the eviction was withdrawn",
             EvictStopReason::TimedOut => "--timeout passed, and the eviction was withdrawn",
             EvictStopReason::Refused { message } => message,
         };
         for slot in self.pods.values_mut() {
-            slot.eviction = slot.eviction.clone().withdraw(why, now);
+            slot.eviction = slot.eviction.clone().withdraw(reason, now);
             slot.dirty = true;
         }
         self.stopped = Some((stop, now));
@@ -217,7 +217,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             slot.eviction.is_in_flight() || slot.is_evicted() && self.availability.is_ready(uid)
         };
         let leaving = self.pods.iter().filter(|(uid, slot)| is_unavailable(uid, slot)).map(|(uid, _)| uid);
-        let (mut away, mut has_begun, now) = (self.availability.unavailable(leaving), false, self.runner.clock.now());
+        let (mut unavailable, mut has_begun, now) =
+            (self.availability.unavailable(leaving), false, self.runner.clock.now());
         let is_queued =
             |uid: &&PodUid| self.pods.get(uid).is_some_and(|slot| slot.eviction.desired == DesiredEviction::Queued);
         let queued = self.order().filter(is_queued).map(|uid| (self.has_request(uid, now), uid.clone()));
@@ -230,10 +231,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             // A terminated pod needs no slot, nor does one that the controllers are already evicting.
             let is_placed = observation.pod.is_terminated() || was_asked && self.spec.mode == Mode::Request;
             let takes_place = self.availability.reduces_availability(&uid);
-            if !is_placed && !self.spec.max_unavailable.is_none_or(|most| away.allows(takes_place, most)) {
+            if !is_placed && !self.spec.max_unavailable.is_none_or(|limit| unavailable.allows(takes_place, limit)) {
                 continue;
             }
-            away.add(takes_place);
+            unavailable.add(takes_place);
             let mut case = slot.eviction.clone().start();
             if self.spec.mode != Mode::Request {
                 case = case.drive(&observation);
@@ -258,9 +259,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             let step = slot.eviction.clone().reconcile(&observation);
             slot.eviction = step.eviction;
             (slot.dirty, slot.requeue_at) = (false, step.next.requeue_at);
-            let neglected =
+            let is_stalled =
                 self.spec.mode == Mode::Request && slot.eviction.is_in_flight() && controller::is_stalled(&observation);
-            slot.track_stall(neglected, &observation);
+            slot.track_stall(is_stalled, &observation);
             let event = pod_event(&slot.eviction, &observation, &slot.budgets, slot.last.as_ref());
             if slot.last.as_ref() != Some(&event) {
                 slot.last = Some(event.clone());
@@ -294,11 +295,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let now = self.runner.clock.now();
         let Some(slot) = self.pods.get_mut(uid) else { return };
         (slot.busy, slot.dirty) = (false, true);
-        let same = |version: &str| object(write).is_some_and(|base| base.version.as_deref() == Some(version));
+        let is_same_version =
+            |version: &str| object(write).is_some_and(|base| base.version.as_deref() == Some(version));
         match written {
             // Back off after a no-op write, which would otherwise repeat at once.
-            LifecycleWriteResult::Request(request) if same(&request.version) => slot.back_off(now),
-            LifecycleWriteResult::Eviction(eviction) if same(&eviction.version) => slot.back_off(now),
+            LifecycleWriteResult::Request(request) if is_same_version(&request.version) => slot.back_off(now),
+            LifecycleWriteResult::Eviction(eviction) if is_same_version(&eviction.version) => slot.back_off(now),
             LifecycleWriteResult::Request(request) => {
                 slot.reset_backoff();
                 self.cache.store_written_request(request);
@@ -325,8 +327,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             LifecycleWriteResult::Refused { message, meaning: ApiErrorClass::Unauthorized } => {
                 slot.back_off(now);
                 // A freshly started API server rejects every request.
-                let lasts = elapsed(*slot.forbidden_since.get_or_insert(now), now) >= FORBIDDEN_GRACE;
-                if lasts && self.stopped.is_none() {
+                let is_persistent = elapsed(*slot.forbidden_since.get_or_insert(now), now) >= FORBIDDEN_GRACE;
+                if is_persistent && self.stopped.is_none() {
                     self.stop(EvictStopReason::Refused { message });
                 }
             }
@@ -383,8 +385,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         &mut self,
         change: WatchEvent<T>,
         list: fn(&mut EvictionCache, Vec<T>),
-        see: fn(&mut EvictionCache, T),
-        about: fn(&T) -> &PodUid,
+        update: fn(&mut EvictionCache, T),
+        pod_of: fn(&T) -> &PodUid,
     ) {
         match change {
             WatchEvent::Listed(all) => {
@@ -393,8 +395,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 self.pods.values_mut().for_each(|slot| slot.dirty = true);
             }
             WatchEvent::Applied(object) => {
-                let uid = about(&object).clone();
-                see(&mut self.cache, object);
+                let uid = pod_of(&object).clone();
+                update(&mut self.cache, object);
                 self.pods.get_mut(&uid).into_iter().for_each(|slot| slot.dirty = true);
             }
             WatchEvent::Deleted(uid) => {
@@ -433,8 +435,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Falls back to drive mode, or stops, if no controller responds.
     fn check_controllers(&mut self, now: Timestamp) {
-        let neglected = self.pods.values().filter_map(|slot| slot.stalled_since).min();
-        if self.spec.mode != Mode::Request || neglected.is_none_or(|since| elapsed(since, now) < CONTROLLER_TIMEOUT) {
+        let stalled_since = self.pods.values().filter_map(|slot| slot.stalled_since).min();
+        if self.spec.mode != Mode::Request || stalled_since.is_none_or(|since| elapsed(since, now) < CONTROLLER_TIMEOUT)
+        {
             return;
         }
         let silence = "no eviction controller responds";

@@ -66,7 +66,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     pub(super) fn on_response(&mut self, response: EvictionResponse) {
         let now = self.runner.clock.now();
         match response {
-            EvictionResponse::Written(uid, answered) => self.on_write_response(&uid, &answered.0, answered.1),
+            EvictionResponse::Written(uid, response) => self.on_write_response(&uid, &response.0, response.1),
             EvictionResponse::Budgets(uid, budgets) => {
                 self.budgets_due = Some(after(now, POLL_INTERVAL));
                 // If PDBs cannot be read, only the API server's message is shown.
@@ -74,7 +74,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                     (slot.budgets, slot.dirty) = (budgets, true);
                 }
             }
-            EvictionResponse::DesiredReplicas(wanted) => self.on_desired_replicas(now, wanted),
+            EvictionResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),
             EvictionResponse::Read(Ok(())) => self.on_reconnected(),
             EvictionResponse::Read(Err(ClusterError::Forbidden { .. })) if self.stopped.is_none() => {
                 self.stop(EvictStopReason::Refused {
@@ -146,17 +146,17 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
         // Reset when the response arrives.
         self.workloads.due = Some(after(now, SLOW_POLL_INTERVAL * 2));
-        let (by, keepers) = (self.runner, self.availability.controllers().cloned().collect::<Vec<_>>());
+        let (by, controllers) = (self.runner, self.availability.controllers().cloned().collect::<Vec<_>>());
         self.in_flight.push(Box::pin(async move {
             let mut all = Vec::new();
-            for controller in keepers {
-                let wanted = match &controller {
+            for controller in controllers {
+                let replicas = match &controller {
                     ControllerRef::Workload(workload) => by.lifecycle.desired_replicas(workload).await.map(Some),
                     ControllerRef::Other(_) => Ok(None),
                 };
-                match wanted {
+                match replicas {
                     // A deleted workload has zero desired replicas.
-                    Ok(wanted) => all.push((controller, wanted.map(Option::unwrap_or_default))),
+                    Ok(replicas) => all.push((controller, replicas.map(Option::unwrap_or_default))),
                     Err(error) => return EvictionResponse::DesiredReplicas(Err(error)),
                 }
             }
@@ -170,24 +170,24 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         response: Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>,
     ) {
         let is_short = self.workloads.notify_at.is_some();
-        let mut again = if is_short { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
+        let mut interval = if is_short { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
         match response {
-            Ok(wanted) => {
-                for (controller, wanted) in wanted {
-                    self.availability.set_desired(&controller, wanted);
+            Ok(replicas) => {
+                for (controller, replicas) in replicas {
+                    self.availability.set_desired(&controller, replicas);
                 }
                 self.workloads.is_known = true;
             }
             // Without read permission, the peak ready count is used instead.
             Err(ClusterError::Forbidden { .. }) => self.workloads.is_known = true,
             Err(error @ ClusterError::Unknown { .. }) => {
-                again = POLL_INTERVAL;
+                interval = POLL_INTERVAL;
                 if !self.workloads.is_known {
                     self.notice(Level::Warning, format!("{error}; evictions wait until the replica count is known"));
                 }
             }
         }
-        self.workloads.due = Some(after(now, again));
+        self.workloads.due = Some(after(now, interval));
     }
 
     /// Reports once that evictions are waiting only for unready pods.

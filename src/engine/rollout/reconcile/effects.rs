@@ -248,8 +248,8 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     let message = LEASE_NOT_RENEWED.to_owned();
                     return Input::Resized(resize.uid, ResizePatchResult::Retryable { message }, None);
                 }
-                let ResizeResponse { answer, pod } = cluster.resize(&namespace, &resize, WriteMode::Real).await;
-                match answer {
+                let ResizeResponse { answer: result, pod } = cluster.resize(&namespace, &resize, WriteMode::Real).await;
+                match result {
                     ResizePatchResult::Lost { message } => loop {
                         match cluster.pod(&namespace, &resize.name).await {
                             // Never retry the patch before the pod has been read.
@@ -257,7 +257,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                             read => break Input::ReadAgain(resize.uid, message, read),
                         }
                     },
-                    answer => Input::Resized(resize.uid, answer, pod),
+                    result => Input::Resized(resize.uid, result, pod),
                 }
             }
             .boxed(),

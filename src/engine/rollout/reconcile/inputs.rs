@@ -20,11 +20,11 @@ use crate::store::{Store, StoreError};
 impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
     pub(super) fn handle_input(&mut self, input: Input, journal: &mut Journal) {
         match input {
-            Input::Resized(uid, answer, pod) => {
+            Input::Resized(uid, result, pod) => {
                 if let Some(pod) = pod {
                     self.cache.upsert(pod);
                 }
-                self.responses.push((uid, answer));
+                self.responses.push((uid, result));
             }
             Input::ReadAgain(uid, message, read) => {
                 if let Ok(pod) = read {
@@ -34,19 +34,19 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             }
             Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
             Input::Measured(measured) => self.measured = Some(measured),
-            Input::Persisted(kept) => self.persist_outcome = Some(kept),
+            Input::Persisted(outcome) => self.persist_outcome = Some(outcome),
             Input::Startup(response) => self.startup = Some(response),
-            Input::Probe(answer) => self.probe.handle_result(&answer, self.runner.clock.now()),
-            Input::Budget(asked, budget) => self.pdb_cache.store(asked, budget),
-            Input::Workload(seen, displaced) => {
+            Input::Probe(result) => self.probe.handle_result(&result, self.runner.clock.now()),
+            Input::Budget(requested_at, budget) => self.pdb_cache.store(requested_at, budget),
+            Input::Workload(workload, displaced) => {
                 self.workload_poll.finish(WORKLOAD_POLL_INTERVAL);
-                if let (Some(known), Some(seen)) = (&mut self.preemptions, displaced) {
-                    known.update(seen);
+                if let (Some(known), Some(preempted)) = (&mut self.preemptions, displaced) {
+                    known.update(preempted);
                 }
-                if let Err(error @ ClusterError::Forbidden { .. }) = &*seen {
+                if let Err(error @ ClusterError::Forbidden { .. }) = &*workload {
                     self.handle_forbidden(error.to_string());
                 }
-                if let Ok(workload) = *seen {
+                if let Ok(workload) = *workload {
                     self.cache.update_workload(workload);
                     if self.record_gone && self.cache.known_workload().is_some() && self.namespace_terminating {
                         self.workload_poll.due = Instant::now() + RECONCILE_INTERVAL;
@@ -81,9 +81,9 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
 
     /// After a suspension, relists the pods. Nothing is evaluated or sent until that completes.
     pub(super) fn detect_suspension(&mut self) {
-        let (moment, since) =
+        let (last_instant, since) =
             std::mem::replace(&mut self.last_reconcile, (DualInstant::now(), self.runner.clock.now()));
-        let gap = moment.elapsed();
+        let gap = last_instant.elapsed();
         if gap >= SUSPENSION_THRESHOLD
             && let Some(workload) = self.cache.known_workload()
         {
@@ -99,8 +99,8 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         self.probe.check_overdue(now);
         let unsafe_hold = !self.lease.is_valid();
         let known = self.lease_expired.take().filter(|_| unsafe_hold);
-        let words = || (now, "the lease was not renewed in time".to_owned());
-        self.lease_expired = known.or_else(|| unsafe_hold.then(words));
+        let outage = || (now, "the lease was not renewed in time".to_owned());
+        self.lease_expired = known.or_else(|| unsafe_hold.then(outage));
         self.connected_clock.advance(self.outage().is_some(), self.probe.last_response, SUSPENSION_THRESHOLD);
     }
 

@@ -402,8 +402,9 @@ fn lost_to_unknown_holder() -> StopReason {
 /// Whether two waits are equal for reporting. Disconnected time shifts their wall-clock times slightly.
 fn is_same_wait(left: Option<&WaitingOn>, right: Option<&WaitingOn>) -> bool {
     let (Some(left), Some(right)) = (left, right) else { return left == right };
-    let near = |left: Timestamp, right: Timestamp| elapsed(left, right).max(elapsed(right, left)) < WAIT_TIME_TOLERANCE;
+    let is_near =
+        |left: Timestamp, right: Timestamp| elapsed(left, right).max(elapsed(right, left)) < WAIT_TIME_TOLERANCE;
     let same_deadline =
-        left.until.zip(right.until).map_or(left.until == right.until, |(left, right)| near(left, right));
-    left.reason == right.reason && near(left.since, right.since) && same_deadline
+        left.until.zip(right.until).map_or(left.until == right.until, |(left, right)| is_near(left, right));
+    left.reason == right.reason && is_near(left.since, right.since) && same_deadline
 }

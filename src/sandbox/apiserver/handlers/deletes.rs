@@ -50,9 +50,9 @@ impl Options {
     pub(crate) fn check(&self, kind: &Kind, object: &Value) -> Result<(), StatusError> {
         let meta = &object["metadata"];
         let (name, text) = (meta["name"].as_str().unwrap_or_default(), |v: &Value| v.as_str().unwrap_or("").to_owned());
-        let refuse = |why: String| {
-            let mut failure = StatusError::conflict(kind, name, &why);
-            failure.message = format!("Operation cannot be fulfilled on {} {name:?}: {why}", kind.kind);
+        let refuse = |reason: String| {
+            let mut failure = StatusError::conflict(kind, name, &reason);
+            failure.message = format!("Operation cannot be fulfilled on {} {name:?}: {reason}", kind.kind);
             failure.details = json!({"name": name, "kind": kind.kind});
             Err(failure)
         };
@@ -109,9 +109,9 @@ pub(crate) fn delete_collection(state: &mut SandboxState, req: &ApiRequest) -> R
 
 fn orphan(state: &mut SandboxState, owner: &Value) {
     let uid = owner["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-    for place in state.all_dependents(&uid) {
-        let Some(kind) = crate::sandbox::state::kind_of(place.id) else { continue };
-        state.update(kind, &place.key, |object| {
+    for dependent in state.all_dependents(&uid) {
+        let Some(kind) = crate::sandbox::state::kind_of(dependent.id) else { continue };
+        state.update(kind, &dependent.key, |object| {
             if let Some(list) = object["metadata"]["ownerReferences"].as_array_mut() {
                 list.retain(|r| r["uid"] != uid.as_str());
             }

@@ -63,7 +63,7 @@ fn consume_disruption(state: &mut SandboxState, key: &Key, pod: &Value, dry_run:
         }
         return Ok(());
     }
-    let why = format!(
+    let reason = format!(
         "The disruption budget {} needs {} healthy pods and has {} currently",
         name.1,
         number("desiredHealthy"),
@@ -71,5 +71,5 @@ fn consume_disruption(state: &mut SandboxState, key: &Key, pod: &Value, dry_run:
     );
     let message = "Cannot evict pod as it would violate the pod's disruption budget.";
     let failure = StatusError { details: json!({}), ..StatusError::new(429, "TooManyRequests", message) };
-    Err(failure.with_cause("DisruptionBudget", Some(&why)))
+    Err(failure.with_cause("DisruptionBudget", Some(&reason)))
 }

@@ -79,10 +79,10 @@ pub(crate) fn apply(
     let applied = managed_part(applied, writer.subresource.as_deref());
     let sent = fields_of(&applied);
     let mut entries = read(live);
-    let differs = |path: &Path| at(live, path) != at(&applied, path);
+    let is_changed = |path: &Path| at(live, path) != at(&applied, path);
     let mut conflicts: Vec<(Path, String)> = Vec::new();
     for entry in entries.iter_mut().filter(|e| !e.is_of(writer)) {
-        let lost: Fields = entry.fields.intersection(&sent).filter(|p| differs(p)).cloned().collect();
+        let lost: Fields = entry.fields.intersection(&sent).filter(|p| is_changed(p)).cloned().collect();
         if !force {
             conflicts.extend(lost.iter().map(|path| (path.clone(), entry.shown())));
         }
@@ -113,15 +113,15 @@ pub(crate) fn record_update(old: Option<&Value>, new: &mut Value, writer: &Field
     let sub = writer.subresource.as_deref();
     let before = old.map_or(Value::Null, |old| managed_part(old, sub));
     let after = managed_part(new, sub);
-    let there = fields_of(&after);
-    let changed: Fields = there.iter().filter(|path| at(&before, path) != at(&after, path)).cloned().collect();
+    let present = fields_of(&after);
+    let changed: Fields = present.iter().filter(|path| at(&before, path) != at(&after, path)).cloned().collect();
     let mut entries = old.map(read).unwrap_or_default();
     for entry in &mut entries {
-        entry.fields.retain(|path| !changed.contains(path) && (at(&before, path).is_none() || there.contains(path)));
+        entry.fields.retain(|path| !changed.contains(path) && (at(&before, path).is_none() || present.contains(path)));
     }
     if !changed.is_empty() {
-        let mine = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
-        let fields = mine.into_iter().flatten().chain(changed).collect();
+        let own_entry = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
+        let fields = own_entry.into_iter().flatten().chain(changed).collect();
         entries.push(Entry { head: writer.entry(), fields });
     }
     write(new, entries);
@@ -151,39 +151,39 @@ fn is_item(path: &Path) -> bool {
 
 /// The paths of an object's leaf fields.
 fn fields_of(object: &Value) -> Fields {
-    let mut found = Fields::new();
-    leaves(object, "", &mut Vec::new(), &mut found);
+    let mut fields = Fields::new();
+    leaves(object, "", &mut Vec::new(), &mut fields);
     // An empty or absent top-level section has no owner.
-    found.retain(|path| path.len() > 1);
-    found
+    fields.retain(|path| path.len() > 1);
+    fields
 }
 
-fn leaves(value: &Value, field: &str, path: &mut Path, found: &mut Fields) {
+fn leaves(value: &Value, field: &str, path: &mut Path, fields: &mut Fields) {
     match (value, list(field)) {
         (Value::Null, _) => {}
         (Value::Object(map), _) if !map.is_empty() => {
             for (key, value) in map {
                 path.push(format!("f:{key}"));
-                leaves(value, key, path, found);
+                leaves(value, key, path, fields);
                 path.pop();
             }
         }
-        (Value::Array(items), Some((key, whole))) => {
+        (Value::Array(items), Some((key, is_atomic))) => {
             for item in items {
                 path.push(format!("k:{}", json!({key: item[key]})));
-                if whole {
+                if is_atomic {
                     path.push(".".to_owned());
-                    found.insert(path.clone());
+                    fields.insert(path.clone());
                     path.pop();
-                    leaves(item, "", path, found);
+                    leaves(item, "", path, fields);
                 } else {
-                    found.insert(path.clone());
+                    fields.insert(path.clone());
                 }
                 path.pop();
             }
         }
         _ => {
-            found.insert(path.clone());
+            fields.insert(path.clone());
         }
     }
 }
@@ -244,14 +244,14 @@ fn merge(target: &mut Value, applied: &Value, field: &str) {
                 merge(&mut target[key], value, key);
             }
         }
-        (Value::Array(items), Some((key, whole))) => {
+        (Value::Array(items), Some((key, is_atomic))) => {
             if !target.is_array() {
                 *target = json!([]);
             }
             let Some(list) = target.as_array_mut() else { return };
             for item in items {
                 match list.iter_mut().find(|old| old[key] == item[key]) {
-                    Some(old) if whole => merge(old, item, ""),
+                    Some(old) if is_atomic => merge(old, item, ""),
                     Some(old) => *old = item.clone(),
                     None => list.push(item.clone()),
                 }
@@ -265,21 +265,21 @@ fn conflict(mut conflicts: Vec<(Path, String)>) -> StatusError {
     conflicts.sort();
     let causes: Vec<Cause> = conflicts
         .iter()
-        .map(|(path, who)| Cause {
+        .map(|(path, owner)| Cause {
             reason: "FieldManagerConflict",
-            message: format!("conflict with {who}"),
+            message: format!("conflict with {owner}"),
             field: shown(path),
         })
         .collect();
-    let message = if let [(path, who)] = conflicts.as_slice() {
-        format!("Apply failed with 1 conflict: conflict with {who}: {}", shown(path))
+    let message = if let [(path, owner)] = conflicts.as_slice() {
+        format!("Apply failed with 1 conflict: conflict with {owner}: {}", shown(path))
     } else {
-        let managers: BTreeSet<&String> = conflicts.iter().map(|(_, who)| who).collect();
+        let managers: BTreeSet<&String> = conflicts.iter().map(|(_, owner)| owner).collect();
         let mut lines = Vec::new();
         for manager in managers {
             lines.push(format!("conflicts with {manager}:"));
             lines.extend(
-                conflicts.iter().filter(|(_, who)| who == manager).map(|(path, _)| format!("- {}", shown(path))),
+                conflicts.iter().filter(|(_, owner)| owner == manager).map(|(path, _)| format!("- {}", shown(path))),
             );
         }
         format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
@@ -386,15 +386,15 @@ mod tests {
         let empty = json!({"metadata": {}, "status": {}});
         let first =
             apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("no other owner");
-        let both = apply(&first, &entry(json!({"message": "m", "heartbeatTime": "h"})), &writer("mine"), false);
-        let both = both.expect("no conflict");
-        assert_eq!(both["status"]["responders"][0]["startTime"], "s");
-        let less = apply(&both, &entry(json!({"heartbeatTime": "h"})), &writer("mine"), false).expect("no conflict");
+        let shared = apply(&first, &entry(json!({"message": "m", "heartbeatTime": "h"})), &writer("mine"), false);
+        let shared = shared.expect("no conflict");
+        assert_eq!(shared["status"]["responders"][0]["startTime"], "s");
+        let less = apply(&shared, &entry(json!({"heartbeatTime": "h"})), &writer("mine"), false).expect("no conflict");
         assert_eq!(less["status"], json!({"responders": [{"name": "a.io/x", "startTime": "s", "heartbeatTime": "h"}]}));
-        let none = apply(&less, &json!({"status": {}}), &writer("control"), false).expect("no conflict");
-        assert_eq!(none["status"], json!({"responders": [{"name": "a.io/x", "heartbeatTime": "h"}]}));
-        let nobody = apply(&none, &json!({"status": {}}), &writer("mine"), false).expect("no conflict");
-        assert_eq!(nobody["status"], json!({}));
+        let released = apply(&less, &json!({"status": {}}), &writer("control"), false).expect("no conflict");
+        assert_eq!(released["status"], json!({"responders": [{"name": "a.io/x", "heartbeatTime": "h"}]}));
+        let unowned = apply(&released, &json!({"status": {}}), &writer("mine"), false).expect("no conflict");
+        assert_eq!(unowned["status"], json!({}));
     }
 
     #[test]
@@ -405,9 +405,9 @@ mod tests {
         apply(&first, &entry(json!({"startTime": "s"})), &writer("mine"), false).expect("the same value");
         let refused = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), false)
             .expect_err("another manager owns it");
-        let words = "Apply failed with 1 conflict: conflict with \"control\" with subresource \"status\": \
+        let expected = "Apply failed with 1 conflict: conflict with \"control\" with subresource \"status\": \
             .status.responders[name=\"a.io/x\"].startTime";
-        assert_eq!((refused.code, refused.message.as_str()), (409, words));
+        assert_eq!((refused.code, refused.message.as_str()), (409, expected));
         let forced = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), true).expect("forced");
         assert_eq!(forced["status"]["responders"][0]["startTime"], "t");
     }

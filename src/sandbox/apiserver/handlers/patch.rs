@@ -60,8 +60,8 @@ pub(crate) fn strategic(target: &mut Value, patch: Value, parent: &str) {
         *target = Value::Object(patch);
         return;
     }
-    if let Some(Value::Array(kept)) = patch.remove("$retainKeys") {
-        as_map(target).retain(|key, _| kept.iter().any(|k| k == key));
+    if let Some(Value::Array(retained)) = patch.remove("$retainKeys") {
+        as_map(target).retain(|key, _| retained.iter().any(|k| k == key));
     }
     let map = as_map(target);
     for (key, value) in patch {
@@ -105,13 +105,13 @@ fn merge_list(list: &mut Value, items: Vec<Value>, parent: &str, field: &str) {
         *old = items.into_iter().filter(|i| i.get("$patch").is_none()).collect();
         return;
     }
-    let named: Vec<Value> =
+    let patch_order: Vec<Value> =
         items.iter().filter(|i| i.get("$patch").is_none()).filter_map(|i| i.get(key).cloned()).collect();
     let before: Vec<Value> = old.iter().filter_map(|o| o.get(key).cloned()).collect();
     for item in items {
         join(old, item, key, field);
     }
-    reorder(old, key, &named, &before);
+    reorder(old, key, &patch_order, &before);
 }
 
 fn join(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
@@ -133,14 +133,14 @@ fn join(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
 
 /// Orders a merged list as a real server does: patched items in patch order, the others in their own, interleaved by
 /// original position, with new items first. A patch that lists two containers in reverse therefore reorders them.
-fn reorder(list: &mut Vec<Value>, key: &str, named: &[Value], before: &[Value]) {
-    let place = |order: &[Value], item: &Value| order.iter().position(|k| Some(k) == item.get(key));
+fn reorder(list: &mut Vec<Value>, key: &str, patch_order: &[Value], before: &[Value]) {
+    let position = |order: &[Value], item: &Value| order.iter().position(|k| Some(k) == item.get(key));
     let (mut named_ones, others): (Vec<Value>, Vec<Value>) =
-        std::mem::take(list).into_iter().partition(|item| place(named, item).is_some());
-    named_ones.sort_by_key(|item| place(named, item));
+        std::mem::take(list).into_iter().partition(|item| position(patch_order, item).is_some());
+    named_ones.sort_by_key(|item| position(patch_order, item));
     let (mut first, mut rest) = (named_ones.into_iter().peekable(), others.into_iter().peekable());
     while let Some(item) = first.peek() {
-        let comes_now = rest.peek().is_none_or(|other| match (place(before, item), place(before, other)) {
+        let comes_now = rest.peek().is_none_or(|other| match (position(before, item), position(before, other)) {
             (Some(a), Some(b)) => a < b,
             _ => true,
         });
@@ -228,8 +228,8 @@ mod tests {
         let good = json!([{"op": "test", "path": path, "value": "1"}, {"op": "replace", "path": path, "value": "3"}]);
         let result = patched("json-patch+json", &good).expect("a patch");
         assert_eq!(result.pointer(path), Some(&json!("3")));
-        let bad = json!([{"op": "test", "path": path, "value": "9"}]);
-        assert_eq!(patched("json-patch+json", &bad).map_err(|f| f.code), Err(422));
+        let failing = json!([{"op": "test", "path": path, "value": "9"}]);
+        assert_eq!(patched("json-patch+json", &failing).map_err(|f| f.code), Err(422));
         assert_eq!(patched("json-patch+json", &json!({})).map_err(|f| f.code), Err(400));
     }
 

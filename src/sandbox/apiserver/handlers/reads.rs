@@ -59,8 +59,8 @@ impl Filter {
 
 pub(crate) fn get(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let target = &req.target;
-    let found = state.store.get(target.kind.id, target.namespace_key(), target.name()).cloned();
-    let object = found.ok_or_else(|| StatusError::not_found(target.kind, target.name()))?;
+    let object = state.store.get(target.kind.id, target.namespace_key(), target.name()).cloned();
+    let object = object.ok_or_else(|| StatusError::not_found(target.kind, target.name()))?;
     if target.sub.as_deref() == Some("scale") {
         return Ok(Reply::Object { code: 200, object: Arc::new(super::scale::of(&object)) });
     }
@@ -85,11 +85,11 @@ pub(crate) fn list(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Stat
         None => matching.map(|(_, object)| object.clone()).collect(),
         Some(limit) => {
             let page: Vec<(&Key, &Arc<Value>)> = matching.by_ref().take(limit).collect();
-            let more = matching.count();
-            if let Some((key, _)) = page.last().filter(|_| more > 0) {
+            let remaining = matching.count();
+            if let Some((key, _)) = page.last().filter(|_| remaining > 0) {
                 metadata["continue"] = token(version, key).into();
                 if filter.labels.is_everything() && filter.fields.is_everything() {
-                    metadata["remainingItemCount"] = more.into();
+                    metadata["remainingItemCount"] = remaining.into();
                 }
             }
             page.into_iter().map(|(_, object)| object.clone()).collect()
@@ -128,11 +128,13 @@ fn token_expired() -> StatusError {
 pub(crate) fn watch(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let filter = Filter::of(req)?;
     let kind = req.target.kind;
-    let asked = req.param("resourceVersion").unwrap_or("");
-    let version: u64 = if asked.is_empty() {
+    let requested = req.param("resourceVersion").unwrap_or("");
+    let version: u64 = if requested.is_empty() {
         0
     } else {
-        asked.parse().map_err(|_| StatusError::bad_request(format!("Invalid value: {asked:?}: strconv.ParseUint")))?
+        requested
+            .parse()
+            .map_err(|_| StatusError::bad_request(format!("Invalid value: {requested:?}: strconv.ParseUint")))?
     };
     let initial = req.flag("sendInitialEvents");
     let (version, first) = if version == 0 || initial {

@@ -35,13 +35,14 @@ struct Watch {
 pub(crate) fn lines(
     shared: Arc<Shared>,
     kind: &'static Kind,
-    form: ResponseFormat,
+    format: ResponseFormat,
     from: WatchStart,
 ) -> impl Stream<Item = Bytes> + Send {
     let now = Instant::now();
-    let ends = now + from.timeout.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
+    let deadline = now + from.timeout.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
     let versions = shared.versions();
-    let watch = Watch { shared, kind, form, from, versions, ends, bookmark: now + BOOKMARK, over: false };
+    let watch =
+        Watch { shared, kind, form: format, from, versions, ends: deadline, bookmark: now + BOOKMARK, over: false };
     stream::unfold(watch, |mut watch| async move {
         let chunk = watch.next().await?;
         Some((chunk, watch))

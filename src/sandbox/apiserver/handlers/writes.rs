@@ -47,9 +47,9 @@ fn create_object(
             return Err(StatusError::not_found(&NAMESPACES, &space));
         };
         if is_deleting(&namespace) {
-            let why = format!("unable to create new content in namespace {space} because it is being terminated");
+            let reason = format!("unable to create new content in namespace {space} because it is being terminated");
             let message = format!("namespace {space} is being terminated");
-            return Err(StatusError::forbidden(kind, &name, &why).with_cause("NamespaceTerminating", Some(&message)));
+            return Err(StatusError::forbidden(kind, &name, &reason).with_cause("NamespaceTerminating", Some(&message)));
         }
         object["metadata"]["namespace"] = space.into();
     }
@@ -142,12 +142,12 @@ pub(crate) fn update(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply
     let key = key(req);
     let old = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.1))?;
     if written["metadata"]["name"].as_str().is_some_and(|n| n != key.1) {
-        let why = "the name of the object does not match the name on the URL";
-        return Err(StatusError::bad_request(format!("{why} ({})", key.1)));
+        let reason = "the name of the object does not match the name on the URL";
+        return Err(StatusError::bad_request(format!("{reason} ({})", key.1)));
     }
     let uid = written["metadata"]["uid"].as_str().filter(|u| !u.is_empty());
     if let Some(uid) = uid.filter(|uid| old["metadata"]["uid"] != **uid) {
-        let why = format!(
+        let reason = format!(
             "StorageError: invalid object, Code: 4, Key: /registry/{}/{}/{}, ResourceVersion: 0, AdditionalErrorMsg: \
              Precondition failed: UID in precondition: {uid}, UID in object meta: {}",
             kind.plural,
@@ -155,7 +155,7 @@ pub(crate) fn update(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply
             key.1,
             old["metadata"]["uid"].as_str().unwrap_or_default()
         );
-        return Err(StatusError::conflict(kind, &key.1, &why));
+        return Err(StatusError::conflict(kind, &key.1, &reason));
     }
     finish(state, req, &old, written, dry_run)
 }
@@ -173,9 +173,9 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
         if applying && req.target.sub.is_none() {
             let written = crate::sandbox::apiserver::request::parse("yaml", &req.body)?;
             if let Some(uid) = written["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty()) {
-                let why = "and no existing object was found";
-                let why = format!("uid mismatch: the provided object specified uid {uid}, {why}");
-                return Err(StatusError::conflict(kind, &key.1, &why));
+                let reason = "and no existing object was found";
+                let reason = format!("uid mismatch: the provided object specified uid {uid}, {reason}");
+                return Err(StatusError::conflict(kind, &key.1, &reason));
             }
             let object = create_object(state, req, written, dry_run)?;
             return Ok(Reply::Object { code: 201, object });
@@ -334,10 +334,10 @@ fn decode(kind: &Kind, written: &mut Value, req: &ApiRequest) -> Result<(), Stat
         if req.method == http::Method::PATCH
             && let Ok(patch) = serde_json::from_slice::<Value>(&req.body)
         {
-            let shown = go_map(&patch);
+            let printed = go_map(&patch);
             let cause = failure.details["causes"][0]["message"].as_str().unwrap_or_default().to_owned();
             let message = cause.split_once("\": ").map_or(cause.as_str(), |(_, s)| s).to_owned();
-            failure = StatusError::invalid("", "", "", &[Cause::invalid("patch", &shown, &message)]);
+            failure = StatusError::invalid("", "", "", &[Cause::invalid("patch", &printed, &message)]);
             failure.details = json!({"causes": failure.details["causes"]});
         }
         failure

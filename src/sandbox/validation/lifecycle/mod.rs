@@ -143,17 +143,17 @@ const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower ca
 /// Validates a third-party requester or responder name: `DOMAIN/KEY`.
 fn check_third_party_name(field: &str, name: &Value) -> Option<Cause> {
     let Some(name) = text(name) else { return Some(Cause::required(field, "")) };
-    let why = match name.split_once('/') {
+    let reason = match name.split_once('/') {
         None => "must include a prefix (e.g. 'example.com/key')".to_owned(),
         Some((domain, _)) if !is_subdomain(domain) => format!("prefix part {SUBDOMAIN}"),
         Some((domain, _)) if is_reserved(domain) => "domain names *.k8s.io, *.kubernetes.io are reserved".to_owned(),
         Some(_) => return None,
     };
-    Some(Cause::invalid(field, name, &why))
+    Some(Cause::invalid(field, name, &reason))
 }
 
 fn is_reserved(domain: &str) -> bool {
-    ["k8s.io", "kubernetes.io"].iter().any(|own| domain == *own || domain.ends_with(&format!(".{own}")))
+    ["k8s.io", "kubernetes.io"].iter().any(|reserved| domain == *reserved || domain.ends_with(&format!(".{reserved}")))
 }
 
 fn is_subdomain(text: &str) -> bool {

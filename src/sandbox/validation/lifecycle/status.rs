@@ -27,18 +27,19 @@ pub(super) fn of_request(old: &Value, new: &Value) -> Vec<Cause> {
 
 pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let mut over = false;
+    let mut is_final = false;
     for kind in ["Failed", "TargetEvicted"] {
         let [before, after] = [old, new].map(|status| condition(status, kind));
-        let stands = before.is_some_and(|c| c["status"] == "True");
-        let kept = after.is_some_and(|a| a["status"] != "False" && before.is_some_and(|b| b["reason"] == a["reason"]));
-        if stands && !kept {
+        let was_true = before.is_some_and(|c| c["status"] == "True");
+        let is_preserved =
+            after.is_some_and(|a| a["status"] != "False" && before.is_some_and(|b| b["reason"] == a["reason"]));
+        if was_true && !is_preserved {
             let detail = format!("{kind} condition status cannot be reverted");
             causes.push(invalid("status.conditions", &shown_conditions(new), &detail));
         }
-        over |= (stands && !kept) || after.is_some_and(|c| c["status"] == "True");
+        is_final |= (was_true && !is_preserved) || after.is_some_and(|c| c["status"] == "True");
     }
-    causes.extend(targets(old, new, over, now));
+    causes.extend(targets(old, new, is_final, now));
     causes.extend(reports(old, new, now));
     causes.extend(generation(old, new));
     causes.extend(conditions(new));
@@ -139,30 +140,37 @@ impl ResponderTransition<'_> {
     }
 }
 
-fn targets(old: &Value, new: &Value, over: bool, now: Timestamp) -> Vec<Cause> {
+fn targets(old: &Value, new: &Value, is_final: bool, now: Timestamp) -> Vec<Cause> {
     const FIELD: &str = "status.targetResponders";
     let (before, after) = (items(old, "targetResponders"), items(new, "targetResponders"));
-    let shown = || match after {
+    let display = || match after {
         [] => "null".to_owned(),
         list => format!("[{}]", list.iter().map(shown_target).collect::<Vec<_>>().join(",")),
     };
     if !before.is_empty() {
         if before.len() != after.len() {
-            return vec![invalid(FIELD, &shown(), "must preserve the same length and the same keys")];
+            return vec![invalid(FIELD, &display(), "must preserve the same length and the same keys")];
         }
         if before.iter().any(|responder| named(after, &responder["name"]).is_none()) {
-            return vec![invalid(FIELD, &shown(), "must preserve the same keys")];
+            return vec![invalid(FIELD, &display(), "must preserve the same keys")];
         }
     }
     let (sorted, before) = (in_order(after), in_order(before));
     let active = before.iter().position(|r| r["state"] == "Active");
     let left = active.is_some_and(|active| sorted.get(active).is_some_and(|r| r["state"] != "Active"));
-    let turns = ResponderTransition { before, active, left, over };
+    let transition = ResponderTransition { before, active, left, over: is_final };
     let mut causes = Vec::new();
-    for (turn, responder) in sorted.into_iter().enumerate() {
-        let place = after.iter().position(|r| r["name"] == responder["name"]).unwrap_or(turn);
+    for (rank, responder) in sorted.into_iter().enumerate() {
+        let position = after.iter().position(|r| r["name"] == responder["name"]).unwrap_or(rank);
         let report = named(items(new, "responders"), &responder["name"]);
-        causes.extend(target(responder, &format!("{FIELD}[{place}]"), report, &turns.allowed(turn), over, now));
+        causes.extend(target(
+            responder,
+            &format!("{FIELD}[{position}]"),
+            report,
+            &transition.allowed(rank),
+            is_final,
+            now,
+        ));
     }
     causes
 }
@@ -172,7 +180,7 @@ fn target(
     at: &str,
     report: Option<&Value>,
     (allowed, because): &(Vec<&str>, &str),
-    over: bool,
+    is_final: bool,
     now: Timestamp,
 ) -> Vec<Cause> {
     let name = responder["name"].as_str().unwrap_or_default();
@@ -182,11 +190,11 @@ fn target(
     };
     let mut causes = Vec::new();
     if let Some(priority) = responder["priority"].as_i64() {
-        let mut wrong = |why: &str| causes.push(invalid(format!("{at}.priority"), &priority.to_string(), why));
+        let mut reject = |reason: &str| causes.push(invalid(format!("{at}.priority"), &priority.to_string(), reason));
         if name == EVICTOR.0 && priority != EVICTOR.1 {
-            wrong("core k8s responder is expected to have priority: 100");
+            reject("core k8s responder is expected to have priority: 100");
         } else if name != EVICTOR.0 && (0..1000).contains(&priority) {
-            wrong(RESERVED_PRIORITY);
+            reject(RESERVED_PRIORITY);
         }
     }
     let state = responder["state"].as_str().unwrap_or_default();
@@ -197,8 +205,12 @@ fn target(
         return causes;
     }
     let done = time(report, "completionTime");
-    let seen = time(report, "startTime").map(|start| time(report, "heartbeatTime").unwrap_or(start));
-    if state != "Active" && done.is_none() && !over && seen.is_some_and(|seen| now < seen + HEARTBEAT_DEADLINE - SKEW) {
+    let last_seen = time(report, "startTime").map(|start| time(report, "heartbeatTime").unwrap_or(start));
+    if state != "Active"
+        && done.is_none()
+        && !is_final
+        && last_seen.is_some_and(|last_seen| now < last_seen + HEARTBEAT_DEADLINE - SKEW)
+    {
         let detail = "must stay Active because the responder is in progress and it should report \
             status.responders.heartbeatTime or status.responders.completionTime";
         causes.push(Cause::forbidden(field.clone(), detail));
@@ -213,16 +225,16 @@ fn target(
 fn reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
     const FIELD: &str = "status.responders";
     let (targets, after) = (items(new, "targetResponders"), items(new, "responders"));
-    let shown = || match after {
+    let display = || match after {
         [] => "null".to_owned(),
         list => format!("[{}]", list.iter().map(shown_report).collect::<Vec<_>>().join(",")),
     };
     if targets.len() != after.len() {
         let detail = "must be the same length as status.targetResponders and contain the same keys";
-        return vec![invalid(FIELD, &shown(), detail)];
+        return vec![invalid(FIELD, &display(), detail)];
     }
     if targets.iter().any(|target| named(after, &target["name"]).is_none()) {
-        return vec![invalid(FIELD, &shown(), "must contain the same keys as status.targetResponders")];
+        return vec![invalid(FIELD, &display(), "must contain the same keys as status.targetResponders")];
     }
     let mut causes = Vec::new();
     for (index, report) in after.iter().enumerate() {
@@ -252,9 +264,9 @@ fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Ve
     }
     for field in ["startTime", "heartbeatTime", "expectedCompletionTime", "completionTime"] {
         let (before, after) = (time(old, field), time(new, field));
-        let place = format!("{at}.{field}");
+        let path = format!("{at}.{field}");
         if field == "heartbeatTime" && before.is_some() && after.is_none() {
-            causes.push(Cause::required(place, "is required once set"));
+            causes.push(Cause::required(path, "is required once set"));
             continue;
         }
         let Some(after) = after.filter(|after| before != Some(*after)) else { continue };
@@ -262,7 +274,7 @@ fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Ve
         if before.is_some() && matches!(field, "startTime" | "completionTime") {
             continue;
         }
-        let why = match (field, start) {
+        let reason = match (field, start) {
             ("startTime", _) if is_near(after) => continue,
             (_, None) => format!("cannot be set before {at}.startTime is set"),
             ("heartbeatTime", _) if before.is_some_and(|before| after < before) => "cannot be decreased".to_owned(),
@@ -275,7 +287,7 @@ fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Ve
             _ if is_near(after) => continue,
             _ => "must be set to the present time".to_owned(),
         };
-        causes.push(Cause::invalid(place, new[field].as_str().unwrap_or_default(), &why));
+        causes.push(Cause::invalid(path, new[field].as_str().unwrap_or_default(), &reason));
     }
     causes
 }
@@ -285,8 +297,8 @@ fn fixed_fields(old: &Value, new: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut fixed = |before: &Value, after: &Value, field: String| {
         if !before.is_null() && before != after {
-            let how = if after.is_null() { "cleared" } else { "modified" };
-            causes.push(invalid(field, "null", &format!("field cannot be {how} once set")));
+            let action = if after.is_null() { "cleared" } else { "modified" };
+            causes.push(invalid(field, "null", &format!("field cannot be {action} once set")));
         }
     };
     for (index, target) in items(new, "targetResponders").iter().enumerate() {
@@ -335,11 +347,11 @@ fn shown_report(report: &Value) -> String {
 }
 
 fn shown_conditions(status: &Value) -> String {
-    let shown = |c: &Value| {
+    let display = |c: &Value| {
         format!(
             r#"{{"type":{},"status":{},"lastTransitionTime":{},"reason":{},"message":{}}}"#,
             c["type"], c["status"], c["lastTransitionTime"], c["reason"], c["message"]
         )
     };
-    format!("[{}]", items(status, "conditions").iter().map(shown).collect::<Vec<_>>().join(","))
+    format!("[{}]", items(status, "conditions").iter().map(display).collect::<Vec<_>>().join(","))
 }

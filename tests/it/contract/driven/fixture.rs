@@ -77,18 +77,18 @@ impl<'a> DriveFixture<'a> {
     }
 
     /// Waits until any recorded Eviction state satisfies the predicate.
-    pub async fn until(&self, what: &str, predicate: impl Fn(&Value) -> bool) -> Value {
+    pub async fn until(&self, description: &str, predicate: impl Fn(&Value) -> bool) -> Value {
         // The sandbox's paused clock makes a long timeout free.
         let timeout = if self.cluster.sandbox.is_some() { TIMEOUT * 400 } else { TIMEOUT };
         let mut states = self.states.clone();
-        let seen = tokio::time::timeout(timeout, states.wait_for(|states| states.iter().any(&predicate))).await;
-        let Ok(Ok(states)) = seen else { panic!("not seen: {what}; the Evictions were {:#?}", self.shapes()) };
+        let result = tokio::time::timeout(timeout, states.wait_for(|states| states.iter().any(&predicate))).await;
+        let Ok(Ok(states)) = result else { panic!("not seen: {description}; the Evictions were {:#?}", self.shapes()) };
         states.iter().rfind(|state| predicate(state)).cloned().expect("it was seen")
     }
 
     /// Waits for this shape and returns the state that had it.
-    pub async fn shape(&self, wanted: &str) -> Value {
-        self.until(wanted, |state| shape(state) == wanted).await
+    pub async fn shape(&self, expected: &str) -> Value {
+        self.until(expected, |state| shape(state) == expected).await
     }
 
     /// The distinct Eviction states observed so far.
@@ -102,8 +102,8 @@ impl<'a> DriveFixture<'a> {
     /// Waits until responder `name` is active, then reports `fields`. Returns the timestamp used.
     pub async fn report_as(&self, name: &str, fields: impl Fn(&str) -> Value) -> String {
         let is_its_turn = |state: &Value| {
-            let turns = state["status"]["targetResponders"].as_array().into_iter().flatten();
-            turns.into_iter().any(|turn| turn["name"] == name && turn["state"] == "Active")
+            let responders = state["status"]["targetResponders"].as_array().into_iter().flatten();
+            responders.into_iter().any(|responder| responder["name"] == name && responder["state"] == "Active")
         };
         let eviction = self.until(&format!("{name} to be active"), is_its_turn).await;
         let path = format!("{}/status", eviction["metadata"]["name"].as_str().expect("a name"));
@@ -140,8 +140,8 @@ impl<'a> DriveFixture<'a> {
     /// A request's status.
     pub async fn request_status(&self, name: &str) -> Value {
         let path = self.request_path(name);
-        let found = self.cluster.send("GET", &path, "application/json", &Value::Null).await;
-        found.expect("the request is there")["status"].clone()
+        let response = self.cluster.send("GET", &path, "application/json", &Value::Null).await;
+        response.expect("the request is there")["status"].clone()
     }
 
     fn request_path(&self, name: &str) -> String {
@@ -175,22 +175,22 @@ pub fn seconds_between(from: &Value, to: &Value) -> i64 {
 /// `pod-1-web DAI`: the name, one letter per responder (`I` inactive, `A` active, `D` completed, `X` interrupted, `C`
 /// canceled), then the final reason, if any.
 pub fn shape(eviction: &Value) -> String {
-    let letter = |turn: &Value| match turn["state"].as_str() {
+    let letter = |responder: &Value| match responder["state"].as_str() {
         Some("Completed") => 'D',
         Some("Interrupted") => 'X',
         Some(other) => other.chars().next().expect("a state"),
         None => '?',
     };
     let status = &eviction["status"];
-    let turns = status["targetResponders"].as_array().into_iter().flatten().map(letter).collect::<String>();
+    let states = status["targetResponders"].as_array().into_iter().flatten().map(letter).collect::<String>();
     let conditions = status["conditions"].as_array().into_iter().flatten();
-    let over = conditions.into_iter().find(|condition| condition["status"] == "True");
-    let over = over.map(|condition| match condition["type"].as_str() {
+    let verdict = conditions.into_iter().find(|condition| condition["status"] == "True");
+    let verdict = verdict.map(|condition| match condition["type"].as_str() {
         // The reason is PodDeleted or PodTerminal, depending on watch timing.
         Some("TargetEvicted") => "evicted".to_owned(),
         _ => condition["reason"].as_str().unwrap_or_default().to_owned(),
     });
     let name = eviction["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-    let words = [name, turns, over.unwrap_or_default()].into_iter().filter(|word| !word.is_empty());
-    words.collect::<Vec<_>>().join(" ")
+    let parts = [name, states, verdict.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
+    parts.collect::<Vec<_>>().join(" ")
 }

@@ -16,91 +16,92 @@ use super::lifecycle::{A, B, EVICTOR, apply};
 const BOTH: &[(&str, i32)] = &[(B, 1000), (A, 1001)];
 
 pub async fn a_plain_pod(cluster: &Cluster) {
-    let play = DriveFixture::begin(cluster, with_responders(&[])).await;
-    play.request("second", SECOND, "Eviction").await;
-    let driver = play.drive();
-    let begun = play.shape("pod-1-web A").await;
-    assert_eq!(begun["status"]["targetResponders"], json!([{"name": EVICTOR, "priority": 100, "state": "Active"}]));
-    assert!(begun["status"]["responders"][0]["startTime"].is_string());
+    let fixture = DriveFixture::begin(cluster, with_responders(&[])).await;
+    fixture.request("second", SECOND, "Eviction").await;
+    let driver = fixture.drive();
+    let initial = fixture.shape("pod-1-web A").await;
+    assert_eq!(initial["status"]["targetResponders"], json!([{"name": EVICTOR, "priority": 100, "state": "Active"}]));
+    assert!(initial["status"]["responders"][0]["startTime"].is_string());
     let labels = json!({EVICTOR: "responder", SECOND: "requester", "kapr.dev/cli": "requester"});
-    assert_eq!(begun["metadata"]["labels"], labels);
-    assert_eq!(begun["metadata"]["ownerReferences"].as_array().map(Vec::len), Some(2));
+    assert_eq!(initial["metadata"]["labels"], labels);
+    assert_eq!(initial["metadata"]["ownerReferences"].as_array().map(Vec::len), Some(2));
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
-    let end = play.shape("pod-1-web D evicted").await;
-    assert_eq!(play.shapes(), ["pod-1-web A", "pod-1-web D evicted"]);
+    let end = fixture.shape("pod-1-web D evicted").await;
+    assert_eq!(fixture.shapes(), ["pod-1-web A", "pod-1-web D evicted"]);
     let output = &end["status"]["responders"][0];
     assert_eq!(output["expectedCompletionTime"], output["completionTime"]);
     assert!(output["message"].as_str().is_some_and(|message| message.contains("fully terminated")), "{output}");
-    let answer = play.request_status("second").await;
+    let response = fixture.request_status("second").await;
     let plain = |conditions: &Value| {
         let all = conditions.as_array().expect("conditions").iter();
-        all.map(|one| [&one["type"], &one["status"], &one["reason"]].map(Value::to_string)).collect::<Vec<_>>()
+        all.map(|condition| [&condition["type"], &condition["status"], &condition["reason"]].map(Value::to_string))
+            .collect::<Vec<_>>()
     };
-    assert_eq!(plain(&answer["conditions"]), plain(&end["status"]["conditions"]));
-    assert_eq!(answer["observedGeneration"], 1);
+    assert_eq!(plain(&response["conditions"]), plain(&end["status"]["conditions"]));
+    assert_eq!(response["observedGeneration"], 1);
 }
 
 /// Responders are ordered by priority, then by domain. One write completes a responder and activates the next.
 pub async fn order_of_responders(cluster: &Cluster) {
     let names = ["z.acme.com/a", "acme.com/z", "a.acme.com/z", "a.acme.com/b", "acme.io/a", "acme.dev/a"];
     let equal = names.map(|name| (name, 5000)).into_iter().chain([(A, 1001), (B, 1002)]).collect::<Vec<_>>();
-    let play = DriveFixture::begin(cluster, with_responders(&equal)).await;
-    let driver = play.drive();
-    let begun = play.shape("pod-1-web AIIIIIIII").await;
-    let order = begun["status"]["targetResponders"].as_array().expect("a list").iter();
+    let fixture = DriveFixture::begin(cluster, with_responders(&equal)).await;
+    let driver = fixture.drive();
+    let initial = fixture.shape("pod-1-web AIIIIIIII").await;
+    let order = initial["status"]["targetResponders"].as_array().expect("a list").iter();
     let expected =
         ["acme.com/z", "a.acme.com/b", "a.acme.com/z", "z.acme.com/a", "acme.dev/a", "acme.io/a", B, A, EVICTOR];
-    assert_eq!(order.map(|one| one["name"].as_str().expect("a name")).collect::<Vec<_>>(), expected);
-    let others = begun["status"]["responders"].as_array().expect("a list")[1..].iter();
-    assert!(others.into_iter().all(|one| one["startTime"].is_null()));
+    assert_eq!(order.map(|responder| responder["name"].as_str().expect("a name")).collect::<Vec<_>>(), expected);
+    let others = initial["status"]["responders"].as_array().expect("a list")[1..].iter();
+    assert!(others.into_iter().all(|responder| responder["startTime"].is_null()));
     for name in &expected[..8] {
         // A responder may complete without an earlier heartbeat.
-        play.complete(name).await;
+        fixture.complete(name).await;
     }
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
-    let shapes = play.shapes();
+    let shapes = fixture.shapes();
     let turns = (0..9).map(|done| format!("pod-1-web {}A{}", "D".repeat(done), "I".repeat(8 - done)));
     assert_eq!(shapes[..9], turns.collect::<Vec<_>>());
 }
 
 /// A responder is interrupted 20 minutes after its start or last heartbeat.
 pub async fn silence(cluster: &Cluster) {
-    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
-    let driver = play.drive();
-    let second = play.shape("pod-1-web XAI").await;
+    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let driver = fixture.drive();
+    let second = fixture.shape("pod-1-web XAI").await;
     let started = |index: usize| &second["status"]["responders"][index]["startTime"];
     assert_eq!(seconds_between(started(0), started(1)), 1200);
     tokio::time::advance(Duration::from_secs(1199)).await;
-    let now = play.report_as(B, |now| json!({"heartbeatTime": now})).await;
-    let last = play.shape("pod-1-web XXA").await;
+    let now = fixture.report_as(B, |now| json!({"heartbeatTime": now})).await;
+    let last = fixture.shape("pod-1-web XXA").await;
     assert_eq!(seconds_between(&json!(now), &last["status"]["responders"][2]["startTime"]), 1200);
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
 }
 
 /// The active responder deletes the pod itself, then has five seconds for its final report.
 pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
-    for (name, speaks) in [("speaks", true), ("silent", false)] {
+    for (name, sends_heartbeats) in [("speaks", true), ("silent", false)] {
         let mut pod = with_responders(BOTH);
         pod["metadata"]["name"] = name.into();
-        let play = DriveFixture::begin(cluster, pod).await;
-        play.request(name, SECOND, "Eviction").await;
-        let driver = play.drive();
-        play.shape(&format!("pod-1-{name} AII")).await;
+        let fixture = DriveFixture::begin(cluster, pod).await;
+        fixture.request(name, SECOND, "Eviction").await;
+        let driver = fixture.drive();
+        fixture.shape(&format!("pod-1-{name} AII")).await;
         let path = cluster.pod_path(name);
         cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
-        let waits = |state: &Value| {
+        let is_waiting = |state: &Value| {
             let conditions = state["status"]["conditions"].as_array().into_iter().flatten();
             let mut messages =
                 conditions.into_iter().map(|condition| condition["message"].as_str().unwrap_or_default());
             messages.any(|message| message == "Target is evicted, but waiting for the last active responder update.")
         };
-        play.until("that it is waited for", waits).await;
-        if speaks {
-            play.complete(A).await;
+        fixture.until("that it is waited for", is_waiting).await;
+        if sends_heartbeats {
+            fixture.complete(A).await;
         }
         assert_eq!(driver.end().await.outcome, Outcome::Evicted);
-        let first = if speaks { 'D' } else { 'X' };
-        play.shape(&format!("pod-1-{name} {first}II evicted")).await;
+        let first = if sends_heartbeats { 'D' } else { 'X' };
+        fixture.shape(&format!("pod-1-{name} {first}II evicted")).await;
     }
 }
 
@@ -108,36 +109,36 @@ pub async fn a_pod_that_terminates_by_itself(cluster: &Cluster) {
     let mut pod = with_responders(BOTH);
     pod["spec"]["restartPolicy"] = "Never".into();
     pod["spec"]["containers"][0]["command"] = json!(["sleep", "5"]);
-    let play = DriveFixture::begin(cluster, pod).await;
-    play.request("second", SECOND, "Eviction").await;
-    let driver = play.drive();
-    play.shape("pod-1-web AII").await;
+    let fixture = DriveFixture::begin(cluster, pod).await;
+    fixture.request("second", SECOND, "Eviction").await;
+    let driver = fixture.drive();
+    fixture.shape("pod-1-web AII").await;
     let result = driver.end().await;
     let message = "it had already terminated (Succeeded)".to_owned();
     assert_eq!(
         (result.outcome, &result.pods[0].outcome),
         (Outcome::Evicted, &PodEvictionOutcome::Terminated { message })
     );
-    let end = play.shape("pod-1-web XII evicted").await;
+    let end = fixture.shape("pod-1-web XII evicted").await;
     assert_eq!(end["status"]["conditions"][1]["reason"], "PodTerminal");
 }
 
 /// The backoff doubles with each rejection. The first attempt after the PDB is deleted succeeds.
 pub async fn a_budget(cluster: &Cluster) {
     let tries = if cluster.sandbox.is_some() { 9 } else { 3 };
-    let play = DriveFixture::begin(cluster, with_responders(&[])).await;
-    play.request("second", SECOND, "Eviction").await;
+    let fixture = DriveFixture::begin(cluster, with_responders(&[])).await;
+    fixture.request("second", SECOND, "Eviction").await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
-    let driver = play.drive();
+    let driver = fixture.drive();
     let mut output = Vec::new();
     for number in 1..=tries {
-        let words = format!("(attempts={number}): ");
-        let says = |state: &Value| {
-            state["status"]["responders"][0]["message"].as_str().is_some_and(|message| message.contains(&words))
+        let prefix = format!("(attempts={number}): ");
+        let has_message = |state: &Value| {
+            state["status"]["responders"][0]["message"].as_str().is_some_and(|message| message.contains(&prefix))
         };
-        output.push(play.until(&words, says).await);
+        output.push(fixture.until(&prefix, has_message).await);
     }
     // The first state with an attempt count has that attempt's time; later ones are heartbeats.
     let first = &output[0]["status"]["responders"][0]["startTime"];
@@ -146,7 +147,7 @@ pub async fn a_budget(cluster: &Cluster) {
     assert!((14..40).contains(&seconds_between(first, third)), "{first} {third}");
     let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/all", cluster.namespace);
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
-    let end = play.shape("pod-1-web D evicted").await;
+    let end = fixture.shape("pod-1-web D evicted").await;
     let last = &output[tries - 1]["status"]["responders"][0]["heartbeatTime"];
     let wait = seconds_between(last, &end["status"]["responders"][0]["completionTime"]);
     // 20 s after the third rejection, capped at 10 minutes.
@@ -157,18 +158,18 @@ pub async fn a_budget(cluster: &Cluster) {
 
 /// If all responders complete and the pod still exists, a new Eviction starts.
 pub async fn all_decline(cluster: &Cluster) {
-    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
-    let driver = play.drive();
+    let driver = fixture.drive();
     for name in [A, B, EVICTOR] {
-        play.complete(name).await;
+        fixture.complete(name).await;
     }
-    play.shape("pod-2-web AII").await;
+    fixture.shape("pod-2-web AII").await;
     driver.interrupt();
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
-    play.shape("pod-2-web CII CanceledDueToNoRequesters").await;
+    fixture.shape("pod-2-web CII CanceledDueToNoRequesters").await;
     let expected = [
         "pod-1-web AII",
         "pod-1-web DAI",
@@ -178,96 +179,96 @@ pub async fn all_decline(cluster: &Cluster) {
         "pod-2-web AII",
         "pod-2-web CII CanceledDueToNoRequesters",
     ];
-    assert_eq!(play.shapes(), expected);
+    assert_eq!(fixture.shapes(), expected);
 }
 
 /// The eviction is canceled, in one write, only when the last requester withdraws.
 pub async fn requesters_come_and_go(cluster: &Cluster) {
-    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     // A requester with a responder's name.
-    play.request("second", A, "Eviction").await;
-    let driver = play.drive();
-    play.complete(A).await;
-    let both = play.shape("pod-1-web DAI").await;
-    assert_eq!(both["metadata"]["labels"][A], "requester-responder");
-    play.set_intent("second", "Withdrawn").await;
+    fixture.request("second", A, "Eviction").await;
+    let driver = fixture.drive();
+    fixture.complete(A).await;
+    let shared = fixture.shape("pod-1-web DAI").await;
+    assert_eq!(shared["metadata"]["labels"][A], "requester-responder");
+    fixture.set_intent("second", "Withdrawn").await;
     let withdrawn = json!([{"name": "kapr.dev/cli", "intent": "Eviction"}, {"name": A, "intent": "Withdrawn"}]);
-    let alone = play.until("one requester", |state| state["status"]["requesters"] == withdrawn).await;
-    assert_eq!(shape(&alone), "pod-1-web DAI");
+    let single = fixture.until("one requester", |state| state["status"]["requesters"] == withdrawn).await;
+    assert_eq!(shape(&single), "pod-1-web DAI");
     driver.interrupt();
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
-    let end = play.shape("pod-1-web DCI CanceledDueToNoRequesters").await;
+    let end = fixture.shape("pod-1-web DCI CanceledDueToNoRequesters").await;
     assert_eq!(end["status"]["conditions"][1]["reason"], "EvictionFailed");
-    let answer = play.request_status("second").await;
-    assert_eq!((&answer["observedGeneration"], &answer["conditions"][0]["status"]), (&json!(2), &json!("True")));
+    let response = fixture.request_status("second").await;
+    assert_eq!((&response["observedGeneration"], &response["conditions"][0]["status"]), (&json!(2), &json!("True")));
 }
 
 /// After a withdrawal the next Eviction begins with the first responder, for old and new requesters.
 pub async fn requested_again_after_a_withdrawal(cluster: &Cluster) {
-    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
-    play.request("second", SECOND, "Withdrawn").await;
-    let driver = play.drive();
-    play.complete(A).await;
-    play.shape("pod-1-web DAI").await;
+    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    fixture.request("second", SECOND, "Withdrawn").await;
+    let driver = fixture.drive();
+    fixture.complete(A).await;
+    fixture.shape("pod-1-web DAI").await;
     driver.interrupt();
     driver.end().await;
-    play.shape("pod-1-web DCI CanceledDueToNoRequesters").await;
-    play.set_intent("second", "Eviction").await;
-    let driver = play.drive();
-    let again = play.shape("pod-2-web AII").await;
-    assert_eq!(again["metadata"]["ownerReferences"].as_array().map(Vec::len), Some(2));
-    play.complete(A).await;
-    play.shape("pod-2-web DAI").await;
-    let answer = play.request_status("second").await;
-    assert_eq!((&answer["observedGeneration"], &answer["conditions"][0]["status"]), (&json!(2), &json!("False")));
+    fixture.shape("pod-1-web DCI CanceledDueToNoRequesters").await;
+    fixture.set_intent("second", "Eviction").await;
+    let driver = fixture.drive();
+    let second_eviction = fixture.shape("pod-2-web AII").await;
+    assert_eq!(second_eviction["metadata"]["ownerReferences"].as_array().map(Vec::len), Some(2));
+    fixture.complete(A).await;
+    fixture.shape("pod-2-web DAI").await;
+    let response = fixture.request_status("second").await;
+    assert_eq!((&response["observedGeneration"], &response["conditions"][0]["status"]), (&json!(2), &json!("False")));
     driver.interrupt();
     // The other requester has not withdrawn, so the responder stays active.
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
-    let mut second = play.shapes().into_iter().filter(|shape| shape.starts_with("pod-2-web "));
+    let mut second = fixture.shapes().into_iter().filter(|shape| shape.starts_with("pod-2-web "));
     assert_eq!(second.next_back().as_deref(), Some("pod-2-web DAI"));
 }
 
 /// Deleting the only request withdraws the eviction. Canceling the responder races with garbage collection, so
 /// `core::eviction` tests that instead.
 pub async fn deleted_request(cluster: &Cluster) {
-    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
-    let driver = play.drive();
-    let begun = play.shape("pod-1-web AII").await;
-    play.delete_request(begun["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
+    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let driver = fixture.drive();
+    let initial = fixture.shape("pod-1-web AII").await;
+    fixture.delete_request(initial["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
     let message = "its eviction request was withdrawn externally".to_owned();
     assert_eq!(driver.end().await.pods[0].outcome, PodEvictionOutcome::NotEvicted { message });
-    assert!(play.shapes().iter().all(|shape| shape.starts_with("pod-1-web ")), "{:?}", play.shapes());
+    assert!(fixture.shapes().iter().all(|shape| shape.starts_with("pod-1-web ")), "{:?}", fixture.shapes());
     assert!(cluster.get("web").await["metadata"]["deletionTimestamp"].is_null());
 }
 
 /// An existing Eviction is adopted, and a duplicate is failed.
 pub async fn manually_created_evictions(cluster: &Cluster) {
-    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
-    let target = json!({"target": {"pod": {"name": "web", "uid": play.target.uid}}});
+    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let target = json!({"target": {"pod": {"name": "web", "uid": fixture.target.uid}}});
     apply(cluster, "first", "hand", json!({"spec": target})).await.expect("an Eviction");
-    let driver = play.drive();
-    let taken = play.shape("first AII").await;
-    assert_eq!(taken["metadata"]["labels"]["kapr.dev/cli"], "requester");
+    let driver = fixture.drive();
+    let taken_over = fixture.shape("first AII").await;
+    assert_eq!(taken_over["metadata"]["labels"]["kapr.dev/cli"], "requester");
     apply(cluster, "second", "hand", json!({"spec": target})).await.expect("an Eviction");
-    let rejected = play.shape("second EvictionInvalid").await;
-    let words = "Active Eviction already exists for the same target.";
-    assert_eq!(rejected["status"]["conditions"][0]["message"], words);
+    let rejected = fixture.shape("second EvictionInvalid").await;
+    let expected = "Active Eviction already exists for the same target.";
+    assert_eq!(rejected["status"]["conditions"][0]["message"], expected);
     driver.interrupt();
     driver.end().await;
-    assert!(play.shapes().iter().all(|shape| !shape.starts_with("pod-")), "{:?}", play.shapes());
+    assert!(fixture.shapes().iter().all(|shape| !shape.starts_with("pod-")), "{:?}", fixture.shapes());
 }
 
 /// `status.requesters` holds at most 100 entries, with active requesters first.
 pub async fn many_requesters(cluster: &Cluster) {
-    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     for number in 0..101 {
         let intent = if number == 50 { "Withdrawn" } else { "Eviction" };
-        play.request(&format!("r{number}"), &format!("r{number}.example.com/x"), intent).await;
+        fixture.request(&format!("r{number}"), &format!("r{number}.example.com/x"), intent).await;
     }
-    let driver = play.drive();
-    let begun = play.shape("pod-1-web AII").await;
-    let names = begun["status"]["requesters"].as_array().expect("a list").iter();
-    let names = names.map(|one| one["name"].as_str().expect("a name")).collect::<Vec<_>>();
+    let driver = fixture.drive();
+    let initial = fixture.shape("pod-1-web AII").await;
+    let names = initial["status"]["requesters"].as_array().expect("a list").iter();
+    let names = names.map(|requester| requester["name"].as_str().expect("a name")).collect::<Vec<_>>();
     assert_eq!((names.len(), names.contains(&"r50.example.com/x")), (100, false));
     driver.interrupt();
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
@@ -275,9 +276,9 @@ pub async fn many_requesters(cluster: &Cluster) {
 
 /// Evicting a deleted pod creates no Eviction and leaves a new pod of the same name alone.
 pub async fn a_reused_pod_name(cluster: &Cluster) {
-    let mut play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
-    play.target.uid = PodUid::new("11111111-1111-4111-8111-111111111111");
-    assert_eq!(play.drive().end().await.outcome, Outcome::Evicted);
-    assert_eq!(play.shapes(), Vec::<String>::new());
+    let mut fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    fixture.target.uid = PodUid::new("11111111-1111-4111-8111-111111111111");
+    assert_eq!(fixture.drive().end().await.outcome, Outcome::Evicted);
+    assert_eq!(fixture.shapes(), Vec::<String>::new());
     assert!(cluster.get("web").await["metadata"]["deletionTimestamp"].is_null());
 }

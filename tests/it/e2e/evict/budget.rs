@@ -20,34 +20,34 @@ fn budget(needed: usize) -> serde_json::Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_blocking_budget_is_reported(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open(version, "budget");
-    let pods = place.start(&deployment("web", 2), 2);
-    place.apply(&budget(2));
+    let ns = TestNamespace::open(version, "budget");
+    let pods = ns.start(&deployment("web", 2), 2);
+    ns.apply(&budget(2));
     let pod = format!("pod/{}", pods[0].name);
-    let mut running = place.spawn(&["evict", &pod, "--mode=api", "--yes", "-o=json"]);
+    let mut running = ns.spawn(&["evict", &pod, "--mode=api", "--yes", "-o=json"]);
     let blocked = running.wait_event("the budget", |event| event["blocked"]["budgets"][0]["healthy"] == 2);
-    let named = &blocked["blocked"]["budgets"][0];
-    assert_eq!((&named["healthy"], &named["needed"], &named["allowed"]), (&json!(2), &json!(2), &json!(0)));
-    assert!(place.pods("web").iter().any(|pod| pod.uid == pods[0].uid));
-    place.kubectl(&["delete", "poddisruptionbudget", "web"]);
-    let ran = running.wait().expect(0);
-    assert_eq!(ran.result()["mode"], "api");
-    assert!(place.pods("web").iter().all(|pod| pod.uid != pods[0].uid));
+    let budget = &blocked["blocked"]["budgets"][0];
+    assert_eq!((&budget["healthy"], &budget["needed"], &budget["allowed"]), (&json!(2), &json!(2), &json!(0)));
+    assert!(ns.pods("web").iter().any(|pod| pod.uid == pods[0].uid));
+    ns.kubectl(&["delete", "poddisruptionbudget", "web"]);
+    let output = running.wait().expect(0);
+    assert_eq!(output.result()["mode"], "api");
+    assert!(ns.pods("web").iter().all(|pod| pod.uid != pods[0].uid));
 }
 
 /// Guards against kube's `evict`, which drops the dry-run option and deletes the pod.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_dry_run_deletes_nothing(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open(version, "dry");
-    let pods = place.start(&deployment("web", 2), 2);
-    let ran = place.kapr(&["evict", "deployment/web", "--dry-run=server", "-o=json"]).expect(0);
-    let plan: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
-    let answers = plan["pods"].as_array().unwrap().iter().map(|pod| pod["answer"].as_str().unwrap());
-    assert_eq!(answers.collect::<Vec<_>>(), ["would be deleted", "would be deleted"]);
-    place.apply(&budget(2));
-    let ran = place.kapr(&["evict", "deployment/web", "--dry-run=server"]).expect(0);
-    assert!(ran.stdout.contains("web: 0 allowed, 2 healthy of 2 needed"), "{}", ran.stdout);
-    let now = place.pods("web");
+    let ns = TestNamespace::open(version, "dry");
+    let pods = ns.start(&deployment("web", 2), 2);
+    let output = ns.kapr(&["evict", "deployment/web", "--dry-run=server", "-o=json"]).expect(0);
+    let plan: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+    let results = plan["pods"].as_array().unwrap().iter().map(|pod| pod["answer"].as_str().unwrap());
+    assert_eq!(results.collect::<Vec<_>>(), ["would be deleted", "would be deleted"]);
+    ns.apply(&budget(2));
+    let output = ns.kapr(&["evict", "deployment/web", "--dry-run=server"]).expect(0);
+    assert!(output.stdout.contains("web: 0 allowed, 2 healthy of 2 needed"), "{}", output.stdout);
+    let now = ns.pods("web");
     assert!(now.iter().zip(&pods).all(|(now, before)| now.uid == before.uid) && now.len() == 2);
 }

@@ -18,9 +18,9 @@ const C: &str = "c.example.com/x";
 struct Controllers<'a>(&'a TestNamespace);
 
 impl<'a> Controllers<'a> {
-    fn start(place: &'a TestNamespace) -> Self {
-        place.cluster(&["start", "eviction-controllers"]);
-        Self(place)
+    fn start(ns: &'a TestNamespace) -> Self {
+        ns.cluster(&["start", "eviction-controllers"]);
+        Self(ns)
     }
 }
 
@@ -32,24 +32,24 @@ impl Drop for Controllers<'_> {
 
 /// Evicts three pods: one without responders, one with two that complete, and one whose eviction is withdrawn. Returns
 /// the remaining objects by kind and name.
-fn three_evictions(place: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
+fn three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
     let pods = [("plain", &[][..]), ("two", &[A, B][..]), ("stays", &[C][..])];
     for (name, responders) in &pods {
         let mut manifest = pod(name, responders);
         // The controllers act on the second request at once, and the pod must still exist when kapr starts.
         manifest["spec"]["terminationGracePeriodSeconds"] = 10.into();
-        place.apply(&manifest);
+        ns.apply(&manifest);
     }
     for (name, _) in pods {
-        let uid = &place.ready_pods(name, 1)[0].uid;
-        place.second_requester(name, uid);
+        let uid = &ns.ready_pods(name, 1)[0].uid;
+        ns.second_requester(name, uid);
     }
-    let evict = |name: &str| place.spawn(&["evict", &format!("pod/{name}"), mode, "--yes", "-o=json", "-v=6"]);
-    let (plain, two, mut stays) = (evict("plain"), evict("two"), evict("stays"));
-    place.complete(A);
-    place.complete(B);
-    stays.wait_event("the responder to be active", |event| event["state"] == "Responding");
-    place.kubectl(&[
+    let evict = |name: &str| ns.spawn(&["evict", &format!("pod/{name}"), mode, "--yes", "-o=json", "-v=6"]);
+    let (plain, two, mut withdrawn) = (evict("plain"), evict("two"), evict("stays"));
+    ns.complete(A);
+    ns.complete(B);
+    withdrawn.wait_event("the responder to be active", |event| event["state"] == "Responding");
+    ns.kubectl(&[
         "patch",
         "evictionrequest",
         "second-stays",
@@ -58,16 +58,16 @@ fn three_evictions(place: &TestNamespace, mode: &str) -> BTreeMap<String, Value>
         r#"{"spec":{"intent":"Withdrawn"}}"#,
     ]);
     wait_for("the second requester's withdrawal", || {
-        let request = place.get(&["evictionrequest", "second-stays"]);
+        let request = ns.get(&["evictionrequest", "second-stays"]);
         (request["status"]["observedGeneration"] == 2).then_some(())
     });
-    stays.signal("INT");
-    for (running, code) in [(plain, 0), (two, 0), (stays, 130)] {
-        let ran = running.wait().expect(code);
-        assert_eq!(refused(&ran.stderr), Vec::<String>::new());
+    withdrawn.signal("INT");
+    for (running, code) in [(plain, 0), (two, 0), (withdrawn, 130)] {
+        let output = running.wait().expect(code);
+        assert_eq!(refused(&output.stderr), Vec::<String>::new());
     }
     wait_for("the end without kapr's requests", || {
-        let left = [place.evictions(), place.requests()].concat();
+        let left = [ns.evictions(), ns.requests()].concat();
         let is_tidy = |object: &Value| {
             let owners = object["metadata"]["ownerReferences"].as_array().map_or(1, Vec::len);
             owners == 1 && object["metadata"]["labels"]["kapr.dev/cli"].is_null()
@@ -82,14 +82,14 @@ fn three_evictions(place: &TestNamespace, mode: &str) -> BTreeMap<String, Value>
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "theirs");
-    let controllers = Controllers::start(&place);
-    let theirs = three_evictions(&place, "--mode=request");
+    let ns = TestNamespace::open_exclusive(version, "theirs");
+    let controllers = Controllers::start(&ns);
+    let by_controllers = three_evictions(&ns, "--mode=request");
     drop(controllers);
-    let place = TestNamespace::open_exclusive(version, "ours");
-    let ours = three_evictions(&place, "--mode=drive");
-    for (name, theirs) in &theirs {
-        assert_eq!(&ours[name], theirs, "{name}\nours:   {:#}\ntheirs: {theirs:#}", ours[name]);
+    let ns = TestNamespace::open_exclusive(version, "ours");
+    let by_kapr = three_evictions(&ns, "--mode=drive");
+    for (name, expected) in &by_controllers {
+        assert_eq!(&by_kapr[name], expected, "{name}\nours:   {:#}\ntheirs: {expected:#}", by_kapr[name]);
     }
 }
 
@@ -97,37 +97,37 @@ fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_controllers_take_over(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "handover");
-    place.start_pod(&pod("web", &[A, B]));
-    let mut running = place.spawn(&["evict", "pod/web", "--mode=drive", "--yes", "-o=json", "-v=6"]);
+    let ns = TestNamespace::open_exclusive(version, "handover");
+    ns.start_pod(&pod("web", &[A, B]));
+    let mut running = ns.spawn(&["evict", "pod/web", "--mode=drive", "--yes", "-o=json", "-v=6"]);
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
-    let _controllers = Controllers::start(&place);
-    place.complete(A);
-    place.complete(B);
-    let ran = running.wait().expect(0);
-    assert_eq!(ran.result()["mode"], "request", "{}", ran.stdout);
-    assert_eq!(ran.of_kind("Mode").len(), 1);
-    assert_eq!(refused(&ran.stderr), Vec::<String>::new());
+    let _controllers = Controllers::start(&ns);
+    ns.complete(A);
+    ns.complete(B);
+    let output = running.wait().expect(0);
+    assert_eq!(output.result()["mode"], "request", "{}", output.stdout);
+    assert_eq!(output.of_kind("Mode").len(), 1);
+    assert_eq!(refused(&output.stderr), Vec::<String>::new());
 }
 
 /// The PDB that blocks the controllers' evictor is reported in request mode too.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_blocked_eviction_is_explained(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open_exclusive(version, "explained");
-    let pods = place.start(&deployment("web", 1), 1);
-    place.apply(&json!({
+    let ns = TestNamespace::open_exclusive(version, "explained");
+    let pods = ns.start(&deployment("web", 1), 1);
+    ns.apply(&json!({
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
         "metadata": {"name": "web"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}},
     }));
-    let _controllers = Controllers::start(&place);
-    let mut running = place.spawn(&["evict", "deployment/web", "--yes", "-o=json"]);
+    let _controllers = Controllers::start(&ns);
+    let mut running = ns.spawn(&["evict", "deployment/web", "--yes", "-o=json"]);
     let blocked = running.wait_event("the budget", |event| event["blocked"]["budgets"][0]["name"] == "web");
     assert_eq!(blocked["state"], "Blocked");
     running.signal("TERM");
     running.wait().expect(143);
-    assert_eq!(place.pods("web")[0].uid, pods[0].uid);
-    assert!(place.requests().is_empty());
+    assert_eq!(ns.pods("web")[0].uid, pods[0].uid);
+    assert!(ns.requests().is_empty());
 }

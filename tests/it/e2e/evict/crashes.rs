@@ -23,14 +23,14 @@ const MOMENTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "crashes");
-    let names = MOMENTS.map(|moment| format!("web-{moment}"));
+    let ns = TestNamespace::open(version, "crashes");
+    let names = MOMENTS.map(|write| format!("web-{write}"));
     for name in &names {
-        place.apply(&pod(name, &[]));
+        ns.apply(&pod(name, &[]));
     }
     let target = |name: &String| {
-        let uid = place.ready_pods(name, 1)[0].uid.clone();
-        place.second_requester(name, &uid);
+        let uid = ns.ready_pods(name, 1)[0].uid.clone();
+        ns.second_requester(name, &uid);
         Target { name: name.as_str().into(), uid: PodUid::new(&uid) }
     };
     let targets = names.iter().map(target).collect::<Vec<_>>();
@@ -38,34 +38,34 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let options = ConnectOptions { kubeconfig: Some(place.kubeconfig.clone()), ..ConnectOptions::default() };
+        let options = ConnectOptions { kubeconfig: Some(ns.kubeconfig.clone()), ..ConnectOptions::default() };
         let opened = Connection::open(options, Environment::default(), Invocation::default()).await;
         let lifecycle = KubeLifecycle::new(&opened.unwrap(), "kubectl-kapr");
         let clock = SystemClock::default();
-        let one = async |(moment, target): (usize, &Target)| {
+        let crash_at = async |(write, target): (usize, &Target)| {
             let targets = std::slice::from_ref(target);
-            let mortal = CrashingLifecycle::new(lifecycle.clone(), LifecycleCrashPoint::After(moment));
-            let result = match run_until_crash(&mortal, &clock, &place.namespace, targets).await {
-                None => process(&lifecycle, &clock, &place.namespace, targets, Mode::Drive, &mut |_, _| {}).await,
-                Some(whole) => whole,
+            let crashing = CrashingLifecycle::new(lifecycle.clone(), LifecycleCrashPoint::After(write));
+            let result = match run_until_crash(&crashing, &clock, &ns.namespace, targets).await {
+                None => process(&lifecycle, &clock, &ns.namespace, targets, Mode::Drive, &mut |_, _| {}).await,
+                Some(completed) => completed,
             };
-            assert_eq!(result.outcome, Outcome::Evicted, "killed after write {moment}");
+            assert_eq!(result.outcome, Outcome::Evicted, "killed after write {write}");
         };
-        join_all(MOMENTS.into_iter().zip(&targets).map(one)).await;
+        join_all(MOMENTS.into_iter().zip(&targets).map(crash_at)).await;
     });
 
     // Every final state must equal that of the uninterrupted eviction.
-    let ends = names.iter().map(|name| {
+    let final_states = names.iter().map(|name| {
         wait_for("the end without the first requester", || {
-            let eviction = place.get(&["eviction", &format!("pod-1-{name}"), "--show-managed-fields"]);
+            let eviction = ns.get(&["eviction", &format!("pod-1-{name}"), "--show-managed-fields"]);
             let owners = eviction["metadata"]["ownerReferences"].as_array().unwrap().len();
             let is_tidy = owners == 1 && eviction["metadata"]["labels"]["kapr.dev/cli"].is_null();
             is_tidy.then(|| comparable(&eviction).to_string().replace(name, "web"))
         })
     });
-    let ends = ends.collect::<Vec<_>>();
-    for (end, name) in ends.iter().zip(&names) {
-        assert_eq!(Some(end), ends.last(), "{name}");
+    let final_states = final_states.collect::<Vec<_>>();
+    for (end, name) in final_states.iter().zip(&names) {
+        assert_eq!(Some(end), final_states.last(), "{name}");
     }
-    assert_eq!(place.requests().len(), MOMENTS.len(), "only those of the second requester are left");
+    assert_eq!(ns.requests().len(), MOMENTS.len(), "only those of the second requester are left");
 }

@@ -20,22 +20,22 @@ pub fn refused(log: &str) -> Vec<String> {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "driven");
-    place.start_pod(&pod("web", &[A, B]));
-    let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
+    let ns = TestNamespace::open(version, "driven");
+    ns.start_pod(&pod("web", &[A, B]));
+    let mut running = ns.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
-    place.complete(A);
-    place.complete(B);
-    let ran = running.wait().expect(0);
-    assert_eq!(refused(&ran.stderr), Vec::<String>::new());
-    let turns = |event: &Value| {
+    ns.complete(A);
+    ns.complete(B);
+    let output = running.wait().expect(0);
+    assert_eq!(refused(&output.stderr), Vec::<String>::new());
+    let states = |event: &Value| {
         let all = event["responders"].as_array().unwrap().iter();
         all.map(|entry| entry["state"].as_str().unwrap().to_owned()).collect::<Vec<_>>().join(" ")
     };
-    let mut seen = ran.of_kind("Pod").iter().map(turns).filter(|turns| !turns.is_empty()).collect::<Vec<_>>();
-    seen.dedup();
+    let mut observed = output.of_kind("Pod").iter().map(states).filter(|states| !states.is_empty()).collect::<Vec<_>>();
+    observed.dedup();
     assert_eq!(
-        seen,
+        observed,
         [
             "Active Inactive Inactive",
             "Completed Active Inactive",
@@ -43,51 +43,51 @@ fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
             "Completed Completed Completed"
         ]
     );
-    assert!(place.try_kubectl(&["get", "pod", "web"], "").is_err());
-    wait_for("the garbage collector", || (place.requests().is_empty() && place.evictions().is_empty()).then_some(()));
+    assert!(ns.try_kubectl(&["get", "pod", "web"], "").is_err());
+    wait_for("the garbage collector", || (ns.requests().is_empty() && ns.evictions().is_empty()).then_some(()));
 }
 
 /// On 1.37, auto mode drives at once instead of waiting for controllers.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn auto_mode_drives_without_controllers(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "silence");
-    place.start_pod(&pod("web", &[]));
-    let ran = place.kapr(&["evict", "pod/web", "--yes", "-o=json"]).expect(0);
-    assert_eq!((ran.of_kind("Mode").len(), &ran.result()["mode"]), (0, &Value::from("drive")));
+    let ns = TestNamespace::open(version, "silence");
+    ns.start_pod(&pod("web", &[]));
+    let output = ns.kapr(&["evict", "pod/web", "--yes", "-o=json"]).expect(0);
+    assert_eq!((output.of_kind("Mode").len(), &output.result()["mode"]), (0, &Value::from("drive")));
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "withdrawn");
-    place.start_pod(&pod("web", &[A]));
-    let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
+    let ns = TestNamespace::open(version, "withdrawn");
+    ns.start_pod(&pod("web", &[A]));
+    let mut running = ns.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     running.signal("INT");
-    let ran = running.wait().expect(130);
-    assert_eq!(refused(&ran.stderr), Vec::<String>::new());
-    let last = ran.of_kind("Pod").into_iter().rfind(|event| event["state"] == "Withdrawing").unwrap();
+    let output = running.wait().expect(130);
+    assert_eq!(refused(&output.stderr), Vec::<String>::new());
+    let last = output.of_kind("Pod").into_iter().rfind(|event| event["state"] == "Withdrawing").unwrap();
     assert_eq!(last["responders"][0]["state"], "Canceled");
-    assert_eq!(ran.result()["pods"][0]["outcome"], "Stays");
-    assert!(place.get(&["pod", "web"])["metadata"]["deletionTimestamp"].is_null());
-    wait_for("the garbage collector", || (place.requests().is_empty() && place.evictions().is_empty()).then_some(()));
+    assert_eq!(output.result()["pods"][0]["outcome"], "Stays");
+    assert!(ns.get(&["pod", "web"])["metadata"]["deletionTimestamp"].is_null());
+    wait_for("the garbage collector", || (ns.requests().is_empty() && ns.evictions().is_empty()).then_some(()));
 }
 
 /// A StatefulSet's replacement pod reuses the name and must not be evicted. The next eviction waits until it is ready.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_replacement_with_the_same_name_is_not_evicted(#[values(V1_37)] version: Version) {
-    let place = TestNamespace::open(version, "successor");
-    let before = place.start(&workload("StatefulSet", "db", 2, vec![container("app")]), 2);
-    let ran = place.kapr(&[&["evict", "statefulset/db"], &DRIVE[..]].concat()).expect(0);
-    assert_eq!(refused(&ran.stderr), Vec::<String>::new());
-    let after = place.ready_pods("db", 2);
+    let ns = TestNamespace::open(version, "successor");
+    let before = ns.start(&workload("StatefulSet", "db", 2, vec![container("app")]), 2);
+    let output = ns.kapr(&[&["evict", "statefulset/db"], &DRIVE[..]].concat()).expect(0);
+    assert_eq!(refused(&output.stderr), Vec::<String>::new());
+    let after = ns.ready_pods("db", 2);
     assert!(before.iter().zip(&after).all(|(old, new)| old.name == new.name && old.uid != new.uid));
-    let events = ran.of_kind("Pod");
+    let events = output.of_kind("Pod");
     let first =
         |state: &str, name: &str| events.iter().position(|event| event["state"] == state && event["name"] == name);
-    assert!(first("Requested", "db-1").unwrap() > first("Evicted", "db-0").unwrap(), "{}", ran.stdout);
-    let evictions = ran.stderr.lines().filter(|line| line.contains("/eviction ")).count();
-    assert_eq!(evictions, 2, "{}", ran.stderr);
+    assert!(first("Requested", "db-1").unwrap() > first("Evicted", "db-0").unwrap(), "{}", output.stdout);
+    let evictions = output.stderr.lines().filter(|line| line.contains("/eviction ")).count();
+    assert_eq!(evictions, 2, "{}", output.stderr);
 }

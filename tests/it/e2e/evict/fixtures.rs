@@ -89,9 +89,9 @@ pub fn comparable(object: &Value) -> Value {
     if let Some(fields) = object["metadata"]["managedFields"].as_array_mut() {
         for entry in fields.iter_mut() {
             entry["time"] = json!("");
-            let manager = MANAGERS.iter().find(|(ours, _)| entry["manager"] == *ours);
-            if let Some((_, theirs)) = manager {
-                entry["manager"] = json!(theirs);
+            let manager = MANAGERS.iter().find(|(kapr_manager, _)| entry["manager"] == *kapr_manager);
+            if let Some((_, cluster_manager)) = manager {
+                entry["manager"] = json!(cluster_manager);
             }
         }
         fields.sort_by_key(|entry| format!("{}{}", entry["manager"], entry["subresource"]));

@@ -19,16 +19,16 @@ const FLAGS: [&str; 2] = ["--steps=1,50%,100%", "--pause=3s"];
 
 /// Injects a network or API server fault into one request in ten.
 fn one_in_ten(seed: u64) -> (impl Fn(&ProxiedRequest) -> ProxyFault + Send + Sync + 'static, Arc<Mutex<u32>>) {
-    let (dice, count) = (Mutex::new(SeededRng(seed)), Arc::new(Mutex::new(0)));
+    let (rng, count) = (Mutex::new(SeededRng(seed)), Arc::new(Mutex::new(0)));
     let counted = count.clone();
-    let hook = move |asked: &ProxiedRequest| {
-        let mut dice = dice.lock().unwrap();
-        if dice.below(10) != 0 {
+    let hook = move |request: &ProxiedRequest| {
+        let mut rng = rng.lock().unwrap();
+        if rng.below(10) != 0 {
             return ProxyFault::Pass;
         }
         *counted.lock().unwrap() += 1;
         let second = Duration::from_secs(1);
-        match (dice.below(10), asked.is_watch()) {
+        match (rng.below(10), request.is_watch()) {
             (0, _) => ProxyFault::Refused(429),
             (1, _) => ProxyFault::Refused(500),
             (2, _) => ProxyFault::Refused(503),
@@ -47,70 +47,70 @@ fn one_in_ten(seed: u64) -> (impl Fn(&ProxiedRequest) -> ProxyFault + Send + Syn
 }
 
 /// Runs through the proxy, retrying a run that failed to start as a user would.
-fn run(place: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
+fn run(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("config");
     std::fs::write(&config, proxy.kubeconfig(&json!({"token": "admin-token"}))).unwrap();
-    let begun = Instant::now();
+    let started = Instant::now();
     for _ in 0..10 {
         let flags = [&FLAGS[..], &["--kubeconfig", config.to_str().unwrap()]].concat();
-        let ran = place.rollout(name, SET, &flags);
-        if ran.code != Some(1) {
-            ran.expect(0);
+        let output = ns.rollout(name, SET, &flags);
+        if output.code != Some(1) {
+            output.expect(0);
             break;
         }
     }
-    begun.elapsed()
+    started.elapsed()
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn one_request_in_ten_fails(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "faults");
+    let ns = TestNamespace::open(version, "faults");
     for name in ["calm", "one", "two", "three"] {
-        place.apply(&deployment(name, 4));
+        ns.apply(&deployment(name, 4));
     }
-    let proxy = Proxy::for_kubeconfig(&place.kubeconfig);
-    place.ready_pods("calm", 4);
-    let calm = run(&place, "calm", &proxy);
+    let proxy = Proxy::for_kubeconfig(&ns.kubeconfig);
+    ns.ready_pods("calm", 4);
+    let baseline = run(&ns, "calm", &proxy);
     for (seed, name) in [(1, "one"), (2, "two"), (3, "three")] {
-        place.ready_pods(name, 4);
+        ns.ready_pods(name, 4);
         let (hook, count) = one_in_ten(seed);
         proxy.set(hook);
-        let took = run(&place, name, &proxy);
+        let took = run(&ns, name, &proxy);
         proxy.set(|_| ProxyFault::Pass);
         let faults = *count.lock().unwrap();
-        assert!(faults > 0 && took <= calm * 3, "{name}: {faults} faults, {took:?} against {calm:?}");
-        place.assert_all_at(name, "requests.cpu", "25m");
-        assert_eq!(place.holder(name), None, "{name}");
-        let record = place.record(&format!("deployment-{name}"));
+        assert!(faults > 0 && took <= baseline * 3, "{name}: {faults} faults, {took:?} against {baseline:?}");
+        ns.assert_all_at(name, "requests.cpu", "25m");
+        assert_eq!(ns.holder(name), None, "{name}");
+        let record = ns.record(&format!("deployment-{name}"));
         assert!(record.active().is_none() && record.compacted.denied.is_empty(), "{name}: {record:?}");
     }
 }
 
 /// A token that is revoked when its Secret is deleted.
-fn token_of_a_secret(place: &TestNamespace, secret: &str) -> String {
+fn token_of_a_secret(ns: &TestNamespace, secret: &str) -> String {
     let manifest = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/service-account-token",
         "metadata": {"name": secret, "annotations": {"kubernetes.io/service-account.name": "operator"}},
     });
-    place.apply(&manifest);
+    ns.apply(&manifest);
     let encoded = crate::e2e::wait_for("the token", || {
-        let secret = place.get(&["secret", secret]);
+        let secret = ns.get(&["secret", secret]);
         secret["data"]["token"].as_str().map(str::to_owned)
     });
     String::from_utf8(STANDARD.decode(encoded).unwrap()).unwrap()
 }
 
 /// Creates a service account with all permissions in this namespace.
-fn operator(place: &TestNamespace) {
-    place.kubectl(&["create", "serviceaccount", "operator"]);
-    let account = format!("{}:operator", place.namespace);
-    place.kubectl(&["create", "rolebinding", "a", "--clusterrole=cluster-admin", "--serviceaccount", &account]);
+fn operator(ns: &TestNamespace) {
+    ns.kubectl(&["create", "serviceaccount", "operator"]);
+    let account = format!("{}:operator", ns.namespace);
+    ns.kubectl(&["create", "rolebinding", "a", "--clusterrole=cluster-admin", "--serviceaccount", &account]);
 }
 
-fn kubeconfig(place: &TestNamespace, folder: &std::path::Path) -> String {
-    let text = std::fs::read_to_string(&place.kubeconfig).unwrap();
+fn kubeconfig(ns: &TestNamespace, folder: &std::path::Path) -> String {
+    let text = std::fs::read_to_string(&ns.kubeconfig).unwrap();
     let mut config: Value = serde_saphyr::from_str(&text).unwrap();
     config["users"][0]["user"] = json!({"tokenFile": folder.join("token")});
     let path = folder.join("config");
@@ -123,31 +123,31 @@ fn kubeconfig(place: &TestNamespace, folder: &std::path::Path) -> String {
 #[case::not_rotated(false)]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_token_is_revoked_in_the_middle(#[case] good: bool, #[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "token");
-    place.start(&deployment("web", 3), 3);
-    operator(&place);
+    let ns = TestNamespace::open(version, "token");
+    ns.start(&deployment("web", 3), 3);
+    operator(&ns);
     let folder = tempfile::tempdir().unwrap();
     let write = |token: &str| std::fs::write(folder.path().join("token"), token).unwrap();
-    let (first, second) = (token_of_a_secret(&place, "first"), token_of_a_secret(&place, "second"));
+    let (first, second) = (token_of_a_secret(&ns, "first"), token_of_a_secret(&ns, "second"));
     write(&first);
-    let config = kubeconfig(&place, folder.path());
+    let config = kubeconfig(&ns, folder.path());
     let flags = ["--steps=1,100%", "--pause=13s", "--kubeconfig", &config];
-    let mut running = place.spawn_rollout("web", SET, &flags);
+    let mut running = ns.spawn_rollout("web", SET, &flags);
     running.wait_at_target(0);
     if good {
         write(&second);
     }
     // This also affects the watch, which authenticates again when it reconnects.
-    place.kubectl(&["delete", "secret", "first"]);
+    ns.kubectl(&["delete", "secret", "first"]);
     if good {
         running.wait().expect(0);
-        place.assert_all_at("web", "requests.cpu", "25m");
+        ns.assert_all_at("web", "requests.cpu", "25m");
         return;
     }
     let stopped = running.wait().expect(7);
     let result = stopped.result();
     let message = result["message"].as_str().unwrap_or_default();
     assert!(message.contains("does not accept the credentials"), "{result}");
-    assert_eq!(place.count_at("web", "requests.cpu", CPU), 2);
-    assert!(place.record("deployment-web").active().is_some());
+    assert_eq!(ns.count_at("web", "requests.cpu", CPU), 2);
+    assert!(ns.record("deployment-web").active().is_some());
 }

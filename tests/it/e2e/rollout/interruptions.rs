@@ -39,8 +39,8 @@ enum KillPoint {
     Pausing,
 }
 
-fn wait_until(running: &mut Running, step: usize, moment: KillPoint) {
-    running.wait_event(&format!("{moment:?} of step {step}"), |event| match moment {
+fn wait_until(running: &mut Running, step: usize, kill_point: KillPoint) {
+    running.wait_event(&format!("{kill_point:?} of step {step}"), |event| match kill_point {
         KillPoint::Selecting => event["kind"] == "StepStarted" && event["step"] == step,
         KillPoint::Resizing => event["kind"] == "Pod" && event["step"] == step && event["state"] != "Chosen",
         KillPoint::Pausing => event["kind"] == "StepAtTarget" && event["step"] == step,
@@ -53,21 +53,21 @@ fn wait_until(running: &mut Running, step: usize, moment: KillPoint) {
 #[case::second(1, KillPoint::Resizing)]
 #[case::third(2, KillPoint::Pausing)]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] moment: KillPoint, #[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "killed");
-    place.start(&deployment("web", 4), 4);
-    let mut running = place.spawn_rollout("web", SET, &STEPS);
-    wait_until(&mut running, step, moment);
+fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] kill_point: KillPoint, #[values(V1_38)] version: Version) {
+    let ns = TestNamespace::open(version, "killed");
+    ns.start(&deployment("web", 4), 4);
+    let mut running = ns.spawn_rollout("web", SET, &STEPS);
+    wait_until(&mut running, step, kill_point);
     let killed = running.kill();
     assert_eq!(killed.code, None);
 
-    let resumed = place.spawn(&["resume", "deployment/web", "--yes", "-o=json"]).wait().expect(0);
+    let resumed = ns.spawn(&["resume", "deployment/web", "--yes", "-o=json"]).wait().expect(0);
     assert_eq!(resumed.result()["run"], 1);
     assert_eq!(resumed.events()[0]["on"]["reason"], "Holder", "must report the wait for the lease");
-    place.assert_all_at("web", "requests.cpu", "25m");
-    validated(&place.last_run("web"));
+    ns.assert_all_at("web", "requests.cpu", "25m");
+    validated(&ns.last_run("web"));
     // No pod was patched twice.
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
     // Passed steps are not repeated.
     let repeated =
         resumed.of_kind("StepPassed").iter().filter(|event| event["step"].as_u64() < Some(step as u64)).count();
@@ -77,20 +77,20 @@ fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] moment: KillPoint, 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn killed_in_the_rollback_and_resumed(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "undone");
+    let ns = TestNamespace::open(version, "undone");
     // Restarting pods are restored one at a time, which leaves time for the kill.
-    place.start(&workload("Deployment", "web", 3, vec![restarting(container("app"), "cpu")]), 3);
-    place.rollout("web", SET, &["--steps=100%"]).expect(0);
-    let mut running = place.spawn(&["rollback", "deployment/web", "--yes", "-o=json"]);
+    ns.start(&workload("Deployment", "web", 3, vec![restarting(container("app"), "cpu")]), 3);
+    ns.rollout("web", SET, &["--steps=100%"]).expect(0);
+    let mut running = ns.spawn(&["rollback", "deployment/web", "--yes", "-o=json"]);
     running.wait_event("the first pod back", |event| event["kind"] == "Pod" && event["state"] == "Restored");
     running.kill();
-    assert!(matches!(place.last_run("web").stage, Stage::RollingBack { .. }));
+    assert!(matches!(ns.last_run("web").stage, Stage::RollingBack { .. }));
 
-    let resumed = place.spawn(&["resume", "deployment/web", "--yes", "-o=json"]).wait().expect(0);
+    let resumed = ns.spawn(&["resume", "deployment/web", "--yes", "-o=json"]).wait().expect(0);
     assert_eq!(resumed.result()["outcome"], "RolledBack");
-    place.assert_all_at("web", "requests.cpu", CPU);
-    assert!(place.pods("web").iter().all(|pod| pod.restarts("app") == 2), "there and back, once each");
-    let run = place.last_run("web");
+    ns.assert_all_at("web", "requests.cpu", CPU);
+    assert!(ns.pods("web").iter().all(|pod| pod.restarts("app") == 2), "there and back, once each");
+    let run = ns.last_run("web");
     assert!(
         matches!(&run.stage, Stage::Ended { outcome: RunOutcome::RolledBack { .. }, not_restored, .. } if not_restored.is_empty())
     );
@@ -101,9 +101,9 @@ fn killed_in_the_rollback_and_resumed(#[values(V1_38)] version: Version) {
 #[case::sigterm("TERM", 143)]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "signal");
-    place.start(&deployment("web", 4), 4);
-    let mut running = place.spawn_rollout("web", SET, &STEPS);
+    let ns = TestNamespace::open(version, "signal");
+    ns.start(&deployment("web", 4), 4);
+    let mut running = ns.spawn_rollout("web", SET, &STEPS);
     running.wait_at_target(1);
     running.signal(signal);
     let stopped = running.wait().expect(code);
@@ -112,25 +112,25 @@ fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_
         "{stopped:?}"
     );
     let number = if signal == "INT" { 2 } else { 15 };
-    let run = place.last_run("web");
+    let run = ns.last_run("web");
     assert_eq!(run.stopped, Some(StopReason::Interrupted { signal: number }));
-    assert_eq!(place.holder("web"), None, "the lease was released");
-    assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
+    assert_eq!(ns.holder("web"), None, "the lease was released");
+    assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
 
-    place.spawn(&["resume", "deploy/web", "--yes", "-o=json"]).wait().expect(0);
-    validated(&place.last_run("web"));
+    ns.spawn(&["resume", "deploy/web", "--yes", "-o=json"]).wait().expect(0);
+    validated(&ns.last_run("web"));
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn timed_out_and_run_again(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "timeout");
-    place.start(&deployment("web", 4), 4);
-    let stopped = place.rollout("web", SET, &["--steps=1,2,100%", "--pause=4s", "--timeout=6s"]).expect(5);
+    let ns = TestNamespace::open(version, "timeout");
+    ns.start(&deployment("web", 4), 4);
+    let stopped = ns.rollout("web", SET, &["--steps=1,2,100%", "--pause=4s", "--timeout=6s"]).expect(5);
     assert_eq!(stopped.result()["outcome"], "TimedOut");
-    assert_eq!(place.last_run("web").stopped, Some(StopReason::TimedOut));
+    assert_eq!(ns.last_run("web").stopped, Some(StopReason::TimedOut));
     // The same command resumes the run.
-    let ran = place.rollout("web", SET, &STEPS).expect(0);
-    assert_eq!((&ran.result()["run"], &ran.events()[0]["resumed"]), (&1.into(), &true.into()));
-    validated(&place.last_run("web"));
+    let output = ns.rollout("web", SET, &STEPS).expect(0);
+    assert_eq!((&output.result()["run"], &output.events()[0]["resumed"]), (&1.into(), &true.into()));
+    validated(&ns.last_run("web"));
 }

@@ -18,20 +18,13 @@ struct Watch {
 }
 
 impl Watch {
-    fn start(place: &TestNamespace, name: &str) -> Self {
-        let seen = tempfile::NamedTempFile::new().unwrap();
-        let mut command = Command::new(place.kubectl_path());
-        command.arg("--kubeconfig").arg(&place.kubeconfig).args([
-            "-n",
-            &place.namespace,
-            "get",
-            "pods",
-            "-w",
-            "-o=json",
-        ]);
+    fn start(ns: &TestNamespace, name: &str) -> Self {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let mut command = Command::new(ns.kubectl_path());
+        command.arg("--kubeconfig").arg(&ns.kubeconfig).args(["-n", &ns.namespace, "get", "pods", "-w", "-o=json"]);
         let child =
-            command.args(["-l", &format!("app={name}")]).stdout(Stdio::from(seen.reopen().unwrap())).spawn().unwrap();
-        Self { child, seen }
+            command.args(["-l", &format!("app={name}")]).stdout(Stdio::from(log.reopen().unwrap())).spawn().unwrap();
+        Self { child, seen: log }
     }
 
     /// The most pods that were not ready at the same time.
@@ -41,35 +34,35 @@ impl Watch {
         self.seen.flush().unwrap();
         let text = std::fs::read_to_string(self.seen.path()).unwrap();
         let mut ready = BTreeMap::new();
-        let mut most = 0;
+        let mut max_down = 0;
         for json in serde_json::Deserializer::from_str(&text).into_iter::<Value>().map_while(Result::ok) {
             let pod = Pod::new(&json);
             ready.insert(pod.uid, pod.ready);
-            most = most.max(ready.values().filter(|ready| !**ready).count());
+            max_down = max_down.max(ready.values().filter(|ready| !**ready).count());
         }
-        most
+        max_down
     }
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn one_restart_each_and_one_at_a_time(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open(version, "restart");
+    let ns = TestNamespace::open(version, "restart");
     let mut app = restarting(container("app"), "cpu");
     // Stay unready long enough for the watch to see it.
     app["readinessProbe"] = json!({"exec": {"command": ["true"]}, "initialDelaySeconds": 2, "periodSeconds": 1});
-    place.start(&workload("Deployment", "web", 4, vec![app]), 4);
-    let watch = Watch::start(&place, "web");
-    place.rollout("web", "app=requests.cpu=25m", &["--steps=50%,100%"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", "25m");
-    assert_eq!(place.pods("web").iter().map(|pod| pod.restarts("app")).collect::<Vec<_>>(), [1, 1, 1, 1]);
+    ns.start(&workload("Deployment", "web", 4, vec![app]), 4);
+    let watch = Watch::start(&ns, "web");
+    ns.rollout("web", "app=requests.cpu=25m", &["--steps=50%,100%"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", "25m");
+    assert_eq!(ns.pods("web").iter().map(|pod| pod.restarts("app")).collect::<Vec<_>>(), [1, 1, 1, 1]);
     assert_eq!(watch.max_unavailable(), 1);
 
     // The rollback restarts them again, also one at a time.
-    let watch = Watch::start(&place, "web");
-    place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
-    place.assert_all_at("web", "requests.cpu", CPU);
-    assert_eq!(place.pods("web").iter().map(|pod| pod.restarts("app")).collect::<Vec<_>>(), [2, 2, 2, 2]);
+    let watch = Watch::start(&ns, "web");
+    ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
+    ns.assert_all_at("web", "requests.cpu", CPU);
+    assert_eq!(ns.pods("web").iter().map(|pod| pod.restarts("app")).collect::<Vec<_>>(), [2, 2, 2, 2]);
     assert_eq!(watch.max_unavailable(), 1);
 }
 
@@ -84,31 +77,31 @@ fn fragile() -> Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open(version, "crash");
-    place.start(&workload("Deployment", "web", 2, vec![restarting(fragile(), "cpu")]), 2);
-    let ran = place.rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]).expect(3);
-    let cause = ran.result()["cause"].clone();
+    let ns = TestNamespace::open(version, "crash");
+    ns.start(&workload("Deployment", "web", 2, vec![restarting(fragile(), "cpu")]), 2);
+    let output = ns.rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]).expect(3);
+    let cause = output.result()["cause"].clone();
     assert_eq!((&cause["reason"], &cause["container"]), (&json!("Unhealthy"), &json!("app")));
     assert!(cause["message"].as_str().unwrap().contains("exit code 3"), "{cause}");
-    place.assert_all_at("web", "requests.cpu", CPU);
-    let restarts = place.pods("web").iter().map(|pod| pod.restarts("app")).filter(|count| *count > 0).count();
+    ns.assert_all_at("web", "requests.cpu", CPU);
+    let restarts = ns.pods("web").iter().map(|pod| pod.restarts("app")).filter(|count| *count > 0).count();
     assert_eq!(restarts, 1, "only the pod of the first step");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_crash_without_a_restart_policy_fails_the_step(#[values(V1_38, V1_34)] version: Version) {
-    let place = TestNamespace::open(version, "dies");
+    let ns = TestNamespace::open(version, "dies");
     // Exits once when a file appears, unrelated to the resize. The file outlives the container, so it is removed first.
     let app = script("app", "until [ -e /dev/shm/go ]; do sleep 0.2; done; rm /dev/shm/go; exit 4");
-    place.start(&workload("Deployment", "web", 2, vec![app]), 2);
-    let mut running = place.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]);
-    let taken = running.wait_event("step", |event| event["kind"] == "StepStarted")["pods"][0].clone();
+    ns.start(&workload("Deployment", "web", 2, vec![app]), 2);
+    let mut running = ns.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]);
+    let selected = running.wait_event("step", |event| event["kind"] == "StepStarted")["pods"][0].clone();
     running.wait_at_target(0);
-    let _ = place.try_kubectl(&["exec", taken.as_str().unwrap(), "--", "touch", "/dev/shm/go"], "");
-    let ran = running.wait().expect(3);
-    let cause = ran.result()["cause"].clone();
+    let _ = ns.try_kubectl(&["exec", selected.as_str().unwrap(), "--", "touch", "/dev/shm/go"], "");
+    let output = running.wait().expect(3);
+    let cause = output.result()["cause"].clone();
     assert_eq!(cause["reason"], "Unhealthy");
     assert!(cause["message"].as_str().unwrap().contains("exit code 4"), "{cause}");
-    place.assert_all_at("web", "requests.cpu", CPU);
+    ns.assert_all_at("web", "requests.cpu", CPU);
 }

@@ -20,13 +20,13 @@ fn resized_by(pod: &Pod) -> BTreeSet<String> {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_suspended_process_changes_nothing_after_a_takeover(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "still");
-    place.start(&deployment("web", 6), 6);
-    let mut first = place.spawn_rollout("web", SET, &["--steps=1,3,100%", "--pause=5s", "--field-manager=first"]);
+    let ns = TestNamespace::open(version, "still");
+    ns.start(&deployment("web", 6), 6);
+    let mut first = ns.spawn_rollout("web", SET, &["--steps=1,3,100%", "--pause=5s", "--field-manager=first"]);
     first.wait_at_target(0);
     first.signal("STOP");
 
-    let mut second = place.spawn(&["resume", "deploy/web", "--yes", "-o=json", "--field-manager=second"]);
+    let mut second = ns.spawn(&["resume", "deploy/web", "--yes", "-o=json", "--field-manager=second"]);
     // The second process holds the lease but has patched nothing yet, and the first one's pause has expired.
     second.wait_event("taken over", |event| event["kind"] == "Started");
     first.signal("CONT");
@@ -35,10 +35,10 @@ fn a_suspended_process_changes_nothing_after_a_takeover(#[values(V1_38)] version
     assert!(first.stderr.is_empty() || !first.stderr.contains("panicked"), "{}", first.stderr);
     second.wait().expect(0);
 
-    place.assert_all_at("web", "requests.cpu", "25m");
-    let pods = place.pods("web");
-    let by = |who: &str| pods.iter().filter(|pod| resized_by(pod) == BTreeSet::from([who.to_owned()])).count();
+    ns.assert_all_at("web", "requests.cpu", "25m");
+    let pods = ns.pods("web");
+    let by = |manager: &str| pods.iter().filter(|pod| resized_by(pod) == BTreeSet::from([manager.to_owned()])).count();
     assert_eq!((by("first"), by("second")), (1, 5));
     assert!(pods.iter().all(|pod| pod.json["metadata"]["generation"] == 2));
-    assert_eq!(place.holder("web"), None);
+    assert_eq!(ns.holder("web"), None);
 }

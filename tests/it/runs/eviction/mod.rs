@@ -38,72 +38,75 @@ spec:
 
 async fn stage(responders: &str) -> (RunHarness, Target) {
     let config = SandboxConfig::default();
-    let stage = RunHarness::with(config, &POD.replace("RESPONDERS", responders), 0).await;
-    let seen = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+    let harness = RunHarness::with(config, &POD.replace("RESPONDERS", responders), 0).await;
+    let reached = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("pods", NAMESPACE).iter().any(|pod| pod["status"]["phase"] == "Running")
     });
-    let view = seen.await.unwrap();
+    let view = reached.await.unwrap();
     let uid = view.list("pods", NAMESPACE)[0]["metadata"]["uid"].as_str().unwrap().to_owned();
-    (stage, Target { name: "web-0".into(), uid: PodUid::new(&uid) })
+    (harness, Target { name: "web-0".into(), uid: PodUid::new(&uid) })
 }
 
-fn port(stage: &RunHarness) -> KubeLifecycle {
-    KubeLifecycle::new(&Connection::from_client(stage.sandbox.client(), NAMESPACE), "kubectl-kapr")
+fn port(harness: &RunHarness) -> KubeLifecycle {
+    KubeLifecycle::new(&Connection::from_client(harness.sandbox.client(), NAMESPACE), "kubectl-kapr")
 }
 
 /// Adds a second request, which keeps the Eviction from being garbage collected.
-async fn second_requester(stage: &RunHarness, target: &Target) {
+async fn second_requester(harness: &RunHarness, target: &Target) {
     let spec = json!({"target": {"pod": {"name": target.name, "uid": target.uid}},
         "requester": "test.example.com/second", "intent": "Eviction"});
     let request = json!({"apiVersion": "lifecycle.k8s.io/v1alpha1", "kind": "EvictionRequest",
         "metadata": {"name": "second", "namespace": NAMESPACE}, "spec": spec});
-    stage.sandbox.apply(request).await.unwrap();
+    harness.sandbox.apply(request).await.unwrap();
 }
 
 /// The requests that the server rejected, excluding conflicts (409).
-fn refused(stage: &RunHarness) -> Vec<String> {
-    let requests = stage.sandbox.requests();
+fn refused(harness: &RunHarness) -> Vec<String> {
+    let requests = harness.sandbox.requests();
     let refused = requests.iter().filter(|request| matches!(request.status, 400 | 403 | 422));
     refused.map(|request| format!("{} {} {}", request.status, request.method, request.path)).collect()
 }
 
 /// The Eviction and the second request, after kapr's request has been cleaned up.
-async fn end(stage: &RunHarness) -> Vec<Value> {
+async fn end(harness: &RunHarness) -> Vec<Value> {
     let is_tidy = |objects: &[&Value]| {
         objects.iter().all(|object| {
             let owners = object["metadata"]["ownerReferences"].as_array().map_or(1, Vec::len);
             owners == 1 && object["metadata"]["labels"]["kapr.dev/cli"].is_null()
         })
     };
-    let seen = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+    let reached = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("evictionrequests", NAMESPACE).len() == 1 && is_tidy(&view.list("evictions", NAMESPACE))
     });
-    let view = seen.await.unwrap_or_else(|view| panic!("not tidy: {:#?}", view.list("evictions", NAMESPACE)));
-    let both = [view.list("evictions", NAMESPACE), view.list("evictionrequests", NAMESPACE)].concat();
-    both.into_iter().map(comparable).collect()
+    let view = reached.await.unwrap_or_else(|view| panic!("not tidy: {:#?}", view.list("evictions", NAMESPACE)));
+    let objects = [view.list("evictions", NAMESPACE), view.list("evictionrequests", NAMESPACE)].concat();
+    objects.into_iter().map(comparable).collect()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_at_any_write_recovers_to_the_same_state() {
-    let (whole, target) = stage("[]").await;
-    second_requester(&whole, &target).await;
-    let result = process(&port(&whole), &whole.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
+    let (uninterrupted, target) = stage("[]").await;
+    second_requester(&uninterrupted, &target).await;
+    let result =
+        process(&port(&uninterrupted), &uninterrupted.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
     assert_eq!(result.outcome, Outcome::Evicted);
-    let expected = end(&whole).await;
+    let expected = end(&uninterrupted).await;
     let mut points = 0;
-    for moment in (1..40).flat_map(|number| [LifecycleCrashPoint::Before(number), LifecycleCrashPoint::After(number)]) {
-        let (stage, target) = stage("[]").await;
-        second_requester(&stage, &target).await;
+    for crash_point in
+        (1..40).flat_map(|number| [LifecycleCrashPoint::Before(number), LifecycleCrashPoint::After(number)])
+    {
+        let (harness, target) = stage("[]").await;
+        second_requester(&harness, &target).await;
         let targets = [target];
-        let mortal = CrashingLifecycle::new(port(&stage), moment);
-        if run_until_crash(&mortal, &stage.clock, NAMESPACE, &targets).await.is_some() {
+        let crashing = CrashingLifecycle::new(port(&harness), crash_point);
+        if run_until_crash(&crashing, &harness.clock, NAMESPACE, &targets).await.is_some() {
             break;
         }
         points += 1;
-        let result = process(&port(&stage), &stage.clock, NAMESPACE, &targets, Mode::Drive, &mut |_, _| {}).await;
-        assert_eq!(result.outcome, Outcome::Evicted, "{moment:?}");
-        assert_eq!(end(&stage).await, expected, "{moment:?}");
-        assert_eq!(refused(&stage), Vec::<String>::new(), "{moment:?}");
+        let result = process(&port(&harness), &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut |_, _| {}).await;
+        assert_eq!(result.outcome, Outcome::Evicted, "{crash_point:?}");
+        assert_eq!(end(&harness).await, expected, "{crash_point:?}");
+        assert_eq!(refused(&harness), Vec::<String>::new(), "{crash_point:?}");
     }
     assert!(points >= 16, "only {points} moments");
 }
@@ -111,29 +114,29 @@ async fn a_crash_at_any_write_recovers_to_the_same_state() {
 /// The new process starts in request mode, and must detect that only kapr has driven the Eviction.
 #[tokio::test(start_paused = true)]
 async fn request_mode_recovers_a_crashed_driver() {
-    for moment in (1..9).map(LifecycleCrashPoint::After) {
-        let (stage, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
+    for crash_point in (1..9).map(LifecycleCrashPoint::After) {
+        let (harness, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
         let targets = [target];
-        let mortal = CrashingLifecycle::new(port(&stage), moment);
-        assert!(run_until_crash(&mortal, &stage.clock, NAMESPACE, &targets).await.is_none(), "{moment:?}");
-        let (port, mut modes) = (port(&stage), Vec::new());
+        let crashing = CrashingLifecycle::new(port(&harness), crash_point);
+        assert!(run_until_crash(&crashing, &harness.clock, NAMESPACE, &targets).await.is_none(), "{crash_point:?}");
+        let (port, mut modes) = (port(&harness), Vec::new());
         let mut note = |_: jiff::Timestamp, event: &Event| {
             if let Event::Mode { mode, .. } = event {
                 modes.push(*mode);
             }
         };
-        let again = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Request, &mut note);
-        let result = tokio::time::timeout(Duration::from_mins(21), again).await.expect("it proceeds");
-        assert_eq!(result.outcome, Outcome::Evicted, "{moment:?}");
-        assert!(modes.len() <= 1 && modes.iter().all(|mode| *mode == Mode::Drive), "{moment:?}: {modes:?}");
+        let rerun = process(&port, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut note);
+        let result = tokio::time::timeout(Duration::from_mins(21), rerun).await.expect("it proceeds");
+        assert_eq!(result.outcome, Outcome::Evicted, "{crash_point:?}");
+        assert!(modes.len() <= 1 && modes.iter().all(|mode| *mode == Mode::Drive), "{crash_point:?}: {modes:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn two_silent_responders_take_forty_minutes() {
-    let (stage, target) =
+    let (harness, target) =
         stage("[{name: a.example.com/x, priority: 2000}, {name: b.example.com/x, priority: 1000}]").await;
-    let began = stage.clock.now();
+    let began = harness.clock.now();
     let mut evicting = None;
     let mut note = |at: jiff::Timestamp, event: &Event| {
         if let Event::Pod(pod) = event
@@ -142,82 +145,82 @@ async fn two_silent_responders_take_forty_minutes() {
             evicting.get_or_insert(at);
         }
     };
-    let result = process(&port(&stage), &stage.clock, NAMESPACE, &[target], Mode::Drive, &mut note).await;
+    let result = process(&port(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut note).await;
     assert_eq!(result.outcome, Outcome::Evicted);
     // Times are stored in whole seconds.
     let seconds = evicting.unwrap().duration_since(began).as_secs();
     assert!((2399..2402).contains(&seconds), "{seconds}");
-    assert_eq!(refused(&stage), Vec::<String>::new());
+    assert_eq!(refused(&harness), Vec::<String>::new());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_budget_blocks_the_eviction_until_it_is_deleted() {
-    let (stage, target) = stage("[]").await;
+    let (harness, target) = stage("[]").await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
         "metadata": {"name": "web", "namespace": NAMESPACE},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}});
-    stage.sandbox.apply(budget).await.unwrap();
-    let began = stage.clock.now();
-    let sandbox = stage.sandbox.clone();
+    harness.sandbox.apply(budget).await.unwrap();
+    let began = harness.clock.now();
+    let sandbox = harness.sandbox.clone();
     let lift = tokio::spawn(async move {
         tokio::time::sleep(Duration::from_mins(1)).await;
         let path = format!("/apis/policy/v1/namespaces/{NAMESPACE}/poddisruptionbudgets/web");
         sandbox.request("DELETE", &path, "application/json", "{}".into()).await.unwrap();
     });
-    let mut named = Vec::new();
+    let mut reported = Vec::new();
     let mut note = |_: jiff::Timestamp, event: &Event| {
         let Event::Pod(pod) = event else { return };
-        named.extend(pod.blocked.iter().flat_map(|blocked| &blocked.budgets).map(|budget| budget.name.clone()));
+        reported.extend(pod.blocked.iter().flat_map(|blocked| &blocked.budgets).map(|budget| budget.name.clone()));
     };
-    let result = process(&port(&stage), &stage.clock, NAMESPACE, &[target], Mode::Drive, &mut note).await;
+    let result = process(&port(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut note).await;
     lift.await.unwrap();
     assert_eq!(result.outcome, Outcome::Evicted);
-    named.dedup();
-    assert_eq!(named, ["web"]);
+    reported.dedup();
+    assert_eq!(reported, ["web"]);
     // Attempts at 0, 5, 15, 35 and 75 seconds; the last succeeds.
-    let seconds = stage.clock.now().duration_since(began).as_secs();
+    let seconds = harness.clock.now().duration_since(began).as_secs();
     assert!((75..90).contains(&seconds), "{seconds}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_relabeled_pod_is_not_mistaken_for_evicted() {
-    let (stage, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
-    let sandbox = stage.sandbox.clone();
+    let (harness, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
+    let sandbox = harness.sandbox.clone();
     let relabel = tokio::spawn(async move {
         tokio::time::sleep(Duration::from_mins(1)).await;
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/web-0");
         let patch = json!({"metadata": {"labels": {"app": "other"}}}).to_string();
         sandbox.request("PATCH", &path, "application/merge-patch+json", patch.into()).await.unwrap();
     });
-    let result = process(&port(&stage), &stage.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
+    let result = process(&port(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
     relabel.await.unwrap();
     assert_eq!(result.outcome, Outcome::Evicted);
-    assert!(stage.sandbox.view().list("pods", NAMESPACE).is_empty(), "it runs");
+    assert!(harness.sandbox.view().list("pods", NAMESPACE).is_empty(), "it runs");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_target_does_not_block_the_next() {
-    let (stage, target) = stage("[]").await;
+    let (harness, target) = stage("[]").await;
     let gone = Target { name: "web-9".into(), uid: PodUid::new("gone") };
-    let (port, targets) = (port(&stage), [gone, target]);
-    let mut deaf = |_: jiff::Timestamp, _: &Event| {};
-    let evicting = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Drive, &mut deaf);
+    let (port, targets) = (port(&harness), [gone, target]);
+    let mut ignore = |_: jiff::Timestamp, _: &Event| {};
+    let evicting = process(&port, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut ignore);
     let result = tokio::time::timeout(Duration::from_mins(5), evicting).await.expect("it ends");
     assert_eq!(result.outcome, Outcome::Evicted);
 }
 
 /// Tracks the minimum number of ready pods from now on.
-pub(super) fn fewest_ready(stage: &RunHarness) -> Arc<AtomicUsize> {
-    let fewest = Arc::new(AtomicUsize::new(usize::MAX));
-    let (sandbox, seen) = (stage.sandbox.clone(), Arc::clone(&fewest));
+pub(super) fn fewest_ready(harness: &RunHarness) -> Arc<AtomicUsize> {
+    let min_ready = Arc::new(AtomicUsize::new(usize::MAX));
+    let (sandbox, shared) = (harness.sandbox.clone(), Arc::clone(&min_ready));
     tokio::spawn(async move {
         let count = |view: &ClusterSnapshot| {
-            seen.fetch_min(view.ready_pods(NAMESPACE, "web"), Ordering::Relaxed);
+            shared.fetch_min(view.ready_pods(NAMESPACE, "web"), Ordering::Relaxed);
             false
         };
         let _ = sandbox.wait_until(Duration::from_hours(24), count).await;
     });
-    fewest
+    min_ready
 }
 
 /// A Deployment whose pods request 500m each; see `shrink_and_fill`.
@@ -253,17 +256,17 @@ spec:
 ";
 
 /// Resizes the pods down to 100m, then fills the freed capacity with another pod.
-pub(super) async fn shrink_and_fill(stage: &RunHarness) {
-    let view = stage.sandbox.view();
+pub(super) async fn shrink_and_fill(harness: &RunHarness) {
+    let view = harness.sandbox.view();
     for pod in view.list("pods", NAMESPACE) {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}/resize", pod["metadata"]["name"].as_str().unwrap());
         let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": "100m"}}}]}});
         let kind = "application/strategic-merge-patch+json";
-        stage.sandbox.request("PATCH", &path, kind, patch.to_string().into()).await.unwrap();
+        harness.sandbox.request("PATCH", &path, kind, patch.to_string().into()).await.unwrap();
     }
-    stage.sandbox.wait_until(Duration::from_mins(1), |_| stage.all_have("100m")).await.unwrap();
-    stage.sandbox.apply_yaml(BATCH).await.unwrap();
-    let running = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+    harness.sandbox.wait_until(Duration::from_mins(1), |_| harness.all_have("100m")).await.unwrap();
+    harness.sandbox.apply_yaml(BATCH).await.unwrap();
+    let running = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("pods", NAMESPACE)
             .iter()
             .any(|pod| pod["metadata"]["name"] == "batch" && pod["spec"]["nodeName"] == "node-1")
@@ -275,14 +278,14 @@ pub(super) async fn shrink_and_fill(stage: &RunHarness) {
 async fn a_run_evicts_pods_whose_node_lacks_capacity() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi"), NodeConfig::new("node-2", "2", "8Gi")];
     let behaviour = Behaviour { ready_delay: Duration::from_secs(10), ..Behaviour::default() };
-    let stage = RunHarness::with(SandboxConfig { nodes, behaviour, ..SandboxConfig::default() }, CROWDED, 3).await;
-    shrink_and_fill(&stage).await;
+    let harness = RunHarness::with(SandboxConfig { nodes, behaviour, ..SandboxConfig::default() }, CROWDED, 3).await;
+    shrink_and_fill(&harness).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
-    let fewest = fewest_ready(&stage);
-    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
+    let min_ready = fewest_ready(&harness);
+    let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
     assert_eq!(result.exit_code, 0, "{result:?}");
-    assert_eq!(fewest.load(Ordering::Relaxed), 2);
-    let view = stage.sandbox.view();
+    assert_eq!(min_ready.load(Ordering::Relaxed), 2);
+    let view = harness.sandbox.view();
     let pods = view.list("pods", NAMESPACE).into_iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web");
     let places = pods.map(|pod| {
         let cpu = &pod["spec"]["containers"][0]["resources"]["requests"]["cpu"];
@@ -296,42 +299,42 @@ async fn a_run_evicts_pods_whose_node_lacks_capacity() {
 async fn four(ready_delay: Duration) -> (RunHarness, Vec<Target>) {
     let manifest = WEB.replace("replicas: 11", "replicas: 4");
     let behaviour = Behaviour { ready_delay, ..Behaviour::default() };
-    let stage = RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 4).await;
-    let targets = targets(&stage);
-    (stage, targets)
+    let harness = RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 4).await;
+    let targets = targets(&harness);
+    (harness, targets)
 }
 
 /// The current pods.
-fn targets(stage: &RunHarness) -> Vec<Target> {
+fn targets(harness: &RunHarness) -> Vec<Target> {
     let target = |pod: &Value| Target {
         name: pod["metadata"]["name"].as_str().unwrap().into(),
         uid: PodUid::new(pod["metadata"]["uid"].as_str().unwrap()),
     };
-    stage.sandbox.view().list("pods", NAMESPACE).into_iter().map(target).collect()
+    harness.sandbox.view().list("pods", NAMESPACE).into_iter().map(target).collect()
 }
 
 /// After a crash with one pod unavailable, availability is measured against the desired replicas.
 #[tokio::test(start_paused = true)]
 async fn a_new_process_counts_missing_replicas() {
-    for moment in [4, 8, 12].map(LifecycleCrashPoint::After) {
-        let (stage, first) = four(Duration::from_secs(20)).await;
-        let fewest = fewest_ready(&stage);
-        let mortal = CrashingLifecycle::new(port(&stage), moment);
-        assert!(run_until_crash(&mortal, &stage.clock, NAMESPACE, &first).await.is_none(), "{moment:?}");
-        let (port, targets) = (port(&stage), targets(&stage));
-        let result = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Request, &mut |_, _| {}).await;
-        assert_eq!((result.outcome, fewest.load(Ordering::Relaxed)), (Outcome::Evicted, 3), "{moment:?}");
+    for crash_point in [4, 8, 12].map(LifecycleCrashPoint::After) {
+        let (harness, first) = four(Duration::from_secs(20)).await;
+        let min_ready = fewest_ready(&harness);
+        let crashing = CrashingLifecycle::new(port(&harness), crash_point);
+        assert!(run_until_crash(&crashing, &harness.clock, NAMESPACE, &first).await.is_none(), "{crash_point:?}");
+        let (port, targets) = (port(&harness), targets(&harness));
+        let result = process(&port, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut |_, _| {}).await;
+        assert_eq!((result.outcome, min_ready.load(Ordering::Relaxed)), (Outcome::Evicted, 3), "{crash_point:?}");
     }
 }
 
 /// Evicts four pods in turn, and patches the workload when the first is terminating. Returns the outcome (`None` after
 /// five minutes), the notices, and the number of evictions started.
 async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Vec<String>, usize) {
-    let (stage, targets) = four(Duration::ZERO).await;
+    let (harness, targets) = four(Duration::ZERO).await;
     let (mut notices, mut first) = (Vec::new(), Some(change));
-    let mut asked = std::collections::BTreeSet::new();
+    let mut requested = std::collections::BTreeSet::new();
     let (send, mut changes) = tokio::sync::mpsc::unbounded_channel::<serde_json::Value>();
-    let sandbox = stage.sandbox.clone();
+    let sandbox = harness.sandbox.clone();
     let changing = tokio::spawn(async move {
         let change = changes.recv().await.expect("a pod is deleted");
         let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web");
@@ -343,14 +346,14 @@ async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Ve
         Event::Pod(pod) if pod.state == PodState::Terminating => {
             first.take().into_iter().for_each(|change| send.send(change).unwrap());
         }
-        Event::Pod(pod) if pod.state != PodState::Queued => drop(asked.insert(pod.name.clone())),
+        Event::Pod(pod) if pod.state != PodState::Queued => drop(requested.insert(pod.name.clone())),
         _ => {}
     };
-    let port = port(&stage);
-    let evicting = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Drive, &mut note);
+    let port = port(&harness);
+    let evicting = process(&port, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut note);
     let end = tokio::time::timeout(Duration::from_mins(5), evicting).await.ok();
     changing.await.unwrap();
-    (end.map(|result| result.outcome), notices, asked.len())
+    (end.map(|result| result.outcome), notices, requested.len())
 }
 
 #[tokio::test(start_paused = true)]
@@ -363,8 +366,8 @@ async fn a_scale_down_lowers_the_expected_replicas() {
 async fn an_unschedulable_replacement_blocks_further_evictions() {
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "900"}}});
     let change = json!({"spec": {"paused": false, "template": {"spec": {"containers": [container]}}}});
-    let (end, notices, asked) = evict_while_patching(change).await;
-    assert_eq!((end, asked), (None, 1));
+    let (end, notices, requested) = evict_while_patching(change).await;
+    assert_eq!((end, requested), (None, 1));
     let [notice] = &*notices else { panic!("{notices:?}") };
     assert!(notice.starts_with("waiting for ready pods before the next eviction: 3 of 4 ready; cannot schedule web-"));
     assert!(notice.contains(" nodes are available: ") && notice.contains("Insufficient cpu"), "{notice}");
@@ -373,21 +376,21 @@ async fn an_unschedulable_replacement_blocks_further_evictions() {
 /// `--max-unavailable` also applies to a single named pod.
 #[tokio::test(start_paused = true)]
 async fn one_pod_waits_for_another_that_is_not_ready() {
-    let (stage, targets) = four(Duration::from_secs(20)).await;
-    let fewest = fewest_ready(&stage);
+    let (harness, targets) = four(Duration::from_secs(20)).await;
+    let min_ready = fewest_ready(&harness);
     let other = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", targets[1].name);
-    stage.sandbox.request("DELETE", &other, "application/json", "{}".into()).await.unwrap();
+    harness.sandbox.request("DELETE", &other, "application/json", "{}".into()).await.unwrap();
     let unready = |view: &ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == 3;
-    stage.sandbox.wait_until(Duration::from_mins(1), unready).await.unwrap();
+    harness.sandbox.wait_until(Duration::from_mins(1), unready).await.unwrap();
     let mut notices = Vec::new();
     let mut note = |_: jiff::Timestamp, event: &Event| {
         if let Event::Notice { message, .. } = event {
             notices.push(message.clone());
         }
     };
-    let port = port(&stage);
-    let result = process(&port, &stage.clock, NAMESPACE, &targets[..1], Mode::Drive, &mut note).await;
-    assert_eq!((result.outcome, fewest.load(Ordering::Relaxed)), (Outcome::Evicted, 3));
+    let port = port(&harness);
+    let result = process(&port, &harness.clock, NAMESPACE, &targets[..1], Mode::Drive, &mut note).await;
+    assert_eq!((result.outcome, min_ready.load(Ordering::Relaxed)), (Outcome::Evicted, 3));
     assert_eq!(notices, ["waiting for ready pods before the next eviction: 3 of 4 ready"]);
 }
 
@@ -396,27 +399,27 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
 async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     let nodes = vec![NodeConfig::new("node-1", "2", "8Gi")];
     let manifest = CROWDED.replace("cpu: 500m", "cpu: 100m");
-    let stage = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
+    let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
     let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web");
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "3"}}});
     // No pod of the new template finds a node, so the change itself replaces none.
     let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
     let change = json!({"spec": {"strategy": strategy, "template": {"spec": {"containers": [container]}}}});
     let kind = "application/strategic-merge-patch+json";
-    stage.sandbox.request("PATCH", &path, kind, change.to_string().into()).await.unwrap();
-    let fewest = fewest_ready(&stage);
+    harness.sandbox.request("PATCH", &path, kind, change.to_string().into()).await.unwrap();
+    let min_ready = fewest_ready(&harness);
     let policy = Policy { steps: "100%".parse().unwrap(), on_infeasible: OnInfeasible::Evict, ..policy() };
-    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=3", policy)).await.unwrap();
-    assert_eq!((result.exit_code, fewest.load(Ordering::Relaxed)), (4, 2), "{result:?}");
+    let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=3", policy)).await.unwrap();
+    assert_eq!((result.exit_code, min_ready.load(Ordering::Relaxed)), (4, 2), "{result:?}");
 }
 
 /// An evicted pod counts against its step until its replacement is ready.
 #[tokio::test(start_paused = true)]
 async fn a_run_does_not_pass_without_the_replacement_pod() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
-    let stage = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, CROWDED, 3).await;
-    shrink_and_fill(&stage).await;
+    let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, CROWDED, 3).await;
+    shrink_and_fill(&harness).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
-    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
+    let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
     assert_eq!(result.exit_code, 4, "{result:?}");
 }

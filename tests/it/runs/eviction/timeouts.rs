@@ -17,11 +17,11 @@ use crate::runs::harness::{NAMESPACE, RunHarness, WEB};
 use crate::support::crashing_lifecycle::process_until;
 
 /// Evicts the first pod with a timeout of 15 s on the paused clock.
-async fn evict(stage: &RunHarness, mode: Mode) -> (EvictResult, Vec<PodEvent>) {
-    let view = stage.sandbox.view();
+async fn evict(harness: &RunHarness, mode: Mode) -> (EvictResult, Vec<PodEvent>) {
+    let view = harness.sandbox.view();
     let field = |name: &str| view.list("pods", NAMESPACE)[0]["metadata"][name].as_str().unwrap();
     let targets = [Target { name: field("name").into(), uid: PodUid::new(field("uid")) }];
-    let port = KubeLifecycle::new(&Connection::from_client(stage.sandbox.client(), NAMESPACE), "kubectl-kapr");
+    let port = KubeLifecycle::new(&Connection::from_client(harness.sandbox.client(), NAMESPACE), "kubectl-kapr");
     let (stop, stops) = tokio::sync::mpsc::unbounded_channel();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(15)).await;
@@ -33,18 +33,18 @@ async fn evict(stage: &RunHarness, mode: Mode) -> (EvictResult, Vec<PodEvent>) {
             events.push((**pod).clone());
         }
     };
-    let result = process_until(&port, &stage.clock, NAMESPACE, &targets, (mode, stops), &mut collect).await;
+    let result = process_until(&port, &harness.clock, NAMESPACE, &targets, (mode, stops), &mut collect).await;
     (result, events)
 }
 
 #[rstest]
 #[tokio::test(start_paused = true)]
 async fn a_terminating_pod_is_reported_with_its_deadline(#[values(Mode::Api, Mode::Drive)] mode: Mode) {
-    let stage = RunHarness::with_eleven_pods().await;
-    stage.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(30));
-    let (result, events) = evict(&stage, mode).await;
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(30));
+    let (result, events) = evict(&harness, mode).await;
     assert_eq!((result.outcome, result.exit_code), (Outcome::PartlyEvicted, 5));
-    let view = stage.sandbox.view();
+    let view = harness.sandbox.view();
     let deadline = &view.get("pods", NAMESPACE, &result.pods[0].name).unwrap()["metadata"]["deletionTimestamp"];
     assert_eq!(json!(result.pods[0].outcome), json!({"outcome": "Leaving", "deadline": deadline}));
     assert!(events.iter().all(|pod| pod.state != PodState::Withdrawing));
@@ -61,16 +61,16 @@ async fn the_unhealthy_pod_policy_is_reported_only_if_it_blocks(
     #[case] want: Option<bool>,
 ) {
     let annotated = format!("{{annotations: {{sandbox.kapr.dev/never-ready: '{}'}}, labels:", ready == 0);
-    let stage = RunHarness::with(SandboxConfig::default(), &WEB.replace("{labels:", &annotated), ready).await;
-    let running = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+    let harness = RunHarness::with(SandboxConfig::default(), &WEB.replace("{labels:", &annotated), ready).await;
+    let running = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("pods", NAMESPACE).iter().filter(|pod| pod["status"]["phase"] == "Running").count() == 11
     });
     running.await.unwrap();
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
         "metadata": {"name": "web", "namespace": NAMESPACE},
         "spec": {"minAvailable": 11, "selector": {"matchLabels": {"app": "web"}}, "unhealthyPodEvictionPolicy": policy}});
-    stage.sandbox.apply(budget).await.unwrap();
-    let (_, events) = evict(&stage, Mode::Api).await;
+    harness.sandbox.apply(budget).await.unwrap();
+    let (_, events) = evict(&harness, Mode::Api).await;
     let blocked = events.iter().rev().find_map(|pod| pod.blocked.as_ref());
     assert_eq!(blocked.map(|blocked| blocked.by_unhealthy_pod_policy), want);
 }

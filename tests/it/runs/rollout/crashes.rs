@@ -28,20 +28,20 @@ pub enum CrashPoint {
 }
 
 /// Simulates a crash at a write: the request hangs, and the caller drops the process's future.
-fn arm(stage: &RunHarness, moment: CrashPoint) -> Arc<Notify> {
+fn arm(harness: &RunHarness, crash_point: CrashPoint) -> Arc<Notify> {
     let (order, dead) = (Mutex::new(Vec::<u64>::new()), Arc::new(Notify::new()));
     let reported = dead.clone();
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-        if !seen.is_write() || seen.user_agent.starts_with("sandbox/") {
+    harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        if !request.is_write() || request.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
         let mut order = order.lock().unwrap();
         let at = phase == Phase::Before;
         if at {
-            order.push(seen.number);
+            order.push(request.number);
         }
-        let number = order.iter().position(|known| *known == seen.number).map_or(0, |i| i as u64 + 1);
-        let hit = match moment {
+        let number = order.iter().position(|known| *known == request.number).map_or(0, |i| i as u64 + 1);
+        let hit = match crash_point {
             CrashPoint::Before(n) => at && number == n,
             CrashPoint::After(n) => !at && number == n,
         };
@@ -56,17 +56,17 @@ fn arm(stage: &RunHarness, moment: CrashPoint) -> Arc<Notify> {
 
 /// Runs the first process until it crashes or ends. Returns `true` if it ended.
 pub async fn run_until_crash(
-    stage: &RunHarness,
+    harness: &RunHarness,
     actor: &TestProcess,
     wish: TestCommand<'_>,
-    moment: CrashPoint,
+    crash_point: CrashPoint,
 ) -> bool {
-    let dead = arm(stage, moment);
+    let dead = arm(harness, crash_point);
     let ended = tokio::select! {
         result = actor.execute(wish) => { let _ = result; true }
         () = dead.notified() => false,
     };
-    stage.sandbox.intercept(None);
+    harness.sandbox.intercept(None);
     ended
 }
 
@@ -82,66 +82,71 @@ pub struct ExpectedEnd {
 /// points.
 pub async fn crash_at_every_write(
     prepare: impl AsyncFn() -> RunHarness,
-    wish: impl Fn() -> TestCommand<'static>,
-    again: impl Fn() -> TestCommand<'static>,
+    command: impl Fn() -> TestCommand<'static>,
+    retry: impl Fn() -> TestCommand<'static>,
     end: ExpectedEnd,
 ) -> u64 {
     let mut points = 0;
     for after in [false, true] {
         for n in 1.. {
-            let moment = if after { CrashPoint::After(n) } else { CrashPoint::Before(n) };
-            let stage = prepare().await;
-            let ended = stage.record().await.run.and_then(|run| run.is_ended().then_some(run.started.run));
-            let before = persistence_state(&stage).await;
-            if run_until_crash(&stage, &stage.process("ann"), wish(), moment).await {
+            let crash_point = if after { CrashPoint::After(n) } else { CrashPoint::Before(n) };
+            let harness = prepare().await;
+            let ended = harness.record().await.run.and_then(|run| run.is_ended().then_some(run.started.run));
+            let before = persistence_state(&harness).await;
+            if run_until_crash(&harness, &harness.process("ann"), command(), crash_point).await {
                 break;
             }
             points += 1;
-            let result = finish(&stage, ended, &again).await.unwrap_or_else(|e| panic!("{moment:?}: {e}"));
-            assert!((end.conclusion)(&result), "{moment:?}: {result:?}");
+            let result = finish(&harness, ended, &retry).await.unwrap_or_else(|e| panic!("{crash_point:?}: {e}"));
+            assert!((end.conclusion)(&result), "{crash_point:?}: {result:?}");
             if end.cpu.is_empty() {
-                let touched = stage.cpus().iter().filter(|(asked, has)| asked == "150m" && has == "150m").count();
-                assert_eq!(touched, 3, "{moment:?}: an abort leaves the pods as they are");
+                let resized =
+                    harness.cpus().iter().filter(|(desired, actual)| desired == "150m" && actual == "150m").count();
+                assert_eq!(resized, 3, "{crash_point:?}: an abort leaves the pods as they are");
             } else {
-                assert!(stage.all_have(end.cpu), "{moment:?}: {:?}", stage.cpus());
+                assert!(harness.all_have(end.cpu), "{crash_point:?}: {:?}", harness.cpus());
             }
-            assert!(stage.lease_is_free(), "{moment:?}: the lease is still held");
-            assert!(stage.record().await.active().is_none(), "{moment:?}: the run is still active");
-            check_write_ahead(&stage, moment, end.before).await;
-            assert_eq!(persistence_state(&stage).await, before, "{moment:?}: the earlier persistence must be restored");
+            assert!(harness.lease_is_free(), "{crash_point:?}: the lease is still held");
+            assert!(harness.record().await.active().is_none(), "{crash_point:?}: the run is still active");
+            check_write_ahead(&harness, crash_point, end.before).await;
+            assert_eq!(
+                persistence_state(&harness).await,
+                before,
+                "{crash_point:?}: the earlier persistence must be restored"
+            );
         }
     }
     points
 }
 
 /// The recorded persistence state and the number of admission policy bindings.
-async fn persistence_state(stage: &RunHarness) -> (Option<(u32, bool)>, usize) {
-    let known = stage.record().await.compacted.persistence;
-    let policies = stage.sandbox.view().list("mutatingadmissionpolicybindings", "").len();
+async fn persistence_state(harness: &RunHarness) -> (Option<(u32, bool)>, usize) {
+    let known = harness.record().await.compacted.persistence;
+    let policies = harness.sandbox.view().list("mutatingadmissionpolicybindings", "").len();
     (known.map(|known| (known.run, known.persisted.is_some())), policies)
 }
 
 /// Finishes from a second process: resumes the run, or starts it if nothing was recorded. `before` is the run that had
 /// ended before the scenario.
 async fn finish(
-    stage: &RunHarness,
+    harness: &RunHarness,
     before: Option<u32>,
-    again: &dyn Fn() -> TestCommand<'static>,
+    retry: &dyn Fn() -> TestCommand<'static>,
 ) -> Result<Conclusion, String> {
     // An ended run is not restarted. `resume` finds nothing to do and releases the lease.
-    let ended_already = stage.record().await.run.is_some_and(|run| run.is_ended() && Some(run.started.run) != before);
-    let wish = if ended_already { TestCommand::Resume } else { again() };
-    match stage.process("bob").execute(wish).await {
+    let ended_already = harness.record().await.run.is_some_and(|run| run.is_ended() && Some(run.started.run) != before);
+    let command = if ended_already { TestCommand::Resume } else { retry() };
+    match harness.process("bob").execute(command).await {
         Ok(result) => Ok(result.conclusion),
         // The first process's last write ended the run, so take the outcome from the record.
-        Err(kapr::engine::RunError::Declined(_) | kapr::engine::RunError::NoRun) => Ok(ended(stage).await),
+        Err(kapr::engine::RunError::Declined(_) | kapr::engine::RunError::NoRun) => Ok(ended(harness).await),
         Err(other) => Err(format!("{other:?}")),
     }
 }
 
-async fn ended(stage: &RunHarness) -> Conclusion {
+async fn ended(harness: &RunHarness) -> Conclusion {
     use kapr::core::journal::Stage as RunStage;
-    let record = stage.record().await;
+    let record = harness.record().await;
     match &record.run.expect("there is a run").stage {
         RunStage::Ended { outcome, .. } => Conclusion::Ended(outcome.clone()),
         other => panic!("not ended: {other:?}"),
@@ -151,26 +156,26 @@ async fn ended(stage: &RunHarness) -> Conclusion {
 /// Checks that no pod was patched before it was recorded, and that each baseline is the pod's original values.
 ///
 /// The request log is in server order, so each patch is checked against the record as of that moment.
-async fn check_write_ahead(stage: &RunHarness, moment: CrashPoint, cpu: &str) {
-    let record = stage.record().await;
+async fn check_write_ahead(harness: &RunHarness, crash_point: CrashPoint, cpu: &str) {
+    let record = harness.record().await;
     let run = record.run.expect("there is a run");
     let mut known = BTreeSet::new();
     let mut patches = 0;
-    for request in stage.sandbox.requests() {
+    for request in harness.sandbox.requests() {
         if request.path.contains("/configmaps") && matches!(request.status, 200 | 201) {
             known.extend(names_in(&request.body));
         }
         if request.path.ends_with("/resize") && request.method == "PATCH" {
             let pod = request.path.split('/').rev().nth(1).unwrap().to_owned();
-            assert!(known.contains(&pod), "{moment:?}: {pod} was patched before its intent was recorded");
+            assert!(known.contains(&pod), "{crash_point:?}: {pod} was patched before its intent was recorded");
             patches += 1;
         }
     }
-    assert!(patches > 0 || run.pods.is_empty(), "{moment:?}: intents and no patch");
+    assert!(patches > 0 || run.pods.is_empty(), "{crash_point:?}: intents and no patch");
     for intent in run.pods.values() {
         let before = intent.baseline["app"].to_string();
-        let wanted = format!("requests.cpu={cpu},requests.memory=64Mi,limits.memory=128Mi");
-        assert_eq!(before, wanted, "{moment:?}: {}", intent.name);
+        let expected = format!("requests.cpu={cpu},requests.memory=64Mi,limits.memory=128Mi");
+        assert_eq!(before, expected, "{crash_point:?}: {}", intent.name);
     }
 }
 
@@ -204,8 +209,8 @@ fn rolled_back(conclusion: &Conclusion) -> bool {
 #[tokio::test(start_paused = true)]
 async fn a_run_that_passes() {
     let end = ExpectedEnd { conclusion: validated, cpu: "150m", before: "100m" };
-    let wish = || TestCommand::Rollout("app=requests.cpu=150m", policy());
-    let points = crash_at_every_write(async || RunHarness::with_eleven_pods().await, wish, wish, end).await;
+    let command = || TestCommand::Rollout("app=requests.cpu=150m", policy());
+    let points = crash_at_every_write(async || RunHarness::with_eleven_pods().await, command, command, end).await;
     println!("{points} crash points of a run that passes");
     assert!(points > 40, "only {points} points");
 }
@@ -214,14 +219,14 @@ async fn a_run_that_passes() {
 async fn a_failure_in_the_second_step_and_its_rollback() {
     // The third pod in StableHash order crashes after its resize.
     let prepare = async || {
-        let stage = RunHarness::with_eleven_pods().await;
-        let third = third_pod(&stage);
-        stage.sandbox.behave("shop", &third, |b| b.crash_after_resize = Some(Duration::from_secs(1)));
-        stage
+        let harness = RunHarness::with_eleven_pods().await;
+        let third = third_pod(&harness);
+        harness.sandbox.behave("shop", &third, |b| b.crash_after_resize = Some(Duration::from_secs(1)));
+        harness
     };
     let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
-    let wish = || TestCommand::Rollout("app=requests.cpu=150m", policy());
-    let points = crash_at_every_write(prepare, wish, wish, end).await;
+    let command = || TestCommand::Rollout("app=requests.cpu=150m", policy());
+    let points = crash_at_every_write(prepare, command, command, end).await;
     println!("{points} crash points of a run that fails in step 2");
     assert!(points > 15, "only {points} points");
 }
@@ -229,38 +234,38 @@ async fn a_failure_in_the_second_step_and_its_rollback() {
 #[tokio::test(start_paused = true)]
 async fn a_failure_after_a_persisted_run() {
     let prepare = async || {
-        let stage = RunHarness::with_eleven_pods().await;
+        let harness = RunHarness::with_eleven_pods().await;
         let steps = "100%".parse().unwrap();
-        let kept = Policy { steps, persist: Persist::AdmissionOnNextPodTemplateChange, ..policy() };
-        stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", kept)).await.unwrap();
-        stage
+        let persisting = Policy { steps, persist: Persist::AdmissionOnNextPodTemplateChange, ..policy() };
+        harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", persisting)).await.unwrap();
+        harness
     };
     let end = ExpectedEnd { conclusion: rolled_back, cpu: "150m", before: "150m" };
     // More than any node has.
-    let wish = || TestCommand::Rollout("app=requests.cpu=900", policy());
-    let points = crash_at_every_write(prepare, wish, wish, end).await;
+    let command = || TestCommand::Rollout("app=requests.cpu=900", policy());
+    let points = crash_at_every_write(prepare, command, command, end).await;
     println!("{points} crash points of a run that removes and restores a policy");
     assert!(points > 25, "only {points} points");
 }
 
 /// A run that was interrupted in its second step: three pods are at 150m.
 async fn interrupted() -> RunHarness {
-    let stage = RunHarness::with_eleven_pods().await;
-    let ann = stage.process("ann");
+    let harness = RunHarness::with_eleven_pods().await;
+    let ann = harness.process("ann");
     let commands = ann.commands.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(11)).await;
         let _ = commands.send(Command::Interrupt { signal: 2 });
     });
     ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    stage
+    harness
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_supersession_in_flight() {
     let end = ExpectedEnd { conclusion: validated, cpu: "170m", before: "100m" };
-    let wish = || TestCommand::Rollout("app=requests.cpu=170m", policy());
-    let points = crash_at_every_write(interrupted, wish, wish, end).await;
+    let command = || TestCommand::Rollout("app=requests.cpu=170m", policy());
+    let points = crash_at_every_write(interrupted, command, command, end).await;
     println!("{points} crash points of a supersession");
     assert!(points > 40, "only {points} points");
 }
@@ -287,9 +292,9 @@ fn aborted(conclusion: &Conclusion) -> bool {
 }
 
 /// The pod that the second step of 10%, 25% selects.
-fn third_pod(stage: &RunHarness) -> String {
+fn third_pod(harness: &RunHarness) -> String {
     use kapr::core::model::pod::PodUid;
-    let view = stage.sandbox.view();
+    let view = harness.sandbox.view();
     let uid = view.get("deployments", "shop", "web").unwrap()["metadata"]["uid"].as_str().unwrap().to_owned();
     let pods = view.list("pods", "shop");
     let uids = pods.iter().map(|pod| PodUid::new(pod["metadata"]["uid"].as_str().unwrap())).collect::<Vec<_>>();

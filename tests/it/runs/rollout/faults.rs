@@ -15,17 +15,17 @@ use crate::runs::harness::{RunHarness, TestCommand, policy};
 use crate::support::rng::SeededRng;
 
 /// Injects faults into 10% of kapr's requests, and counts them.
-fn inject_faults(stage: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
-    let (dice, count) = (Mutex::new(SeededRng(seed)), Arc::new(Mutex::new(0)));
+fn inject_faults(harness: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
+    let (rng, count) = (Mutex::new(SeededRng(seed)), Arc::new(Mutex::new(0)));
     let counted = count.clone();
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-        if seen.user_agent.starts_with("sandbox/") {
+    harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        if request.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
-        let mut dice = dice.lock().unwrap();
+        let mut rng = rng.lock().unwrap();
         let fault = match phase {
-            Phase::Before if dice.below(20) == 0 => before(&mut dice, seen.is_watch()),
-            Phase::After(_) if dice.below(20) == 0 => after(&mut dice, seen.is_watch()),
+            Phase::Before if rng.below(20) == 0 => before(&mut rng, request.is_watch()),
+            Phase::After(_) if rng.below(20) == 0 => after(&mut rng, request.is_watch()),
             Phase::Before | Phase::After(_) => Fault::None,
         };
         if !matches!(fault, Fault::None) {
@@ -37,10 +37,10 @@ fn inject_faults(stage: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
 }
 
 /// A fault before the server applies the request.
-fn before(dice: &mut SeededRng, watch: bool) -> Fault {
-    let many = StatusError::new(429, "TooManyRequests", "too many requests, please try again later");
-    match dice.below(5 + u64::from(watch)) {
-        0 => Fault::Error(many.retry_after(1)),
+fn before(rng: &mut SeededRng, watch: bool) -> Fault {
+    let throttled = StatusError::new(429, "TooManyRequests", "too many requests, please try again later");
+    match rng.below(5 + u64::from(watch)) {
+        0 => Fault::Error(throttled.retry_after(1)),
         1 => Fault::Error(StatusError::new(500, "InternalError", "etcdserver: request timed out")),
         2 => Fault::Error(StatusError::new(503, "ServiceUnavailable", "apiserver is shutting down")),
         3 => Fault::Drop,
@@ -50,13 +50,13 @@ fn before(dice: &mut SeededRng, watch: bool) -> Fault {
 }
 
 /// A fault after the server has applied the request.
-fn after(dice: &mut SeededRng, watch: bool) -> Fault {
+fn after(rng: &mut SeededRng, watch: bool) -> Fault {
     if watch {
-        let ends = [WatchEnd::Closed, WatchEnd::HalfLine, WatchEnd::Expired];
-        let how = ends[usize::try_from(dice.below(3)).unwrap()];
-        return Fault::End(Duration::from_secs(dice.below(5)), how);
+        let watch_ends = [WatchEnd::Closed, WatchEnd::HalfLine, WatchEnd::Expired];
+        let watch_end = watch_ends[usize::try_from(rng.below(3)).unwrap()];
+        return Fault::End(Duration::from_secs(rng.below(5)), watch_end);
     }
-    match dice.below(4) {
+    match rng.below(4) {
         0 => Fault::Error(StatusError::new(504, "Timeout", "request did not complete within the allotted timeout")),
         1 => Fault::Drop,
         2 => Fault::Truncate,
@@ -65,17 +65,17 @@ fn after(dice: &mut SeededRng, watch: bool) -> Fault {
 }
 
 async fn run(seed: Option<u64>) -> (Duration, u32) {
-    let stage = RunHarness::with_eleven_pods().await;
-    let faults = seed.map(|seed| inject_faults(&stage, seed));
-    let begun = Instant::now();
+    let harness = RunHarness::with_eleven_pods().await;
+    let faults = seed.map(|seed| inject_faults(&harness, seed));
+    let started = Instant::now();
     // Retry a run that failed to start, as a user would.
     let mut tries = 0;
     let result = loop {
-        let actor = stage.process("ann");
-        let acted = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
-        let acted = tokio::time::timeout(Duration::from_mins(30), acted).await;
-        let Ok(acted) = acted else { panic!("seed {seed:?} hangs: {:#?}", actor.events_json().pop()) };
-        match acted {
+        let actor = harness.process("ann");
+        let result = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
+        let result = tokio::time::timeout(Duration::from_mins(30), result).await;
+        let Ok(result) = result else { panic!("seed {seed:?} hangs: {:#?}", actor.events_json().pop()) };
+        match result {
             Ok(result) => break result,
             Err(error) => {
                 tries += 1;
@@ -83,38 +83,38 @@ async fn run(seed: Option<u64>) -> (Duration, u32) {
             }
         }
     };
-    let took = begun.elapsed();
-    stage.sandbox.intercept(None);
+    let took = started.elapsed();
+    harness.sandbox.intercept(None);
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), "seed {seed:?}");
-    assert!(stage.all_have("150m"), "seed {seed:?}: {:?}", stage.cpus());
-    let record = stage.record().await;
+    assert!(harness.all_have("150m"), "seed {seed:?}: {:?}", harness.cpus());
+    let record = harness.record().await;
     assert!(record.compacted.denied.is_empty(), "seed {seed:?}");
     assert!(record.active().is_none(), "seed {seed:?}");
-    assert!(stage.lease_is_free(), "seed {seed:?}");
+    assert!(harness.lease_is_free(), "seed {seed:?}");
     (took, faults.map_or(0, |count| *count.lock().unwrap()))
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_same_end_in_at_most_three_times_the_time() {
     const SEEDS: u64 = 100;
-    let (calm, _) = run(None).await;
+    let (baseline, _) = run(None).await;
     let (mut slowest, mut faults) = (Duration::ZERO, 0);
     for seed in 1..=SEEDS {
         let (took, count) = run(Some(seed)).await;
         slowest = slowest.max(took);
         faults += count;
     }
-    println!("{SEEDS} runs with {faults} faults: slowest {slowest:?}, calm {calm:?}");
+    println!("{SEEDS} runs with {faults} faults: slowest {slowest:?}, calm {baseline:?}");
     assert!(faults > 500, "only {faults} faults");
-    assert!(slowest <= calm * 3, "{slowest:?} against {calm:?}");
+    assert!(slowest <= baseline * 3, "{slowest:?} against {baseline:?}");
 }
 
 /// Injects faults into watches only, and counts the watches opened.
-fn only_watches(stage: &RunHarness, fault: impl Fn(Phase) -> Fault + Send + Sync + 'static) -> Arc<Mutex<u32>> {
+fn only_watches(harness: &RunHarness, fault: impl Fn(Phase) -> Fault + Send + Sync + 'static) -> Arc<Mutex<u32>> {
     let opened = Arc::new(Mutex::new(0));
     let count = opened.clone();
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-        if seen.user_agent.starts_with("sandbox/") || !seen.is_watch() {
+    harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        if request.user_agent.starts_with("sandbox/") || !request.is_watch() {
             return Fault::None;
         }
         *count.lock().unwrap() += u32::from(phase == Phase::Before);
@@ -130,35 +130,35 @@ fn only_watches(stage: &RunHarness, fault: impl Fn(Phase) -> Fault + Send + Sync
 #[case::expired_at_once(Some(WatchEnd::Expired))]
 #[case::refused_as_expired(None)]
 #[tokio::test(start_paused = true)]
-async fn a_run_completes_although_every_watch_fails(#[case] how: Option<WatchEnd>) {
-    let stage = RunHarness::with_eleven_pods().await;
-    let opened = only_watches(&stage, move |phase| match (phase, how) {
+async fn a_run_completes_although_every_watch_fails(#[case] watch_end: Option<WatchEnd>) {
+    let harness = RunHarness::with_eleven_pods().await;
+    let opened = only_watches(&harness, move |phase| match (phase, watch_end) {
         (Phase::Before, None) => Fault::Error(StatusError::new(410, "Expired", "too old resource version: 1 (2)")),
-        (Phase::After(_), Some(how)) => Fault::End(Duration::ZERO, how),
+        (Phase::After(_), Some(watch_end)) => Fault::End(Duration::ZERO, watch_end),
         (Phase::Before | Phase::After(_), _) => Fault::None,
     });
-    let begun = Instant::now();
-    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let started = Instant::now();
+    let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
-    let (took, opened) = (begun.elapsed(), *opened.lock().unwrap());
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
+    let (took, opened) = (started.elapsed(), *opened.lock().unwrap());
     assert!(took < Duration::from_mins(1), "{took:?}");
     assert!(u64::from(opened) <= took.as_secs() * 10, "{opened} watches in {took:?}");
 }
 
 /// Once `begins` matches, every request hangs for 20 s. Open watches stay open and idle.
 fn start_outage(
-    stage: &RunHarness,
+    harness: &RunHarness,
     begins: impl Fn(Phase, &LoggedRequest) -> bool + Send + Sync + 'static,
 ) -> Arc<Mutex<Option<Instant>>> {
     let since = Arc::new(Mutex::new(None::<Instant>));
     let began = since.clone();
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-        if seen.user_agent.starts_with("sandbox/") {
+    harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        if request.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
         let mut began = began.lock().unwrap();
-        if began.is_none() && begins(phase, seen) {
+        if began.is_none() && begins(phase, request) {
             *began = Some(Instant::now());
         }
         let silent = began.is_some_and(|at| at.elapsed() < Duration::from_secs(20));
@@ -167,12 +167,12 @@ fn start_outage(
     since
 }
 
-fn writes_the_record(seen: &LoggedRequest) -> bool {
-    seen.method == "PATCH" && seen.path.contains("/configmaps/")
+fn writes_the_record(request: &LoggedRequest) -> bool {
+    request.method == "PATCH" && request.path.contains("/configmaps/")
 }
 
-fn reads_the_lease(seen: &LoggedRequest) -> bool {
-    seen.method == "GET" && seen.path.contains("/leases/")
+fn reads_the_lease(request: &LoggedRequest) -> bool {
+    request.method == "GET" && request.path.contains("/leases/")
 }
 
 #[rstest]
@@ -180,21 +180,21 @@ fn reads_the_lease(seen: &LoggedRequest) -> bool {
 #[case::while_writing(writes_the_record)]
 #[tokio::test(start_paused = true)]
 async fn an_outage_is_reported_within_5_s(#[case] request: fn(&LoggedRequest) -> bool) {
-    let stage = RunHarness::with_eleven_pods().await;
-    let actor = stage.process("ann");
+    let harness = RunHarness::with_eleven_pods().await;
+    let actor = harness.process("ann");
     let count = Mutex::new(0);
     // The third such request: the run is under way by then.
-    let since = start_outage(&stage, move |phase, seen| {
+    let since = start_outage(&harness, move |phase, seen| {
         *count.lock().unwrap() += u32::from(phase == Phase::Before && request(seen));
         *count.lock().unwrap() == 3
     });
-    let start = stage.clock.now();
-    let begun = Instant::now();
+    let start = harness.clock.now();
+    let started = Instant::now();
     let result = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 
-    let silent = since.lock().unwrap().expect("the outage started").duration_since(begun);
+    let silent = since.lock().unwrap().expect("the outage started").duration_since(started);
     let events = actor.events.lock().unwrap();
     let reported = events.iter().filter(|(_, event)| is_about_the_server(event)).collect::<Vec<_>>();
     let first = reported.first().expect("the outage was reported").0.duration_since(start).unsigned_abs();

@@ -34,7 +34,7 @@ fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, rest
         .flat_map(|group| detect_heaps(group, &manifest, &ConfigMaps::new(), &preflight.workload, &[]))
         .collect::<Vec<_>>();
     let errors = heap_errors(&heaps, &preflight.workload.reference).into_iter();
-    let errors = errors.map(|one| format!("refused: {one}"));
+    let errors = errors.map(|error| format!("refused: {error}"));
     errors.chain(heap_warnings(&heaps)).collect::<Vec<_>>().join("\n")
 }
 

@@ -20,14 +20,17 @@ fn found(container: &Value) -> String {
     let environment = Environment::of(container, &maps, Some(GIB));
     let commands = commands(container, &environment.values);
     let heaps = heaps(&commands, Some(GIB)).into_iter().map(|heap| {
-        let most = match heap.max {
-            MaxHeap::Bytes(most) => Bytes::new(most).to_string(),
-            MaxHeap::OfLimit(most) => format!("{} of the limit", Bytes::new(most)),
+        let max_heap = match heap.max {
+            MaxHeap::Bytes(max_heap) => Bytes::new(max_heap).to_string(),
+            MaxHeap::OfLimit(max_heap) => format!("{} of the limit", Bytes::new(max_heap)),
             MaxHeap::Unknown(hidden) => format!("{hidden:?}"),
         };
-        let doubt = if heap.may_be_larger && heap.max.bytes().is_some() { " or more" } else { "" };
+        let qualifier = if heap.may_be_larger && heap.max.bytes().is_some() { " or more" } else { "" };
         let setting = if heap.is_default() { "default" } else { heap.setting };
-        format!("{setting}{}: {most}{doubt}", heap.variable.map(|name| format!(" in {name}")).unwrap_or_default())
+        format!(
+            "{setting}{}: {max_heap}{qualifier}",
+            heap.variable.map(|name| format!(" in {name}")).unwrap_or_default()
+        )
     });
     heaps.collect::<Vec<_>>().join(", ")
 }

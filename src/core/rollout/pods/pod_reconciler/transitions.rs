@@ -52,17 +52,17 @@ impl PodReconciler<'_> {
                 PodGoal::Target => self.evaluate_rollout(intent, view, &mut pod, &mut limits),
                 PodGoal::Baseline => self.evaluate_restore(intent, view, &mut pod, &mut limits),
                 PodGoal::Current => self.evaluate_cancellation(CANCEL_FAILED, &pod, &mut limits),
-                PodGoal::RestoreAbandoned(why) => self.evaluate_cancellation(why, &pod, &mut limits),
+                PodGoal::RestoreAbandoned(reason) => self.evaluate_cancellation(reason, &pod, &mut limits),
             };
             match verdict {
                 PodTransition::Unchanged => {}
                 PodTransition::To(progress) if progress.is_same_state(&pod.progress) => pod.progress = progress,
                 PodTransition::To(progress) => (pod.progress, pod.since) = (progress, self.now),
-                PodTransition::AbandonRestore(why) => {
+                PodTransition::AbandonRestore(reason) => {
                     let lost_patch_until = pod.lost_patch_until;
-                    let asks = TrackedRunPod::new(
+                    let next = TrackedRunPod::new(
                         pod.disposition,
-                        PodGoal::RestoreAbandoned(why),
+                        PodGoal::RestoreAbandoned(reason),
                         PodProgress::NeedsPatch { tries: 0, retry_at: None },
                         self.now,
                     );
@@ -74,7 +74,7 @@ impl PodReconciler<'_> {
                         mutated,
                         observed,
                         node,
-                        ..asks
+                        ..next
                     };
                     pod.progress = self.observed_progress(intent, Some(view), &pod);
                     return self.with_availability(pod, limits);
@@ -84,13 +84,13 @@ impl PodReconciler<'_> {
         self.with_availability(pod, limits)
     }
 
-    fn evaluate_cancellation(&self, why: &str, pod: &TrackedRunPod, limits: &mut Deadlines) -> PodTransition {
+    fn evaluate_cancellation(&self, reason: &str, pod: &TrackedRunPod, limits: &mut Deadlines) -> PodTransition {
         let timed_out = !matches!(pod.progress, PodProgress::AtTarget { .. })
             && pod
                 .attempt_started
                 .is_some_and(|began| limits.has_elapsed(began, self.run.started.policy.resize_timeout));
         if timed_out || matches!(pod.progress, PodProgress::Failed(..)) {
-            PodTransition::To(PodProgress::NotRestored(why.into()))
+            PodTransition::To(PodProgress::NotRestored(reason.into()))
         } else {
             PodTransition::Unchanged
         }
@@ -157,18 +157,18 @@ impl PodReconciler<'_> {
     ) -> PodTransition {
         let policy = &self.run.started.policy;
         match state {
-            ResizeState::Infeasible(words) => {
-                self.does_not_fit(PodState::Infeasible, Cause::Infeasible { pod, message: words.to_string() })
+            ResizeState::Infeasible(message) => {
+                self.does_not_fit(PodState::Infeasible, Cause::Infeasible { pod, message: message.to_string() })
             }
-            ResizeState::Deferred(words) => {
+            ResizeState::Deferred(message) => {
                 if !limits.has_elapsed(since, policy.deferred_timeout) {
                     return PodTransition::Unchanged;
                 }
-                let (message, waited) = (words.to_string(), self.now.since(since));
+                let (message, waited) = (message.to_string(), self.now.since(since));
                 self.does_not_fit(PodState::Deferred, Cause::DeferredTooLong { pod, message, waited })
             }
-            ResizeState::Failed(words) if limits.has_elapsed(since, FAILED_GRACE) => {
-                PodTransition::failed(PodState::Failed, Cause::ResizeFailed { pod, message: words.to_string() })
+            ResizeState::Failed(message) if limits.has_elapsed(since, FAILED_GRACE) => {
+                PodTransition::failed(PodState::Failed, Cause::ResizeFailed { pod, message: message.to_string() })
             }
             ResizeState::Unsettled(message) if limits.has_elapsed(since, resize::DIVERGENCE_GRACE) => {
                 PodTransition::failed(PodState::Diverged, Cause::Diverged { pod, message: message.clone() })
@@ -181,9 +181,9 @@ impl PodReconciler<'_> {
             | ResizeState::Applied
             | ResizeState::Foreign(_)
             | ResizeState::Gone(_) => {
-                let shown = if *state == ResizeState::Pending { PodState::Pending } else { PodState::InProgress };
+                let pod_state = if *state == ResizeState::Pending { PodState::Pending } else { PodState::InProgress };
                 let waited = self.now.since(began);
-                PodTransition::failed(shown, Cause::ResizeTimeout { pod, state: format!("{shown:?}"), waited })
+                PodTransition::failed(pod_state, Cause::ResizeTimeout { pod, state: format!("{pod_state:?}"), waited })
             }
         }
     }
@@ -234,10 +234,10 @@ impl PodReconciler<'_> {
             let is_deferred = matches!(state, ResizeState::Deferred(_));
             let limit = if is_deferred { policy.deferred_timeout } else { policy.resize_timeout };
             if limits.has_elapsed(if is_deferred { pod.since } else { began }, limit) {
-                let (name, words) = (to_pod_state(state), kubelet_message(state));
-                let colon = if words.is_empty() { "" } else { ": " };
+                let (name, message) = (to_pod_state(state), kubelet_message(state));
+                let colon = if message.is_empty() { "" } else { ": " };
                 return PodTransition::AbandonRestore(
-                    format!("still {name:?} after {}s{colon}{words}", limit.as_secs()).into(),
+                    format!("still {name:?} after {}s{colon}{message}", limit.as_secs()).into(),
                 );
             }
         }

@@ -32,27 +32,27 @@ async fn a_pdb_limits_concurrent_restarts() {
         restart_delay: Duration::from_secs(10),
         ..Behaviour::default()
     };
-    let stage = restarting(6, slow).await;
-    stage.sandbox.apply_yaml(BUDGET).await.unwrap();
-    let fewest = fewest_ready(&stage);
+    let harness = restarting(6, slow).await;
+    harness.sandbox.apply_yaml(BUDGET).await.unwrap();
+    let min_ready = fewest_ready(&harness);
     let policy = Policy { max_unavailable: 6, resize_timeout: Duration::from_mins(5), ..policy("100%") };
-    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
-    assert_eq!(fewest.load(Ordering::Relaxed), 5, "ready pods at the worst moment");
-    assert_eq!(final_state(&stage, &result, "limits.memory").await, all_resized("100Mi", 6));
+    let result = run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
+    assert_eq!(min_ready.load(Ordering::Relaxed), 5, "ready pods at the worst moment");
+    assert_eq!(final_state(&harness, &result, "limits.memory").await, all_resized("100Mi", 6));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_that_stays_unready_blocks_further_restarts() {
-    let stage = restarting(3, Behaviour::default()).await;
-    stage.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
-    let fewest = fewest_ready(&stage);
+    let harness = restarting(3, Behaviour::default()).await;
+    harness.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
+    let min_ready = fewest_ready(&harness);
     let policy =
         Policy { min_ready: Duration::from_secs(30), resize_timeout: Duration::from_secs(12), ..policy("100%") };
-    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
-    assert_eq!(fewest.load(Ordering::Relaxed), 2, "ready pods at the worst moment");
-    let (exit_code, denied, pods) = final_state(&stage, &result, "limits.memory").await;
+    let result = run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
+    assert_eq!(min_ready.load(Ordering::Relaxed), 2, "ready pods at the worst moment");
+    let (exit_code, denied, pods) = final_state(&harness, &result, "limits.memory").await;
     assert_eq!((exit_code, pods), (3, vec!["128Mi".to_owned(); 3]), "{result:?}");
-    let view = stage.sandbox.view();
+    let view = harness.sandbox.view();
     let unready = web_pods(&view).into_iter().find(|pod| pod["status"]["containerStatuses"][0]["ready"] == false);
     let unready = unready.expect("it restarted")["metadata"]["name"].as_str().unwrap();
     assert!(denied.len() == 1 && denied[0].contains(unready), "{unready} is not ready: {denied:?}");
@@ -61,14 +61,18 @@ async fn a_pod_that_stays_unready_blocks_further_restarts() {
 /// Restarting a pod that is already unavailable is not a disruption.
 #[tokio::test(start_paused = true)]
 async fn the_pod_that_uses_up_the_budget_is_restored_at_once() {
-    let stage = restarting(4, Behaviour::default()).await;
-    stage.sandbox.apply_yaml(BUDGET).await.unwrap();
-    stage.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
-    let ann = stage.process("ann");
+    let harness = restarting(4, Behaviour::default()).await;
+    harness.sandbox.apply_yaml(BUDGET).await.unwrap();
+    harness.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
+    let ann = harness.process("ann");
     let result = run_to_end(&ann, TestCommand::Rollout("app=limits.memory=100Mi", policy("1,100%"))).await;
-    assert_eq!((result.exit_code, pod_values(&stage, "limits.memory")), (3, vec!["128Mi".to_owned(); 4]), "{result:?}");
+    assert_eq!(
+        (result.exit_code, pod_values(&harness, "limits.memory")),
+        (3, vec!["128Mi".to_owned(); 4]),
+        "{result:?}"
+    );
     let events = ann.events.lock().unwrap();
-    let at = |wanted: fn(&Event) -> bool| events.iter().find(|(_, event)| wanted(event)).unwrap().0;
+    let at = |predicate: fn(&Event) -> bool| events.iter().find(|(_, event)| predicate(event)).unwrap().0;
     let took = at(|e| matches!(e, Event::Result(_))).duration_since(at(|e| matches!(e, Event::RollbackStarted { .. })));
     assert!(took.as_secs() < 5, "{took}");
 }
@@ -77,39 +81,39 @@ async fn the_pod_that_uses_up_the_budget_is_restored_at_once() {
 #[tokio::test(start_paused = true)]
 async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
     let slow = Behaviour { restart_delay: Duration::from_secs(10), ..Behaviour::default() };
-    let stage = restarting(4, slow).await;
+    let harness = restarting(4, slow).await;
     // A resize schedules one OOM kill, which hits the pods that the run has not reached by then.
-    stage.sandbox.behave(NAMESPACE, "web", |pod| pod.oom_after_resize = Some(Duration::from_secs(12)));
+    harness.sandbox.behave(NAMESPACE, "web", |pod| pod.oom_after_resize = Some(Duration::from_secs(12)));
     for _ in 0..4 {
-        let pod = pod_with_cpu(&stage, "100m");
-        resize(&stage.sandbox, &pod, "101m").await;
+        let pod = pod_with_cpu(&harness, "100m");
+        resize(&harness.sandbox, &pod, "101m").await;
     }
-    stage.sandbox.wait_until(Duration::from_secs(5), |_| stage.all_have("101m")).await.unwrap();
-    stage.sandbox.behave_normally();
+    harness.sandbox.wait_until(Duration::from_secs(5), |_| harness.all_have("101m")).await.unwrap();
+    harness.sandbox.behave_normally();
     let result =
-        run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=256Mi", policy("100%"))).await;
-    assert_eq!(final_state(&stage, &result, "limits.memory").await, all_resized("256Mi", 4));
+        run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=256Mi", policy("100%"))).await;
+    assert_eq!(final_state(&harness, &result, "limits.memory").await, all_resized("256Mi", 4));
     // One restart for the resize, and one more for the OOM kill.
-    let view = stage.sandbox.view();
+    let view = harness.sandbox.view();
     let restarts = |pod: &Value| pod["status"]["containerStatuses"][0]["restartCount"].as_u64().unwrap();
     assert!(web_pods(&view).into_iter().map(restarts).max() == Some(2), "no pod was killed before its patch");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_impossible_rollback_ends_and_lists_the_pods() {
-    let stage = super::pods(4).await;
+    let harness = super::pods(4).await;
     let two = Policy { max_in_flight: 2, ..policy("100%") };
-    let done = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=256Mi", two)).await;
-    assert_eq!(final_state(&stage, &done, "limits.memory").await, all_resized("256Mi", 4));
+    let done = run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=256Mi", two)).await;
+    assert_eq!(final_state(&harness, &done, "limits.memory").await, all_resized("256Mi", 4));
     // The application uses the added memory.
-    stage.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
-    stage.sandbox.clear_requests();
-    let result = run_to_end(&stage.process("ann"), TestCommand::RollBack).await;
-    let requests = stage.sandbox.requests();
+    harness.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
+    harness.sandbox.clear_requests();
+    let result = run_to_end(&harness.process("ann"), TestCommand::RollBack).await;
+    let requests = harness.sandbox.requests();
     let tried = requests.iter().filter(|request| request.path.ends_with("/resize")).map(|request| &request.path);
     assert_eq!(tried.collect::<std::collections::BTreeSet<_>>().len(), 4, "every pod is tried");
     // The failed resizes are cancelled.
-    assert_eq!(final_state(&stage, &result, "limits.memory").await, (4, Vec::new(), vec!["256Mi".to_owned(); 4]));
+    assert_eq!(final_state(&harness, &result, "limits.memory").await, (4, Vec::new(), vec!["256Mi".to_owned(); 4]));
     assert_eq!(result.pods.len(), 4);
     for pod in &result.pods {
         assert!(pod.state == PodState::NotRestored && pod.message.contains("below current usage"), "{pod:?}");
@@ -118,11 +122,11 @@ async fn an_impossible_rollback_ends_and_lists_the_pods() {
 
 #[tokio::test(start_paused = true)]
 async fn a_superseded_pod_does_not_shrink_before_it_grows() {
-    let stage = super::pods(4).await;
-    interrupted(&stage, "app=limits.memory=256Mi", policy("3,100%")).await;
+    let harness = super::pods(4).await;
+    interrupted(&harness, "app=limits.memory=256Mi", policy("3,100%")).await;
     // The application uses the added memory.
-    stage.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
+    harness.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
     let result =
-        run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=512Mi", policy("1,100%"))).await;
-    assert_eq!(final_state(&stage, &result, "limits.memory").await, all_resized("512Mi", 4));
+        run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=512Mi", policy("1,100%"))).await;
+    assert_eq!(final_state(&harness, &result, "limits.memory").await, all_resized("512Mi", 4));
 }
