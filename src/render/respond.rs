@@ -44,7 +44,7 @@ impl Reporter<Event> for Plain {
                 let filter = if selector.is_empty() { String::new() } else { format!(", pods {selector}") };
                 ("respond", format!("as {responder} in {scope}{context}{filter}"))
             }
-            Event::Turn(task) => ("pod", task_message(task)),
+            Event::Task(task) => ("pod", task_message(task)),
             Event::Notice { level: Level::Info, message } => ("info", message.clone()),
             Event::Notice { level: Level::Warning, message } => ("warning", message.clone()),
             Event::Result(totals) => ("result", totals_message(totals)),

@@ -197,7 +197,7 @@ async fn thousands_of_pods_in_one_workload() {
 }
 
 /// A bare pod with this CPU request and priority class.
-fn lone(name: &str, cpu: &str, class: &str) -> String {
+fn bare_pod(name: &str, cpu: &str, class: &str) -> String {
     format!(
         "
 ---
@@ -237,8 +237,8 @@ async fn resize_with_preemption(
 ) -> (Vec<String>, Value) {
     let nodes = vec![NodeConfig::new("only", "2", "64Gi")];
     let sandbox = Sandbox::start(SandboxConfig { version, nodes, ..SandboxConfig::default() }).await;
-    let pods = others.iter().map(|(name, cpu, class)| lone(name, cpu, class)).collect::<String>();
-    let all = format!("{CLASSES}{}{pods}{budget}", lone("a-first", "200m", class));
+    let pods = others.iter().map(|(name, cpu, class)| bare_pod(name, cpu, class)).collect::<String>();
+    let all = format!("{CLASSES}{}{pods}{budget}", bare_pod("a-first", "200m", class));
     sandbox.apply_yaml(&all).await.expect("the pods are created");
     sandbox.wait_until(MINUTE, |v| v.ready_pods("default", "") == others.len() + 1).await.expect("all run");
     let pods: Api<Pod> = Api::default_namespaced(sandbox.client());

@@ -98,14 +98,14 @@ async fn listen() -> TcpListener {
 
 async fn answer(socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, client: String) {
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
-        let summary = format!("{client}{}", seen(request.headers()));
+        let summary = format!("{client}{}", summarize(request.headers()));
         async move { Ok::<_, std::convert::Infallible>(Response::new(Full::new(Bytes::from(summary)))) }
     });
     // A client disconnect is not an error.
     let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service).await;
 }
 
-fn seen(headers: &HeaderMap) -> String {
+fn summarize(headers: &HeaderMap) -> String {
     let mut summary = String::new();
     for (name, label) in [
         ("authorization", " "),

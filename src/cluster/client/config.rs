@@ -79,7 +79,7 @@ pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<Re
 /// Configures server certificate verification.
 fn configure_tls(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> Result<(), ConnectError> {
     let insecure = cluster.insecure_skip_tls_verify.unwrap_or(false);
-    let conflict = |first, other| ConnectError::ConflictingFields { owner: owner.to_owned(), one: first, other };
+    let conflict = |first, other| ConnectError::ConflictingFields { owner: owner.to_owned(), first, other };
     match (&cluster.certificate_authority, &cluster.certificate_authority_data) {
         (Some(_), Some(_)) => return Err(conflict("certificate-authority", "certificate-authority-data")),
         (None, None) => {}
@@ -190,11 +190,11 @@ fn root_certificates(cluster: &Cluster, owner: &str) -> Result<Option<Vec<Vec<u8
 }
 
 fn read_file(field: &'static str, path: &Path) -> Result<Vec<u8>, ConnectError> {
-    std::fs::read(path).map_err(|source| ConnectError::File { what: field, path: path.to_owned(), source })
+    std::fs::read(path).map_err(|source| ConnectError::File { field, path: path.to_owned(), source })
 }
 
 fn bad_data(field: &'static str, owner: &str, reason: &str) -> ConnectError {
-    ConnectError::BadData { what: field, owner: owner.to_owned(), reason: reason.to_owned() }
+    ConnectError::BadData { field, owner: owner.to_owned(), reason: reason.to_owned() }
 }
 
 fn redacted_url(uri: &Uri) -> String {
@@ -251,7 +251,7 @@ fn kubeconfig_error(error: &KubeconfigError, owner: &str) -> ConnectError {
     };
     match data {
         LoadDataError::ReadFile(source, path) => ConnectError::File {
-            what: field,
+            field,
             path: path.clone(),
             source: source.raw_os_error().map_or_else(|| source.kind().into(), std::io::Error::from_raw_os_error),
         },

@@ -164,7 +164,7 @@ fn rebuild(options: &ConnectOptions, environment: &Environment, first: &Resolved
         Box::pin(async move {
             let target = config::resolve(&options, &environment)?;
             if target.server_url != original_server {
-                return Err(ConnectError::ServerChanged { was: original_server, now: target.server_url });
+                return Err(ConnectError::ServerChanged { original: original_server, now: target.server_url });
             }
             make_client(&target, &environment, &hooks).await
         })

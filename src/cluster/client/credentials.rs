@@ -59,7 +59,7 @@ pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
     ];
     for (has_one, field, has_other, other) in conflicts {
         if has_one && has_other {
-            return Err(ConnectError::ConflictingFields { owner: owner.to_owned(), one: field, other });
+            return Err(ConnectError::ConflictingFields { owner: owner.to_owned(), first: field, other });
         }
     }
     let has_impersonation_details = user.impersonate_uid.is_some()
@@ -67,7 +67,7 @@ pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
         || user.impersonate_user_extra.as_ref().is_some_and(|extras| !extras.is_empty());
     if has_impersonation_details && user.impersonate.is_none() {
         let (field, reason) = ("impersonation", "names no user (--as)".to_owned());
-        return Err(ConnectError::BadData { what: field, owner: owner.to_owned(), reason });
+        return Err(ConnectError::BadData { field, owner: owner.to_owned(), reason });
     }
     Ok(())
 }
@@ -93,9 +93,9 @@ pub fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError> {
             Ok(token) if !token.trim().is_empty() => user.token = Some(token.trim().into()),
             _ if user.token.is_some() => {}
             Ok(_) => {
-                return Err(ConnectError::File { what: "token in", path, source: ErrorKind::UnexpectedEof.into() });
+                return Err(ConnectError::File { field: "token in", path, source: ErrorKind::UnexpectedEof.into() });
             }
-            Err(source) => return Err(ConnectError::File { what: "token in", path, source }),
+            Err(source) => return Err(ConnectError::File { field: "token in", path, source }),
         }
     }
     if user.username.is_some() {

@@ -18,12 +18,12 @@ pub enum ConnectError {
     NoKubeconfig,
     #[error("no current context is set in {files}; pass --context (known contexts: {known})")]
     NoCurrentContext { files: String, known: String },
-    #[error("{what} \"{name}\" does not exist; known {what}s: {known}")]
-    Unknown { what: &'static str, name: String, known: String },
-    #[error("{what} \"{name}\" in kubeconfig {} is not valid: {reason}", path.display())]
-    BadEntry { what: &'static str, name: String, path: PathBuf, reason: String },
-    #[error("{owner} has both {one} and {other}; only one of them can be used")]
-    ConflictingFields { owner: String, one: &'static str, other: &'static str },
+    #[error("{entry_kind} \"{name}\" does not exist; known {entry_kind}s: {known}")]
+    Unknown { entry_kind: &'static str, name: String, known: String },
+    #[error("{entry_kind} \"{name}\" in kubeconfig {} is not valid: {reason}", path.display())]
+    BadEntry { entry_kind: &'static str, name: String, path: PathBuf, reason: String },
+    #[error("{owner} has both {first} and {other}; only one of them can be used")]
+    ConflictingFields { owner: String, first: &'static str, other: &'static str },
     #[error("namespace {name:?} is not a valid name: lower-case letters, digits and '-' only, at most 63 characters")]
     BadNamespace { name: String },
     #[error("cluster \"{cluster}\" has no server address")]
@@ -32,18 +32,18 @@ pub enum ConnectError {
     BadServer { server: String },
     #[error("{origin} is \"{proxy}\", which is not an http, https or socks5 URL")]
     Proxy { origin: &'static str, proxy: String },
-    #[error("cannot read the {what} {}", path.display())]
-    File { what: &'static str, path: PathBuf, source: io::Error },
-    #[error("the {what} of {owner} {reason}")]
-    BadData { what: &'static str, owner: String, reason: String },
+    #[error("cannot read the {field} {}", path.display())]
+    File { field: &'static str, path: PathBuf, source: io::Error },
+    #[error("the {field} of {owner} {reason}")]
+    BadData { field: &'static str, owner: String, reason: String },
     #[error("cannot get the credentials of {user}: {reason}")]
     Credentials { user: String, reason: String },
     #[error("cannot use the service account of this pod: {reason}")]
     InCluster { reason: String },
     #[error("cannot create a client for {server}: {reason}")]
     Client { server: String, reason: String },
-    #[error("the kubeconfig now points to {now} instead of {was}; rerun the command if that is intended")]
-    ServerChanged { was: String, now: String },
+    #[error("the kubeconfig now points to {now} instead of {original}; rerun the command if that is intended")]
+    ServerChanged { original: String, now: String },
     #[error("this connection wraps an existing client and cannot reconnect")]
     NotRebuildable,
 }

@@ -119,7 +119,7 @@ fn uses_tls(server: &str) -> bool {
 fn no_cluster(loaded: &MergedKubeconfig, context: Option<String>) -> ConnectError {
     if let Some(context) = context {
         return ConnectError::BadData {
-            what: "cluster",
+            field: "cluster",
             owner: format!("context \"{context}\""),
             reason: "is not set".to_owned(),
         };
@@ -290,7 +290,7 @@ users:
         let dangling = ONE.replace("user: ann", "user: gone");
         assert!(matches!(
             chosen(&[&dangling], &ConnectOptions::default()),
-            Err(ConnectError::Unknown { what: "user", .. })
+            Err(ConnectError::Unknown { entry_kind: "user", .. })
         ));
         let plain = with(|o| o.server = Some("http://127.0.0.1:1".into()));
         assert!(chosen(&[&dangling], &plain).unwrap().user.token.is_none());
@@ -301,7 +301,7 @@ users:
         assert!(chosen(&[ONE], &explicit).is_err());
     }
 
-    fn sentence(content: Option<&str>) -> String {
+    fn error_message(content: Option<&str>) -> String {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config");
         if let Some(content) = content {
@@ -314,13 +314,13 @@ users:
 
     #[test]
     fn invalid_files_give_one_line_errors() {
-        assert_eq!(sentence(None), "kubeconfig FILE does not exist");
-        assert_eq!(sentence(Some("")), "no current context is set in FILE; pass --context (known contexts: none)");
-        let invalid = sentence(Some("clusters: [oops"));
+        assert_eq!(error_message(None), "kubeconfig FILE does not exist");
+        assert_eq!(error_message(Some("")), "no current context is set in FILE; pass --context (known contexts: none)");
+        let invalid = error_message(Some("clusters: [oops"));
         assert!(invalid.starts_with("kubeconfig FILE is not valid: ") && !invalid.contains('\n'), "{invalid}");
         let no_current = ONE.replace("current-context: dev", "");
         assert_eq!(
-            sentence(Some(&no_current)),
+            error_message(Some(&no_current)),
             "no current context is set in FILE; pass --context (known contexts: broken, dev)"
         );
     }
@@ -335,7 +335,7 @@ users:
 
     #[test]
     fn a_token_in_a_broken_file_is_not_shown() {
-        let message = sentence(Some("users:\n- name: a\n  user: {token: s3cret, token: s3cret"));
+        let message = error_message(Some("users:\n- name: a\n  user: {token: s3cret, token: s3cret"));
         assert!(!message.contains("s3cret"), "{message}");
     }
 

@@ -50,8 +50,7 @@ impl KubeconfigEntries {
         required: bool,
     ) -> Result<T, ConnectError> {
         let Some(entry) = self.0.get(name) else {
-            let unknown =
-                || ConnectError::Unknown { what: entry_kind, name: name.to_owned(), known: self.known_names(name) };
+            let unknown = || ConnectError::Unknown { entry_kind, name: name.to_owned(), known: self.known_names(name) };
             return if required { Err(unknown()) } else { Ok(T::default()) };
         };
         let content = normalize(entry.content.clone(), entry.file.parent().unwrap_or(Path::new("")));
@@ -60,7 +59,7 @@ impl KubeconfigEntries {
             let reason = error.to_string();
             let reason = reason.rsplit_once("expected ").map_or("it cannot be read", |(_, expected)| expected);
             let reason = format!("expected {reason}");
-            ConnectError::BadEntry { what: entry_kind, name: name.to_owned(), path: entry.file.clone(), reason }
+            ConnectError::BadEntry { entry_kind, name: name.to_owned(), path: entry.file.clone(), reason }
         })
     }
 

@@ -10,7 +10,7 @@ use kube::runtime::watcher;
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
-use super::convert as views;
+use super::convert;
 use super::partial_pod;
 use super::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
 use crate::cluster::WatchEvent;
@@ -72,12 +72,12 @@ impl Lifecycle for KubeLifecycle {
             Write::CreateRequest(new) => {
                 let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
                 let request =
-                    serde_json::from_value(views::request_json(new)).expect("the JSON is a valid EvictionRequest");
+                    serde_json::from_value(convert::request_json(new)).expect("the JSON is a valid EvictionRequest");
                 create_result(request_result(self.eviction_requests(namespace).create(&params, &request).await))
             }
             Write::SetIntent { request, intent } => {
                 let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
-                let patch = Patch::Merge(views::intent_json(request, *intent));
+                let patch = Patch::Merge(convert::intent_json(request, *intent));
                 request_result(self.eviction_requests(namespace).patch(&request.name, &params, &patch).await)
             }
             Write::DeleteRequest { request } => {
@@ -94,23 +94,23 @@ impl Lifecycle for KubeLifecycle {
                 }
             }
             Write::CreateEviction(metadata) => {
-                let patch = Patch::Apply(views::metadata_json(metadata, None));
+                let patch = Patch::Apply(convert::metadata_json(metadata, None));
                 create_result(eviction_result(
                     self.evictions(namespace).patch(&metadata.name, &apply(CONTROLLER_MANAGER, true), &patch).await,
                 ))
             }
             Write::UpdateMetadata { eviction, metadata } => {
-                let patch = Patch::Apply(views::metadata_json(metadata, Some(views::preconditions(eviction))));
+                let patch = Patch::Apply(convert::metadata_json(metadata, Some(convert::preconditions(eviction))));
                 eviction_result(self.evictions(namespace).patch(&metadata.name, &by_controller(eviction), &patch).await)
             }
             Write::UpdateStatus { eviction, progress } => {
-                let patch = Patch::Apply(views::status_json(eviction, progress));
+                let patch = Patch::Apply(convert::status_json(eviction, progress));
                 eviction_result(
                     self.evictions(namespace).patch_status(&eviction.name, &by_controller(eviction), &patch).await,
                 )
             }
             Write::UpdateRequestStatus { request, observed_generation, conditions } => {
-                let patch = Patch::Apply(views::request_status_json(request, *observed_generation, conditions));
+                let patch = Patch::Apply(convert::request_status_json(request, *observed_generation, conditions));
                 request_result(
                     self.eviction_requests(namespace)
                         .patch_status(&request.name, &by_controller(request), &patch)
@@ -129,7 +129,7 @@ impl Lifecycle for KubeLifecycle {
         report: &ResponderReport,
         field_manager: &str,
     ) -> LifecycleWriteResult {
-        let patch = Patch::Apply(views::report_json(eviction, report));
+        let patch = Patch::Apply(convert::report_json(eviction, report));
         let params = apply(field_manager, eviction.version.is_some());
         eviction_result(self.evictions(namespace).patch_status(&eviction.name, &params, &patch).await)
     }
@@ -160,7 +160,7 @@ impl Lifecycle for KubeLifecycle {
         if let Some(name) = &selection.name {
             params = params.fields(&format!("metadata.name={name}"));
         }
-        list(&partial_pod::api(&self.read, namespace), params, "pods", views::target_pod).await
+        list(&partial_pod::api(&self.read, namespace), params, "pods", convert::target_pod).await
     }
 
     fn watch_targets(&self, namespace: &str, selection: &TargetPodFilter) -> BoxStream<'static, WatchEvent<TargetPod>> {
@@ -168,22 +168,22 @@ impl Lifecycle for KubeLifecycle {
         if let Some(name) = &selection.name {
             config = config.fields(&format!("metadata.name={name}"));
         }
-        changes(partial_pod::api(&self.watch, namespace), config, views::target_pod)
+        changes(partial_pod::api(&self.watch, namespace), config, convert::target_pod)
     }
 
     fn watch_requests(&self, namespace: &str) -> BoxStream<'static, WatchEvent<RequestView>> {
         let api = Api::<EvictionRequest>::namespaced(self.watch.clone(), namespace);
-        changes(api, watcher::Config::default(), views::request_view)
+        changes(api, watcher::Config::default(), convert::request_view)
     }
 
     fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, WatchEvent<EvictionView>> {
         let api = Api::<Eviction>::namespaced(self.watch.clone(), namespace);
-        changes(api, watcher::Config::default(), views::eviction_view)
+        changes(api, watcher::Config::default(), convert::eviction_view)
     }
 
     async fn requests(&self, namespace: &str) -> Result<Vec<RequestView>, ClusterError> {
         let api = Api::<EvictionRequest>::namespaced(self.read.clone(), namespace);
-        list(&api, ListParams::default().limit(500), "evictionrequests", views::request_view).await
+        list(&api, ListParams::default().limit(500), "evictionrequests", convert::request_view).await
     }
 
     async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
@@ -206,7 +206,9 @@ fn apply(manager: &str, takes_over: bool) -> PatchParams {
 
 fn request_result(response: kube::Result<EvictionRequest>) -> LifecycleWriteResult {
     match response {
-        Ok(request) => views::request_view(&request).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Request),
+        Ok(request) => {
+            convert::request_view(&request).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Request)
+        }
         Err(error) => error_result(&error),
     }
 }
@@ -214,7 +216,7 @@ fn request_result(response: kube::Result<EvictionRequest>) -> LifecycleWriteResu
 fn eviction_result(response: kube::Result<Eviction>) -> LifecycleWriteResult {
     match response {
         Ok(eviction) => {
-            views::eviction_view(&eviction).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Eviction)
+            convert::eviction_view(&eviction).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Eviction)
         }
         Err(error) => error_result(&error),
     }
@@ -230,10 +232,10 @@ fn error_result(error: &kube::Error) -> LifecycleWriteResult {
             LifecycleWriteResult::FieldConflict { message }
         }
         ApiErrorClass::Conflict => LifecycleWriteResult::Stale { message },
-        meaning @ (ApiErrorClass::Unauthorized
+        class @ (ApiErrorClass::Unauthorized
         | ApiErrorClass::Denied
         | ApiErrorClass::Invalid
-        | ApiErrorClass::TooLarge) => LifecycleWriteResult::Refused { message, meaning },
+        | ApiErrorClass::TooLarge) => LifecycleWriteResult::Refused { message, class },
         ApiErrorClass::NamespaceTerminating
         | ApiErrorClass::WebhookUnavailable
         | ApiErrorClass::Retryable

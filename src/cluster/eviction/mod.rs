@@ -97,7 +97,7 @@ pub enum LifecycleWriteResult {
     /// A permanent rejection by RBAC, admission or validation.
     Refused {
         message: String,
-        meaning: ApiErrorClass,
+        class: ApiErrorClass,
     },
     /// The outcome is unknown, or the API server is busy.
     Unknown {

@@ -33,7 +33,7 @@ pub(crate) struct Field(pub u32, pub &'static str, pub Kind);
 
 /// Decodes an object from its `runtime.Unknown` envelope.
 pub(crate) fn read<'de, T: Deserialize<'de>>(body: &'de [u8], fields: &'static [Field]) -> Result<T, Error> {
-    T::deserialize(Value { kind: Kind::Message(fields), raw: object(body)?, more: None })
+    T::deserialize(Value { kind: Kind::Message(fields), raw: object(body)?, remaining: None })
 }
 
 /// Splits a watch event into its type and its enveloped object.
@@ -158,7 +158,7 @@ struct Value<'a, 'de> {
     kind: Kind,
     raw: Raw<'de>,
     /// The remaining elements of a repeated field. Go encodes them contiguously.
-    more: Option<RemainingElements<'a, 'de>>,
+    remaining: Option<RemainingElements<'a, 'de>>,
 }
 
 struct RemainingElements<'a, 'de> {
@@ -181,7 +181,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let Self { kind, raw, more: remaining } = self;
+        let Self { kind, raw, remaining } = self;
         match kind {
             Kind::Text => visitor.visit_borrowed_str(raw.text()?),
             Kind::Number | Kind::Bool => {
@@ -196,10 +196,10 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
             Kind::Time => visitor.visit_string(time(raw.bytes())?.to_string()),
             Kind::Message(fields) => visitor.visit_map(Message { fields, rest: raw.bytes(), next: None }),
             Kind::List(kind) => {
-                visitor.visit_seq(RepeatedAccess { kind: *kind, first: Some(raw), more: remaining, value: raw })
+                visitor.visit_seq(RepeatedAccess { kind: *kind, first: Some(raw), remaining, value: raw })
             }
             Kind::Map(kind) => {
-                visitor.visit_map(RepeatedAccess { kind: *kind, first: Some(raw), more: remaining, value: raw })
+                visitor.visit_map(RepeatedAccess { kind: *kind, first: Some(raw), remaining, value: raw })
             }
         }
     }
@@ -268,7 +268,7 @@ impl<'de> MapAccess<'de> for Message<'de> {
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
         let (Field(number, _, kind), raw) = self.next.take().ok_or_else(truncated)?;
         let value =
-            seed.deserialize(Value { kind, raw, more: Some(RemainingElements { number, rest: &mut self.rest }) })?;
+            seed.deserialize(Value { kind, raw, remaining: Some(RemainingElements { number, rest: &mut self.rest }) })?;
         // Skip the remaining elements of a repeated field that the visitor ignored.
         let mut remaining = RemainingElements { number, rest: &mut self.rest };
         while remaining.next()?.is_some() {}
@@ -280,14 +280,14 @@ impl<'de> MapAccess<'de> for Message<'de> {
 struct RepeatedAccess<'a, 'de> {
     kind: Kind,
     first: Option<Raw<'de>>,
-    more: Option<RemainingElements<'a, 'de>>,
+    remaining: Option<RemainingElements<'a, 'de>>,
     /// The value for the last map key.
     value: Raw<'de>,
 }
 
 impl<'de> RepeatedAccess<'_, 'de> {
     fn next(&mut self) -> Result<Option<Raw<'de>>, Error> {
-        match (self.first.take(), &mut self.more) {
+        match (self.first.take(), &mut self.remaining) {
             (None, Some(remaining)) => remaining.next(),
             (first, _) => Ok(first),
         }
@@ -299,7 +299,7 @@ impl<'de> SeqAccess<'de> for RepeatedAccess<'_, 'de> {
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
         let Some(raw) = self.next()? else { return Ok(None) };
-        seed.deserialize(Value { kind: self.kind, raw, more: None }).map(Some)
+        seed.deserialize(Value { kind: self.kind, raw, remaining: None }).map(Some)
     }
 }
 
@@ -314,7 +314,7 @@ impl<'de> MapAccess<'de> for RepeatedAccess<'_, 'de> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
-        seed.deserialize(Value { kind: self.kind, raw: self.value, more: None })
+        seed.deserialize(Value { kind: self.kind, raw: self.value, remaining: None })
     }
 }
 

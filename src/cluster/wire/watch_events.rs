@@ -101,7 +101,7 @@ mod tests {
     const FRAMES: &[u8] = include_bytes!("../../../tests/fixtures/wire/events.pb");
     const LINES: &[u8] = include_bytes!("../../../tests/fixtures/wire/events.jsonl");
 
-    async fn told(bytes: &'static [u8], chunk_size: usize, is_protobuf: bool) -> Vec<String> {
+    async fn decode_all(bytes: &'static [u8], chunk_size: usize, is_protobuf: bool) -> Vec<String> {
         let body = stream::iter(bytes.chunks(chunk_size).map(|chunk| Ok(Bytes::from(chunk)))).boxed();
         let short = |event| match event {
             Ok(Event::Applied(pod)) => format!("+{}", pod.metadata.name.unwrap()),
@@ -118,9 +118,9 @@ mod tests {
     async fn events_are_decoded_at_any_chunk_size(#[values(1, 700, 100_000)] chunk_size: usize) {
         let all = ["+one", "+one", "-one", "version", "410"];
         for (bytes, is_protobuf) in [(FRAMES, true), (LINES, false)] {
-            assert_eq!(told(bytes, chunk_size, is_protobuf).await, all);
-            assert_eq!(told(&bytes[..bytes.len() - 1], chunk_size, is_protobuf).await, all[..4]);
-            assert_eq!(told(bytes, chunk_size, !is_protobuf).await, ["unreadable"]);
+            assert_eq!(decode_all(bytes, chunk_size, is_protobuf).await, all);
+            assert_eq!(decode_all(&bytes[..bytes.len() - 1], chunk_size, is_protobuf).await, all[..4]);
+            assert_eq!(decode_all(bytes, chunk_size, !is_protobuf).await, ["unreadable"]);
         }
     }
 }

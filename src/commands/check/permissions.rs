@@ -141,7 +141,7 @@ mod tests {
     use super::super::Status;
     use super::*;
 
-    fn some(purpose: RbacFeature, names: &[&str]) -> Vec<Permission> {
+    fn permissions_named(purpose: RbacFeature, names: &[&str]) -> Vec<Permission> {
         permissions_for(purpose)
             .into_iter()
             .filter(|permission| names.contains(&permission.to_string().as_str()))
@@ -150,7 +150,8 @@ mod tests {
 
     #[test]
     fn a_missing_required_permission_fails_and_an_optional_one_warns() {
-        let denied = some(RbacFeature::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
+        let denied =
+            permissions_named(RbacFeature::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
         let checks = feature_checks(RbacFeature::Rollout, &denied, "shop");
         let statuses: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
         assert_eq!(
@@ -171,7 +172,7 @@ mod tests {
         for (purpose, permission) in
             [(RbacFeature::Evict, "create pods/eviction"), (RbacFeature::Persist, "patch deployments.apps")]
         {
-            let checks = feature_checks(purpose, &some(purpose, &[permission]), "shop");
+            let checks = feature_checks(purpose, &permissions_named(purpose, &[permission]), "shop");
             assert_eq!(checks.len(), 1);
             assert_eq!(checks[0].status, Status::Warn);
             assert!(checks[0].text.contains(permission), "{}", checks[0].text);
@@ -180,8 +181,10 @@ mod tests {
 
     #[test]
     fn missing_graceful_eviction_permissions_suggest_a_grant() {
-        let denied =
-            some(RbacFeature::Evict, &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"]);
+        let denied = permissions_named(
+            RbacFeature::Evict,
+            &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"],
+        );
         let checks = feature_checks(RbacFeature::Evict, &denied, "shop");
         assert_eq!(
             checks[0].text,

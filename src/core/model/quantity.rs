@@ -67,8 +67,8 @@ impl Bytes {
     pub fn parse_floor(text: &str) -> Result<(Self, bool), QuantityError> {
         let rounded_up = Self::parse(text)?;
         let decimal = Decimal::parse(text)?;
-        let divisor = 10_u128.checked_pow((-decimal.ten).max(0).unsigned_abs());
-        let digits = decimal.digits.saturating_mul(1 << decimal.two);
+        let divisor = 10_u128.checked_pow((-decimal.power_of_ten).max(0).unsigned_abs());
+        let digits = decimal.digits.saturating_mul(1 << decimal.power_of_two);
         let has_fraction = decimal.digits > 0 && divisor.is_none_or(|divisor| !digits.is_multiple_of(divisor));
         Ok((Self(rounded_up.0 - u64::from(has_fraction)), has_fraction))
     }
@@ -149,8 +149,8 @@ fn decimal(value: u64, unit: u64, places: u32) -> String {
 /// A mantissa of decimal digits, scaled by a power of ten and a power of two.
 struct Decimal {
     digits: u128,
-    ten: i32,
-    two: u32,
+    power_of_ten: i32,
+    power_of_two: u32,
 }
 
 /// More digits than this cannot be held exactly; Kubernetes itself caps a quantity at 2^63-1.
@@ -190,7 +190,7 @@ impl Decimal {
             return Err(QuantityError::Negative(text.to_owned()));
         }
         let places = i32::try_from(fraction.len()).map_err(|_| malformed())?;
-        Ok(Self { digits, ten: ten.saturating_sub(places), two })
+        Ok(Self { digits, power_of_ten: ten.saturating_sub(places), power_of_two: two })
     }
 
     /// `self * 10^extra`, rounded up to an integer of at most 2^63-1 (the largest quantity Kubernetes holds).
@@ -199,8 +199,8 @@ impl Decimal {
         if self.digits == 0 {
             return Ok(0);
         }
-        let binary = self.digits.checked_mul(1u128 << self.two).ok_or_else(too_large)?;
-        let exponent = self.ten.saturating_add(extra);
+        let binary = self.digits.checked_mul(1u128 << self.power_of_two).ok_or_else(too_large)?;
+        let exponent = self.power_of_ten.saturating_add(extra);
         let power = |n: u32| 10u128.checked_pow(n);
         let value = if exponent >= 0 {
             power(exponent.unsigned_abs()).and_then(|p| binary.checked_mul(p)).ok_or_else(too_large)?

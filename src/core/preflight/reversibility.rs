@@ -122,7 +122,7 @@ mod tests {
         &["container \"app\": raising limits.memory from 64Mi to 128Mi cannot be undone in place on Kubernetes 1.33: a memory limit only comes down with resizePolicy RestartContainer"])]
     #[case(33, "patient", "requests.memory=1,limits.memory=64Mi", "limits.memory=128Mi", &[])]
     #[case(33, "app", "requests.memory=1,limits.memory=64Mi", "limits.memory=32Mi", &[])]
-    fn sentences(
+    fn messages(
         #[case] minor: u32,
         #[case] name: &str,
         #[case] before: &str,

@@ -16,7 +16,8 @@ pub enum Event {
         /// Label selector of the pods; empty for all.
         selector: String,
     },
-    Turn(Box<ResponderTaskEvent>),
+    #[serde(rename = "Turn")]
+    Task(Box<ResponderTaskEvent>),
     Notice {
         level: Level,
         message: String,

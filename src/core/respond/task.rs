@@ -55,7 +55,7 @@ pub enum ResponderAction {
     },
     /// Stop the hook.
     Stop {
-        why: String,
+        reason: String,
     },
     /// Wait for an event, or until this time.
     Wait {
@@ -63,7 +63,7 @@ pub enum ResponderAction {
     },
     /// The responder is no longer active and its hook is not running.
     Exit {
-        why: String,
+        reason: String,
     },
 }
 
@@ -118,9 +118,9 @@ impl ResponderTask {
         let (responder_status, reason) = self.active_entry();
         let Some(responder_status) = responder_status else {
             return if self.hook == HookState::Running {
-                ResponderAction::Stop { why: reason }
+                ResponderAction::Stop { reason }
             } else {
-                ResponderAction::Exit { why: reason }
+                ResponderAction::Exit { reason }
             };
         };
         if responder_status.completed_at.is_some() && self.hook != HookState::Running {

@@ -75,7 +75,7 @@ pub(super) enum ProcessState {
     AwaitingPersistence,
     /// Sends nothing new, and stops once no request is in flight.
     Stopping {
-        why: StopReason,
+        reason: StopReason,
         since: ConnectedInstant,
     },
     Finished(Conclusion),
@@ -246,7 +246,7 @@ impl Rollout {
     pub(super) fn stop(&mut self, reason: StopReason, observation: &Observation<'_>) {
         let since =
             if let ProcessState::Stopping { since, .. } = self.process { since } else { observation.connected_now };
-        self.process = ProcessState::Stopping { why: reason, since };
+        self.process = ProcessState::Stopping { reason, since };
     }
 
     /// The stage's recorded start in connected time. Time before this process started counts as elapsed.
@@ -456,7 +456,7 @@ impl Rollout {
 
     /// Records a requested stop once no request is in flight.
     fn stop_when_drained(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let ProcessState::Stopping { why: reason, since } = self.process.clone() else { return };
+        let ProcessState::Stopping { reason, since } = self.process.clone() else { return };
         let has_request_in_flight = self.pods.values().any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. }));
         if self.delete_trial_on_stop(since, observation, out) && !has_request_in_flight {
             self.record(out, Entry::Stopped(reason.clone()), observation.now);

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::cluster::adopt::AdoptionApi as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::{Cluster as _, ClusterError};
-use crate::core::adopt::preflight::{self as fit, AdoptableValues};
+use crate::core::adopt::preflight::{self as adoption, AdoptableValues};
 use crate::core::adopt::request::AdoptRequest;
 use crate::core::evidence::preflight::has_passed_startup;
 use crate::core::evidence::recheck;
@@ -40,7 +40,7 @@ impl PreflightRunner<'_> {
         self.expect_startup_permissions(&reference.namespace, request.verify_startup).await?;
         let workload = self.workload(reference).await?;
         let record = self.open(&workload).await?.record;
-        let validated = fit::adoptable_values(&record, reference).map_err(PreflightFailure::Refused)?;
+        let validated = adoption::adoptable_values(&record, reference).map_err(PreflightFailure::Refused)?;
         let pods = self.cluster.pods(&workload).await?.pods;
         let owned = pods.iter().filter(|pod| workload.owns(pod) && !pod.terminating);
         let target = &validated.target;
@@ -52,15 +52,15 @@ impl PreflightRunner<'_> {
         // Unhealthy pods have the values, but would be reported as ineligible.
         let owned = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
         let plan = plan(&workload, owned.clone(), target, &Policy::default(), self.version.minor);
-        let new = owned.filter(|pod| fit::is_created_since(&record, pod)).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
-        let new_pods = fit::check_pods(&plan, reference, &validated, |uid| new.contains(uid))
+        let new = owned.filter(|pod| adoption::is_created_since(&record, pod)).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+        let new_pods = adoption::check_pods(&plan, reference, &validated, |uid| new.contains(uid))
             .map_err(PreflightFailure::Refused)?;
         let warning = preflight::warning(request.verify_startup, &workload, target, &pods);
         let warning =
             warning.filter(|_| request.verify_startup.is_some() || !has_passed_startup(&record, &validated.revision));
         let mut warnings = warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
         if request.until.is_some() {
-            warnings.extend(fit::hold_warnings(&workload, &validated.values, &pods));
+            warnings.extend(adoption::hold_warnings(&workload, &validated.values, &pods));
         }
         let refusal = self.adoption_refusal(reference, target, request.until).await?;
         match refusal.or(self.startup_refusal(&workload, target, request.verify_startup).await?) {
@@ -77,7 +77,7 @@ impl PreflightRunner<'_> {
         until: Option<Timestamp>,
     ) -> Result<Option<PreflightError>, ClusterError> {
         let snapshot = self.cluster.snapshot(reference).await?;
-        Ok(snapshot.and_then(|snapshot| fit::check_workload(&snapshot, reference, target, until)))
+        Ok(snapshot.and_then(|snapshot| adoption::check_workload(&snapshot, reference, target, until)))
     }
 
     pub(crate) async fn expect_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {

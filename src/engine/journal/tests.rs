@@ -94,7 +94,7 @@ async fn write(journal: &mut Journal, store: &FakeRecordStore, entries: Vec<Entr
 }
 
 /// A record with revision `a` denied, opened by the lease holder and by another process.
-async fn two(store: &FakeRecordStore) -> (Journal, Journal) {
+async fn two_journals(store: &FakeRecordStore) -> (Journal, Journal) {
     let mut working = Journal::open(store, subject(), "ana@laptop").await.unwrap();
     assert_eq!(write(&mut working, store, vec![started(1, 'a')]).await, AppendResult::Done);
     assert_eq!(write(&mut working, store, denied('a')).await, AppendResult::Done);
@@ -105,7 +105,7 @@ async fn two(store: &FakeRecordStore) -> (Journal, Journal) {
 #[tokio::test]
 async fn a_concurrent_allow_does_not_stop_a_run() {
     let store = FakeRecordStore::default();
-    let (mut working, _) = two(&store).await;
+    let (mut working, _) = two_journals(&store).await;
     assert_eq!(write(&mut working, &store, vec![started(2, 'b')]).await, AppendResult::Done);
     let mut other = Journal::open(&store, subject(), "bo@desk").await.unwrap();
     assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, AppendResult::Done);
@@ -120,7 +120,7 @@ async fn a_concurrent_allow_does_not_stop_a_run() {
 #[tokio::test]
 async fn compaction_does_not_restore_a_concurrently_removed_denial() {
     let store = FakeRecordStore::default();
-    let (mut working, mut other) = two(&store).await;
+    let (mut working, mut other) = two_journals(&store).await;
     assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, AppendResult::Done);
     assert_eq!(write(&mut working, &store, vec![started(2, 'a')]).await, AppendResult::Done);
     assert!(store.read(&subject()).await.unwrap().record.denial(&revision('a')).is_none());
@@ -129,7 +129,7 @@ async fn compaction_does_not_restore_a_concurrently_removed_denial() {
 #[tokio::test]
 async fn a_concurrent_run_is_a_takeover() {
     let store = FakeRecordStore::default();
-    let (mut working, mut other) = two(&store).await;
+    let (mut working, mut other) = two_journals(&store).await;
     assert_eq!(write(&mut other, &store, vec![started(2, 'b')]).await, AppendResult::Done);
     assert_eq!(write(&mut working, &store, vec![started(2, 'c')]).await, AppendResult::Lost);
     let stored = store.read(&subject()).await.unwrap();

@@ -15,7 +15,7 @@ use crate::core::testing::containers;
 #[derive(Default)]
 struct FakePolicyState {
     cpu: String,
-    carries: Option<String>,
+    revision: Option<String>,
     policy: Option<PolicyManifest>,
     /// The policy in effect, which lags `policy` by a few requests.
     active: Option<PolicyManifest>,
@@ -38,7 +38,7 @@ impl FakePolicyClient {
     fn with(cpu: &str, revision: Option<&str>) -> Self {
         Self(Mutex::new(FakePolicyState {
             cpu: cpu.into(),
-            carries: revision.map(Into::into),
+            revision: revision.map(Into::into),
             ..FakePolicyState::default()
         }))
     }
@@ -47,7 +47,7 @@ impl FakePolicyClient {
     fn change(&self, cpu: &str) {
         let response = self.admit(cpu);
         let mut state = self.0.lock().unwrap();
-        (state.cpu, state.carries) = (response.get("app").unwrap().requests["cpu"].clone(), response.revision);
+        (state.cpu, state.revision) = (response.get("app").unwrap().requests["cpu"].clone(), response.revision);
     }
 
     fn admit(&self, cpu: &str) -> TemplateResources {
@@ -56,7 +56,7 @@ impl FakePolicyClient {
             state.active = state.policy.clone();
         }
         state.requests_until_active = state.requests_until_active.saturating_sub(1);
-        let updated = template(cpu, state.carries.as_deref());
+        let updated = template(cpu, state.revision.as_deref());
         match &state.active {
             Some(draft) if draft.blocks.from["app"].contains(updated.get("app").unwrap()) => {
                 template(&draft.blocks.want["app"].requests["cpu"], Some(&draft.revision))
@@ -69,7 +69,7 @@ impl FakePolicyClient {
 impl PolicyClient for FakePolicyClient {
     fn template<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>> {
         let state = self.0.lock().unwrap();
-        let observed = template(&state.cpu, state.carries.as_deref());
+        let observed = template(&state.cpu, state.revision.as_deref());
         async move { Ok(Some(observed)) }.boxed()
     }
 
@@ -176,5 +176,5 @@ async fn removing_a_pending_revision_keeps_the_persisted_one() {
     assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), Some("bbbb".to_owned()));
     memory.change("100m");
     let state = memory.0.lock().unwrap();
-    assert_eq!((state.cpu.as_str(), state.carries.as_deref()), ("250m", Some("aaaa")));
+    assert_eq!((state.cpu.as_str(), state.revision.as_deref()), ("250m", Some("aaaa")));
 }

@@ -54,7 +54,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
     /// Runs until shutdown is requested and all tasks have ended.
     pub async fn respond(
         &self,
-        mut closing: watch::Receiver<ShutdownPhase>,
+        mut shutdown: watch::Receiver<ShutdownPhase>,
         on_event: ResponderEventSink<'_>,
     ) -> ResponderTotals {
         let listening = Event::Listening {
@@ -68,28 +68,28 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
         let mut views: BTreeMap<Box<str>, watch::Sender<Option<Assignment>>> = BTreeMap::new();
         // Evictions already handled or skipped.
         let mut passed: BTreeSet<Box<str>> = BTreeSet::new();
-        let mut duties = FuturesUnordered::new();
-        let (mut tally, mut last_error) = (ResponderTotals::default(), None);
-        while *closing.borrow() == ShutdownPhase::Running || !duties.is_empty() {
+        let mut tasks = FuturesUnordered::new();
+        let (mut totals, mut last_error) = (ResponderTotals::default(), None);
+        while *shutdown.borrow() == ShutdownPhase::Running || !tasks.is_empty() {
             tokio::select! {
                 Some(change) = changes.next() => {
                     let fresh = self.on_watch_event(change, &views, &mut passed, &mut last_error, on_event);
-                    let is_open = *closing.borrow() == ShutdownPhase::Running;
+                    let is_open = *shutdown.borrow() == ShutdownPhase::Running;
                     for assignment in fresh.into_iter().filter(|one| is_open && is_active_responder(&one.eviction, self.name)) {
                         let (sender, view) = watch::channel(Some(assignment.clone()));
                         views.insert(assignment.eviction.uid.clone(), sender);
-                        duties.push(ResponderTaskRunner { responder: self, on_event, assignment }.run(view, closing.clone()));
+                        tasks.push(ResponderTaskRunner { responder: self, on_event, assignment }.run(view, shutdown.clone()));
                     }
                 }
-                Some(ResponderTaskResult { uid, state, pod }) = duties.next() => {
+                Some(ResponderTaskResult { uid, state, pod }) = tasks.next() => {
                     views.remove(&uid);
                     passed.insert(uid);
-                    count(&mut tally, state, pod);
+                    count(&mut totals, state, pod);
                 }
-                Ok(()) = closing.changed() => {}
+                Ok(()) = shutdown.changed() => {}
             }
         }
-        tally
+        totals
     }
 
     /// Forwards a watch event to the running tasks, and returns the Evictions that have no task.

@@ -61,16 +61,16 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     }
 
     /// The target pod, if it still exists and matches the selector.
-    async fn pod(&self, closing: &mut watch::Receiver<ShutdownPhase>) -> Option<TargetPod> {
+    async fn pod(&self, shutdown: &mut watch::Receiver<ShutdownPhase>) -> Option<TargetPod> {
         let Assignment { namespace, eviction } = &self.assignment;
         let selection =
             TargetPodFilter { labels: self.responder.selector.clone(), name: Some(eviction.target.name.to_string()) };
-        while *closing.borrow() == ShutdownPhase::Running {
+        while *shutdown.borrow() == ShutdownPhase::Running {
             match self.responder.lifecycle.targets(namespace, &selection).await {
                 Ok(pods) => return pods.into_iter().find(|pod| pod.target.uid == eviction.target.uid),
                 Err(error) => self.warn(&format!("{error}; trying again")),
             }
-            tokio::select! { () = tokio::time::sleep(POD_READ_RETRY) => {}, _ = closing.changed() => {} }
+            tokio::select! { () = tokio::time::sleep(POD_READ_RETRY) => {}, _ = shutdown.changed() => {} }
         }
         None
     }
@@ -98,7 +98,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                     self.emit(state, &if attempt == 1 { String::new() } else { format!("attempt {attempt}") });
                     continue;
                 }
-                ResponderAction::Exit { why: reason } => {
+                ResponderAction::Exit { reason } => {
                     // Report a canceled retry. If the hook never started, there is nothing to report.
                     let rests = state == ResponderTaskState::Retrying;
                     if rests && has_begun {
@@ -107,7 +107,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                     }
                     return (!rests).then_some(state);
                 }
-                ResponderAction::Stop { why: reason } => {
+                ResponderAction::Stop { reason } => {
                     self.stop(running.take()).await;
                     task.on_hook_stopped();
                     state = ResponderTaskState::Stopped;
@@ -164,7 +164,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
         &self,
         running: Option<&mut RunningHook<F>>,
         view: &mut View,
-        closing: &mut watch::Receiver<ShutdownPhase>,
+        shutdown: &mut watch::Receiver<ShutdownPhase>,
         until: Option<Timestamp>,
     ) -> ResponderWakeup {
         let wait = until.map_or(Duration::from_hours(1), |until| elapsed(self.responder.clock.now(), until));
@@ -182,7 +182,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
         tokio::select! {
             heard = work => heard,
             _ = view.changed() => { view.mark_changed(); ResponderWakeup::Reconcile }
-            _ = closing.changed() => ResponderWakeup::Reconcile,
+            _ = shutdown.changed() => ResponderWakeup::Reconcile,
             () = tokio::time::sleep_until(wake) => ResponderWakeup::Reconcile,
         }
     }
@@ -259,7 +259,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
             state,
             message: message.to_owned(),
         };
-        (self.on_event)(self.responder.clock.now(), &Event::Turn(Box::new(event)));
+        (self.on_event)(self.responder.clock.now(), &Event::Task(Box::new(event)));
     }
 
     fn warn(&self, problem: &str) {

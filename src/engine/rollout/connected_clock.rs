@@ -47,7 +47,7 @@ mod tests {
 
     const GAP: Duration = Duration::from_secs(5);
 
-    async fn later(time: &mut ConnectedClock, seconds: u64, is_disconnected: bool, last_contact: Instant) -> u64 {
+    async fn advance_by(time: &mut ConnectedClock, seconds: u64, is_disconnected: bool, last_contact: Instant) -> u64 {
         tokio::time::advance(Duration::from_secs(seconds)).await;
         time.advance(is_disconnected, last_contact, GAP);
         time.now().since(ConnectedInstant::default()).as_secs()
@@ -56,15 +56,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn time_advances_only_while_connected() {
         let (mut time, start) = (ConnectedClock::new(), Instant::now());
-        assert_eq!(later(&mut time, 2, false, start).await, 2);
+        assert_eq!(advance_by(&mut time, 2, false, start).await, 2);
         let last_contact = Instant::now();
-        assert_eq!(later(&mut time, 3, false, last_contact).await, 5);
+        assert_eq!(advance_by(&mut time, 3, false, last_contact).await, 5);
         // The outage is detected 4 s after the last response, and 3 s of that were already counted.
-        assert_eq!(later(&mut time, 1, true, last_contact).await, 5);
-        assert_eq!(later(&mut time, 4, true, last_contact).await, 5);
-        assert_eq!(later(&mut time, 1, false, last_contact).await, 5);
-        assert_eq!(later(&mut time, 4, false, last_contact).await, 5);
-        assert_eq!(later(&mut time, 1, false, last_contact).await, 6);
-        assert_eq!(later(&mut time, 60, false, last_contact).await, 6, "the process was suspended");
+        assert_eq!(advance_by(&mut time, 1, true, last_contact).await, 5);
+        assert_eq!(advance_by(&mut time, 4, true, last_contact).await, 5);
+        assert_eq!(advance_by(&mut time, 1, false, last_contact).await, 5);
+        assert_eq!(advance_by(&mut time, 4, false, last_contact).await, 5);
+        assert_eq!(advance_by(&mut time, 1, false, last_contact).await, 6);
+        assert_eq!(advance_by(&mut time, 60, false, last_contact).await, 6, "the process was suspended");
     }
 }

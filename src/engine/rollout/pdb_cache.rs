@@ -85,7 +85,7 @@ mod tests {
         DisruptionBudget::Limited { name: "web".into(), allowed }
     }
 
-    async fn later(seconds: u64) {
+    async fn advance_by(seconds: u64) {
         tokio::time::advance(Duration::from_secs(seconds)).await;
     }
 
@@ -97,10 +97,10 @@ mod tests {
         assert_eq!((allowance.current(), allowance.try_start_read()), (limited(2), false));
         allowance.record_disruptions(1);
         assert_eq!(allowance.current(), limited(1));
-        later(1).await;
+        advance_by(1).await;
         allowance.store(Instant::now(), Some(limited(2)));
         assert_eq!(allowance.current(), limited(1), "read before the controller caught up");
-        later(2).await;
+        advance_by(2).await;
         assert_eq!((allowance.current(), allowance.try_start_read()), (limited(0), true));
         allowance.store(Instant::now(), Some(limited(1)));
         assert_eq!(allowance.current(), limited(1));
@@ -112,7 +112,7 @@ mod tests {
         allowance.store(Instant::now(), Some(DisruptionBudget::Unlimited));
         allowance.record_disruptions(1);
         assert_eq!(allowance.current(), DisruptionBudget::Unlimited);
-        later(2).await;
+        advance_by(2).await;
         assert_eq!((allowance.current(), allowance.try_start_read()), (DisruptionBudget::Unknown, true));
         allowance.store(Instant::now(), None);
         assert!(!allowance.try_start_read(), "a failed read is not retried immediately");

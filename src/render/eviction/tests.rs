@@ -41,7 +41,7 @@ fn pod(name: &str, state: PodState, since: i64, responders: Vec<ResponderView>) 
     }
 }
 
-fn story() -> Vec<(Timestamp, Event)> {
+fn eviction_events() -> Vec<(Timestamp, Event)> {
     let started = Started {
         context: Some("prod".to_owned()),
         namespace: "shop".to_owned(),
@@ -99,7 +99,7 @@ fn story() -> Vec<(Timestamp, Event)> {
 #[test]
 fn the_tree_shows_active_responders_and_blockers() {
     let mut tree = Tree::default();
-    story().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
+    eviction_events().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
     insta::assert_snapshot!("tree", tree.lines(140, 20, at(90), false).join("\n"));
     insta::assert_snapshot!("tree_80", tree.lines(80, 20, at(90), false).join("\n"));
     insta::assert_snapshot!("tree_small", tree.lines(60, 7, at(90), false).join("\n"));
@@ -108,7 +108,7 @@ fn the_tree_shows_active_responders_and_blockers() {
 #[test]
 fn rows_keep_their_order_when_states_change() {
     let mut tree = Tree::default();
-    story().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
+    eviction_events().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
     let names = |tree: &Tree, height| {
         let lines = tree.lines(140, height, at(95), false);
         let name =
@@ -126,7 +126,7 @@ fn rows_keep_their_order_when_states_change() {
 fn the_log_shows_changes_and_long_waits() {
     let buffer = SharedBuffer::default();
     let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
-    for (at, event) in story() {
+    for (at, event) in eviction_events() {
         plain.tick(at);
         plain.event(at, &event);
     }
@@ -137,7 +137,7 @@ fn the_log_shows_changes_and_long_waits() {
 fn the_summary_shows_each_pods_outcome() {
     let buffer = SharedBuffer::default();
     let mut summary = Summary::new(Sink::new(Box::new(buffer.clone())), false);
-    for (at, event) in &story() {
+    for (at, event) in &eviction_events() {
         summary.event(*at, event);
     }
     insta::assert_snapshot!("summary", buffer.text());
@@ -215,7 +215,7 @@ fn an_unresponsive_responder_is_reported() {
 #[case(PodEvictionOutcome::Evicted, "2 pods evicted, 1 still terminating: stopped waiting after --timeout")]
 #[case(PodEvictionOutcome::NotEvicted { message: String::new() }, "1 of 2 pods evicted, 1 still terminating: the rest withdrawn after --timeout")]
 fn a_terminating_pod_is_reported_as_evicted(#[case] other: PodEvictionOutcome, #[case] headline: &str) {
-    let Some((_, Event::Result(mut result))) = story().pop() else { panic!("the result is the last event") };
+    let Some((_, Event::Result(mut result))) = eviction_events().pop() else { panic!("the result is the last event") };
     result.stopped = Some(EvictStopReason::TimedOut);
     result.pods[0].outcome = PodEvictionOutcome::Terminating { deadline: Some(at(1800)) };
     result.pods[1].outcome = other;
@@ -227,7 +227,7 @@ fn a_terminating_pod_is_reported_as_evicted(#[case] other: PodEvictionOutcome, #
 
 #[test]
 fn a_blocked_unhealthy_pod_names_the_policy() {
-    let (_, Event::Pod(pod)) = story().remove(4) else { panic!("the blocked pod is the fifth event") };
+    let (_, Event::Pod(pod)) = eviction_events().remove(4) else { panic!("the blocked pod is the fifth event") };
     let blocked = Blocked { by_unhealthy_pod_policy: true, ..pod.blocked.unwrap() };
     assert!(super::wording::blocker(&blocked).ends_with("set its unhealthyPodEvictionPolicy to AlwaysAllow"));
     assert!(super::wording::short_blocker(&blocked).contains("unhealthyPodEvictionPolicy"));

@@ -12,7 +12,7 @@ use crate::render::term::text;
 
 #[derive(Debug, Default)]
 pub struct Board {
-    begun: Option<(Timestamp, FleetStarted)>,
+    started: Option<(Timestamp, FleetStarted)>,
     rows: Vec<Row>,
     /// The latest fleet-wide notice.
     notice: Option<String>,
@@ -140,7 +140,7 @@ impl LiveView for Board {
         match event {
             FleetEvent::Started(started) => {
                 self.rows = vec![Row::default(); started.members.len()];
-                self.begun = Some((at, started.clone()));
+                self.started = Some((at, started.clone()));
             }
             FleetEvent::Run { member, event } => self.rows[*member].apply(at, event),
             FleetEvent::Ended { member, outcome } => self.rows[*member].ended = Some((at, outcome.clone())),
@@ -153,7 +153,7 @@ impl LiveView for Board {
     }
 
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
-        let Some((_, started)) = &self.begun else { return Vec::new() };
+        let Some((_, started)) = &self.started else { return Vec::new() };
         let mut lines = vec![self.bar(started)];
         lines.extend(self.notice.iter().map(|notice| {
             Line::new().with(TextStyle::Attention, state_style::WARNING).with(TextStyle::Plain, format!(" {notice}"))

@@ -30,12 +30,12 @@ fn done() -> WorkloadOutcome {
     WorkloadOutcome::new(Exit::Done, "validated", "")
 }
 
-fn bad() -> WorkloadOutcome {
+fn failed() -> WorkloadOutcome {
     WorkloadOutcome::new(Exit::RolledBack, "rolled back", "pod web-1-x: at target but not ready after 5m")
 }
 
 /// `count` workloads: three finished (one of them failed), two running, the rest pending.
-fn story(count: usize) -> Vec<(i64, FleetEvent)> {
+fn fleet_events(count: usize) -> Vec<(i64, FleetEvent)> {
     let fleet =
         FleetStarted { members: (0..count).map(member).collect(), parallel: 2, max_failed: MaxFailed::Percent(5) };
     let step = |member, step| {
@@ -48,13 +48,13 @@ fn story(count: usize) -> Vec<(i64, FleetEvent)> {
     events.extend((0..5).map(|member| (1, started(member))));
     events.extend((0..5).map(|member| (2, step(member, 1))));
     events.extend(
-        [(31, 0, done()), (41, 1, bad()), (61, 2, done())]
+        [(31, 0, done()), (41, 1, failed()), (61, 2, done())]
             .map(|(at, member, outcome)| (at, FleetEvent::Ended { member, outcome })),
     );
     events
 }
 
-fn tell(reporter: &mut dyn Reporter<FleetEvent>, events: &[(i64, FleetEvent)]) {
+fn replay(reporter: &mut dyn Reporter<FleetEvent>, events: &[(i64, FleetEvent)]) {
     for (at, event) in events {
         reporter.event(Timestamp::from_second(*at).unwrap(), event);
     }
@@ -63,7 +63,7 @@ fn tell(reporter: &mut dyn Reporter<FleetEvent>, events: &[(i64, FleetEvent)]) {
 
 fn total(count: usize) -> (i64, FleetEvent) {
     let outcome = |index: usize| match index {
-        1 => bad(),
+        1 => failed(),
         0 | 2 => done(),
         _ => WorkloadOutcome::new(Exit::Refused, "not tried", ""),
     };
@@ -73,9 +73,9 @@ fn total(count: usize) -> (i64, FleetEvent) {
 }
 
 #[test]
-fn the_board_has_a_line_for_each_at_work_and_keeps_what_failed() {
+fn the_board_shows_running_and_failed_workloads() {
     let mut board = Board::default();
-    for (at, event) in story(6) {
+    for (at, event) in fleet_events(6) {
         board.apply(Timestamp::from_second(at).unwrap(), &event);
     }
     let now = Timestamp::UNIX_EPOCH + SignedDuration::from_secs(70);
@@ -85,10 +85,10 @@ fn the_board_has_a_line_for_each_at_work_and_keeps_what_failed() {
 #[test]
 fn five_hundred_workloads_fit_a_screen() {
     let mut board = Board::default();
-    for (at, event) in story(500) {
+    for (at, event) in fleet_events(500) {
         board.apply(Timestamp::from_second(at).unwrap(), &event);
     }
-    let outcome = bad();
+    let outcome = failed();
     for member in 10..60 {
         board.apply(Timestamp::from_second(70).unwrap(), &FleetEvent::Ended { member, outcome: outcome.clone() });
     }
@@ -100,23 +100,23 @@ fn five_hundred_workloads_fit_a_screen() {
 #[test]
 fn a_log_has_a_line_for_each_change_of_a_workload() {
     let buffer = SharedBuffer::default();
-    tell(&mut Plain::new(Sink::new(Box::new(buffer.clone()))), &story(6));
+    replay(&mut Plain::new(Sink::new(Box::new(buffer.clone()))), &fleet_events(6));
     insta::assert_snapshot!(buffer.text());
 }
 
 #[test]
-fn the_last_words_name_who_needs_eyes_last() {
+fn the_summary_lists_failures_last() {
     let buffer = SharedBuffer::default();
-    tell(&mut Summary::new(Sink::new(Box::new(buffer.clone())), 100, false), &[total(5)]);
+    replay(&mut Summary::new(Sink::new(Box::new(buffer.clone())), 100, false), &[total(5)]);
     insta::assert_snapshot!(buffer.text());
 }
 
 #[test]
 fn every_line_of_a_run_names_its_workload() {
     let buffer = SharedBuffer::default();
-    let mut events = story(6);
+    let mut events = fleet_events(6);
     events.push(total(6));
-    tell(&mut Json::new(Sink::new(Box::new(buffer.clone()))), &events);
+    replay(&mut Json::new(Sink::new(Box::new(buffer.clone()))), &events);
     let lines =
         buffer.text().lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()).collect::<Vec<_>>();
     let (first, rest) = lines.split_first().unwrap();
@@ -132,9 +132,9 @@ fn an_outage_is_logged_once_per_cluster() {
         since: Timestamp::UNIX_EPOCH,
         until: None,
     });
-    let mut events = story(6);
+    let mut events = fleet_events(6);
     events.extend([3, 4].map(|member| (70, FleetEvent::Run { member, event: RunEvent::Waiting { on: on.clone() } })));
     let buffer = SharedBuffer::default();
-    tell(&mut Plain::new(Sink::new(Box::new(buffer.clone()))), &events);
+    replay(&mut Plain::new(Sink::new(Box::new(buffer.clone()))), &events);
     assert_eq!(buffer.text().matches("waiting for the API server").count(), 1);
 }

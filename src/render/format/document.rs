@@ -14,7 +14,7 @@ pub struct Document<'a> {
 
 struct Pods<'a> {
     count: usize,
-    each: Box<dyn Fn(usize) -> Value + 'a>,
+    pod_at: Box<dyn Fn(usize) -> Value + 'a>,
 }
 
 impl From<Value> for Document<'_> {
@@ -28,7 +28,7 @@ impl<'a> Document<'a> {
     pub fn with_pods<P>(mut fields: Value, pods: &'a [P], pod_json: impl Fn(&P) -> Value + 'a) -> Self {
         // The placeholder keeps the key in its sorted position.
         fields[PODS] = Value::Null;
-        Self { fields, pods: Some(Pods { count: pods.len(), each: Box::new(move |at| pod_json(&pods[at])) }) }
+        Self { fields, pods: Some(Pods { count: pods.len(), pod_at: Box::new(move |at| pod_json(&pods[at])) }) }
     }
 
     /// Compact JSON on one line.
@@ -62,7 +62,7 @@ impl Serialize for Document<'_> {
 
 impl Serialize for Pods<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq((0..self.count).map(&self.each))
+        to.collect_seq((0..self.count).map(&self.pod_at))
     }
 }
 

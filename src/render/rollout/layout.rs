@@ -120,7 +120,7 @@ impl RunViewModel {
             StepPhase::Passed => (state_style::GOOD, TextStyle::Good),
             StepPhase::Failed => (state_style::BAD, TextStyle::Bad),
         };
-        let count = row.wanted.map_or(String::new(), |desired| format!(" {}/{desired}", self.done_now(row)));
+        let count = row.desired.map_or(String::new(), |desired| format!(" {}/{desired}", self.done_now(row)));
         Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {}", row.share)).with(TextStyle::Plain, count)
     }
 

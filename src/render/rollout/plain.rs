@@ -144,7 +144,7 @@ impl Plain {
         self.last_heartbeat = Some(now);
         self.write_batch(now);
         let mut message = self.view.current_step().map_or(String::new(), |(step, row)| {
-            let of = row.wanted.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_now(row)));
+            let of = row.desired.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_now(row)));
             format!("step {}/{} ({}{of}): ", step + 1, self.view.steps.len(), row.share)
         });
         message.push_str(&self.view.counts());

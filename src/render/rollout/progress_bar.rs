@@ -14,10 +14,10 @@ impl RunViewModel {
     /// `██████░░░░ 5/10 pods · step 3/4 · about 2m left`.
     pub(crate) fn progress_line(&self, now: Timestamp) -> Line {
         let excluded =
-            self.tally.get(PodState::Foreign) + self.tally.get(PodState::Skipped) + self.tally.get(PodState::Gone);
+            self.counts.get(PodState::Foreign) + self.counts.get(PodState::Skipped) + self.counts.get(PodState::Gone);
         let (done, all) = match &self.rollback {
-            Some(rollback) => (self.tally.get(PodState::Restored), rollback.pods),
-            None => (self.tally.get(PodState::Ready), (self.rows.len() + self.not_started).saturating_sub(excluded)),
+            Some(rollback) => (self.counts.get(PodState::Restored), rollback.pods),
+            None => (self.counts.get(PodState::Ready), (self.rows.len() + self.not_started).saturating_sub(excluded)),
         };
         let filled = (BAR_WIDTH * done.min(all)).checked_div(all).unwrap_or(0);
         let style = if self.rollback.is_some() { TextStyle::Attention } else { TextStyle::Good };
@@ -39,7 +39,7 @@ impl RunViewModel {
     /// Estimates the time left from the mean or minimum step duration. `None` if no estimate is meaningful.
     fn estimated_time_left(&self, now: Timestamp) -> Option<SignedDuration> {
         // The end of a deferral is unpredictable.
-        let is_deferred = self.tally.get(PodState::Deferred) > 0;
+        let is_deferred = self.counts.get(PodState::Deferred) > 0;
         if self.rollback.is_some() || self.result.is_some() || is_deferred {
             return None;
         }
@@ -55,7 +55,7 @@ impl RunViewModel {
             return None;
         }
         let eligible = self.rows.len() + self.not_started;
-        let mut previous_pods = current.and_then(|row| row.wanted).unwrap_or(0);
+        let mut previous_pods = current.and_then(|row| row.desired).unwrap_or(0);
         let remaining_steps = self.steps.iter().filter(|row| row.phase == StepPhase::NotStarted).filter(|row| {
             let step_pods = row.share.of(eligible);
             step_pods > std::mem::replace(&mut previous_pods, step_pods)

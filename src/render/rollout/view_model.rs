@@ -35,7 +35,7 @@ pub struct RunViewModel {
     /// Slots that in-flight pods can reuse, so that other rows do not move.
     free_slots: BTreeSet<usize>,
     next_slot: usize,
-    pub(crate) tally: StateCounts,
+    pub(crate) counts: StateCounts,
     pub(crate) waiting: Option<WaitingOn>,
     pub(crate) notices: VecDeque<Notice>,
     /// Each evaluator with its last measurement, in policy order.
@@ -77,7 +77,7 @@ pub(crate) struct StepRow {
     pub share: Share,
     pub phase: StepPhase,
     /// Pods that must be at target at its end, once known.
-    pub wanted: Option<usize>,
+    pub desired: Option<usize>,
     /// Pods that were at target at its end.
     pub done: usize,
     pub began: Option<Timestamp>,
@@ -153,7 +153,7 @@ impl RunViewModel {
         let pending_row = |share: &Share| StepRow {
             share: *share,
             phase: StepPhase::NotStarted,
-            wanted: None,
+            desired: None,
             done: 0,
             began: None,
             took: None,
@@ -166,7 +166,7 @@ impl RunViewModel {
                 ResumedStep { .. } => StepPhase::AtTarget,
             };
             let desired = if resumed.pods > 0 { resumed.pods } else { row.share.of(started.eligible) };
-            (row.wanted, row.done) = (Some(desired), resumed.pods);
+            (row.desired, row.done) = (Some(desired), resumed.pods);
             self.not_started = started.eligible.saturating_sub(desired);
         }
         self.header = Some(RunHeader {
@@ -188,11 +188,11 @@ impl RunViewModel {
     fn start_step(&mut self, step: usize, desired: usize, at: Timestamp) {
         for (i, row) in self.steps.iter_mut().enumerate().take(step + 1) {
             if i == step {
-                (row.phase, row.wanted) = (StepPhase::InProgress, Some(desired));
+                (row.phase, row.desired) = (StepPhase::InProgress, Some(desired));
                 row.began.get_or_insert(at);
             } else if row.phase != StepPhase::Passed {
                 // A resumed run emits no events for the steps that passed earlier.
-                (row.phase, row.wanted) = (StepPhase::Passed, None);
+                (row.phase, row.desired) = (StepPhase::Passed, None);
             }
         }
     }
@@ -200,13 +200,13 @@ impl RunViewModel {
     fn end_step(&mut self, step: usize, phase: StepPhase, pods: usize) {
         if let Some(row) = self.steps.get_mut(step) {
             (row.phase, row.done) = (phase, pods);
-            row.wanted = row.wanted.or(Some(pods));
+            row.desired = row.desired.or(Some(pods));
         }
     }
 
     fn roll_back(&mut self, cause: &Cause, pods: usize) {
         if let Some(row) = self.steps.iter_mut().find(|row| row.phase == StepPhase::InProgress) {
-            (row.phase, row.done) = (StepPhase::Failed, self.tally.get(PodState::Ready));
+            (row.phase, row.done) = (StepPhase::Failed, self.counts.get(PodState::Ready));
         } else if let Some(row) = self.steps.iter_mut().find(|row| row.phase == StepPhase::AtTarget) {
             row.phase = StepPhase::Failed;
         }
@@ -239,7 +239,7 @@ impl RunViewModel {
                 slot: index,
             };
             self.rows.push(row);
-            self.tally.add(pod.state);
+            self.counts.add(pod.state);
             self.assign_slot(index, class);
             self.update_row(index, pod);
             return;
@@ -249,8 +249,8 @@ impl RunViewModel {
         if (row.state, row.restoring) != (pod.state, pod.restoring) {
             row.since = at;
         }
-        self.tally.remove(row.state);
-        self.tally.add(pod.state);
+        self.counts.remove(row.state);
+        self.counts.add(pod.state);
         (row.state, row.restoring) = (pod.state, pod.restoring);
         if pod.restoring {
             row.measured.clear();
@@ -314,14 +314,14 @@ impl RunViewModel {
     /// The number of pods of a step that are currently done.
     pub(crate) fn done_now(&self, row: &StepRow) -> usize {
         match row.phase {
-            StepPhase::InProgress => self.tally.get(PodState::Ready),
+            StepPhase::InProgress => self.counts.get(PodState::Ready),
             StepPhase::NotStarted | StepPhase::AtTarget | StepPhase::Passed | StepPhase::Failed => row.done,
         }
     }
 
     /// The pod counts by state, as text.
     pub(crate) fn counts(&self) -> String {
-        let mut parts = vec![self.tally.summary_for(self.rollback.is_some())];
+        let mut parts = vec![self.counts.summary_for(self.rollback.is_some())];
         if self.not_started > 0 {
             parts.push(format!("{} not started", self.not_started));
         }
@@ -336,7 +336,7 @@ impl RunViewModel {
             return (self.rows.iter().collect(), StateCounts::default());
         }
         let visible = self.ranked.iter().take(limit).map(|(_, _, index)| &self.rows[*index]).collect::<Vec<_>>();
-        let mut rest = self.tally;
+        let mut rest = self.counts;
         for row in &visible {
             rest.remove(row.state);
         }

@@ -17,7 +17,7 @@ pub struct Table {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Column {
     pub header: &'static str,
-    pub shown: ColumnVisibility,
+    pub visibility: ColumnVisibility,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,15 +31,15 @@ pub enum ColumnVisibility {
 
 impl Column {
     pub const fn new(header: &'static str) -> Self {
-        Self { header, shown: ColumnVisibility::Always }
+        Self { header, visibility: ColumnVisibility::Always }
     }
 
     pub const fn non_empty(header: &'static str) -> Self {
-        Self { header, shown: ColumnVisibility::NonEmpty }
+        Self { header, visibility: ColumnVisibility::NonEmpty }
     }
 
     pub const fn wide(header: &'static str) -> Self {
-        Self { header, shown: ColumnVisibility::Wide }
+        Self { header, visibility: ColumnVisibility::Wide }
     }
 }
 
@@ -109,7 +109,7 @@ impl Table {
 
     fn visible(&self) -> impl Iterator<Item = usize> + '_ {
         let filled = |index: usize| self.rows.iter().any(|row| !row[index].chars().all(|c| matches!(c, '-' | ',')));
-        (0..self.columns.len()).filter(move |index| match self.columns[*index].shown {
+        (0..self.columns.len()).filter(move |index| match self.columns[*index].visibility {
             ColumnVisibility::Always => true,
             ColumnVisibility::Wide => self.wide,
             ColumnVisibility::NonEmpty => filled(*index),

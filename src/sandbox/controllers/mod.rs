@@ -16,7 +16,6 @@ mod templates;
 
 use serde_json::{Value, json};
 
-use self::scheduler as sandbox_scheduler;
 use super::apiserver::registry::{Kind, PODS};
 use super::apiserver::storage::Key;
 use super::state::{SandboxState, Work};
@@ -31,7 +30,7 @@ pub(super) fn run(state: &mut SandboxState, work: Work) {
         Work::Job(key) => job::sync(state, &key),
         Work::Rollout(key) => argo::sync(state, &key),
         Work::Budget(key) => disruption::sync(state, &key),
-        Work::Schedule(key) => sandbox_scheduler::schedule(state, &key),
+        Work::Schedule(key) => scheduler::schedule(state, &key),
         Work::Pod(key) => super::kubelet::sync_pod(state, &key),
         Work::Eviction(key) => eviction_request::sync(state, &key),
         Work::Collect(uid) => garbage_collector::collect(state, &uid),

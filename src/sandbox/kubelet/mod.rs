@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use self::{faults as kubelet_faults, resize as kubelet_resize, startup as kubelet_startup, status as kubelet_status};
 use super::apiserver::registry::{EVENTS, NODES, PODS};
 use super::apiserver::storage::Key;
 use super::quantity;
@@ -284,7 +283,7 @@ pub(super) fn recount(state: &mut SandboxState, uid: &str, pod: &Value) {
     node.used = node.used.plus(used).minus(old_used);
     node.reserved = node.reserved.plus(reserved).minus(old_reserved);
     if !old_used.fits(used) {
-        kubelet_resize::capacity_freed(state, &name);
+        resize::capacity_freed(state, &name);
     }
     if !old_reserved.fits(reserved) {
         state.queue_unscheduled();
@@ -304,17 +303,17 @@ pub(super) fn fire(state: &mut SandboxState, timer: Timer) {
     }
     match timer {
         Timer::Start(uid) => start(state, &uid),
-        Timer::Startup(uid) => kubelet_startup::finish(state, &uid),
-        Timer::Deadline(uid) => kubelet_startup::deadline_exceeded(state, &uid),
+        Timer::Startup(uid) => startup::finish(state, &uid),
+        Timer::Deadline(uid) => startup::deadline_exceeded(state, &uid),
         Timer::Ready(uid) => ready(state, &uid),
         Timer::Stopped(uid) => stopped(state, &uid),
-        Timer::AdmitResize(uid) => kubelet_resize::admit_resize(state, &uid),
-        Timer::Actuate(uid, epoch) => kubelet_resize::actuate(state, &uid, epoch),
-        Timer::ActuationFailed(uid, epoch, message) => kubelet_resize::report_error(state, &uid, epoch, &message),
-        Timer::Restart(uid) => kubelet_resize::restarted(state, &uid),
-        Timer::Crash { uid, epoch, oom } => kubelet_faults::crash(state, &uid, epoch, oom),
-        Timer::Recover(uid, epoch) => kubelet_faults::recover(state, &uid, epoch),
-        Timer::RetryDeferred(node) => kubelet_resize::retry_deferred(state, &node),
+        Timer::AdmitResize(uid) => resize::admit_resize(state, &uid),
+        Timer::Actuate(uid, epoch) => resize::actuate(state, &uid, epoch),
+        Timer::ActuationFailed(uid, epoch, message) => resize::report_error(state, &uid, epoch, &message),
+        Timer::Restart(uid) => resize::restarted(state, &uid),
+        Timer::Crash { uid, epoch, oom } => faults::crash(state, &uid, epoch, oom),
+        Timer::Recover(uid, epoch) => faults::recover(state, &uid, epoch),
+        Timer::RetryDeferred(node) => resize::retry_deferred(state, &node),
         Timer::NodeLost(node) => {
             if state.kubelets.nodes.get(&node).is_some_and(|node| !node.ready) {
                 set_node_ready(state, &node, false);
@@ -340,7 +339,7 @@ fn start(state: &mut SandboxState, uid: &str) {
             container.state = ContainerState::Waiting { reason: "ImagePullBackOff", message: String::new() };
         }
         state.after(behaviour.retry_period, Timer::Start(uid.to_owned()));
-        return kubelet_status::write(state, uid);
+        return status::write(state, uid);
     }
     run.started = true;
     run.observed = pod["metadata"]["generation"].as_i64().unwrap_or(1);
@@ -354,8 +353,8 @@ fn start(state: &mut SandboxState, uid: &str) {
         container.actual = spec.clone();
         container.initial = spec;
     }
-    kubelet_startup::begin(state, uid);
-    kubelet_status::write(state, uid);
+    startup::begin(state, uid);
+    status::write(state, uid);
     if !ready && !behaviour.never_ready {
         state.after(behaviour.ready_delay, Timer::Ready(uid.to_owned()));
     }
@@ -366,7 +365,7 @@ fn ready(state: &mut SandboxState, uid: &str) {
     for container in &mut run.containers {
         container.ready = !container.starting && matches!(container.state, ContainerState::Running { .. });
     }
-    kubelet_status::write(state, uid);
+    status::write(state, uid);
 }
 
 /// Removes a deleted pod whose containers have stopped, unless it has finalizers.
@@ -376,7 +375,7 @@ fn stopped(state: &mut SandboxState, uid: &str) {
     let finalizers =
         state.get(&PODS, &key).is_some_and(|p| p["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty()));
     if finalizers {
-        kubelet_faults::terminate_all(state, uid);
+        faults::terminate_all(state, uid);
     } else {
         state.remove(&PODS, &key);
     }
@@ -402,7 +401,7 @@ pub(super) fn set_node_ready(state: &mut SandboxState, name: &str, ready: bool) 
     let uids: Vec<String> =
         state.kubelets.pods.values().filter(|r| r.node == name && r.started).map(|r| r.uid.clone()).collect();
     for uid in uids {
-        kubelet_status::write_with_node(state, &uid, ready);
+        status::write_with_node(state, &uid, ready);
     }
     if ready && let Some(node) = state.kubelets.nodes.get_mut(name) {
         node.ready = true;

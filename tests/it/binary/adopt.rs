@@ -10,7 +10,7 @@ const DEPLOY: &str = "touch runs; while [ ! -e go ]; do sleep 0.05; done";
 const QUICK: [&str; 4] = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
 
 struct Delivery<'a> {
-    desk: &'a TestDir,
+    workdir: &'a TestDir,
     cluster: &'a Cluster,
     adopts: Child,
 }
@@ -26,7 +26,7 @@ impl<'a> Delivery<'a> {
             }
         };
         assert!(tokio::time::timeout(Duration::from_secs(30), runs).await.is_ok(), "the command runs");
-        Self { desk: workdir, cluster, adopts }
+        Self { workdir, cluster, adopts }
     }
 
     /// Patches the template to this value and lets the command end.
@@ -35,7 +35,7 @@ impl<'a> Delivery<'a> {
         let pointer = "/spec/template/spec/containers/0/resources/requests/cpu";
         let patch = format!(r#"[{{"op": "replace", "path": "{pointer}", "value": "{cpu}"}}]"#);
         self.cluster.sandbox.request("PATCH", path, "application/json-patch+json", patch.into()).await.unwrap();
-        self.desk.put("go", "");
+        self.workdir.put("go", "");
         self.adopts.wait_with_output().unwrap().into()
     }
 }

@@ -11,7 +11,7 @@ async fn cluster(workdir: &TestDir, pod_level: &str) -> Cluster {
 }
 
 /// Each pod's pod-level resources in its spec and status.
-fn own(cluster: &Cluster) -> Vec<[Value; 2]> {
+fn pod_level_values(cluster: &Cluster) -> Vec<[Value; 2]> {
     let view = cluster.sandbox.view();
     let pod_level = |pod: &Value| [pod["spec"]["resources"].clone(), pod["status"]["resources"].clone()];
     view.list("pods", "shop").into_iter().map(pod_level).collect()
@@ -23,7 +23,7 @@ async fn defaulted_values_follow_a_resize_and_its_rollback() {
     let cluster = cluster(&workdir, "{limits: {memory: 256Mi}}").await;
     let run = |args: &[&str]| workdir.run(&[args, &["deploy/web", "-n", "shop"]].concat());
     let with = |cpu: &str| json!({"limits": {"memory": "256Mi"}, "requests": {"cpu": cpu, "memory": "64Mi"}});
-    let assert_cpu = |cpu: &str| assert_eq!(own(&cluster), vec![[with(cpu), with(cpu)]; 3]);
+    let assert_cpu = |cpu: &str| assert_eq!(pod_level_values(&cluster), vec![[with(cpu), with(cpu)]; 3]);
     assert_cpu("100m");
 
     let planned = run(&["plan", "--set=app=requests.cpu=150m"]);
@@ -72,9 +72,9 @@ async fn template_values_are_kept_and_bound_the_resize() {
         &["would need requests.cpu 250m for all of its containers, but the pod-level value is requests.cpu 200m"],
     );
     cluster.assert_untouched();
-    let before = own(&cluster);
+    let before = pod_level_values(&cluster);
     let output = rollout("--set=app=requests.cpu=50m");
     assert_eq!(output.code, Some(0), "{}", output.stderr);
     assert!(output.stderr.contains("the scheduler still counts the pod-level requests.cpu=200m"), "{}", output.stderr);
-    assert_eq!(own(&cluster), before);
+    assert_eq!(pod_level_values(&cluster), before);
 }

@@ -71,7 +71,7 @@ pub fn report(name: &str, mut fields: Value) -> Value {
 }
 
 /// Creates an Eviction with its first responder active, and returns the start time.
-async fn begun(cluster: &Cluster) -> String {
+async fn start_eviction(cluster: &Cluster) -> String {
     apply(cluster, "e", "driver", json!({"spec": target()})).await.expect("an Eviction");
     let start = time(0);
     let first = status(["Active", "Inactive", "Inactive"], [Some(&start), None, None], "False");
@@ -186,7 +186,7 @@ pub async fn first_status_of_an_eviction(cluster: &Cluster) {
 }
 
 pub async fn reports_of_a_responder(cluster: &Cluster) {
-    let start = begun(cluster).await;
+    let start = start_eviction(cluster).await;
     let say = |name: &'static str, fields: Value| apply(cluster, "e/status", "mine", report(name, fields));
     let (early, late, now) = (time(-20), time(40), time(0));
     let at = "status.responders[0]";
@@ -212,7 +212,7 @@ pub async fn reports_of_a_responder(cluster: &Cluster) {
 }
 
 pub async fn responder_state_transitions(cluster: &Cluster) {
-    let start = begun(cluster).await;
+    let start = start_eviction(cluster).await;
     let first = Some(start.as_str());
     let now = time(0);
     let drive = |states, started, failed| apply(cluster, "e/status", "driver", status(states, started, failed));
@@ -241,7 +241,7 @@ pub async fn responder_state_transitions(cluster: &Cluster) {
 }
 
 pub async fn field_managers(cluster: &Cluster) {
-    begun(cluster).await;
+    start_eviction(cluster).await;
     let at = format!(".status.responders[name=\"{A}\"]");
     let other = report(A, json!({"startTime": time(5)}));
     let expected = format!("conflict with \"driver\" with subresource \"status\": {at}.startTime");

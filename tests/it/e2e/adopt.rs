@@ -24,7 +24,7 @@ fn changed(manifest: &Value, cpu: &str, image: &str) -> Value {
 }
 
 struct Workload<'a> {
-    place: &'a TestNamespace,
+    ns: &'a TestNamespace,
     /// Such as `deployment/web`.
     name: String,
 }
@@ -33,17 +33,17 @@ impl Workload<'_> {
     /// The template has this value, the workload is released, and `kubectl rollout status` succeeds.
     #[track_caller]
     fn assert_settled(&self, cpu: &str) {
-        let live = self.place.get(&[&self.name]);
+        let live = self.ns.get(&[&self.name]);
         let spec = &live["spec"];
         assert_eq!(spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], cpu);
         let strategy = &spec["updateStrategy"];
         assert!(spec["paused"].is_null() && strategy["type"] != "OnDelete", "held: {spec}");
         assert!(strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0) == 0, "held: {spec}");
-        self.place.rolled_out(&self.name);
+        self.ns.rolled_out(&self.name);
     }
 
     fn sets(&self) -> usize {
-        self.place.get(&["replicasets"])["items"].as_array().unwrap().len()
+        self.ns.get(&["replicasets"])["items"].as_array().unwrap().len()
     }
 }
 
@@ -57,7 +57,7 @@ fn a_template_is_adopted_and_rolled_back(
     let pods = if kind == "DaemonSet" { 1 } else { 3 };
     let manifest = workload(kind, "web", pods, vec![container("app")]);
     ns.start(&manifest, pods);
-    let web = Workload { place: &ns, name: format!("{}/web", kind.to_lowercase()) };
+    let web = Workload { ns: &ns, name: format!("{}/web", kind.to_lowercase()) };
     let before = restarts_by_uid(&ns);
 
     ns.rollout(&web.name, SET, &AT_ONCE).expect(0);
@@ -123,7 +123,7 @@ fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38,
     ns.ready_pods("web", 2);
     let before = restarts_by_uid(&ns);
     ns.rollout("web", SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
-    let web = Workload { place: &ns, name: "deployment/web".to_owned() };
+    let web = Workload { ns: &ns, name: "deployment/web".to_owned() };
     web.assert_settled("25m");
     assert_eq!((restarts_by_uid(&ns), web.sets()), (before, 1));
 }
@@ -145,7 +145,7 @@ fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_34)] version: Versio
     delivered["spec"].as_object_mut().unwrap().remove("replicas");
     ns.send(&["apply", "--server-side", "--force-conflicts"], &delivered);
     assert_eq!(held.wait().expect(0).result()["outcome"], "Persisted");
-    let web = Workload { place: &ns, name: "deployment/web".to_owned() };
+    let web = Workload { ns: &ns, name: "deployment/web".to_owned() };
     web.assert_settled("25m");
     assert_eq!(web.sets(), 1);
     let after = restarts_by_uid(&ns);
@@ -160,7 +160,7 @@ fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
     let manifest = deployment("web", 2);
     ns.start(&manifest, 2);
     ns.rollout("web", SET, &AT_ONCE).expect(0);
-    let web = Workload { place: &ns, name: "deployment/web".to_owned() };
+    let web = Workload { ns: &ns, name: "deployment/web".to_owned() };
     let adopt =
         |extra_args: &[&str]| ns.spawn(&[&["adopt", "deployment/web", "--yes", "-o=json"], extra_args].concat());
     adopt(&["--hold", "--hold-timeout=2s"]).wait().expect(5);

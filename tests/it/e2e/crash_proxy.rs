@@ -54,7 +54,7 @@ impl CrashProxy {
         let address = listener.local_addr().unwrap();
         std::fs::write(&kubeconfig, kapr::sandbox::kubeconfig(address)).unwrap();
         let (close, closed) = mpsc::channel();
-        let gate = Arc::new(CrashProxyState { upstream, moment: crash_point, writes: AtomicUsize::new(0), close });
+        let gate = Arc::new(CrashProxyState { upstream, crash_point, writes: AtomicUsize::new(0), close });
         serving.spawn(serve(listener, gate));
         Self { kubeconfig, closed, _folder: folder, _serving: serving, proxy }
     }
@@ -69,7 +69,7 @@ impl Drop for CrashProxy {
 
 struct CrashProxyState {
     upstream: String,
-    moment: WriteCrashPoint,
+    crash_point: WriteCrashPoint,
     writes: AtomicUsize,
     close: mpsc::Sender<()>,
 }
@@ -94,12 +94,12 @@ async fn pass(
     let is_ignored = ["authorization.k8s.io", "dryRun=All", "/events"].iter().any(|part| path.contains(part));
     let is_write = request.method() != "GET" && !is_ignored;
     let number = if is_write { state.writes.fetch_add(1, Ordering::SeqCst) + 1 } else { 0 };
-    if matches!(state.moment, WriteCrashPoint::Before(at) if at == number) {
+    if matches!(state.crash_point, WriteCrashPoint::Before(at) if at == number) {
         return close(&state).await;
     }
     *request.uri_mut() = format!("http://{}{path}", state.upstream).parse().expect("a path is one");
     let response = client.request(request).await?;
-    if matches!(state.moment, WriteCrashPoint::After(at) if at == number) {
+    if matches!(state.crash_point, WriteCrashPoint::After(at) if at == number) {
         return close(&state).await;
     }
     Ok(response.map(BodyExt::boxed))

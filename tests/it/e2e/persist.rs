@@ -15,17 +15,17 @@ const TEMPLATE: &str = "--persist=AdmissionOnNextPodTemplateChange";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
 /// A workload whose template receives a sequence of writes.
-struct Story<'a> {
-    place: &'a TestNamespace,
+struct PersistFixture<'a> {
+    ns: &'a TestNamespace,
     name: String,
     manifest: Value,
     /// The template after the previous step.
     last: RefCell<Value>,
 }
 
-impl Story<'_> {
+impl PersistFixture<'_> {
     fn template(&self) -> Value {
-        self.place.get(&[&self.name])["spec"]["template"].clone()
+        self.ns.get(&[&self.name])["spec"]["template"].clone()
     }
 
     fn requests(template: &Value, container: &str) -> Value {
@@ -53,14 +53,14 @@ impl Story<'_> {
     }
 
     fn kubectl(&self, verb: &[&str], rest: &[&str]) {
-        self.place.kubectl(&[verb, &[&self.name], rest].concat());
+        self.ns.kubectl(&[verb, &[&self.name], rest].concat());
     }
 
     /// Sends a modified copy of the manifest with kubectl.
     fn send(&self, verb: &[&str], change: impl FnOnce(&mut Value)) {
         let mut manifest = self.manifest.clone();
         change(&mut manifest);
-        self.place.send(verb, &manifest);
+        self.ns.send(verb, &manifest);
     }
 }
 
@@ -100,7 +100,7 @@ fn what_each_write_does_to_the_template(
 ) {
     let ns = TestNamespace::open(version, &format!("persist-{}", kind.to_lowercase()));
     let name = format!("{}/web", kind.to_lowercase());
-    let fixture = Story { place: &ns, name: name.clone(), manifest: manifest(kind), last: RefCell::default() };
+    let fixture = PersistFixture { ns: &ns, name: name.clone(), manifest: manifest(kind), last: RefCell::default() };
     ns.start(&fixture.manifest, 1);
     fixture.last.replace(fixture.template());
     let set = "app=requests.cpu=25m,limits.memory=24Mi";
@@ -140,7 +140,7 @@ fn what_each_write_does_to_the_template(
 }
 
 /// Reapplying the old manifest by any method changes nothing.
-fn held(fixture: &Story<'_>) {
+fn held(fixture: &PersistFixture<'_>) {
     for verb in [&["apply"][..], &["replace"], &SERVER_SIDE] {
         let label = format!("the old manifest by kubectl {verb:?}");
         // `replace` resets the replica count, which is not part of the template.
@@ -165,7 +165,7 @@ fn held(fixture: &Story<'_>) {
 }
 
 /// User-set values win; the other containers keep the persisted ones.
-fn own_values(fixture: &Story<'_>) {
+fn own_values(fixture: &PersistFixture<'_>) {
     let set_values = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = json!("30m");
     };
@@ -190,8 +190,8 @@ fn own_values(fixture: &Story<'_>) {
 }
 
 /// Opting out, and a workload recreated under the same name.
-fn opted_out(fixture: &Story<'_>) {
-    let ns = fixture.place;
+fn opted_out(fixture: &PersistFixture<'_>) {
+    let ns = fixture.ns;
     fixture.kubectl(&["annotate"], &["kapr.dev/persist=off"]);
     fixture.expect("opted out", || fixture.send(&["apply"], |_| {}), BASE, true, true);
     fixture.kubectl(&["annotate"], &["kapr.dev/persist-"]);
@@ -338,5 +338,5 @@ fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
     ns.assert_all_at("web", "requests.cpu", "25m");
     ns.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
     ns.rolled_out("deployment/web");
-    assert_eq!(Story::requests(&ns.get(&["deployment/web"])["spec"]["template"], "app"), "25m");
+    assert_eq!(PersistFixture::requests(&ns.get(&["deployment/web"])["spec"]["template"], "app"), "25m");
 }

@@ -29,7 +29,7 @@ fn respond(ns: &TestNamespace, name: &str, command: &str) -> Running {
 }
 
 /// The (pod, responder) activations in the order observed, excluding the evictor.
-fn turns(events: &[Value]) -> Vec<(String, String)> {
+fn responder_activations(events: &[Value]) -> Vec<(String, String)> {
     let mut activations: Vec<(String, String)> = Vec::new();
     for event in events.iter().filter(|event| event["kind"] == "Pod") {
         let responders = event["responders"].as_array().into_iter().flatten();
@@ -62,7 +62,7 @@ fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Vers
     assert_eq!((&first.result()["done"], &second.result()["declined"]), (&json!(3), &json!(3)));
 
     let events = evicted.events();
-    let activations = turns(&events);
+    let activations = responder_activations(&events);
     let expected = events[0]["pods"].as_array().unwrap().iter().flat_map(|pod| {
         let pod = pod.as_str().unwrap().to_owned();
         [(pod.clone(), FIRST.to_owned()), (pod, SECOND.to_owned())]

@@ -247,10 +247,10 @@ async fn a_new_pod_keeps_a_request_that_was_defaulted() {
 /// Another controller keeps reverting the `ReplicaSet`, so that neither the adoption nor its undo can finish.
 #[tokio::test(start_paused = true)]
 async fn reverted_writes_end_with_the_workload_released() {
-    let stage = RunHarness::with_eleven_pods().await;
+    let harness = RunHarness::with_eleven_pods().await;
     let written = Arc::new(Notify::new());
     let notify = Arc::clone(&written);
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+    harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
         let is_ours =
             request.is_write() && request.path.contains("/replicasets/") && request.query.contains("fieldManager");
         if !is_ours || !matches!(phase, Phase::After(_)) {
@@ -262,10 +262,10 @@ async fn reverted_writes_end_with_the_workload_released() {
     let revert = async {
         loop {
             written.notified().await;
-            let name = stage.sandbox.view().list("replicasets", NAMESPACE)[0]["metadata"]["name"].clone();
+            let name = harness.sandbox.view().list("replicasets", NAMESPACE)[0]["metadata"]["name"].clone();
             let path = format!("/apis/apps/v1/namespaces/shop/replicasets/{}", name.as_str().unwrap());
             let body = json!([{"op": "add", "path": "/spec/template/spec/containers/0/resources/requests/cpu", "value": "90m"}]);
-            stage
+            harness
                 .sandbox
                 .request("PATCH", &path, "application/json-patch+json", body.to_string().into())
                 .await
@@ -273,10 +273,10 @@ async fn reverted_writes_end_with_the_workload_released() {
         }
     };
     let result = tokio::select! {
-        result = tokio::time::timeout(Duration::from_mins(5), adopted(&stage)) => result.expect("the adoption ends"),
+        result = tokio::time::timeout(Duration::from_mins(5), adopted(&harness)) => result.expect("the adoption ends"),
         () = revert => unreachable!("it reverts forever"),
     };
     assert_eq!((result.conclusion, result.exit_code), (Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 8));
-    let web = deployment(&stage);
+    let web = deployment(&harness);
     assert_eq!((&web["spec"]["paused"], cpu_of(&web["spec"]["template"])), (&Value::Null, "100m"));
 }

@@ -24,7 +24,7 @@ const SECOND: &str = "second.acme.io/x";
 
 /// A hook that prints a line, waits, and ends with the configured outcome.
 struct FakeHook {
-    takes: Duration,
+    duration: Duration,
     ends: HookOutcome,
     /// Entries of the form `begin POD`, `end POD` or `stop POD`.
     log: Mutex<Vec<String>>,
@@ -32,7 +32,7 @@ struct FakeHook {
 
 impl FakeHook {
     fn new(duration: Duration, outcome: HookOutcome) -> Self {
-        Self { takes: duration, ends: outcome, log: Mutex::default() }
+        Self { duration, ends: outcome, log: Mutex::default() }
     }
 
     fn log(&self, action: &str, job: &HookInput) {
@@ -50,7 +50,7 @@ impl Hook for FakeHook {
         self.log("begin", job);
         let _ = output.send(HookLine { text: "half way".to_owned(), local_only: false });
         tokio::select! {
-            () = tokio::time::sleep(self.takes) => self.log("end", job),
+            () = tokio::time::sleep(self.duration) => self.log("end", job),
             _ = stop => self.log("stop", job),
         }
         HookResult { outcome: self.ends, message: String::new() }
@@ -69,8 +69,8 @@ async fn stage(replicas: usize) -> RunHarness {
 
 /// Everything that a responder emitted.
 struct ResponderOutput {
-    tally: ResponderTotals,
-    turns: Vec<(ResponderTaskState, String)>,
+    totals: ResponderTotals,
+    states: Vec<(ResponderTaskState, String)>,
     warnings: Vec<String>,
 }
 
@@ -84,7 +84,7 @@ async fn respond(
     let connection = Connection::from_client(harness.sandbox.client(), NAMESPACE);
     let (reported, warned) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     let report = |_: Timestamp, event: &Event| match event {
-        Event::Turn(change) => reported.lock().unwrap().push((change.state, change.message.clone())),
+        Event::Task(change) => reported.lock().unwrap().push((change.state, change.message.clone())),
         Event::Notice { message, .. } => warned.lock().unwrap().push(message.clone()),
         Event::Listening { .. } | Event::Result(_) => {}
     };
@@ -99,7 +99,7 @@ async fn respond(
         context: None,
     };
     let totals = responder.respond(shutdown, &report).await;
-    ResponderOutput { tally: totals, turns: reported.into_inner().unwrap(), warnings: warned.into_inner().unwrap() }
+    ResponderOutput { totals, states: reported.into_inner().unwrap(), warnings: warned.into_inner().unwrap() }
 }
 
 fn names(sandbox: &Sandbox) -> Vec<String> {
@@ -152,9 +152,9 @@ async fn two_responders_run_in_order() {
         respond(&harness, SECOND, &two, shutdown.clone()),
         scenario
     );
-    assert_eq!((first.tally.done, first.tally.unfinished, first.warnings), (1, Vec::new(), Vec::new()));
-    assert_eq!((second.tally.declined, second.tally.unfinished, second.warnings), (1, Vec::new(), Vec::new()));
-    let reported: Vec<ResponderTaskState> = first.turns.iter().map(|(state, _)| *state).collect();
+    assert_eq!((first.totals.done, first.totals.unfinished, first.warnings), (1, Vec::new(), Vec::new()));
+    assert_eq!((second.totals.declined, second.totals.unfinished, second.warnings), (1, Vec::new(), Vec::new()));
+    let reported: Vec<ResponderTaskState> = first.states.iter().map(|(state, _)| *state).collect();
     assert_eq!(reported, [ResponderTaskState::Started, ResponderTaskState::Working, ResponderTaskState::Done]);
     assert!(!names(&harness.sandbox).contains(&pod));
     let refused: Vec<_> =
@@ -182,7 +182,7 @@ async fn a_withdrawal_stops_the_hook() {
         }
         close.send(ShutdownPhase::Draining).unwrap();
     };
-    let (ResponderOutput { tally: totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
+    let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
     assert_eq!((totals.stopped, totals.unfinished), (1, Vec::new()));
     assert_eq!(*hook.log.lock().unwrap(), [format!("begin {pod}"), format!("stop {pod}")]);
     assert!(names(&harness.sandbox).contains(&pod), "it stays");
@@ -201,7 +201,7 @@ async fn a_new_process_continues_after_shutdown() {
         }
         close.send(ShutdownPhase::Stopping).unwrap();
     };
-    let (ResponderOutput { tally: totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &slow, shutdown), stop);
+    let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &slow, shutdown), stop);
     assert_eq!(totals.unfinished, [format!("{NAMESPACE}/{pod}")]);
     let (close, shutdown) = watch::channel(ShutdownPhase::Running);
     let quick = FakeHook::new(MINUTE, HookOutcome::Done);
@@ -210,7 +210,7 @@ async fn a_new_process_continues_after_shutdown() {
         harness.sandbox.wait_until(2 * MINUTE, is_finished).await.expect("restarted and completed");
         close.send(ShutdownPhase::Draining).unwrap();
     };
-    let (ResponderOutput { tally: totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &quick, shutdown), next);
+    let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &quick, shutdown), next);
     assert_eq!((totals.done, totals.unfinished), (1, Vec::new()));
 }
 
@@ -247,7 +247,7 @@ async fn failed_reports_are_retried() {
         close.send(ShutdownPhase::Draining).unwrap();
     };
     let (reported, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
-    assert_eq!((reported.tally.done, reported.tally.unfinished), (1, Vec::new()));
+    assert_eq!((reported.totals.done, reported.totals.unfinished), (1, Vec::new()));
     assert_eq!(reported.warnings.len(), TROUBLES, "{:?}", reported.warnings);
     assert_eq!(hook.log.lock().unwrap().len(), 2, "begun once");
 }

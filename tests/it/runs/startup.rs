@@ -199,18 +199,18 @@ async fn an_interrupt_deletes_the_trial_pod() {
 #[case::supersede(TestCommand::Rollout("app=requests.cpu=150m", policy()), "128Mi")]
 #[tokio::test(start_paused = true)]
 async fn an_orphaned_trial_pod_stops_and_is_cleaned_up(#[case] next: TestCommand<'static>, #[case] limit: &str) {
-    let stage = cluster().await;
+    let harness = cluster().await;
     tokio::select! {
-        result = run(&stage, rollout(HARMLESS, Pod)) => panic!("{result:?}"),
-        () = trial_pod(&stage) => {}
+        result = run(&harness, rollout(HARMLESS, Pod)) => panic!("{result:?}"),
+        () = trial_pod(&harness) => {}
     }
-    let stopped = stage.sandbox.wait_until(Duration::from_mins(5), |view| {
+    let stopped = harness.sandbox.wait_until(Duration::from_mins(5), |view| {
         assert_eq!(view.ready_pods(NAMESPACE, "web"), 2);
         view.list("pods", NAMESPACE).iter().any(|pod| pod["status"]["reason"] == "DeadlineExceeded")
     });
     stopped.await.unwrap();
-    assert_eq!(stage.process("bob").execute(next).await.unwrap().exit_code, 0);
-    assert_limits(&stage, limit, limit);
+    assert_eq!(harness.process("bob").execute(next).await.unwrap().exit_code, 0);
+    assert_limits(&harness, limit, limit);
 }
 
 #[rstest]
@@ -297,17 +297,17 @@ async fn an_oom_kill_at_rolled_back_values_does_not_count() {
 #[case::resume(TestCommand::Resume)]
 #[tokio::test(start_paused = true)]
 async fn the_eviction_request_of_a_killed_process_is_deleted(#[case] command: TestCommand<'static>) {
-    let stage = cluster().await;
+    let harness = cluster().await;
     let has_request = |view: &ClusterSnapshot| !view.list("evictionrequests", NAMESPACE).is_empty();
-    let ann = stage.process("ann");
+    let ann = harness.process("ann");
     tokio::select! {
         result = ann.execute(rollout(HARMLESS, Replace)) => panic!("{result:?}"),
-        seen = stage.sandbox.wait_until(Duration::from_mins(5), has_request) => assert!(seen.is_ok()),
+        seen = harness.sandbox.wait_until(Duration::from_mins(5), has_request) => assert!(seen.is_ok()),
     }
     ann.evictor.tasks.lock().unwrap().iter().for_each(|(_, task)| task.abort());
 
-    let bob = stage.process("bob");
+    let bob = harness.process("bob");
     bob.execute(command).await.unwrap();
     bob.evictor.finish().await;
-    assert!(!has_request(&stage.sandbox.view()));
+    assert!(!has_request(&harness.sandbox.view()));
 }

@@ -33,7 +33,7 @@ pub enum LifecycleCrashPoint {
 pub struct CrashingLifecycle {
     inner: KubeLifecycle,
     /// `None` if it never crashes.
-    moment: Option<LifecycleCrashPoint>,
+    crash_point: Option<LifecycleCrashPoint>,
     writes: AtomicUsize,
     crashed: Notify,
     refused: Mutex<Vec<String>>,
@@ -41,11 +41,17 @@ pub struct CrashingLifecycle {
 
 impl CrashingLifecycle {
     pub fn new(inner: KubeLifecycle, crash_point: LifecycleCrashPoint) -> Self {
-        Self { moment: Some(crash_point), ..Self::without_crash(inner) }
+        Self { crash_point: Some(crash_point), ..Self::without_crash(inner) }
     }
 
     pub fn without_crash(inner: KubeLifecycle) -> Self {
-        Self { inner, moment: None, writes: AtomicUsize::new(0), crashed: Notify::new(), refused: Mutex::default() }
+        Self {
+            inner,
+            crash_point: None,
+            writes: AtomicUsize::new(0),
+            crashed: Notify::new(),
+            refused: Mutex::default(),
+        }
     }
 
     /// The writes that the API server rejected, with its messages.
@@ -66,9 +72,9 @@ pub async fn run_until_crash(
     namespace: &str,
     targets: &[Target],
 ) -> Option<EvictResult> {
-    let mut deaf = |_: jiff::Timestamp, _: &Event| {};
+    let mut ignore = |_: jiff::Timestamp, _: &Event| {};
     tokio::select! {
-        result = process(port, clock, namespace, targets, Mode::Drive, &mut deaf) => Some(result),
+        result = process(port, clock, namespace, targets, Mode::Drive, &mut ignore) => Some(result),
         () = port.crashed.notified() => None,
     }
 }
@@ -116,14 +122,14 @@ impl Lifecycle for CrashingLifecycle {
 
     async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {
         let number = self.writes.fetch_add(1, Ordering::Relaxed) + 1;
-        if matches!(self.moment, Some(LifecycleCrashPoint::Before(last)) if last == number) {
+        if matches!(self.crash_point, Some(LifecycleCrashPoint::Before(last)) if last == number) {
             self.crash().await;
         }
         let written = self.inner.write(namespace, write).await;
         if let LifecycleWriteResult::Refused { message, .. } = &written {
             self.refused.lock().unwrap().push(format!("{message}: {write:?}"));
         }
-        if matches!(self.moment, Some(LifecycleCrashPoint::After(last)) if last == number) {
+        if matches!(self.crash_point, Some(LifecycleCrashPoint::After(last)) if last == number) {
             self.crash().await;
         }
         written

@@ -178,7 +178,7 @@ impl Forwarder {
         let builder = self.client.request(parts.method, format!("{}{path}", self.upstream));
         // An unreachable upstream becomes a connection reset.
         let response = builder.headers(parts.headers).body(bytes).send().await.map_err(|_| Reset)?;
-        let (code, headers) = (response.status(), kept(response.headers()));
+        let (code, headers) = (response.status(), forwarded_headers(response.headers()));
         let chunks = futures::stream::unfold(response, |mut response| async move {
             match response.chunk().await {
                 Ok(Some(bytes)) => Some((Ok(Frame::data(bytes)), response)),
@@ -193,7 +193,7 @@ impl Forwarder {
 }
 
 /// The response headers, without those that describe framing.
-fn kept(headers: &HeaderMap) -> HeaderMap {
+fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
     let mut forwarded = headers.clone();
     for hop_by_hop in [CONTENT_LENGTH, TRANSFER_ENCODING] {
         forwarded.remove(hop_by_hop);
@@ -216,7 +216,7 @@ fn status(code: u16) -> Response<ProxyBody> {
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
         "code": code, "reason": reason, "message": message,
     });
-    let mut response = Response::new(whole(body.to_string().into()));
+    let mut response = Response::new(full_body(body.to_string().into()));
     *response.status_mut() = StatusCode::from_u16(code).unwrap();
     response.headers_mut().insert(CONTENT_TYPE, "application/json".parse().unwrap());
     if code == 429 {
@@ -225,7 +225,7 @@ fn status(code: u16) -> Response<ProxyBody> {
     response
 }
 
-fn whole(bytes: Bytes) -> ProxyBody {
+fn full_body(bytes: Bytes) -> ProxyBody {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
@@ -234,7 +234,7 @@ async fn halve(response: Response<ProxyBody>, torn: bool) -> Result<Response<Pro
     let bytes = body.collect().await?.to_bytes();
     let half = bytes.slice(..bytes.len() / 2);
     if !torn {
-        return Ok(Response::from_parts(parts, whole(half)));
+        return Ok(Response::from_parts(parts, full_body(half)));
     }
     let pieces = futures::stream::iter([Ok(Frame::data(half)), Err(Reset)]);
     Ok(Response::from_parts(parts, StreamBody::new(pieces).boxed_unsync()))

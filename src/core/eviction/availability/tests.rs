@@ -15,14 +15,14 @@ impl Availability {
     }
 }
 
-fn keeper(name: &str) -> ControllerRef {
+fn controller(name: &str) -> ControllerRef {
     ControllerRef::Other(name.into())
 }
 
 fn pod(number: usize, ready: bool) -> TargetPod {
     let name = format!("web-{number}");
     let target = Target { name: name.as_str().into(), uid: PodUid::new(&name) };
-    TargetPod { target, controller: Some(keeper("web")), ready, ..harness::pod(&[]) }
+    TargetPod { target, controller: Some(controller("web")), ready, ..harness::pod(&[]) }
 }
 
 fn uid(number: usize) -> PodUid {
@@ -35,7 +35,7 @@ fn leaving(numbers: &[usize]) -> BTreeSet<PodUid> {
 
 #[test]
 fn a_pod_without_a_replacement_counts_until_it_is_gone() {
-    for controller in [Some(keeper("web")), None] {
+    for controller in [Some(controller("web")), None] {
         let mut availability = Availability::default();
         let pods = [0, 1, 2].map(|number| TargetPod { controller: controller.clone(), ..pod(number, true) });
         availability.replace(&pods, |_| true);
@@ -50,18 +50,18 @@ fn desired_replicas_override_the_peak_ready_count() {
     let mut availability = Availability::default();
     availability.replace(&[pod(0, true), pod(1, true), pod(2, false)], |_| true);
     assert!(availability.may_leave(&uid(0), &leaving(&[]), 1), "the peak ready count is two");
-    availability.set_desired(&keeper("web"), Some(4));
+    availability.set_desired(&controller("web"), Some(4));
     assert!(!availability.may_leave(&uid(0), &leaving(&[]), 2));
     assert!(availability.may_leave(&uid(0), &leaving(&[]), 3));
     assert!(availability.may_leave(&uid(2), &leaving(&[]), 1), "an unready pod is already unavailable");
-    availability.set_desired(&keeper("web"), Some(2));
+    availability.set_desired(&controller("web"), Some(2));
     assert!(availability.may_leave(&uid(0), &leaving(&[]), 1), "it was scaled down");
 }
 
 #[test]
 fn pods_of_other_workloads_are_ignored() {
     let mut availability = Availability::default();
-    let unrelated = TargetPod { controller: Some(keeper("other")), ..pod(9, true) };
+    let unrelated = TargetPod { controller: Some(controller("other")), ..pod(9, true) };
     availability.replace(&[pod(0, true), unrelated.clone()], |chosen| *chosen == uid(0));
     availability.update(&unrelated);
     assert_eq!((availability.ready_and_expected(), availability.controllers().count()), ((1, 1), 1));
@@ -71,13 +71,13 @@ fn pods_of_other_workloads_are_ignored() {
 #[test]
 fn a_surplus_does_not_offset_another_workloads_shortage() {
     let mut availability = Availability::default();
-    let of = |name: &str, number, ready| TargetPod { controller: Some(keeper(name)), ..pod(number, ready) };
+    let of = |name: &str, number, ready| TargetPod { controller: Some(controller(name)), ..pod(number, ready) };
     availability.replace(&[of("a", 0, true), of("a", 1, true), of("b", 2, true), of("b", 3, false)], |_| true);
-    availability.set_desired(&keeper("a"), Some(1));
-    availability.set_desired(&keeper("b"), Some(2));
+    availability.set_desired(&controller("a"), Some(1));
+    availability.set_desired(&controller("b"), Some(2));
     assert_eq!(availability.missing(), 1);
     assert!(!availability.may_leave(&uid(2), &leaving(&[]), 1));
-    availability.set_desired(&keeper("b"), Some(0));
+    availability.set_desired(&controller("b"), Some(0));
     assert!(availability.may_leave(&uid(0), &leaving(&[]), 1), "the other one was deleted");
 }
 
@@ -93,7 +93,7 @@ enum AvailabilityEvent {
     Ready(usize),
 }
 
-fn happens() -> impl Strategy<Value = AvailabilityEvent> {
+fn any_event() -> impl Strategy<Value = AvailabilityEvent> {
     prop_oneof![
         Just(AvailabilityEvent::EvictionsStarted),
         (0..9usize).prop_map(AvailabilityEvent::Deleted),
@@ -105,7 +105,7 @@ fn happens() -> impl Strategy<Value = AvailabilityEvent> {
 
 /// A workload whose pods are being evicted.
 struct AvailabilityModel {
-    crowd: Availability,
+    availability: Availability,
     pods: Vec<TargetPod>,
     leaving: BTreeSet<PodUid>,
     replicas: usize,
@@ -123,7 +123,7 @@ impl AvailabilityModel {
             AvailabilityEvent::EvictionsStarted => {
                 for pod in &self.pods {
                     let uid = &pod.target.uid;
-                    if !self.leaving.contains(uid) && self.crowd.may_leave(uid, &self.leaving, max_unavailable) {
+                    if !self.leaving.contains(uid) && self.availability.may_leave(uid, &self.leaving, max_unavailable) {
                         self.leaving.insert(uid.clone());
                     }
                 }
@@ -131,7 +131,7 @@ impl AvailabilityModel {
             AvailabilityEvent::Deleted(index) => {
                 if let Some(position) = self.evicting_index(index) {
                     self.pods[position].deleting_at = Some(jiff::Timestamp::UNIX_EPOCH);
-                    self.crowd.update(&self.pods[position]);
+                    self.availability.update(&self.pods[position]);
                 }
             }
             AvailabilityEvent::Gone(index) => {
@@ -139,7 +139,7 @@ impl AvailabilityModel {
                     self.evicting_index(index).filter(|position| self.pods[*position].deleting_at.is_some())
                 {
                     let pod = self.pods.remove(position);
-                    self.crowd.remove(&pod.target.uid);
+                    self.availability.remove(&pod.target.uid);
                     self.leaving.remove(&pod.target.uid);
                 }
             }
@@ -152,14 +152,14 @@ impl AvailabilityModel {
                 let count = self.pods.len().max(1);
                 if let Some(pod) = self.pods.get_mut(index % count) {
                     pod.ready = true;
-                    self.crowd.update(pod);
+                    self.availability.update(pod);
                 }
             }
         }
     }
 
     /// Ready pods that are not being evicted.
-    fn staying(&self) -> usize {
+    fn available_pods(&self) -> usize {
         let is_available = |pod: &&TargetPod| pod.ready && !self.leaving.contains(&pod.target.uid);
         self.pods.iter().filter(is_available).count()
     }
@@ -171,18 +171,18 @@ proptest! {
     fn max_unavailable_is_never_exceeded(
         begin in proptest::collection::vec(any::<bool>(), 1..9),
         most in 1..4usize,
-        story in proptest::collection::vec(happens(), 0..80),
+        story in proptest::collection::vec(any_event(), 0..80),
     ) {
         let pods = begin.iter().enumerate().map(|(number, ready)| pod(number, *ready)).collect::<Vec<_>>();
         let replicas = begin.len();
-        let mut crowd = Availability::default();
-        crowd.replace(&pods, |_| true);
-        crowd.set_desired(&keeper("web"), Some(replicas));
-        let mut story_of = AvailabilityModel { crowd, pods, leaving: BTreeSet::new(), replicas, created: replicas };
+        let mut availability = Availability::default();
+        availability.replace(&pods, |_| true);
+        availability.set_desired(&controller("web"), Some(replicas));
+        let mut story_of = AvailabilityModel { availability, pods, leaving: BTreeSet::new(), replicas, created: replicas };
         for event in story {
-            let before = story_of.staying();
+            let before = story_of.available_pods();
             story_of.apply(event, most);
-            let after = story_of.staying();
+            let after = story_of.available_pods();
             prop_assert!(after >= before.min(replicas.saturating_sub(most)), "{before} -> {after} after {event:?}");
             prop_assert!(story_of.leaving.len() <= most);
         }

@@ -128,7 +128,7 @@ pub struct Shortage {
     fits: usize,
     pods: usize,
     key: ResourceKey,
-    wanted: u64,
+    requested: u64,
     left: u64,
 }
 
@@ -151,7 +151,7 @@ impl Shortage {
 
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { scope, fits, pods, key, wanted: requested, left } = self;
+        let Self { scope, fits, pods, key, requested, left } = self;
         let (requested, left) = in_one_unit(*key, *requested, *left);
         let (scope, at_most) = match scope {
             ShortageScope::Node(name) => (format!("node {name}"), "at most "),
@@ -287,7 +287,7 @@ fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: 
         });
         let missing = increases.len() - fitting.count();
         let (fits, pods, scope) = (pods.len() - missing, pods.len(), scope.clone());
-        (missing > 0).then_some(Shortage { scope, fits, pods, key, wanted: requested, left })
+        (missing > 0).then_some(Shortage { scope, fits, pods, key, requested, left })
     };
     ResourceKey::ALL.into_iter().filter_map(of).min_by_key(|shortage| shortage.fits)
 }
@@ -421,7 +421,7 @@ mod tests {
         }
     }
 
-    fn five(target: &str) -> Plan {
+    fn plan_of_five_pods(target: &str) -> Plan {
         let pods = pods([[("app", "requests.cpu=20m")]; 5]);
         plan(
             &testing::workload("requests.cpu=20m"),
@@ -446,7 +446,7 @@ mod tests {
     #[case::for_all("requests.cpu=30m", "requests.cpu=200m", "")]
     #[case::of_something_else("requests.cpu=40m", "limits.memory=1Gi", "")]
     fn a_quota_counts_all_pods(#[case] target: &str, #[case] hard: &str, #[case] want: &str) {
-        let plan = five(target);
+        let plan = plan_of_five_pods(target);
         let quotas = [QuotaUsage { name: "team".into(), hard: block(hard), used: block("requests.cpu=100m") }];
         let messages = over_quota(&plan.changes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
         let full = quota_surge_warnings(&plan.changes(), &quotas, &testing::workload("requests.cpu=20m").template);
@@ -464,7 +464,7 @@ mod tests {
         #[case] can_preempt: bool,
         #[case] want: Option<&str>,
     ) {
-        let changes = five(target).changes();
+        let changes = plan_of_five_pods(target).changes();
         let changes = changes.into_iter().map(|change| PodResize { preempts_below, ..change }).collect::<Vec<_>>();
         let output = "node n1: the resize frees 50m of requests.cpu; if other pods take that capacity, a rollback ";
         assert_eq!(rollback_capacity_warning(&changes, can_preempt), want.map(|suffix| format!("{output}{suffix}")));

@@ -140,9 +140,7 @@ fn the_hook_stops_when_the_responder_is_no_longer_active() {
     ] {
         let mut task = working();
         task.set_eviction(observed);
-        let ResponderAction::Stop { why: reason } = task.next(at(5)) else {
-            panic!("the hook was not stopped: {expected}")
-        };
+        let ResponderAction::Stop { reason } = task.next(at(5)) else { panic!("the hook was not stopped: {expected}") };
         assert!(reason.contains(expected), "{reason}");
         task.on_hook_stopped();
         assert!(matches!(task.next(at(5)), ResponderAction::Exit { .. }));

@@ -321,10 +321,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 let observation = self.cache.observe(&slot.eviction.target, now);
                 slot.eviction = slot.eviction.clone().on_evict_response(&response, &observation);
             }
-            LifecycleWriteResult::Refused { message, meaning: ApiErrorClass::Denied } => {
+            LifecycleWriteResult::Refused { message, class: ApiErrorClass::Denied } => {
                 slot.eviction = slot.eviction.clone().on_denied(&message, now);
             }
-            LifecycleWriteResult::Refused { message, meaning: ApiErrorClass::Unauthorized } => {
+            LifecycleWriteResult::Refused { message, class: ApiErrorClass::Unauthorized } => {
                 slot.back_off(now);
                 // A freshly started API server rejects every request.
                 let is_persistent = elapsed(*slot.forbidden_since.get_or_insert(now), now) >= FORBIDDEN_GRACE;

@@ -59,7 +59,7 @@ impl Entry {
     }
 
     /// The manager as a conflict message names it.
-    fn shown(&self) -> String {
+    fn display(&self) -> String {
         let manager = &self.head["manager"];
         let sub = self.head["subresource"].as_str().map_or(String::new(), |sub| format!(" with subresource {sub:?}"));
         let version = self.head["apiVersion"].as_str().unwrap_or_default();
@@ -84,7 +84,7 @@ pub(crate) fn apply(
     for entry in entries.iter_mut().filter(|e| !e.is_of(writer)) {
         let lost: Fields = entry.fields.intersection(&sent).filter(|p| is_changed(p)).cloned().collect();
         if !force {
-            conflicts.extend(lost.iter().map(|path| (path.clone(), entry.shown())));
+            conflicts.extend(lost.iter().map(|path| (path.clone(), entry.display())));
         }
         entry.fields.retain(|path| !lost.contains(path));
     }
@@ -188,7 +188,7 @@ fn leaves(value: &Value, field: &str, path: &mut Path, fields: &mut Fields) {
     }
 }
 
-fn place(items: &[Value], step: &str) -> Option<usize> {
+fn item_position(items: &[Value], step: &str) -> Option<usize> {
     let key: Map<String, Value> = serde_json::from_str(step.strip_prefix("k:")?).ok()?;
     items.iter().position(|item| key.iter().all(|(name, value)| item.get(name) == Some(value)))
 }
@@ -199,7 +199,7 @@ fn at<'a>(object: &'a Value, path: &[String]) -> Option<&'a Value> {
     path.iter().try_fold(object, |value, step| match step.strip_prefix("f:") {
         Some(field) => value.get(field).filter(|v| !v.is_null()),
         None if step == "." => Some(&THERE),
-        None => value.as_array().and_then(|items| items.get(place(items, step)?)),
+        None => value.as_array().and_then(|items| items.get(item_position(items, step)?)),
     })
 }
 
@@ -221,7 +221,7 @@ fn remove(object: &mut Value, path: &[String]) {
             }
         }
         Value::Array(items) => {
-            let Some(at) = place(items, step) else { return };
+            let Some(at) = item_position(items, step) else { return };
             let key: Map<String, Value> = serde_json::from_str(&step[2..]).unwrap_or_default();
             if rest.is_empty() {
                 items.remove(at);
@@ -268,18 +268,18 @@ fn conflict(mut conflicts: Vec<(Path, String)>) -> StatusError {
         .map(|(path, owner)| Cause {
             reason: "FieldManagerConflict",
             message: format!("conflict with {owner}"),
-            field: shown(path),
+            field: display(path),
         })
         .collect();
     let message = if let [(path, owner)] = conflicts.as_slice() {
-        format!("Apply failed with 1 conflict: conflict with {owner}: {}", shown(path))
+        format!("Apply failed with 1 conflict: conflict with {owner}: {}", display(path))
     } else {
         let managers: BTreeSet<&String> = conflicts.iter().map(|(_, owner)| owner).collect();
         let mut lines = Vec::new();
         for manager in managers {
             lines.push(format!("conflicts with {manager}:"));
             lines.extend(
-                conflicts.iter().filter(|(_, owner)| owner == manager).map(|(path, _)| format!("- {}", shown(path))),
+                conflicts.iter().filter(|(_, owner)| owner == manager).map(|(path, _)| format!("- {}", display(path))),
             );
         }
         format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
@@ -290,7 +290,7 @@ fn conflict(mut conflicts: Vec<(Path, String)>) -> StatusError {
 }
 
 /// Formats a path: `.status.responders[name="a"].message`.
-fn shown(path: &Path) -> String {
+fn display(path: &Path) -> String {
     let step = |step: &String| {
         if let Some(field) = step.strip_prefix("f:") {
             return format!(".{field}");

@@ -23,12 +23,12 @@ const BOOKMARK: Duration = Duration::from_mins(1);
 struct Watch {
     shared: Arc<Shared>,
     kind: &'static Kind,
-    form: ResponseFormat,
+    format: ResponseFormat,
     from: WatchStart,
     versions: tokio::sync::watch::Receiver<u64>,
     ends: Instant,
     bookmark: Instant,
-    over: bool,
+    has_ended: bool,
 }
 
 /// The events of a watch, until it times out or its resourceVersion expires.
@@ -42,7 +42,7 @@ pub(crate) fn lines(
     let deadline = now + from.timeout.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
     let versions = shared.versions();
     let watch =
-        Watch { shared, kind, form: format, from, versions, ends: deadline, bookmark: now + BOOKMARK, over: false };
+        Watch { shared, kind, format, from, versions, ends: deadline, bookmark: now + BOOKMARK, has_ended: false };
     stream::unfold(watch, |mut watch| async move {
         let chunk = watch.next().await?;
         Some((chunk, watch))
@@ -51,7 +51,7 @@ pub(crate) fn lines(
 
 impl Watch {
     async fn next(&mut self) -> Option<Bytes> {
-        if self.over {
+        if self.has_ended {
             return None;
         }
         loop {
@@ -99,7 +99,7 @@ impl Watch {
                 self.from.version = newest;
             }
             (Err(failure), _) => {
-                self.over = true;
+                self.has_ended = true;
                 Self::error(&mut chunk, &failure);
             }
         }
@@ -121,7 +121,7 @@ impl Watch {
     fn line(&self, chunk: &mut Vec<u8>, kind: &str, object: &Value) {
         chunk.extend_from_slice(format!("{{\"type\":\"{kind}\",\"object\":").as_bytes());
         let now = self.shared.world(|state| state.clock.wall().as_second());
-        self.form.write_one(self.kind, object, now, chunk);
+        self.format.write_one(self.kind, object, now, chunk);
         chunk.extend_from_slice(b"}\n");
     }
 

@@ -55,7 +55,7 @@ fn items<'a>(status: &'a Value, field: &str) -> &'a [Value] {
     status[field].as_array().map_or(&[], Vec::as_slice)
 }
 
-fn named<'a>(list: &'a [Value], name: &Value) -> Option<&'a Value> {
+fn find_by_name<'a>(list: &'a [Value], name: &Value) -> Option<&'a Value> {
     list.iter().find(|item| item["name"] == *name)
 }
 
@@ -112,7 +112,7 @@ struct ResponderTransition<'a> {
     before: Vec<&'a Value>,
     active: Option<usize>,
     left: bool,
-    over: bool,
+    is_final: bool,
 }
 
 impl ResponderTransition<'_> {
@@ -120,17 +120,17 @@ impl ResponderTransition<'_> {
     fn allowed(&self, index: usize) -> (Vec<&str>, &'static str) {
         let state = |at: usize| self.before.get(at).and_then(|r| r["state"].as_str()).unwrap_or_default();
         let all_done = self.before.last().is_some_and(|last| FINAL_STATES.iter().any(|state| last["state"] == *state));
-        let settled = !self.before.is_empty() && self.active.is_none() && (self.over || all_done);
+        let settled = !self.before.is_empty() && self.active.is_none() && (self.is_final || all_done);
         let next = self.before.is_empty() && index == 0 || self.left && self.active.map(|a| a + 1) == Some(index);
         if settled || self.active.is_some_and(|active| index < active) {
             (vec![state(index)], "final state is immutable")
         } else if self.active == Some(index) && self.left {
             (FINAL_STATES.to_vec(), "this responder must reach a final state")
-        } else if self.active == Some(index) && self.over {
+        } else if self.active == Some(index) && self.is_final {
             (FINAL_STATES.to_vec(), "the eviction request has finished processing")
         } else if self.active == Some(index) {
             (vec!["Active"], "the eviction request stays active")
-        } else if next && self.over {
+        } else if next && self.is_final {
             (vec!["Inactive"], "the eviction request has finished processing")
         } else if next {
             (vec!["Active"], "this responder is next in line")
@@ -151,18 +151,18 @@ fn targets(old: &Value, new: &Value, is_final: bool, now: Timestamp) -> Vec<Caus
         if before.len() != after.len() {
             return vec![invalid(FIELD, &display(), "must preserve the same length and the same keys")];
         }
-        if before.iter().any(|responder| named(after, &responder["name"]).is_none()) {
+        if before.iter().any(|responder| find_by_name(after, &responder["name"]).is_none()) {
             return vec![invalid(FIELD, &display(), "must preserve the same keys")];
         }
     }
     let (sorted, before) = (in_order(after), in_order(before));
     let active = before.iter().position(|r| r["state"] == "Active");
     let left = active.is_some_and(|active| sorted.get(active).is_some_and(|r| r["state"] != "Active"));
-    let transition = ResponderTransition { before, active, left, over: is_final };
+    let transition = ResponderTransition { before, active, left, is_final };
     let mut causes = Vec::new();
     for (rank, responder) in sorted.into_iter().enumerate() {
         let position = after.iter().position(|r| r["name"] == responder["name"]).unwrap_or(rank);
-        let report = named(items(new, "responders"), &responder["name"]);
+        let report = find_by_name(items(new, "responders"), &responder["name"]);
         causes.extend(target(
             responder,
             &format!("{FIELD}[{position}]"),
@@ -233,14 +233,14 @@ fn reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
         let detail = "must be the same length as status.targetResponders and contain the same keys";
         return vec![invalid(FIELD, &display(), detail)];
     }
-    if targets.iter().any(|target| named(after, &target["name"]).is_none()) {
+    if targets.iter().any(|target| find_by_name(after, &target["name"]).is_none()) {
         return vec![invalid(FIELD, &display(), "must contain the same keys as status.targetResponders")];
     }
     let mut causes = Vec::new();
     for (index, report) in after.iter().enumerate() {
         let at = format!("{FIELD}[{index}]");
-        let active = named(targets, &report["name"]).is_some_and(|target| target["state"] == "Active");
-        let before = named(items(old, "responders"), &report["name"]);
+        let active = find_by_name(targets, &report["name"]).is_some_and(|target| target["state"] == "Active");
+        let before = find_by_name(items(old, "responders"), &report["name"]);
         if !active && before.is_some_and(|before| before != report) {
             causes.push(invalid(at, &shown_report(report), "field is immutable"));
         } else {
@@ -302,11 +302,11 @@ fn fixed_fields(old: &Value, new: &Value) -> Vec<Cause> {
         }
     };
     for (index, target) in items(new, "targetResponders").iter().enumerate() {
-        let before = named(items(old, "targetResponders"), &target["name"]).unwrap_or(&Value::Null);
+        let before = find_by_name(items(old, "targetResponders"), &target["name"]).unwrap_or(&Value::Null);
         fixed(&before["priority"], &target["priority"], format!("status.targetResponders[{index}].priority"));
     }
     for (index, report) in items(new, "responders").iter().enumerate() {
-        let before = named(items(old, "responders"), &report["name"]).unwrap_or(&Value::Null);
+        let before = find_by_name(items(old, "responders"), &report["name"]).unwrap_or(&Value::Null);
         for field in ["startTime", "completionTime"] {
             fixed(&before[field], &report[field], format!("status.responders[{index}].{field}"));
         }

@@ -14,7 +14,7 @@ use crate::e2e::{Pod, TestNamespace};
 /// A `kubectl get pods -w` that records every change of a workload's pods.
 struct Watch {
     child: std::process::Child,
-    seen: tempfile::NamedTempFile,
+    log: tempfile::NamedTempFile,
 }
 
 impl Watch {
@@ -24,15 +24,15 @@ impl Watch {
         command.arg("--kubeconfig").arg(&ns.kubeconfig).args(["-n", &ns.namespace, "get", "pods", "-w", "-o=json"]);
         let child =
             command.args(["-l", &format!("app={name}")]).stdout(Stdio::from(log.reopen().unwrap())).spawn().unwrap();
-        Self { child, seen: log }
+        Self { child, log }
     }
 
     /// The most pods that were not ready at the same time.
     fn max_unavailable(mut self) -> usize {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        self.seen.flush().unwrap();
-        let text = std::fs::read_to_string(self.seen.path()).unwrap();
+        self.log.flush().unwrap();
+        let text = std::fs::read_to_string(self.log.path()).unwrap();
         let mut ready = BTreeMap::new();
         let mut max_down = 0;
         for json in serde_json::Deserializer::from_str(&text).into_iter::<Value>().map_while(Result::ok) {

@@ -296,7 +296,7 @@ async fn a_run_evicts_pods_whose_node_lacks_capacity() {
 }
 
 /// A Deployment with four pods, each of which takes `ready_delay` to become ready.
-async fn four(ready_delay: Duration) -> (RunHarness, Vec<Target>) {
+async fn four_pods(ready_delay: Duration) -> (RunHarness, Vec<Target>) {
     let manifest = WEB.replace("replicas: 11", "replicas: 4");
     let behaviour = Behaviour { ready_delay, ..Behaviour::default() };
     let harness = RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 4).await;
@@ -317,7 +317,7 @@ fn targets(harness: &RunHarness) -> Vec<Target> {
 #[tokio::test(start_paused = true)]
 async fn a_new_process_counts_missing_replicas() {
     for crash_point in [4, 8, 12].map(LifecycleCrashPoint::After) {
-        let (harness, first) = four(Duration::from_secs(20)).await;
+        let (harness, first) = four_pods(Duration::from_secs(20)).await;
         let min_ready = fewest_ready(&harness);
         let crashing = CrashingLifecycle::new(port(&harness), crash_point);
         assert!(run_until_crash(&crashing, &harness.clock, NAMESPACE, &first).await.is_none(), "{crash_point:?}");
@@ -330,7 +330,7 @@ async fn a_new_process_counts_missing_replicas() {
 /// Evicts four pods in turn, and patches the workload when the first is terminating. Returns the outcome (`None` after
 /// five minutes), the notices, and the number of evictions started.
 async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Vec<String>, usize) {
-    let (harness, targets) = four(Duration::ZERO).await;
+    let (harness, targets) = four_pods(Duration::ZERO).await;
     let (mut notices, mut first) = (Vec::new(), Some(change));
     let mut requested = std::collections::BTreeSet::new();
     let (send, mut changes) = tokio::sync::mpsc::unbounded_channel::<serde_json::Value>();
@@ -376,7 +376,7 @@ async fn an_unschedulable_replacement_blocks_further_evictions() {
 /// `--max-unavailable` also applies to a single named pod.
 #[tokio::test(start_paused = true)]
 async fn one_pod_waits_for_another_that_is_not_ready() {
-    let (harness, targets) = four(Duration::from_secs(20)).await;
+    let (harness, targets) = four_pods(Duration::from_secs(20)).await;
     let min_ready = fewest_ready(&harness);
     let other = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", targets[1].name);
     harness.sandbox.request("DELETE", &other, "application/json", "{}".into()).await.unwrap();

@@ -58,12 +58,12 @@ fn arm(harness: &RunHarness, crash_point: CrashPoint) -> Arc<Notify> {
 pub async fn run_until_crash(
     harness: &RunHarness,
     actor: &TestProcess,
-    wish: TestCommand<'_>,
+    command: TestCommand<'_>,
     crash_point: CrashPoint,
 ) -> bool {
     let dead = arm(harness, crash_point);
     let ended = tokio::select! {
-        result = actor.execute(wish) => { let _ = result; true }
+        result = actor.execute(command) => { let _ = result; true }
         () = dead.notified() => false,
     };
     harness.sandbox.intercept(None);

@@ -184,8 +184,8 @@ async fn an_outage_is_reported_within_5_s(#[case] request: fn(&LoggedRequest) ->
     let actor = harness.process("ann");
     let count = Mutex::new(0);
     // The third such request: the run is under way by then.
-    let since = start_outage(&harness, move |phase, seen| {
-        *count.lock().unwrap() += u32::from(phase == Phase::Before && request(seen));
+    let since = start_outage(&harness, move |phase, logged| {
+        *count.lock().unwrap() += u32::from(phase == Phase::Before && request(logged));
         *count.lock().unwrap() == 3
     });
     let start = harness.clock.now();

@@ -11,7 +11,7 @@ use crate::core::model::quantity::Bytes;
 const GIB: u64 = 1 << 30;
 
 /// The heap settings of a container that started with 1Gi.
-fn found(container: &Value) -> String {
+fn detected(container: &Value) -> String {
     let text = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     let maps = ConfigMaps::from([
         ("jvm".to_owned(), Some([text("JAVA_TOOL_OPTIONS", "-Xmx256m"), text("heap", "300m")].into())),
@@ -37,7 +37,7 @@ fn found(container: &Value) -> String {
 
 fn with(variables: &[(&str, &str)], command: &[&str]) -> String {
     let env = variables.iter().map(|(name, value)| json!({"name": name, "value": value})).collect::<Vec<_>>();
-    found(&json!({"name": "app", "env": env, "command": command}))
+    detected(&json!({"name": "app", "env": env, "command": command}))
 }
 
 #[rstest]
@@ -213,7 +213,7 @@ fn a_shared_environment(#[case] program: &str, #[case] want: &str) {
     "--max-old-space-size: 1Gi"
 )]
 fn where_a_setting_comes_from(#[case] container: Value, #[case] want: &str) {
-    assert_eq!(found(&container), want);
+    assert_eq!(detected(&container), want);
 }
 
 #[test]
