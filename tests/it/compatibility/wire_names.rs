@@ -114,11 +114,18 @@ impl Visit<'_> for Collector {
         visit::visit_expr_assign(self, assign);
     }
 
-    /// A table of codes, such as the reasons why a pod is ineligible.
+    /// A table of codes, such as the reasons why a pod is ineligible. Each column is one group.
     fn visit_expr_match(&mut self, table: &syn::ExprMatch) {
-        let codes = table.arms.iter().filter_map(|arm| string(&arm.body)).collect::<Names>();
-        if !self.prints && codes.len() >= 4 && codes.iter().all(|code| !code.is_empty() && !code.contains(' ')) {
-            self.groups.insert(codes);
+        let rows = table.arms.iter().map(|arm| match &*arm.body {
+            syn::Expr::Array(row) => row.elems.iter().collect(),
+            single => vec![single],
+        });
+        let rows = rows.collect::<Vec<_>>();
+        for column in 0..rows.iter().map(Vec::len).max().unwrap_or_default() {
+            let codes = rows.iter().filter_map(|row| string(row.get(column)?)).collect::<Names>();
+            if !self.prints && codes.len() >= 4 && codes.iter().all(|code| !code.is_empty() && !code.contains(' ')) {
+                self.groups.insert(codes);
+            }
         }
         visit::visit_expr_match(self, table);
     }
