@@ -52,7 +52,8 @@ impl PreflightRunner<'_> {
         // Unhealthy pods have the values, but would be reported as ineligible.
         let owned = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
         let plan = plan(&workload, owned.clone(), target, &Policy::default(), self.version.minor);
-        let new = owned.filter(|pod| adoption::is_created_since(&record, pod)).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+        let new =
+            owned.filter(|pod| adoption::is_created_since(&record, pod)).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
         let new_pods = adoption::check_pods(&plan, reference, &validated, |uid| new.contains(uid))
             .map_err(PreflightFailure::Refused)?;
         let warning = preflight::warning(request.verify_startup, &workload, target, &pods);

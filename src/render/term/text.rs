@@ -295,8 +295,10 @@ pub fn log_line(at: Timestamp, keyword: &str, message: &str) -> String {
 
 /// Quotes a word for the shell if needed. A NUL byte, which no argument can contain, gives an empty result.
 pub fn shell_quote(word: &str) -> String {
+    let quote = |text| shlex::try_quote(text).unwrap_or_default();
     // shlex would quote every `--flag=value`.
-    word.split('=').map(|part| shlex::try_quote(part).unwrap_or_default()).collect::<Vec<_>>().join("=")
+    let is_plain = !word.is_empty() && word.split('=').all(|part| part.is_empty() || quote(part) == part);
+    if is_plain { word.to_owned() } else { quote(word).into_owned() }
 }
 
 #[cfg(test)]
@@ -393,7 +395,12 @@ mod tests {
     #[rstest]
     #[case("arn:aws:eks:eu-west-1:1:cluster/prod", "arn:aws:eks:eu-west-1:1:cluster/prod")]
     #[case("--url=http://prometheus:9090", "--url=http://prometheus:9090")]
-    #[case("--header=a=b c", "--header=a='b c'")]
+    #[case("requests.cpu=250m", "requests.cpu=250m")]
+    #[case("app=web", "app=web")]
+    #[case("--header=key=YQ==", "--header=key=YQ==")]
+    #[case("--header=a=b c", "'--header=a=b c'")]
+    #[case("--names=pod=a,container=b", "'--names=pod=a,container=b'")]
+    #[case("", "''")]
     #[case("my cluster", "'my cluster'")]
     #[case("a'; rm -r x", r#""a'; rm -r x""#)]
     fn words_are_quoted_for_the_shell(#[case] word: &str, #[case] expected: &str) {
