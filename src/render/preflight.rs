@@ -9,7 +9,7 @@ use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::persist::owner::ResourceSource;
 use crate::core::preflight::argo;
-use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, PreflightError, StartupCheckError};
 use crate::core::preflight::ineligible::IneligibleReason;
 use crate::core::preflight::runtime;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose};
@@ -25,7 +25,6 @@ impl fmt::Display for PreflightError {
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "one arm per variant")]
 fn message(error: &PreflightError) -> String {
     use PreflightError as E;
     match error {
@@ -50,16 +49,6 @@ fn message(error: &PreflightError) -> String {
         E::PrometheusNotConfigured { needed_by, reason, .. } => {
             format!("{needed_by} requires Prometheus, but none is configured and {reason}")
         }
-        E::EvictsDaemonSetPod(workload) => {
-            format!("an evicted pod of {workload} would be recreated on the same node, which still lacks capacity")
-        }
-        E::EvictsJobPod(workload) => format!("an evicted pod counts as failed for {workload}, and its work restarts"),
-        E::TemplateLacksValues(workload) => format!(
-            "the template of {workload} does not have the new values: an evicted pod would be recreated without them"
-        ),
-        E::TemplateNotRolledOut(workload) => {
-            format!("{workload} {}: an evicted pod would be recreated from an older template", held_back(workload).0)
-        }
         E::PersistUnsupported { version, .. } => {
             format!("the API server is {version}: --persist needs Kubernetes 1.36 or newer")
         }
@@ -73,18 +62,8 @@ fn message(error: &PreflightError) -> String {
         E::UnhealthyPods { workload, pods, .. } => {
             format!("{workload}: {}", recheck::describe(pods).unwrap_or_default())
         }
-        E::TrialPodUnsafe { workload, reason } => reason.message(workload),
-        E::StartupCheckNotRecorded { workload, run } => {
-            format!("run {run} of {workload} was started without --verify-startup, and keeps its settings when resumed")
-        }
-        E::ReplaceRequiresAdopt => REPLACE_REQUIRES_ADOPT.to_owned(),
-        E::ReplaceBlocked { workload, budget } => format!(
-            "--verify-startup=replace evicts a pod of {workload}, but PodDisruptionBudget {budget} allows no disruption"
-        ),
         E::NotAdoptable(inner) => message(inner),
-        E::OperatorManaged { workload, reason } | E::AdoptionRefused { workload, reason } => {
-            format!("{workload} {reason}")
-        }
+        E::OperatorManaged { workload, reason } => format!("{workload} {reason}"),
         E::OperatorManagedType { kind, name, source: ResourceSource { by, field, of } } => format!(
             "{kind} {name:?} cannot be resized in place: {by} writes the resources of its pods; change {field} of {of}"
         ),
@@ -94,6 +73,144 @@ fn message(error: &PreflightError) -> String {
         E::ArgoPersistUnsupported { workload, mode } => {
             format!("--persist={} does not support Argo Rollouts such as {workload}", mode.name())
         }
+        E::Adoption(error) => adoption_message(error),
+        E::EvictionFallback(error) => eviction_fallback_message(error),
+        E::StartupCheck(error) => startup_check_message(error),
+    }
+}
+
+const REPLACE_REQUIRES_ADOPT: &str =
+    "--verify-startup=replace requires --persist=adopt: the replacement pod is created from the template";
+const OMIT_EVICT: &str = "omit --on-infeasible=evict and --on-deferred=evict";
+const OMIT_HISTORY: &str = "omit --require-history (requireHistory in a file)";
+const OMIT_PERSIST: &str = "omit --persist to validate the values without persisting them";
+const OMIT_ADOPT: &str = "omit --persist=adopt to validate the values without persisting them";
+const USE_REPLACE: &str =
+    "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
+
+/// The next steps.
+pub fn hints(error: &PreflightError) -> Vec<String> {
+    use PreflightError as E;
+    let single = |hint: &str| vec![hint.to_owned()];
+    match error {
+        E::NamespaceNotFound(_) => single("name another one with -n; kubectl get namespaces lists them"),
+        E::WorkloadNotFound(workload) => {
+            vec![format!("kubectl get {} -n {}", workload.kind.plural(), workload.namespace)]
+        }
+        E::MissingPermissions(missing) => permission_hints(missing),
+        E::ResizeForbidden(_) => single("`kubectl kapr check` lists the missing permissions"),
+        E::Denied { workload, revision, denial } => denial_hints(workload, revision, denial),
+        E::NoEligiblePods { reasons, .. } if reasons.len() > 1 => reasons.iter().take(MAX_LISTED).map(reason).collect(),
+        E::Irreversible(_) => single("a rollback could not restore the pods; pass --allow-one-way to continue"),
+        E::DryRunRejected { workload, target, .. } => {
+            vec![format!(
+                "nothing was changed; for the result of every pod: {}{}",
+                command("plan", workload),
+                set_flags(target)
+            )]
+        }
+        E::QuotaExceeded { .. } => single("lower the values, select fewer pods with --steps, or raise the quota"),
+        E::WouldPreempt { .. } => single("lower the request, free capacity on the node, or pass --allow-preemption"),
+        E::HeapExceedsLimit { runtime, .. } => heap_hint(runtime).into_iter().collect(),
+        E::HistoryRisk { exceeds_memory_limit: true, .. } => {
+            vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary")]
+        }
+        E::HistoryRisk { .. } => {
+            vec![format!("require a period that has complete data, or {OMIT_HISTORY} to test the values on a canary")]
+        }
+        E::PrometheusNotConfigured { candidates, .. } => prometheus_hints(candidates),
+        E::AnalysisUnusable(_) => single("nothing was changed"),
+        E::PersistUnsupported { workload, .. } => {
+            vec![OMIT_PERSIST.to_owned(), format!("then put them into your manifest: {}", command("export", workload))]
+        }
+        E::NewPodsRejected { .. } => single("without --persist only the running pods get the values"),
+        E::NotAdoptable(inner) => [single(OMIT_ADOPT), hints(inner)].concat(),
+        E::LastStepIncomplete { .. } => single("end --steps with 100%"),
+        E::UnhealthyPods { workload, can_roll_back, .. } => unhealthy_hints(workload, *can_roll_back),
+        E::ArgoUpdateInProgress(workload) => {
+            vec![format!("let it finish, or undo it, first: {}", argo::get_rollout_command(workload))]
+        }
+        E::ArgoPersistUnsupported { .. } => {
+            single("--persist=adopt puts the values into its template, and no pod is replaced")
+        }
+        E::NoEligiblePods { .. }
+        | E::RestartBlocked { .. }
+        | E::NotPersistable { .. }
+        | E::MetricsUnavailable(_)
+        | E::OperatorManaged { .. }
+        | E::OperatorManagedType { .. } => Vec::new(),
+        E::Adoption(error) => adoption_hints(error),
+        E::EvictionFallback(error) => eviction_fallback_hints(error),
+        E::StartupCheck(error) => startup_check_hints(error),
+    }
+}
+
+fn eviction_fallback_message(error: &EvictionFallbackError) -> String {
+    use EvictionFallbackError as E;
+    match error {
+        E::EvictsDaemonSetPod(workload) => {
+            format!("an evicted pod of {workload} would be recreated on the same node, which still lacks capacity")
+        }
+        E::EvictsJobPod(workload) => format!("an evicted pod counts as failed for {workload}, and its work restarts"),
+        E::TemplateLacksValues(workload) => format!(
+            "the template of {workload} does not have the new values: an evicted pod would be recreated without them"
+        ),
+        E::TemplateNotRolledOut(workload) => {
+            format!("{workload} {}: an evicted pod would be recreated from an older template", held_back(workload).0)
+        }
+    }
+}
+
+fn eviction_fallback_hints(error: &EvictionFallbackError) -> Vec<String> {
+    use EvictionFallbackError as E;
+    match error {
+        E::EvictsDaemonSetPod(_) | E::EvictsJobPod(_) => vec![OMIT_EVICT.to_owned()],
+        E::TemplateLacksValues(_) => vec![format!("put the values into the template first, or {OMIT_EVICT}")],
+        E::TemplateNotRolledOut(workload) => vec![held_back(workload).1],
+    }
+}
+
+fn startup_check_message(error: &StartupCheckError) -> String {
+    use StartupCheckError as E;
+    match error {
+        E::TrialPodUnsafe { workload, reason } => reason.message(workload),
+        E::StartupCheckNotRecorded { workload, run } => {
+            format!("run {run} of {workload} was started without --verify-startup, and keeps its settings when resumed")
+        }
+        E::ReplaceRequiresAdopt => REPLACE_REQUIRES_ADOPT.to_owned(),
+        E::ReplaceBlocked { workload, budget } => format!(
+            "--verify-startup=replace evicts a pod of {workload}, but PodDisruptionBudget {budget} allows no disruption"
+        ),
+    }
+}
+
+fn startup_check_hints(error: &StartupCheckError) -> Vec<String> {
+    use StartupCheckError as E;
+    match error {
+        E::TrialPodUnsafe {
+            reason: TrialBlocker::InjectedContainer(_) | TrialBlocker::Job | TrialBlocker::ReplicaSet,
+            ..
+        } => vec!["omit --verify-startup".to_owned()],
+        E::TrialPodUnsafe { .. } => vec![USE_REPLACE.to_owned()],
+        E::StartupCheckNotRecorded { workload, .. } => {
+            vec![format!("end it with `{}`, then run this command again", command("rollback", workload))]
+        }
+        E::ReplaceRequiresAdopt => {
+            vec![
+                "add --persist=adopt, or run `kubectl kapr adopt --verify-startup=replace` after the rollout"
+                    .to_owned(),
+            ]
+        }
+        E::ReplaceBlocked { workload, budget } => {
+            vec![format!("scale up or relax the budget: kubectl get pdb {budget} -n {}", workload.namespace)]
+        }
+    }
+}
+
+fn adoption_message(error: &AdoptionError) -> String {
+    use AdoptionError as E;
+    match error {
+        E::AdoptionRefused { workload, reason } => format!("{workload} {reason}"),
         E::NoValidatedRun(workload) => format!("{workload} has no validated run"),
         E::RunUnfinished { workload, run } => format!("run {run} of {workload} has not finished"),
         E::RunNotValidated { workload, run, outcome } => {
@@ -118,78 +235,9 @@ fn message(error: &PreflightError) -> String {
     }
 }
 
-const REPLACE_REQUIRES_ADOPT: &str =
-    "--verify-startup=replace requires --persist=adopt: the replacement pod is created from the template";
-const OMIT_EVICT: &str = "omit --on-infeasible=evict and --on-deferred=evict";
-const OMIT_HISTORY: &str = "omit --require-history (requireHistory in a file)";
-const OMIT_PERSIST: &str = "omit --persist to validate the values without persisting them";
-const OMIT_ADOPT: &str = "omit --persist=adopt to validate the values without persisting them";
-const USE_REPLACE: &str =
-    "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
-
-/// The next steps.
-#[expect(clippy::too_many_lines, reason = "one arm per variant")]
-pub fn hints(error: &PreflightError) -> Vec<String> {
-    use PreflightError as E;
-    let one = |hint: &str| vec![hint.to_owned()];
+fn adoption_hints(error: &AdoptionError) -> Vec<String> {
+    use AdoptionError as E;
     match error {
-        E::NamespaceNotFound(_) => one("name another one with -n; kubectl get namespaces lists them"),
-        E::WorkloadNotFound(workload) => {
-            vec![format!("kubectl get {} -n {}", workload.kind.plural(), workload.namespace)]
-        }
-        E::MissingPermissions(missing) => permission_hints(missing),
-        E::ResizeForbidden(_) => one("`kubectl kapr check` lists the missing permissions"),
-        E::Denied { workload, revision, denial } => denial_hints(workload, revision, denial),
-        E::NoEligiblePods { reasons, .. } if reasons.len() > 1 => reasons.iter().take(MAX_LISTED).map(reason).collect(),
-        E::Irreversible(_) => one("a rollback could not restore the pods; pass --allow-one-way to continue"),
-        E::DryRunRejected { workload, target, .. } => {
-            vec![format!(
-                "nothing was changed; for the result of every pod: {}{}",
-                command("plan", workload),
-                set_flags(target)
-            )]
-        }
-        E::QuotaExceeded { .. } => one("lower the values, select fewer pods with --steps, or raise the quota"),
-        E::WouldPreempt { .. } => one("lower the request, free capacity on the node, or pass --allow-preemption"),
-        E::HeapExceedsLimit { runtime, .. } => heap_hint(runtime).into_iter().collect(),
-        E::HistoryRisk { exceeds_memory_limit: true, .. } => {
-            vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary")]
-        }
-        E::HistoryRisk { .. } => {
-            vec![format!("require a period that has complete data, or {OMIT_HISTORY} to test the values on a canary")]
-        }
-        E::PrometheusNotConfigured { candidates, .. } => prometheus_hints(candidates),
-        E::AnalysisUnusable(_) => one("nothing was changed"),
-        E::EvictsDaemonSetPod(_) | E::EvictsJobPod(_) => one(OMIT_EVICT),
-        E::TemplateLacksValues(_) => vec![format!("put the values into the template first, or {OMIT_EVICT}")],
-        E::TemplateNotRolledOut(workload) => vec![held_back(workload).1],
-        E::PersistUnsupported { workload, .. } => {
-            vec![OMIT_PERSIST.to_owned(), format!("then put them into your manifest: {}", command("export", workload))]
-        }
-        E::NewPodsRejected { .. } => one("without --persist only the running pods get the values"),
-        E::NotAdoptable(inner) => [one(OMIT_ADOPT), hints(inner)].concat(),
-        E::LastStepIncomplete { .. } => one("end --steps with 100%"),
-        E::UnhealthyPods { workload, can_roll_back, .. } => unhealthy_hints(workload, *can_roll_back),
-        E::TrialPodUnsafe {
-            reason: TrialBlocker::InjectedContainer(_) | TrialBlocker::Job | TrialBlocker::ReplicaSet,
-            ..
-        } => one("omit --verify-startup"),
-        E::TrialPodUnsafe { .. } => one(USE_REPLACE),
-        E::StartupCheckNotRecorded { workload, .. } => {
-            vec![format!("end it with `{}`, then run this command again", command("rollback", workload))]
-        }
-        E::ReplaceRequiresAdopt => {
-            one("add --persist=adopt, or run `kubectl kapr adopt --verify-startup=replace` after the rollout")
-        }
-        E::ReplaceBlocked { workload, budget } => {
-            vec![format!("scale up or relax the budget: kubectl get pdb {budget} -n {}", workload.namespace)]
-        }
-        E::ArgoUpdateInProgress(workload) => {
-            vec![format!("let it finish, or undo it, first: {}", argo::get_rollout_command(workload))]
-        }
-        E::ArgoPersistUnsupported { .. } => {
-            one("--persist=adopt puts the values into its template, and no pod is replaced")
-        }
         E::NoValidatedRun(workload) => vec![format!("{} --set requests.cpu=VALUE", command("rollout", workload))],
         E::RunUnfinished { workload, .. } => vec![command("status", workload), command("resume", workload)],
         E::RunNotValidated { workload, .. } => vec![command("history", workload)],
@@ -207,14 +255,10 @@ pub fn hints(error: &PreflightError) -> Vec<String> {
                 managed_by.command()
             ),
         ],
-        E::ManifestSetsHoldField { .. } => one("remove that field from the manifest first; that alone replaces no pod"),
-        E::NoEligiblePods { .. }
-        | E::RestartBlocked { .. }
-        | E::NotPersistable { .. }
-        | E::MetricsUnavailable(_)
-        | E::OperatorManaged { .. }
-        | E::OperatorManagedType { .. }
-        | E::AdoptionRefused { .. } => Vec::new(),
+        E::ManifestSetsHoldField { .. } => {
+            vec!["remove that field from the manifest first; that alone replaces no pod".to_owned()]
+        }
+        E::AdoptionRefused { .. } => Vec::new(),
     }
 }
 
@@ -360,13 +404,16 @@ mod tests {
     #[case(TrialBlocker::Job, false)]
     #[case(TrialBlocker::ReplicaSet, false)]
     fn replace_mode_is_suggested_where_it_works(#[case] reason: TrialBlocker, #[case] suggests: bool) {
-        let error = PreflightError::TrialPodUnsafe { workload: workload("").reference, reason };
+        let error = PreflightError::StartupCheck(StartupCheckError::TrialPodUnsafe {
+            workload: workload("").reference,
+            reason,
+        });
         assert_eq!(hints(&error)[0].contains("=replace"), suggests);
     }
 
     #[test]
     fn a_wrapped_error_keeps_its_message_and_the_order_of_hints() {
-        let inner = PreflightError::RunUnfinished { workload: workload("").reference, run: 2 };
+        let inner = PreflightError::Adoption(AdoptionError::RunUnfinished { workload: workload("").reference, run: 2 });
         let error = PreflightError::NotAdoptable(Box::new(inner));
         assert_eq!(error.to_string(), "run 2 of deployment/api has not finished");
         let (status, resume) =

@@ -13,7 +13,7 @@ use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::persist::{ManagedBy, with_earlier};
 use crate::core::preflight::eligibility::Eligible;
-use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::status::outcome_name;
@@ -35,10 +35,11 @@ pub struct AdoptableValues {
 
 /// The values that may be adopted now.
 pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<AdoptableValues, PreflightError> {
-    let run = record.run.as_ref().ok_or_else(|| PreflightError::NoValidatedRun(workload.clone()))?;
+    let run =
+        record.run.as_ref().ok_or_else(|| PreflightError::Adoption(AdoptionError::NoValidatedRun(workload.clone())))?;
     let (number, started) = (run.started.run, &run.started);
     let Stage::Ended { outcome, .. } = &run.stage else {
-        return Err(PreflightError::RunUnfinished { workload: workload.clone(), run: number });
+        return Err(PreflightError::Adoption(AdoptionError::RunUnfinished { workload: workload.clone(), run: number }));
     };
     let (target, revision) = (started.target.clone(), started.revision.clone());
     let is_persisted = *outcome == RunOutcome::Persisted;
@@ -51,16 +52,20 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
     if let Some(values) = &restored
         && let Some(aborted) = record.unvalidated_run(values)
     {
-        return Err(PreflightError::RestoredValuesNotValidated {
+        return Err(PreflightError::Adoption(AdoptionError::RestoredValuesNotValidated {
             workload: workload.clone(),
             run: aborted,
             values: values.clone(),
-        });
+        }));
     }
     let restored = restored.and_then(|target| Recommendation::new(workload.clone(), target).ok());
     let Some(restored) = restored else {
         let outcome = outcome_name(outcome);
-        return Err(PreflightError::RunNotValidated { workload: workload.clone(), run: number, outcome });
+        return Err(PreflightError::Adoption(AdoptionError::RunNotValidated {
+            workload: workload.clone(),
+            run: number,
+            outcome,
+        }));
     };
     let (target, revision) = (restored.containers().clone(), Revision::of(&restored));
     let start = RunStarted {
@@ -112,13 +117,13 @@ pub fn check_pods(
     let ineligible = plan.ineligible().map(|(pod, reason)| (pod, Some(reason)));
     let mut lacking = outdated.iter().map(|(pod, _)| (*pod, None)).chain(ineligible);
     let Some((pod, reason)) = lacking.next() else { return Ok(new.len()) };
-    Err(PreflightError::PodsLackValues {
+    Err(PreflightError::Adoption(AdoptionError::PodsLackValues {
         workload: workload.clone(),
         values: validated.values.clone(),
         pod: pod.name.clone(),
         reason: reason.cloned().map(Box::new),
         count: 1 + lacking.count(),
-    })
+    }))
 }
 
 /// What a manifest that another tool applies has to set besides the run's values, and what holding the workload suspends.
@@ -148,13 +153,18 @@ pub fn check_workload(
         return Some(objection);
     }
     if let Some(managed_by) = template.and_then(|template| template.managed_by).filter(|_| until.is_none()) {
-        return Some(PreflightError::ManagedByTool { workload: workload.clone(), managed_by });
+        return Some(PreflightError::Adoption(AdoptionError::ManagedByTool { workload: workload.clone(), managed_by }));
     }
     if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest()) {
-        return Some(PreflightError::ManifestSetsHoldField { workload: workload.clone(), field });
+        return Some(PreflightError::Adoption(AdoptionError::ManifestSetsHoldField {
+            workload: workload.clone(),
+            field,
+        }));
     }
     match plan_adoption(snapshot, target, until) {
-        AdoptionPlan::Refused(reason) => Some(PreflightError::AdoptionRefused { workload: workload.clone(), reason }),
+        AdoptionPlan::Refused(reason) => {
+            Some(PreflightError::Adoption(AdoptionError::AdoptionRefused { workload: workload.clone(), reason }))
+        }
         AdoptionPlan::Adoption(_) | AdoptionPlan::NotObserved => None,
     }
 }

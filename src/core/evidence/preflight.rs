@@ -5,7 +5,7 @@ use crate::core::journal::Record;
 use crate::core::model::revision::Revision;
 use crate::core::persist::Persist;
 use crate::core::preflight::RunSpec;
-use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::error::{PreflightError, StartupCheckError};
 use crate::core::startup::{StartupCheck, StartupMode};
 
 #[derive(Debug, Default)]
@@ -24,9 +24,13 @@ impl SafetyChecks {
         let lacks_adopt = policy.verify_startup == Some(StartupMode::Replace) && policy.persist != Persist::Adopt;
         let unhealthy = recheck::refusal(&spec.recommendation.workload, record, &self.unhealthy);
         let unhealthy = unhealthy.filter(|_| !policy.persist.is_none() && !policy.allow_unhealthy);
-        [lacks_adopt.then_some(PreflightError::ReplaceRequiresAdopt), self.startup_refusal.clone(), unhealthy]
-            .into_iter()
-            .flatten()
+        [
+            lacks_adopt.then_some(PreflightError::StartupCheck(StartupCheckError::ReplaceRequiresAdopt)),
+            self.startup_refusal.clone(),
+            unhealthy,
+        ]
+        .into_iter()
+        .flatten()
     }
 
     pub fn notes(&self, spec: &RunSpec) -> impl Iterator<Item = String> {

@@ -74,14 +74,6 @@ pub enum PreflightError {
     /// The analysis could not reach a verdict, for this reason.
     AnalysisUnusable(String),
 
-    /// Eviction as a fallback would recreate the pod on the same node.
-    EvictsDaemonSetPod(WorkloadRef),
-    EvictsJobPod(WorkloadRef),
-    /// An evicted pod would be recreated without the values.
-    TemplateLacksValues(WorkloadRef),
-    /// The workload is paused or partitioned, so an evicted pod could be recreated from an older template.
-    TemplateNotRolledOut(WorkloadRef),
-
     /// The API server, of this version, has no admission policies.
     PersistUnsupported {
         workload: WorkloadRef,
@@ -109,22 +101,6 @@ pub enum PreflightError {
         can_roll_back: bool,
     },
 
-    TrialPodUnsafe {
-        workload: WorkloadRef,
-        reason: TrialBlocker,
-    },
-    ReplaceRequiresAdopt,
-    /// `--verify-startup` was added to the command that resumes a run, which keeps its recorded settings.
-    StartupCheckNotRecorded {
-        workload: WorkloadRef,
-        run: u32,
-    },
-    /// The PodDisruptionBudget allows no eviction for `--verify-startup=replace`.
-    ReplaceBlocked {
-        workload: WorkloadRef,
-        budget: String,
-    },
-
     /// An operator sets the workload's resources. `reason` continues a sentence that starts with the workload.
     OperatorManaged {
         workload: WorkloadRef,
@@ -142,6 +118,14 @@ pub enum PreflightError {
         mode: Persist,
     },
 
+    Adoption(AdoptionError),
+    EvictionFallback(EvictionFallbackError),
+    StartupCheck(StartupCheckError),
+}
+
+/// Why the values cannot be adopted into the pod template.
+#[derive(Clone, PartialEq, Debug)]
+pub enum AdoptionError {
     NoValidatedRun(WorkloadRef),
     RunUnfinished {
         workload: WorkloadRef,
@@ -179,5 +163,37 @@ pub enum PreflightError {
     AdoptionRefused {
         workload: WorkloadRef,
         reason: String,
+    },
+}
+
+/// Why evicting a pod would not give its replacement the values.
+#[derive(Clone, PartialEq, Debug)]
+pub enum EvictionFallbackError {
+    /// The pod would be recreated on the same node.
+    EvictsDaemonSetPod(WorkloadRef),
+    EvictsJobPod(WorkloadRef),
+    /// An evicted pod would be recreated without the values.
+    TemplateLacksValues(WorkloadRef),
+    /// The workload is paused or partitioned, so an evicted pod could be recreated from an older template.
+    TemplateNotRolledOut(WorkloadRef),
+}
+
+/// Why `--verify-startup` cannot run.
+#[derive(Clone, PartialEq, Debug)]
+pub enum StartupCheckError {
+    TrialPodUnsafe {
+        workload: WorkloadRef,
+        reason: TrialBlocker,
+    },
+    ReplaceRequiresAdopt,
+    /// `--verify-startup` was added to the command that resumes a run, which keeps its recorded settings.
+    StartupCheckNotRecorded {
+        workload: WorkloadRef,
+        run: u32,
+    },
+    /// The PodDisruptionBudget allows no eviction for `--verify-startup=replace`.
+    ReplaceBlocked {
+        workload: WorkloadRef,
+        budget: String,
     },
 }

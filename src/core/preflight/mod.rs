@@ -25,7 +25,7 @@ use self::argo as canary;
 use self::capacity::node_autoscaler::NodeAutoscaler;
 use self::capacity::preemption::{self, Preemption, unresolved_shortages};
 use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, quota_surge_warnings, rollback_capacity_warning};
-use self::error::PreflightError;
+use self::error::{EvictionFallbackError, PreflightError, StartupCheckError};
 use self::ineligible::IneligibleReason;
 use self::oom_denials as core_oom_denials;
 use self::plan::Plan;
@@ -193,10 +193,10 @@ impl PreflightReport {
             // A resumed run passed preflight when it started.
             StartDecision::Resume(run) => {
                 if spec.policy.verify_startup.is_some() && run.startup.is_none() && !run.is_rolling_back() {
-                    errors.push(PreflightError::StartupCheckNotRecorded {
+                    errors.push(PreflightError::StartupCheck(StartupCheckError::StartupCheckNotRecorded {
                         workload: reference.clone(),
                         run: run.started.run,
-                    });
+                    }));
                 }
             }
             StartDecision::Denied(denial) => {
@@ -381,14 +381,15 @@ impl PreflightReport {
         if !spec.policy.evicts() {
             None
         } else if reference.kind == WorkloadKind::DaemonSet {
-            Some(PreflightError::EvictsDaemonSetPod(reference.clone()))
+            Some(PreflightError::EvictionFallback(EvictionFallbackError::EvictsDaemonSetPod(reference.clone())))
         } else if reference.kind == WorkloadKind::Job {
-            Some(PreflightError::EvictsJobPod(reference.clone()))
+            Some(PreflightError::EvictionFallback(EvictionFallbackError::EvictsJobPod(reference.clone())))
         } else if self.workload.new_pods_have(spec.recommendation.containers()) {
             None
         } else {
-            stale_template_error(&self.workload)
-                .or_else(|| Some(PreflightError::TemplateLacksValues(reference.clone())))
+            stale_template_error(&self.workload).or_else(|| {
+                Some(PreflightError::EvictionFallback(EvictionFallbackError::TemplateLacksValues(reference.clone())))
+            })
         }
     }
 
@@ -458,7 +459,9 @@ fn persist_error(workload: &WorkloadRef, persist_preflight: &PersistPreflight) -
 
 /// The error if an evicted pod could be recreated from an older template.
 pub fn stale_template_error(workload: &WorkloadView) -> Option<PreflightError> {
-    workload.is_paused.then(|| PreflightError::TemplateNotRolledOut(workload.reference.clone()))
+    workload.is_paused.then(|| {
+        PreflightError::EvictionFallback(EvictionFallbackError::TemplateNotRolledOut(workload.reference.clone()))
+    })
 }
 
 /// The error if the budget can never allow the pod's restart.

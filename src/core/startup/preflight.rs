@@ -7,7 +7,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::persist::TemplateResources;
-use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::error::{PreflightError, StartupCheckError};
 use crate::core::rollout::types::observation::DisruptionBudget;
 
 pub const NOT_TESTED: &str =
@@ -86,10 +86,10 @@ fn name_of(object: &Value) -> String {
 
 impl TrialContext {
     pub fn refusal(&self, workload: &WorkloadRef, values: &ContainerResources) -> Option<PreflightError> {
-        Some(PreflightError::TrialPodUnsafe {
+        Some(PreflightError::StartupCheck(StartupCheckError::TrialPodUnsafe {
             workload: workload.clone(),
             reason: self.blocker(workload.kind, values)?,
-        })
+        }))
     }
 
     pub fn blocker(&self, kind: WorkloadKind, values: &ContainerResources) -> Option<TrialBlocker> {
@@ -140,7 +140,10 @@ impl TrialContext {
 pub fn replace_refusal(workload: &WorkloadRef, budget: &DisruptionBudget) -> Option<PreflightError> {
     match budget {
         DisruptionBudget::Limited { name, allowed: 0 } | DisruptionBudget::NeverAllows { name, .. } => {
-            Some(PreflightError::ReplaceBlocked { workload: workload.clone(), budget: name.clone() })
+            Some(PreflightError::StartupCheck(StartupCheckError::ReplaceBlocked {
+                workload: workload.clone(),
+                budget: name.clone(),
+            }))
         }
         // The eviction API enforces the budget in any case.
         DisruptionBudget::Limited { .. }
@@ -230,7 +233,10 @@ mod tests {
     #[case(WorkloadKind::ReplicaSet, TrialBlocker::ReplicaSet)]
     fn unsafe_kinds_are_refused(#[case] kind: WorkloadKind, #[case] reason: TrialBlocker) {
         let workload = WorkloadRef { kind, ..workload("").reference };
-        assert_eq!(refusal(kind, |_| {}), Some(PreflightError::TrialPodUnsafe { workload, reason }));
+        assert_eq!(
+            refusal(kind, |_| {}),
+            Some(PreflightError::StartupCheck(StartupCheckError::TrialPodUnsafe { workload, reason }))
+        );
     }
 
     #[rstest]
