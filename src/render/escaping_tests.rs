@@ -319,7 +319,7 @@ fn pages(
         [node, refused].map(|response| DryRunResult { pod: payload.into(), pods: vec![0, 1], response }).into();
     let denial = record.compacted.denied.values().next().cloned();
     report.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
-    let planned = plan::PlanView { context: Some(payload), decided: &spec, facts: &report };
+    let planned = plan::PlanView { context: Some(payload), spec: &spec, preflight: &report };
     let listed = [Ok(record.clone()), Err(payload.to_owned())].map(|record| list::StatusRow {
         context: Some(payload.to_owned()),
         workload: reference.clone(),

@@ -60,9 +60,9 @@ impl RunEffect {
             effect @ (Self::Unchanged | Self::Lost | Self::Unknown(_)) => return effect,
         };
         let (pods, template) = match live {
-            LiveWorkload::Seen { pods, pod_level, .. } => (pods, pod_level),
+            LiveWorkload::Present { pods, pod_level, .. } => (pods, pod_level),
             LiveWorkload::Gone => return Self::Lost,
-            LiveWorkload::Unread(_) => return Self::Unknown(UnknownEffect::PodsNotRead),
+            LiveWorkload::Unreadable(_) => return Self::Unknown(UnknownEffect::PodsNotRead),
         };
         let (target, baselines) = (&history_entry.summary.started.target, &history_entry.summary.baselines);
         let recorded = |pod: &PodView| run.and_then(|run| run.pods.get(&pod.uid));

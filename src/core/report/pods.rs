@@ -12,7 +12,7 @@ use crate::core::rollout::health::{Restarts, restarts};
 /// The live state of a workload at report time.
 #[derive(Clone, PartialEq, Debug)]
 pub enum LiveWorkload {
-    Seen {
+    Present {
         template: ContainerResources,
         /// The pod-level resources of the template.
         pod_level: Resources,
@@ -23,7 +23,7 @@ pub enum LiveWorkload {
     /// The workload was deleted.
     Gone,
     /// The read error.
-    Unread(String),
+    Unreadable(String),
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -37,7 +37,7 @@ pub enum ReportPods {
 #[derive(Clone, PartialEq, Debug)]
 pub struct PodRow {
     pub name: Box<str>,
-    pub fate: PodDisposition,
+    pub disposition: PodDisposition,
     /// Millicores or bytes, in the order of the target values; `None` if unset.
     pub before: Vec<Option<u64>>,
     pub now: CurrentPod,
@@ -45,31 +45,31 @@ pub struct PodRow {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CurrentPod {
-    Seen {
+    Present {
         /// Actual values, in the order of the target values; `None` if unset or not reported.
         values: Vec<Option<u64>>,
         /// Container restarts since the run selected the pod.
         restarts: u32,
     },
     Gone,
-    Unread,
+    Unreadable,
 }
 
 pub(super) fn pod_rows(run: &Run, targets: &[TargetValue], live: &LiveWorkload) -> Vec<PodRow> {
     let row = |(uid, intent): (&PodUid, &RecordedPod)| PodRow {
         name: intent.name.clone(),
-        fate: intent.disposition,
+        disposition: intent.disposition,
         before: targets.iter().map(|one| intent.baseline.get(&one.container)?.get(one.key)).collect(),
         now: match live {
-            LiveWorkload::Seen { pods, .. } => {
+            LiveWorkload::Present { pods, .. } => {
                 pods.get(uid).map_or(CurrentPod::Gone, |pod| now(pod, &intent.restarts, targets))
             }
             LiveWorkload::Gone => CurrentPod::Gone,
-            LiveWorkload::Unread(_) => CurrentPod::Unread,
+            LiveWorkload::Unreadable(_) => CurrentPod::Unreadable,
         },
     };
     let mut rows = run.pods.iter().map(row).collect::<Vec<_>>();
-    rows.sort_by(|a, b| (step(a.fate), &a.name).cmp(&(step(b.fate), &b.name)));
+    rows.sort_by(|a, b| (step(a.disposition), &a.name).cmp(&(step(b.disposition), &b.name)));
     rows
 }
 
@@ -85,7 +85,7 @@ const fn step(disposition: PodDisposition) -> usize {
 
 fn now(pod: &PodView, before: &Restarts, targets: &[TargetValue]) -> CurrentPod {
     let count = |restarts: &Restarts| restarts.values().fold(0_u32, |all, count| all.saturating_add(*count));
-    CurrentPod::Seen { values: values(pod, targets), restarts: count(&restarts(pod)).saturating_sub(count(before)) }
+    CurrentPod::Present { values: values(pod, targets), restarts: count(&restarts(pod)).saturating_sub(count(before)) }
 }
 
 fn values(pod: &PodView, targets: &[TargetValue]) -> Vec<Option<u64>> {

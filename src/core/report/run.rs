@@ -29,7 +29,7 @@ pub struct ReportInputs<'a> {
 #[derive(Clone, PartialEq, Debug)]
 pub struct RunReport {
     pub workload: WorkloadRef,
-    pub chapter: HistoryEntry,
+    pub history_entry: HistoryEntry,
     pub status: ReportStatus,
     pub checks: Checks,
     /// Pods that have crashed at the run's values since it was validated.
@@ -147,43 +147,45 @@ impl RunReport {
     /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.
     pub fn of(source: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
         let mut all = history_entries(source.record, source.operator, now);
-        let number = |chapter: &HistoryEntry| chapter.summary.started.run;
-        let at = run.map_or(all.len().checked_sub(1), |run| all.iter().position(|chapter| number(chapter) == run));
+        let number = |history_entry: &HistoryEntry| history_entry.summary.started.run;
+        let at = run
+            .map_or(all.len().checked_sub(1), |run| all.iter().position(|history_entry| number(history_entry) == run));
         let Some(at) = at else { return Err(all.iter().map(number).collect()) };
-        let chapter = all.remove(at);
-        let last = source.record.run.as_ref().filter(|last| last.started.run == number(&chapter));
-        let targets = target_values(&chapter);
-        let status = ReportStatus::of(&chapter, source.operator);
+        let history_entry = all.remove(at);
+        let last = source.record.run.as_ref().filter(|last| last.started.run == number(&history_entry));
+        let targets = target_values(&history_entry);
+        let status = ReportStatus::of(&history_entry, source.operator);
         let pods = match last {
             Some(run) => ReportPods::Listed(pod_rows(run, &targets, source.live)),
-            None => ReportPods::Counted(chapter.pods()),
+            None => ReportPods::Counted(history_entry.pods()),
         };
-        let signals = signals(&chapter.summary.steps);
-        let later = source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number(&chapter));
+        let signals = signals(&history_entry.summary.steps);
+        let later =
+            source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number(&history_entry));
         let unhealthy = match source.live {
-            LiveWorkload::Seen { pods, .. } if last.is_some() && status == ReportStatus::Done => {
+            LiveWorkload::Present { pods, .. } if last.is_some() && status == ReportStatus::Done => {
                 recheck::since_validation(source.record, pods.values(), now)
             }
-            LiveWorkload::Seen { .. } | LiveWorkload::Gone | LiveWorkload::Unread(_) => Vec::new(),
+            LiveWorkload::Present { .. } | LiveWorkload::Gone | LiveWorkload::Unreadable(_) => Vec::new(),
         };
         Ok(Self {
-            checks: Checks::of(&chapter.summary).rechecked(&unhealthy),
+            checks: Checks::of(&history_entry.summary).rechecked(&unhealthy),
             unhealthy,
             workload: source.workload.clone(),
-            effect: RunEffect::current(&chapter, last, source.live),
+            effect: RunEffect::current(&history_entry, last, source.live),
             gaps: gaps(
-                &GapInputs { chapter: &chapter, status, targets: &targets, signals: &signals, pods: &pods },
+                &GapInputs { history_entry: &history_entry, status, targets: &targets, signals: &signals, pods: &pods },
                 source,
             ),
             new_pods: last.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, status, source)),
             undo: undo(status, later, source),
-            until: chapter
+            until: history_entry
                 .first_ended()
                 .or(last.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
                 .unwrap_or(now),
             resume: (status == ReportStatus::Stopped).then(|| command("resume", source.workload)),
             other_runs: all.into_iter().rev().map(|one| (one.clone(), RunEffect::at_end(&one))).collect(),
-            chapter,
+            history_entry,
             status,
             targets,
             signals,
@@ -249,7 +251,7 @@ fn signals(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements> {
 }
 
 struct GapInputs<'a> {
-    chapter: &'a HistoryEntry,
+    history_entry: &'a HistoryEntry,
     status: ReportStatus,
     targets: &'a [TargetValue],
     signals: &'a [EvaluatorMeasurements],
@@ -257,7 +259,7 @@ struct GapInputs<'a> {
 }
 
 fn gaps(inputs: &GapInputs<'_>, source: ReportInputs<'_>) -> Vec<ObservationGap> {
-    let run = &inputs.chapter.summary;
+    let run = &inputs.history_entry.summary;
     let mut gaps = Vec::new();
     if run.started.policy.analysis.evaluators.is_empty() {
         gaps.push(ObservationGap::NothingMeasured);
@@ -270,23 +272,23 @@ fn gaps(inputs: &GapInputs<'_>, source: ReportInputs<'_>) -> Vec<ObservationGap>
         let excluded = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
         gaps.extend((!excluded.is_empty()).then_some(ObservationGap::Excluded(excluded)));
         match source.live {
-            LiveWorkload::Seen { pods, .. } if inputs.status == ReportStatus::Done => {
+            LiveWorkload::Present { pods, .. } if inputs.status == ReportStatus::Done => {
                 let (of, pods) = count_off_target(pods, inputs.targets);
                 gaps.extend((pods > 0).then_some(ObservationGap::WithoutValues { pods, of }));
             }
-            LiveWorkload::Seen { .. } => {}
+            LiveWorkload::Present { .. } => {}
             LiveWorkload::Gone => gaps.push(ObservationGap::WorkloadGone),
-            LiveWorkload::Unread(why) => gaps.push(ObservationGap::PodsNotRead(why.clone())),
+            LiveWorkload::Unreadable(why) => gaps.push(ObservationGap::PodsNotRead(why.clone())),
         }
     } else {
         gaps.push(ObservationGap::PodsNotRecorded);
     }
-    gaps.extend(inputs.chapter.ended.map(|_| ObservationGap::AfterTheEnd));
+    gaps.extend(inputs.history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
     gaps
 }
 
 const fn is_excluded(row: &PodRow) -> bool {
-    match row.fate {
+    match row.disposition {
         PodDisposition::Selected { .. } | PodDisposition::Superseded => false,
         PodDisposition::Skipped | PodDisposition::Evicted | PodDisposition::Foreign => true,
     }
@@ -318,7 +320,7 @@ fn measurement_gaps(signal: &EvaluatorMeasurements) -> Vec<ObservationGap> {
 
 fn new_pod_values(run: &Run, status: ReportStatus, source: ReportInputs<'_>) -> NewPodValues {
     match (status, source.live) {
-        (ReportStatus::Done, LiveWorkload::Seen { template, delivery, .. }) => {
+        (ReportStatus::Done, LiveWorkload::Present { template, delivery, .. }) => {
             let is_pending = source
                 .record
                 .compacted
@@ -338,7 +340,7 @@ fn new_pod_values(run: &Run, status: ReportStatus, source: ReportInputs<'_>) -> 
                 }
             }
         }
-        (ReportStatus::Done, LiveWorkload::Unread(_)) => NewPodValues::NotKnown,
+        (ReportStatus::Done, LiveWorkload::Unreadable(_)) => NewPodValues::NotKnown,
         (ReportStatus::Done, LiveWorkload::Gone)
         | (
             ReportStatus::RollbackIncomplete
@@ -347,7 +349,7 @@ fn new_pod_values(run: &Run, status: ReportStatus, source: ReportInputs<'_>) -> 
             | ReportStatus::RolledBack
             | ReportStatus::Aborted
             | ReportStatus::Superseded,
-            LiveWorkload::Seen { .. } | LiveWorkload::Gone | LiveWorkload::Unread(_),
+            LiveWorkload::Present { .. } | LiveWorkload::Gone | LiveWorkload::Unreadable(_),
         ) => NewPodValues::NotApplicable,
     }
 }
@@ -366,7 +368,7 @@ fn undo(status: ReportStatus, later: Option<u32>, source: ReportInputs<'_>) -> R
             | ReportStatus::Superseded
             | ReportStatus::Done,
             None,
-            LiveWorkload::Seen { .. } | LiveWorkload::Unread(_),
+            LiveWorkload::Present { .. } | LiveWorkload::Unreadable(_),
         ) => RollbackOption::Command(command("rollback", source.workload)),
     }
 }

@@ -73,7 +73,7 @@ fn report_of(record: &Record, live: &LiveWorkload) -> RunReport {
 }
 
 fn unread() -> LiveWorkload {
-    LiveWorkload::Unread("forbidden".into())
+    LiveWorkload::Unreadable("forbidden".into())
 }
 
 fn live_workload(template: &str, pods: &[&str]) -> LiveWorkload {
@@ -82,7 +82,7 @@ fn live_workload(template: &str, pods: &[&str]) -> LiveWorkload {
         (uid.clone(), PodView { uid, ..testing::pod(&[("app", block)]) })
     };
     let template = testing::containers(&[("app", template)]);
-    LiveWorkload::Seen {
+    LiveWorkload::Present {
         template,
         pod_level: Resources::default(),
         delivery: None,
@@ -118,7 +118,7 @@ fn requests_are_summed_before_and_after(
     let report = report_of(&record, &live_workload(OLD, &vec![resized.as_str(); there]));
     let RunEffect::Changed(change) = report.effect else { panic!("it is known") };
     assert_eq!((change.pods, sums(&change)), (there, want));
-    assert_eq!(RunEffect::at_end(&report.chapter), report.effect);
+    assert_eq!(RunEffect::at_end(&report.history_entry), report.effect);
 }
 
 #[rstest]
@@ -205,7 +205,7 @@ fn gaps_in_observation_are_listed() {
 #[test]
 fn pod_rows_have_previous_and_current_values() {
     let mut live = live_workload(OLD, &["requests.cpu=100m"]);
-    let LiveWorkload::Seen { pods, .. } = &mut live else { panic!("it was seen") };
+    let LiveWorkload::Present { pods, .. } = &mut live else { panic!("it was seen") };
     for pod in pods.values_mut() {
         pod.containers.get_mut("app").unwrap().restart_count = 2;
     }
@@ -214,7 +214,7 @@ fn pod_rows_have_previous_and_current_values() {
     assert_eq!(before, [vec![Some(400)], vec![Some(400)]]);
     assert_eq!(
         [&rows[0].now, &rows[1].now],
-        [&CurrentPod::Seen { values: vec![Some(100)], restarts: 2 }, &CurrentPod::Gone]
+        [&CurrentPod::Present { values: vec![Some(100)], restarts: 2 }, &CurrentPod::Gone]
     );
 }
 
@@ -252,7 +252,7 @@ fn add_init_container(pod: &mut PodView) {
 #[case::unscheduled(|pod: &mut PodView| pod.node = None, None)]
 fn only_capacity_that_is_still_free_is_saved(#[case] change: fn(&mut PodView), #[case] freed: Option<i64>) {
     let mut live = live_workload(OLD, &["requests.cpu=100m"; 2]);
-    let LiveWorkload::Seen { pods, .. } = &mut live else { panic!("the workload exists") };
+    let LiveWorkload::Present { pods, .. } = &mut live else { panic!("the workload exists") };
     pods.values_mut().for_each(change);
     let effect = report_of(&done(), &live).effect;
     assert_eq!(effect.change().and_then(RequestsChange::cpu), freed.map(|freed| -freed));
@@ -271,6 +271,6 @@ fn added_replicas_and_deleted_workloads_save_nothing() {
 #[case::rollback(Entry::RollbackStarted { cause: asked(), is_abort: false }, RunOutcome::RolledBack { cause: asked() })]
 fn a_later_command_does_not_lengthen_the_run(#[case] reopening: Entry, #[case] outcome: RunOutcome) {
     let append = Append { schema: SCHEMA, at: at(90), by: "bob@desk".into(), entries: vec![reopening, ended(outcome)] };
-    let entry = report_of(&done().append(append).unwrap(), &unread()).chapter;
+    let entry = report_of(&done().append(append).unwrap(), &unread()).history_entry;
     assert_eq!((entry.duration(at(100)).as_secs(), entry.ended), (3, Some(at(90))));
 }

@@ -21,8 +21,8 @@ use crate::core::startup::preflight::description;
 
 pub struct PlanView<'a> {
     pub context: Option<&'a str>,
-    pub decided: &'a RunSpec,
-    pub facts: &'a PreflightReport,
+    pub spec: &'a RunSpec,
+    pub preflight: &'a PreflightReport,
 }
 
 pub const MANUAL_PAUSE: &str = "each step after the first needs approval";
@@ -49,17 +49,17 @@ const NOTE: usize = 6;
 pub fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { columns });
     head(view, &mut page);
-    usage::show(&view.facts.usage_history, wide, &mut page);
+    usage::show(&view.preflight.usage_history, wide, &mut page);
     page.gap();
-    let (shown, hidden) = rows(&view.facts.plan, wide);
+    let (shown, hidden) = rows(&view.preflight.plan, wide);
     let mut table = Table::new(COLUMNS, wide);
-    let too_large = view.facts.too_large();
+    let too_large = view.preflight.too_large();
     for (at, pod) in &shown {
         let verdict = if too_large.contains(at) { "too large" } else { verdict(pod) };
         table.row(row(view, pod, verdict, wide));
     }
     table.fit(page.columns(), &[(CHANGE, TruncateAt::End), (NOTE, TruncateAt::End), (NAME, TruncateAt::Middle)]);
-    if view.facts.plan.pods.is_empty() {
+    if view.preflight.plan.pods.is_empty() {
         page.line("the workload has no pods");
     } else if !table.is_empty() {
         page.table(&table);
@@ -79,28 +79,29 @@ fn head(view: &PlanView<'_>, page: &mut Page) {
     if let Some(context) = view.context {
         page.field("context", &text::sanitize(context));
     }
-    page.field("namespace", &text::sanitize(&view.facts.workload.reference.namespace));
-    page.field("workload", &text::sanitize(&view.facts.workload.reference.to_string()));
-    page.field("revision", view.decided.revision().short());
-    page.fields("change", &changes(view.decided.recommendation.containers(), &view.facts.plan));
-    let steps = view.facts.plan.steps.iter().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
+    page.field("namespace", &text::sanitize(&view.preflight.workload.reference.namespace));
+    page.field("workload", &text::sanitize(&view.preflight.workload.reference.to_string()));
+    page.field("revision", view.spec.revision().short());
+    page.fields("change", &changes(view.spec.recommendation.containers(), &view.preflight.plan));
+    let steps =
+        view.preflight.plan.steps.iter().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
     page.field("steps", &steps.collect::<Vec<_>>().join(", "));
-    if view.decided.policy.pause == Pause::Manual {
+    if view.spec.policy.pause == Pause::Manual {
         page.field("pause", MANUAL_PAUSE);
     }
-    if let Some(mode) = view.decided.policy.verify_startup {
+    if let Some(mode) = view.spec.policy.verify_startup {
         page.field("startup", description(mode));
     }
-    let least = view.facts.plan.min_duration(&view.decided.policy);
-    if view.facts.plan.to_change() > 0 && !least.is_zero() {
+    let least = view.preflight.plan.min_duration(&view.spec.policy);
+    if view.preflight.plan.to_change() > 0 && !least.is_zero() {
         page.field("time", &format!("at least {}", humantime::format_duration(least)));
     }
-    for warning in view.decided.policy.steps.warnings(view.facts.plan.eligible().count()) {
+    for warning in view.spec.policy.steps.warnings(view.preflight.plan.eligible().count()) {
         page.field("note", &warning);
     }
-    let revision = view.decided.revision();
-    if let Some(denial) = view.facts.record.denial(&revision) {
-        let workload = &view.facts.workload.reference;
+    let revision = view.spec.revision();
+    if let Some(denial) = view.preflight.record.denial(&revision) {
+        let workload = &view.preflight.workload.reference;
         let namespace = &workload.namespace;
         let next_step = if denial.cause.is_static_policy() {
             "such pods cannot be resized in place: put the values into the template".to_owned()
@@ -165,7 +166,7 @@ fn rows(plan: &Plan, wide: bool) -> (Vec<(usize, &PodPlan)>, usize) {
 }
 
 fn row(view: &PlanView<'_>, pod: &PodPlan, verdict: &str, wide: bool) -> [String; 7] {
-    let share = pod.step.and_then(|step| view.facts.plan.steps.get(step)).map(|step| step.share.to_string());
+    let share = pod.step.and_then(|step| view.preflight.plan.steps.get(step)).map(|step| step.share.to_string());
     let (change, restarts) = match &pod.eligibility {
         Ok(eligible) => (change(pod, &eligible.changes), eligible.restarts.join(",")),
         Err(_) => (String::new(), String::new()),
@@ -262,7 +263,7 @@ fn pod_notes(pod: &PodPlan) -> Vec<(NoteKind, String)> {
 /// Each distinct note with its pods, then the dry run's results and capacity warnings.
 fn notes(view: &PlanView<'_>, page: &mut Page) {
     let mut groups = BTreeMap::<(NoteKind, String), Vec<&str>>::new();
-    for pod in &view.facts.plan.pods {
+    for pod in &view.preflight.plan.pods {
         for (kind, message) in pod_notes(pod) {
             groups.entry((kind, message)).or_default().push(&pod.name);
         }
@@ -273,14 +274,14 @@ fn notes(view: &PlanView<'_>, page: &mut Page) {
         last = kind.label();
         let message = text::sanitize(message);
         let line = match kind {
-            NoteKind::Refused(code) => format!("{} ({code}): {message}", named(pods, view.facts.plan.pods.len())),
+            NoteKind::Refused(code) => format!("{} ({code}): {message}", named(pods, view.preflight.plan.pods.len())),
             NoteKind::OneWay | NoteKind::Restarts | NoteKind::Concern(_) => {
-                format!("{}: {message}", named(pods, view.facts.plan.pods.len()))
+                format!("{}: {message}", named(pods, view.preflight.plan.pods.len()))
             }
         };
         page.field(label, &line);
     }
-    for (at, (asked, refusal)) in view.facts.dry_run_rejections().enumerate() {
+    for (at, (asked, refusal)) in view.preflight.dry_run_rejections().enumerate() {
         let label = if at == 0 { "server" } else { "" };
         let others = asked.pods.len().saturating_sub(1);
         let alike = if others > 0 { format!(" (and {others} like it)") } else { String::new() };
@@ -289,10 +290,10 @@ fn notes(view: &PlanView<'_>, page: &mut Page) {
             &format!("pod {}{alike}: {}", text::sanitize(&asked.pod), text::sanitize(&refusal.to_string())),
         );
     }
-    if let Some(message) = view.facts.too_large_warning(view.decided) {
+    if let Some(message) = view.preflight.too_large_warning(view.spec) {
         page.field("too large", &text::sanitize(&message));
     }
-    for (at, shortage) in view.facts.shortages().iter().enumerate() {
+    for (at, shortage) in view.preflight.shortages().iter().enumerate() {
         let label = if at == 0 { "too full" } else { "" };
         page.field(label, &format!("{}: the rest would be Deferred", text::sanitize(&shortage.to_string())));
     }
@@ -300,16 +301,16 @@ fn notes(view: &PlanView<'_>, page: &mut Page) {
 
 /// Workload-level errors and warnings.
 fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
-    let safety = view.facts.safety.errors(&view.facts.record, view.decided);
-    let conflicts = view.facts.conflict_errors(view.decided).into_iter().chain(safety);
-    let conflicts = conflicts.chain(view.facts.metrics.as_ref().err().cloned());
-    for (at, error) in conflicts.chain(view.facts.capacity_errors(view.decided)).enumerate() {
+    let safety = view.preflight.safety.errors(&view.preflight.record, view.spec);
+    let conflicts = view.preflight.conflict_errors(view.spec).into_iter().chain(safety);
+    let conflicts = conflicts.chain(view.preflight.metrics.as_ref().err().cloned());
+    for (at, error) in conflicts.chain(view.preflight.capacity_errors(view.spec)).enumerate() {
         page.field(if at == 0 { "blocked" } else { "" }, &text::sanitize(&error.to_string()));
     }
-    for (at, note) in view.facts.notes(view.decided).iter().enumerate() {
+    for (at, note) in view.preflight.notes(view.spec).iter().enumerate() {
         page.field(if at == 0 { "note" } else { "" }, &text::sanitize(note));
     }
-    if let Some(message) = view.facts.rollback_warning() {
+    if let Some(message) = view.preflight.rollback_warning() {
         page.field("rollback", &text::sanitize(&message));
     }
 }
@@ -323,7 +324,7 @@ fn named(pods: &[&str], all: usize) -> String {
 }
 
 fn counts(view: &PlanView<'_>, too_large: usize) -> String {
-    let plan = &view.facts.plan;
+    let plan = &view.preflight.plan;
     let (eligible, refused) = (plan.eligible().count(), plan.ineligible().count());
     let (change, beyond) = (plan.to_change(), plan.unselected());
     let waiting = plan.waiting();
@@ -332,7 +333,7 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
         warnings.push(format!("{too_large} too large for the node"));
     }
     // Pods that are too large for their node are also counted in its shortage.
-    let deferred = view.facts.shortages().iter().map(Shortage::deferred).sum::<usize>().saturating_sub(too_large);
+    let deferred = view.preflight.shortages().iter().map(Shortage::deferred).sum::<usize>().saturating_sub(too_large);
     if deferred > 0 {
         warnings.push(format!("{deferred} without node capacity"));
     }
@@ -345,10 +346,10 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     if beyond > 0 {
         let _ = write!(line, ", {beyond} in no step");
     }
-    let by_server = view.facts.dry_run_rejections().map(|(asked, _)| asked.pods.len()).sum::<usize>();
+    let by_server = view.preflight.dry_run_rejections().map(|(asked, _)| asked.pods.len()).sum::<usize>();
     if by_server > 0 {
         let _ = write!(line, "; the API server would refuse {by_server} of those to change");
-    } else if !view.facts.errors(view.decided).is_empty() {
+    } else if !view.preflight.errors(view.spec).is_empty() {
         line.push_str("; a rollout of this is refused");
     }
     line
@@ -356,31 +357,31 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
 
 /// The complete plan, without grouping or truncation.
 pub fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
-    let plan = &view.facts.plan;
+    let plan = &view.preflight.plan;
     let eligible = plan.eligible().count();
-    let refused = view.facts.dry_run_rejections().map(|(asked, refusal)| {
+    let refused = view.preflight.dry_run_rejections().map(|(asked, refusal)| {
         json!({"pod": asked.pod, "pods": asked.pods.len(), "code": refusal.code(), "message": refusal.to_string()})
     });
-    let revision = view.decided.revision();
+    let revision = view.spec.revision();
     let fields = json!({
         "kind": "Plan",
         "context": view.context,
-        "workload": view.facts.workload.reference,
+        "workload": view.preflight.workload.reference,
         "revision": revision,
-        "target": view.decided.recommendation.containers(),
-        "policy": view.facts.policy(view.decided).for_record(),
+        "target": view.spec.recommendation.containers(),
+        "policy": view.preflight.policy(view.spec).for_record(),
         "steps": plan.steps.iter().map(|s| json!({"share": s.share, "pods": s.pods})).collect::<Vec<_>>(),
         "oneWay": plan.one_way().into_iter().map(|o| with_message(json!(o), o)).collect::<Vec<_>>(),
-        "denied": view.facts.record.denial(&revision),
+        "denied": view.preflight.record.denial(&revision),
         "serverRefused": refused.collect::<Vec<_>>(),
-        "tooLarge": view.facts.too_large_warning(view.decided).into_iter().collect::<Vec<_>>(),
-        "tooFull": view.facts.shortages().iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "objections": view.facts.errors(view.decided).into_iter().map(|one| one.to_string()).collect::<Vec<_>>(),
-        "notes": view.facts.notes(view.decided),
-        "history": view.facts.usage_history,
-        "owner": owner::operator_owner(&view.facts.workload),
-        "runtimes": view.facts.runtimes.iter().map(runtime_json).collect::<Vec<_>>(),
-        "wayBack": view.facts.rollback_warning(),
+        "tooLarge": view.preflight.too_large_warning(view.spec).into_iter().collect::<Vec<_>>(),
+        "tooFull": view.preflight.shortages().iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "objections": view.preflight.errors(view.spec).into_iter().map(|one| one.to_string()).collect::<Vec<_>>(),
+        "notes": view.preflight.notes(view.spec),
+        "history": view.preflight.usage_history,
+        "owner": owner::operator_owner(&view.preflight.workload),
+        "runtimes": view.preflight.runtimes.iter().map(runtime_json).collect::<Vec<_>>(),
+        "wayBack": view.preflight.rollback_warning(),
         "counts": {
             "pods": plan.pods.len(),
             "eligible": eligible,

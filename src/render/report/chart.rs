@@ -188,7 +188,7 @@ fn lines(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
 
 /// The step's share of pods, as a label.
 pub fn share(run: &RunReport, step: usize) -> String {
-    let shares = run.chapter.summary.started.policy.steps.shares();
+    let shares = run.history_entry.summary.started.policy.steps.shares();
     shares.get(step).map_or_else(|| (step + 1).to_string(), ToString::to_string)
 }
 
@@ -248,7 +248,7 @@ const BAR: i64 = 40;
 
 /// The timeline of the run's steps.
 pub fn bars(run_report: &RunReport) -> Vec<Bar> {
-    let run = &run_report.chapter.summary;
+    let run = &run_report.history_entry.summary;
     let (from, to) = (run.at, run_report.until);
     let mut bars = Vec::new();
     let mut y = 0;

@@ -47,16 +47,16 @@ fn change(change: &RequestsChange, report: &Report) -> Value {
 
 fn run_json(run_report: &RunReport, report: &Report) -> Value {
     let words = ReportWording { quote: plain };
-    let run = &run_report.chapter.summary;
+    let run = &run_report.history_entry.summary;
     json!({
             "workload": run_report.workload,
             "run": run.started.run,
             "revision": run.started.revision,
-            "state": run_report.chapter.state,
+            "state": run_report.history_entry.state,
             "summary": words.outcome(run_report),
-            "cause": run_report.chapter.cause(),
+            "cause": run_report.history_entry.cause(),
             "startedAt": run.at,
-            "endedAt": run_report.chapter.ended,
+            "endedAt": run_report.history_entry.ended,
             "by": run.by,
             "takeovers": run.takeovers,
             "reason": run.started.reason,
@@ -98,13 +98,13 @@ fn pods(run: &RunReport) -> Value {
     };
     let rows = rows.iter().map(|row| {
         let (state, now, restarts) = match &row.now {
-            CurrentPod::Seen { values: now, restarts } => ("seen", Some(values(now)), Some(*restarts)),
+            CurrentPod::Present { values: now, restarts } => ("seen", Some(values(now)), Some(*restarts)),
             CurrentPod::Gone => ("gone", None, None),
-            CurrentPod::Unread => ("unread", None, None),
+            CurrentPod::Unreadable => ("unread", None, None),
         };
         json!({
             "name": row.name,
-            "fate": row.fate,
+            "fate": row.disposition,
             "before": values(&row.before),
             "state": state,
             "now": now,

@@ -85,7 +85,7 @@ impl Section {
         let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| (words.quote)(&crashes));
         let shown = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
         let (symbol, word) = status_badge(shown);
-        let run = &run_report.chapter.summary;
+        let run = &run_report.history_entry.summary;
         let change = run_report.effect.change();
         Self {
             id,
@@ -96,7 +96,7 @@ impl Section {
             class: class(shown),
             outcome: words.outcome(run_report),
             cause: words.cause(run_report).or(crashes),
-            pods: change.map_or_else(|| run_report.chapter.pods(), |change| change.pods),
+            pods: change.map_or_else(|| run_report.history_entry.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
             money: change.and_then(|change| money(report.prices.as_ref(), change)),
             paid: change
@@ -191,7 +191,7 @@ fn past(found: &UsageHistory) -> UsageSection {
 }
 
 fn settings(run: &RunReport, words: ReportWording) -> Vec<String> {
-    let several = run.chapter.summary.started.target.len() > 1;
+    let several = run.history_entry.summary.started.target.len() > 1;
     let one = |target: &TargetValue| {
         let container = if several { format!("{}: ", (words.quote)(&target.container)) } else { String::new() };
         format!("{container}{}", setting(target.key))
@@ -200,7 +200,7 @@ fn settings(run: &RunReport, words: ReportWording) -> Vec<String> {
 }
 
 fn pod(row: &PodRow, run: &RunReport, words: ReportWording) -> Row {
-    let (step, left) = match row.fate {
+    let (step, left) = match row.disposition {
         PodDisposition::Selected { step } => (share(run, step), ""),
         PodDisposition::Superseded => ("–".to_owned(), "released by this run"),
         PodDisposition::Skipped => ("–".to_owned(), "skipped: not enough node capacity"),
@@ -211,9 +211,9 @@ fn pod(row: &PodRow, run: &RunReport, words: ReportWording) -> Row {
         value.map_or_else(|| "none".to_owned(), |value| run.targets[at].key.display(value))
     };
     let both = |at: usize, old: Option<u64>| match &row.now {
-        CurrentPod::Seen { values, .. } if values[at] == old => format!("{}, as before", show(at, old)),
-        CurrentPod::Seen { values, .. } => format!("{} → {}", show(at, old), show(at, values[at])),
-        CurrentPod::Gone | CurrentPod::Unread => format!("{} before", show(at, old)),
+        CurrentPod::Present { values, .. } if values[at] == old => format!("{}, as before", show(at, old)),
+        CurrentPod::Present { values, .. } => format!("{} → {}", show(at, old), show(at, values[at])),
+        CurrentPod::Gone | CurrentPod::Unreadable => format!("{} before", show(at, old)),
     };
     let values = row.before.iter().enumerate().map(|(at, old)| both(at, *old));
     Row {
@@ -222,18 +222,18 @@ fn pod(row: &PodRow, run: &RunReport, words: ReportWording) -> Row {
         note: if left.is_empty() && row.now == CurrentPod::Gone { "since deleted" } else { left },
         values: settings(run, words).into_iter().zip(values).collect(),
         restarts: match &row.now {
-            CurrentPod::Seen { restarts: 0, .. } => "none".to_owned(),
-            CurrentPod::Seen { restarts, .. } => restarts.to_string(),
-            CurrentPod::Gone | CurrentPod::Unread => "unknown".to_owned(),
+            CurrentPod::Present { restarts: 0, .. } => "none".to_owned(),
+            CurrentPod::Present { restarts, .. } => restarts.to_string(),
+            CurrentPod::Gone | CurrentPod::Unreadable => "unknown".to_owned(),
         },
     }
 }
 
 fn facts(run_report: &RunReport, now: Timestamp, words: ReportWording) -> Vec<(&'static str, String)> {
-    let run = &run_report.chapter.summary;
-    let took = age(run_report.chapter.duration(now));
+    let run = &run_report.history_entry.summary;
+    let took = age(run_report.history_entry.duration(now));
     let ended = run_report
-        .chapter
+        .history_entry
         .first_ended()
         .map_or_else(|| "not yet".to_owned(), |at| format!("{}, after {took}", minute(at)));
     let mut facts = vec![

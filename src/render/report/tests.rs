@@ -100,9 +100,9 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
     let WorkloadView { template, pod_level, .. } = record_fixtures::workload();
     let live = if name == BAD {
-        LiveWorkload::Unread(name.to_owned())
+        LiveWorkload::Unreadable(name.to_owned())
     } else {
-        LiveWorkload::Seen { template, pod_level, delivery: None, pods }
+        LiveWorkload::Present { template, pod_level, delivery: None, pods }
     };
     let source =
         ReportInputs { workload: &workload, record: &builder.record, operator: &LeaseHolder::Vacant, live: &live };

@@ -61,7 +61,7 @@ impl ReportWording {
 
     /// A run's outcome in one or two sentences, without kapr-specific terms.
     pub fn outcome(self, run_report: &RunReport) -> String {
-        let (name, run) = (self.name(run_report), &run_report.chapter.summary);
+        let (name, run) = (self.name(run_report), &run_report.history_entry.summary);
         let steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
         let held = |change: &RequestsChange| match requests_text(change) {
             Some(requests) => {
@@ -83,8 +83,11 @@ impl ReportWording {
             }
             (ReportStatus::Done, RunEffect::Lost) => format!("The new values of {name} passed every step, but {LOST}."),
             (ReportStatus::Done, _) => format!("The new values of {name} passed every step."),
-            (ReportStatus::RolledBack, _) if matches!(run_report.chapter.cause(), Some(Cause::Requested { .. })) => {
-                let validated = if run_report.chapter.was_validated() { "had passed every step, and " } else { "" };
+            (ReportStatus::RolledBack, _)
+                if matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. })) =>
+            {
+                let validated =
+                    if run_report.history_entry.was_validated() { "had passed every step, and " } else { "" };
                 format!("The change of {name} {validated}was rolled back on request. {BACK}")
             }
             (ReportStatus::RolledBack, _) => format!("The change of {name} did not pass and was rolled back. {BACK}"),
@@ -116,7 +119,7 @@ impl ReportWording {
 
     /// The recorded cause of the rollback.
     pub fn cause(self, run: &RunReport) -> Option<String> {
-        run.chapter.cause().map(|cause| (self.quote)(&cause.to_string()))
+        run.history_entry.cause().map(|cause| (self.quote)(&cause.to_string()))
     }
 
     pub fn title(self, report: &Report) -> String {
@@ -197,7 +200,7 @@ impl ReportWording {
             ObservationGap::WorkloadGone => {
                 "The workload has since been deleted. This report is based on its record.".to_owned()
             }
-            ObservationGap::AfterTheEnd => match run.chapter.first_ended() {
+            ObservationGap::AfterTheEnd => match run.history_entry.first_ended() {
                 Some(ended) => format!("Nothing was measured after the run ended ({}).", minute(ended)),
                 None => "The run has not finished.".to_owned(),
             },
@@ -309,7 +312,7 @@ pub fn before(target: &TargetValue) -> String {
 }
 
 fn progress(run_report: &RunReport) -> String {
-    let run = &run_report.chapter.summary;
+    let run = &run_report.history_entry.summary;
     let passed = run.steps.iter().filter(|step| step.passed.is_some()).count();
     format!("{passed} of {} passed", plural(run.started.policy.steps.shares().len(), "step"))
 }
