@@ -210,7 +210,7 @@ impl Cluster for KubeCluster {
         match api.resize(&resize.name, &params, resize_patch(resize)).await {
             Ok(pod) => {
                 let pod = pod_view(&pod, &self.names);
-                let answer = match pod.as_ref().and_then(|pod| find_mutation(pod, resize)) {
+                let result = match pod.as_ref().and_then(|pod| find_mutation(pod, resize)) {
                     Some(found) => {
                         let range = limit_ranges::read(&self.read, namespace).await.unwrap_or_default().container;
                         let mutator = if found.is_default_of(&range) {
@@ -222,10 +222,10 @@ impl Cluster for KubeCluster {
                     }
                     None => ResizePatchResult::Accepted,
                 };
-                ResizeResponse { answer, pod }
+                ResizeResponse { result, pod }
             }
-            Err(kube::Error::Api(status)) => ResizeResponse { answer: classify_rejection(&status, mode), pod: None },
-            Err(error) => ResizeResponse { answer: classify_request_error(&error), pod: None },
+            Err(kube::Error::Api(status)) => ResizeResponse { result: classify_rejection(&status, mode), pod: None },
+            Err(error) => ResizeResponse { result: classify_request_error(&error), pod: None },
         }
     }
 

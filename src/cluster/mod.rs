@@ -104,7 +104,7 @@ pub enum WriteMode {
 /// The result of a resize request, with the pod that the server returned.
 #[derive(Debug)]
 pub struct ResizeResponse {
-    pub answer: ResizePatchResult,
+    pub result: ResizePatchResult,
     pub pod: Option<PodView>,
 }
 

@@ -38,7 +38,7 @@ const DEFAULT_IMAGE: &str = match option_env!("KAPR_RELEASE_IMAGE") {
 #[command(after_help = super::help::examples::JOB)]
 pub struct JobArgs {
     #[command(flatten)]
-    pub wanted: RecommendationArgs,
+    pub recommendation: RecommendationArgs,
     /// The number of workloads to process concurrently; auto is a tenth of them
     #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,
@@ -64,7 +64,7 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
         let message = format!("--name {name:?}: lower-case letters, digits and '-' only, at most 52 characters");
         return Err(CommandError::usage(message));
     }
-    let rollout = RolloutArgs { wanted: args.wanted.clone(), ..RolloutArgs::default() };
+    let rollout = RolloutArgs { recommendation: args.recommendation.clone(), ..RolloutArgs::default() };
     let (mut all, excluded) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
     warn(&excluded);
     if all.is_empty() {

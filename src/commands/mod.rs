@@ -235,8 +235,8 @@ mod tests {
         let cli = Cli::try_parse_from(line.split(' ')).unwrap();
         assert_eq!(cli.kube.namespace.as_deref(), Some("b"));
         let Command::Rollout(args) = cli.command else { panic!("not a rollout") };
-        assert_eq!(args.wanted.policy.pause, Some(std::time::Duration::from_secs(1).into()));
-        assert_eq!(args.wanted.source.set.len(), 2);
-        assert_eq!(args.wanted.source.workload, ["deploy", "web"]);
+        assert_eq!(args.recommendation.policy.pause, Some(std::time::Duration::from_secs(1).into()));
+        assert_eq!(args.recommendation.source.set.len(), 2);
+        assert_eq!(args.recommendation.source.workload, ["deploy", "web"]);
     }
 }

@@ -168,11 +168,11 @@ async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "persist policy")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
     let workload = session.workload(&reference).await?;
-    let order = order(session, &workload, args).await?;
+    let request = persist_request(session, &workload, args).await?;
     let template = template(session, &reference).await?;
     // Without read permission, render the policy as if none were installed.
     let installed = session.cluster.installed(Some(&reference)).await.unwrap_or_default();
-    let new_pod = match (order.mode, order.owners.first()) {
+    let new_pod = match (request.mode, request.owners.first()) {
         (Persist::Pods, Some(owner)) => match session.cluster.dry_run_create_pod(&reference, owner, None).await? {
             Ok(pod) => Some(pod),
             Err(AdmissionRejection(reason)) => {
@@ -181,7 +181,7 @@ async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
         },
         _ => None,
     };
-    match persist::decide(&order, &template, new_pod.as_ref(), &installed) {
+    match persist::decide(&request, &template, new_pod.as_ref(), &installed) {
         PersistDecision::InTemplate => write_stderr(&format!("the template of {reference} already has these values\n")),
         PersistDecision::Refused(reason) => return Err(CommandError::refused(reason)),
         PersistDecision::Write { drafts } => {
@@ -193,7 +193,11 @@ async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
 }
 
 /// The persistence request for the last validated run.
-async fn order(session: &Session, workload: &WorkloadView, args: &PolicyArgs) -> CommandResult<PersistRequest> {
+async fn persist_request(
+    session: &Session,
+    workload: &WorkloadView,
+    args: &PolicyArgs,
+) -> CommandResult<PersistRequest> {
     let reference = &workload.reference;
     let record = session.journal(workload).await?.record;
     let Some(Validated { started, baselines, .. }) = record.validated() else {

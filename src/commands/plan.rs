@@ -29,7 +29,7 @@ use crate::render::plan;
 #[command(after_help = super::help::examples::PLAN)]
 pub struct PlanArgs {
     #[command(flatten)]
-    pub wanted: RecommendationArgs,
+    pub recommendation: RecommendationArgs,
     /// Exit with 10 if there is something to change
     ///
     /// Exit with 7 if the rollout would be refused, for example because the revision is denied or no pod is eligible.
@@ -50,10 +50,10 @@ pub struct PlanSummary {
 }
 
 pub async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let PlanArgs { wanted, exit_code, history, fleet } = args;
+    let PlanArgs { recommendation, exit_code, history, fleet } = args;
     // A fleet's plan is a stream of events, like a rollout.
     formats::expect(&output.output, if fleet.is_set() { "rollout" } else { "plan" })?;
-    let args = RolloutArgs { wanted, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
+    let args = RolloutArgs { recommendation, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
     let (targets, is_partial) = args.resolve(&clusters).await?;
     let summary = if args.fleet.is_set() {

@@ -15,14 +15,14 @@ use crate::source::SourceScope;
 #[derive(Args, Clone, Debug, Default)]
 pub struct RevisionArgs {
     #[command(flatten)]
-    pub wanted: RecommendationArgs,
+    pub recommendation: RecommendationArgs,
     /// Print the canonical text whose SHA-256 is the revision
     #[arg(long, help_heading = super::args::global::DEFAULT_HEADING)]
     pub canonical: bool,
 }
 
 pub async fn run(args: &RevisionArgs, scope: &SourceScope) -> CommandResult {
-    for spec in args.wanted.read(scope, None).await? {
+    for spec in args.recommendation.read(scope, None).await? {
         if args.canonical {
             print(&canonical(&spec.recommendation))?;
         } else {

@@ -99,7 +99,7 @@ mod tests {
         else {
             panic!("not a rollout")
         };
-        args.wanted.source.resources
+        args.recommendation.source.resources
     }
 
     #[rstest]

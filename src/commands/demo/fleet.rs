@@ -40,8 +40,12 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let source = SourceArgs { filename: vec![file.display().to_string()], ..SourceArgs::default() };
     let fleet =
         FleetArgs { parallel: Some(Parallel::Count(4)), max_failed: Some(MaxFailed::Count(1)), ..FleetArgs::default() };
-    let args =
-        RolloutArgs { wanted: RecommendationArgs { source, policy }, fleet, yes: true, ..RolloutArgs::default() };
+    let args = RolloutArgs {
+        recommendation: RecommendationArgs { source, policy },
+        fleet,
+        yes: true,
+        ..RolloutArgs::default()
+    };
     let exit = Box::pin(crate::commands::rollout::run_in(&args, &Clusters::single(session))).await?;
     let epilogue = "The one that crashed was rolled back, and its values are denied until you allow them. The others continued, and \
                     rerunning the command would skip them.";

@@ -126,8 +126,8 @@ fn rollout_args(script: &Script, scenario: Scenario) -> RolloutArgs {
         set: vec![script.values.to_owned()],
         ..SourceArgs::default()
     };
-    let wanted = RecommendationArgs { source, policy };
-    RolloutArgs { wanted, yes: true, reason: Some("demo".to_owned()), ..RolloutArgs::default() }
+    let recommendation = RecommendationArgs { source, policy };
+    RolloutArgs { recommendation, yes: true, reason: Some("demo".to_owned()), ..RolloutArgs::default() }
 }
 
 /// Short analysis windows. The embedded Prometheus scrapes every second, and its counters lag by one second.

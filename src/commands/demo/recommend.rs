@@ -55,8 +55,12 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     };
     let source = SourceArgs { filename: vec![file.display().to_string()], ..SourceArgs::default() };
     let fleet = FleetArgs { parallel: Some(Parallel::Count(3)), ..FleetArgs::default() };
-    let args =
-        RolloutArgs { wanted: RecommendationArgs { source, policy }, fleet, yes: true, ..RolloutArgs::default() };
+    let args = RolloutArgs {
+        recommendation: RecommendationArgs { source, policy },
+        fleet,
+        yes: true,
+        ..RolloutArgs::default()
+    };
     let exit = Box::pin(rollout::run_in(&args, &Clusters::single(session))).await?;
     let epilogue = "No pod was restarted. The memory limit of api still covers the peak of its last start, and worker \
                     got the CPU that it lacked. `kubectl kapr commit` or `adopt` keeps the values.";

@@ -37,7 +37,7 @@ const ROLLOUT_ALIASES: [&str; 2] = ["status", "history"];
 pub fn without_rollout(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
     let is_alias = match parsed.map(|cli| &cli.command) {
         Ok(Command::Rollout(args)) => {
-            args.wanted.source.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
+            args.recommendation.source.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
         }
         Ok(_) => false,
         Err(_) => true,
@@ -111,7 +111,7 @@ mod tests {
         let parsed = crate::commands::parse(line.split(' ')).ok().map(|cli| match cli.command {
             Command::Status(args) => ("status", args.workload.workload),
             Command::History(args) => ("history", args.workload.workload),
-            Command::Rollout(args) => ("rollout", args.wanted.source.workload),
+            Command::Rollout(args) => ("rollout", args.recommendation.source.workload),
             other => panic!("{other:?}"),
         });
         assert_eq!(parsed.as_ref().map(|(verb, _)| *verb), want);

@@ -167,7 +167,7 @@ impl Target<'_> {
     pub async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult {
         let Some(mut exit) = Box::pin(self.run_once(background)).await? else { return Ok(Exit::Done) };
         let (timeout, prometheus) = match &self.operation {
-            Operation::Rollout(args, _) => (args.timeout, Some(&args.wanted.policy.analysis.prometheus)),
+            Operation::Rollout(args, _) => (args.timeout, Some(&args.recommendation.policy.analysis.prometheus)),
             Operation::Control(request, _) => (request.args.timeout, request.prometheus),
         };
         let args = ControlArgs { timeout, ..ControlArgs::default() };

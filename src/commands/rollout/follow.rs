@@ -21,7 +21,7 @@ type NewerRecommendation = Mutex<Option<RunSpec>>;
 
 /// Rejects sources that cannot change or cannot be read twice.
 pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
-    let source = &args.wanted.source;
+    let source = &args.recommendation.source;
     if !source.set.is_empty() || source.resources.is_set() || source.filename.iter().any(|file| file == "-") {
         return Err(CommandError::usage("--follow requires a source that can change: a file, a URL, or --from"));
     }
@@ -62,7 +62,7 @@ async fn follow(args: &RolloutArgs, session: &Session, current: &RunSpec, newer:
 async fn poll_source(args: &RolloutArgs, session: &Session, current: &RunSpec) -> CommandResult<Option<RunSpec>> {
     // No prompt may interrupt the run.
     let mut args = RolloutArgs { yes: true, ..args.clone() };
-    args.wanted.source.quiet = true;
+    args.recommendation.source.quiet = true;
     let all = args.load(session).await?;
     let workload = &current.recommendation.workload;
     let next = all.into_iter().find(|one| one.recommendation.workload == *workload);

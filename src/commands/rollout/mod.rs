@@ -41,7 +41,7 @@ use crate::store::StoredRecord;
 #[command(after_help = super::help::examples::ROLLOUT)]
 pub struct RolloutArgs {
     #[command(flatten)]
-    pub wanted: RecommendationArgs,
+    pub recommendation: RecommendationArgs,
     /// Take over from another process that holds the workload's lease
     #[arg(long, help_heading = DEFAULT_HEADING)]
     pub supersede: bool,
@@ -101,7 +101,7 @@ impl RolloutArgs {
 
     /// Loads the recommendations for one cluster. A downloaded one may only use credentials that the user confirms.
     pub async fn load(&self, session: &Session) -> CommandResult<Vec<RunSpec>> {
-        let specs = self.wanted.read(&session.load_context(), Some(session)).await?;
+        let specs = self.recommendation.read(&session.load_context(), Some(session)).await?;
         for spec in specs.iter().filter(|spec| spec.policy.queries_prometheus() || self.history.is_some()) {
             let guard = self.guard(session, spec, &warn);
             if guard.named.is_none() {
@@ -113,7 +113,7 @@ impl RolloutArgs {
 
     pub fn guard<'a>(&self, session: &'a Session, spec: &'a RunSpec, warn: Warn<'a>) -> CredentialGuard<'a> {
         // Any Prometheus flag replaces all Prometheus settings of the recommendation.
-        let is_named = !is_url(&spec.origin) || self.wanted.policy.analysis.prometheus.source().is_some();
+        let is_named = !is_url(&spec.origin) || self.recommendation.policy.analysis.prometheus.source().is_some();
         CredentialGuard { session, named: is_named.then_some(&spec.policy.analysis.prometheus), yes: self.yes, warn }
     }
 

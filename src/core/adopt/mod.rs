@@ -18,7 +18,7 @@ mod task;
 pub use self::plan::{AdoptionPlan, plan_adoption, plan_undo};
 pub use self::snapshot::{ReplicaSet, WorkloadSnapshot};
 pub use self::step::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
-pub use self::task::{AdoptionOrder, AdoptionOutcome, AdoptionTask};
+pub use self::task::{AdoptionOutcome, AdoptionRequest, AdoptionTask};
 pub use canonical::quote_quantities;
 pub use defaulting::with_live_requests;
 pub use ownership::disown_strategy;

@@ -8,7 +8,7 @@ use crate::core::model::workload::WorkloadRef;
 
 /// One operation on a workload's template.
 #[derive(Clone, PartialEq, Debug)]
-pub struct AdoptionOrder {
+pub struct AdoptionRequest {
     pub workload: WorkloadRef,
     pub uid: String,
     pub task: AdoptionTask,

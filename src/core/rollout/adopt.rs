@@ -8,7 +8,7 @@ use super::result::current_template;
 use super::types::event::{Event, Level, PodState};
 use super::types::observation::{Observation, ObservedWorkload};
 use super::types::outcome::{RunOutcome, StopReason};
-use crate::core::adopt::{Adoption, AdoptionOrder, AdoptionOutcome, AdoptionState, AdoptionTask, with_live_requests};
+use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask, with_live_requests};
 use crate::core::journal::{Entry, ExclusionReason, PodDisposition, SelectedPod, Stage};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resize;
@@ -343,10 +343,10 @@ impl Rollout {
         None
     }
 
-    fn adoption_request(&self, task: AdoptionTask, observation: &Observation<'_>) -> AdoptionOrder {
+    fn adoption_request(&self, task: AdoptionTask, observation: &Observation<'_>) -> AdoptionRequest {
         let started = &self.run.started;
         let values = with_earlier(&started.target, &self.run.distinct_baselines(), &self.earlier_values);
-        AdoptionOrder {
+        AdoptionRequest {
             workload: self.workload.clone(),
             uid: started.workload_uid.clone(),
             task,

@@ -33,7 +33,7 @@ pub(super) fn outcome(
     }
 }
 
-pub(super) fn order(rollout: &Rollout, observation: &Observation<'_>) -> PersistRequest {
+pub(super) fn request(rollout: &Rollout, observation: &Observation<'_>) -> PersistRequest {
     let started = &rollout.run.started;
     let selected =
         rollout.run.pods.iter().filter(|(_, intent)| matches!(intent.disposition, PodDisposition::Selected { .. }));
@@ -64,8 +64,8 @@ pub(super) fn roll_back_mutated_pods(rollout: &mut Rollout, observation: &Observ
 
 /// An earlier run's policy that this run removed.
 #[derive(Clone, Debug)]
-pub(super) struct Displaced {
-    pub order: PersistRequest,
+pub(super) struct RemovedPolicy {
+    pub request: PersistRequest,
     pub state: RestoreState,
 }
 
@@ -79,13 +79,13 @@ pub(super) enum RestoreState {
     Failed,
 }
 
-impl Displaced {
+impl RemovedPolicy {
     pub const fn is_due(&self) -> bool {
         matches!(self.state, RestoreState::Removed | RestoreState::Requested)
     }
 }
 
-/// Restores the displaced policy during a rollback. Returns `true` once nothing is left to restore.
+/// Restores the removed policy during a rollback. Returns `true` once nothing is left to restore.
 pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
     let Some(removed_policy) = rollout.removed_policy.as_mut().filter(|removed_policy| removed_policy.is_due()) else {
         return true;
@@ -93,12 +93,13 @@ pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, 
     if let ObservedWorkload::Gone(_) = observation.workload {
         return true;
     }
-    let revision = &removed_policy.order.revision;
+    let revision = &removed_policy.request.revision;
     let (state, level, message) = match &observation.persist_outcome {
         None | Some(PersistOutcome::Template(_)) => {
             if std::mem::replace(&mut removed_policy.state, RestoreState::Requested) == RestoreState::Removed {
                 let owners = observation.pods.values().filter_map(|pod| pod.owner_uid.as_deref().map(str::to_owned));
-                out.persist_request = Some(PersistRequest { owners: owners.collect(), ..removed_policy.order.clone() });
+                out.persist_request =
+                    Some(PersistRequest { owners: owners.collect(), ..removed_policy.request.clone() });
             }
             return false;
         }

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use super::adopt::AdoptionProgress;
 use super::analysis::AnalysisProgress;
 use super::current_wait::current_wait;
-use super::persist::{Displaced, RestoreState};
+use super::persist::{RemovedPolicy, RestoreState};
 use super::pods::counts::PodCounts;
 use super::pods::evictions;
 use super::pods::patches::{self, PatchBlockers};
@@ -64,7 +64,7 @@ pub struct Rollout {
     /// Values that earlier runs may have left on pods, with their run numbers, newest first.
     pub(super) earlier_values: Vec<(u32, ContainerResources)>,
     /// An earlier run's admission policy, to reinstall on rollback.
-    pub(super) removed_policy: Option<Displaced>,
+    pub(super) removed_policy: Option<RemovedPolicy>,
 }
 
 /// The lifecycle of this process within the run.
@@ -108,7 +108,7 @@ pub(crate) struct PendingOutput {
     /// The persistence request, after validation.
     pub persist_request: Option<PersistRequest>,
     /// The adoption request.
-    pub adopt_request: Option<adopt::AdoptionOrder>,
+    pub adopt_request: Option<adopt::AdoptionRequest>,
     /// The response to the previous adoption request.
     pub adopt_response: Option<adopt::AdoptionOutcome>,
     pub stop_awaiting_deploy: bool,
@@ -210,7 +210,7 @@ impl Rollout {
         self.history.clone_from(&record.compacted.runs);
         self.removed_policy = record
             .earlier_persist_request(&self.workload)
-            .map(|order| Displaced { order, state: RestoreState::Removed });
+            .map(|request| RemovedPolicy { request, state: RestoreState::Removed });
         self
     }
 

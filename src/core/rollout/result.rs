@@ -50,7 +50,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let (old_values, template) = old_values(rollout, conclusion, &pods, observation);
     let restored_policy =
         rollout.removed_policy.as_ref().filter(|removed_policy| removed_policy.state == RestoreState::Restored);
-    let policy_sets_values = restored_policy.is_some_and(|removed_policy| removed_policy.order.mode == Persist::Pods);
+    let policy_sets_values = restored_policy.is_some_and(|removed_policy| removed_policy.request.mode == Persist::Pods);
     let new_pod_values = match conclusion {
         Conclusion::Ended(_) if policy_sets_values => ContainerResources::new(),
         Conclusion::Ended(RunOutcome::RolledBack { .. }) => template,
@@ -79,7 +79,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         template_restored: rollout.adopting.is_restored,
         revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
         restored_persistence: restored_policy
-            .map(|removed_policy| removed_policy.order.target.clone())
+            .map(|removed_policy| removed_policy.request.target.clone())
             .unwrap_or_default(),
         preempted: rollout.run.preempted.clone(),
     }

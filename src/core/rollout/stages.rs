@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::analysis;
-use super::persist::{self, Displaced};
+use super::persist::{self, RemovedPolicy};
 use super::pods::counts::PodCounts;
 use super::pods::evictions;
 use super::pods::selection::{self, StepSlots};
@@ -90,7 +90,7 @@ impl Rollout {
             return self.wait_for_pods(observation, out);
         }
         self.no_pods_since = None;
-        let is_full = self.counts.touched() >= slots.wanted;
+        let is_full = self.counts.touched() >= slots.desired;
         // A skipped pod frees its slot once it is restored.
         if self.counts.selected == 0 && is_full && self.counts.restoring == 0 {
             let message = "no pod is left to validate this step: all were skipped or changed by other clients";
@@ -131,9 +131,9 @@ impl Rollout {
         let uids = selection::pods_to_select(&self.run, &self.pods, slots.missing);
         if !uids.is_empty() {
             let eligible = self.counts.eligible();
-            let (entry, pods) = selection::selection_entry(&self.run, step, slots.wanted, &uids, observation.pods);
+            let (entry, pods) = selection::selection_entry(&self.run, step, slots.desired, &uids, observation.pods);
             self.record(out, entry, observation.now);
-            out.events.push(Event::StepStarted { step, share, wanted: slots.wanted, eligible, pods });
+            out.events.push(Event::StepStarted { step, share, wanted: slots.desired, eligible, pods });
             self.reconcile_pods(uids.into_iter().collect(), observation, out);
         }
         Some(slots)
@@ -321,7 +321,7 @@ impl Rollout {
         };
         let needs_restore = self.run.adoption.is_some()
             || self.run.has_trial_pod
-            || self.removed_policy.as_ref().is_some_and(Displaced::is_due);
+            || self.removed_policy.as_ref().is_some_and(RemovedPolicy::is_due);
         if observation.outage.is_none() && !needs_restore && !self.pods.values().any(has_pending_resize) {
             self.pods.values_mut().filter(|pod| pod.disposition.is_some()).for_each(TrackedRunPod::freeze);
             return self.end(RunOutcome::Aborted { by: by.to_owned() }, observation.now, out);
@@ -402,7 +402,7 @@ impl Rollout {
         let Some(persist_outcome) = &observation.persist_outcome else {
             if self.process == ProcessState::Running {
                 self.process = ProcessState::AwaitingPersistence;
-                out.persist_request = Some(persist::order(self, observation));
+                out.persist_request = Some(persist::request(self, observation));
             }
             return false;
         };

@@ -15,7 +15,7 @@ use crate::clock::Clock;
 use crate::cluster::adopt::WriteOutcome;
 use crate::cluster::{Cluster, ClusterError};
 use crate::core::adopt::{
-    Adoption, AdoptionOrder, AdoptionOutcome, AdoptionPlan, AdoptionStep, AdoptionTask, AdoptionWait, AdoptionWrite,
+    Adoption, AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionStep, AdoptionTask, AdoptionWait, AdoptionWrite,
     WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption, plan_undo,
 };
 use crate::core::time::elapsed;
@@ -87,7 +87,7 @@ pub(super) struct AdoptionExecutor<'a, C> {
 }
 
 impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
-    pub async fn execute(&self, request: &AdoptionOrder) -> AdoptionOutcome {
+    pub async fn execute(&self, request: &AdoptionRequest) -> AdoptionOutcome {
         match &request.task {
             AdoptionTask::Plan { until } => self.plan(request, *until).await,
             AdoptionTask::PlanUndo(earlier) => self.plan_undo(request, earlier).await,
@@ -111,7 +111,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         }
     }
 
-    async fn plan(&self, request: &AdoptionOrder, until: Option<Timestamp>) -> AdoptionOutcome {
+    async fn plan(&self, request: &AdoptionRequest, until: Option<Timestamp>) -> AdoptionOutcome {
         // A persistence policy would mutate the template too. For a user who cannot list policies, the dry run detects
         // it.
         if let Err(error @ ClusterError::Unknown { .. }) = remove_policies(self.cluster, &request.workload).await {
@@ -120,14 +120,14 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         self.plan_when_observed(request, |snapshot| Some(plan_adoption(snapshot, &request.values, until))).await
     }
 
-    async fn plan_undo(&self, request: &AdoptionOrder, earlier: &Adoption) -> AdoptionOutcome {
+    async fn plan_undo(&self, request: &AdoptionRequest, earlier: &Adoption) -> AdoptionOutcome {
         self.plan_when_observed(request, |snapshot| plan_undo(earlier, snapshot)).await
     }
 
     /// Plans once the controller has observed the current generation.
     async fn plan_when_observed(
         &self,
-        request: &AdoptionOrder,
+        request: &AdoptionRequest,
         plan: impl Fn(&WorkloadSnapshot) -> Option<AdoptionPlan>,
     ) -> AdoptionOutcome {
         let mut until = Instant::now() + CONTROLLER_TIMEOUT;
@@ -154,7 +154,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     /// Tries the writes as a dry run. A template that admission mutates would replace every pod.
     async fn dry_run(
         &self,
-        request: &AdoptionOrder,
+        request: &AdoptionRequest,
         adoption: Adoption,
         snapshot: &WorkloadSnapshot,
     ) -> AdoptionOutcome {
@@ -187,7 +187,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         AdoptionOutcome::Planned(Box::new(adoption))
     }
 
-    async fn perform(&self, request: &AdoptionOrder, adoption: &Adoption) -> AdoptionOutcome {
+    async fn perform(&self, request: &AdoptionRequest, adoption: &Adoption) -> AdoptionOutcome {
         let (mut progress, mut rounds) = (Instant::now(), 0);
         // The monotonic clock bounds the hold if the wall clock is set back, but it stops while the machine sleeps.
         let deadline = adoption.manifest_deadline.map(|until| (until, progress + elapsed(self.clock.now(), until)));
@@ -245,7 +245,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     }
 
     /// Releases a workload whose undo is stuck. A rollout is better than a workload that silently ignores every later deployment.
-    async fn force_release(&self, request: &AdoptionOrder, adoption: &Adoption, why: String) -> AdoptionOutcome {
+    async fn force_release(&self, request: &AdoptionRequest, adoption: &Adoption, why: String) -> AdoptionOutcome {
         match self.write_until_done(request, |snapshot| end_hold(adoption, snapshot)).await {
             Ok(snapshot) => AdoptionOutcome::Released { why, has_values: adoption.is_in_template(&snapshot) },
             Err(response) => response,
@@ -255,7 +255,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     /// Performs `write` until it returns `None`, and returns the state at that point.
     async fn write_until_done(
         &self,
-        request: &AdoptionOrder,
+        request: &AdoptionRequest,
         write: impl Fn(&WorkloadSnapshot) -> Option<AdoptionWrite>,
     ) -> Result<WorkloadSnapshot, AdoptionOutcome> {
         for _ in 0..MAX_ROUNDS {
@@ -271,7 +271,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     /// Returns when the workload's generation changes, or once `has_given_up`.
     async fn wait_for_manifest(
         &self,
-        request: &AdoptionOrder,
+        request: &AdoptionRequest,
         snapshot: &WorkloadSnapshot,
         has_given_up: impl Fn() -> bool,
     ) {
@@ -284,7 +284,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     }
 
     /// Returns `false` if a write has to be retried.
-    async fn write(&self, request: &AdoptionOrder, writes: Vec<AdoptionWrite>) -> Result<bool, String> {
+    async fn write(&self, request: &AdoptionRequest, writes: Vec<AdoptionWrite>) -> Result<bool, String> {
         let write = |write| async move { self.cluster.write(&request.workload, &write, false).await };
         let mut responses = iter(writes).map(write).buffer_unordered(MAX_IN_FLIGHT);
         let mut all_done = true;
@@ -312,7 +312,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     /// controller.
     async fn snapshot(
         &self,
-        request: &AdoptionOrder,
+        request: &AdoptionRequest,
         since: &mut Instant,
     ) -> Result<WorkloadSnapshot, AdoptionOutcome> {
         let started = Instant::now();

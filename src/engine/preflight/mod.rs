@@ -305,7 +305,7 @@ impl PreflightRunner<'_> {
     async fn dry_run(&self, namespace: &str, resize: &Resize) -> ResizePatchResult {
         let mut remaining = DRY_RUN_RETRY_BUDGET;
         loop {
-            match self.cluster.resize(namespace, resize, WriteMode::DryRun).await.answer {
+            match self.cluster.resize(namespace, resize, WriteMode::DryRun).await.result {
                 ResizePatchResult::Throttled { wait, .. } if wait <= remaining => {
                     remaining -= wait;
                     tokio::time::sleep(wait).await;

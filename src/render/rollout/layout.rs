@@ -301,7 +301,7 @@ fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -
         }
     };
     let mut line =
-        Line::new().with(TextStyle::Faint, branch).with(style.paint, style.symbol).with(TextStyle::Plain, " ");
+        Line::new().with(TextStyle::Faint, branch).with(style.text_style, style.symbol).with(TextStyle::Plain, " ");
     line.add(TextStyle::Plain, text::pad(&text::truncate_middle(&row.name, columns.name), columns.name + 2));
     if let Some(node) = columns.node {
         line.add(TextStyle::Faint, text::pad(&text::truncate_middle(&row.node, node), node + 2));

@@ -21,7 +21,7 @@ pub enum DisplayPriority {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StateStyle {
     pub symbol: &'static str,
-    pub paint: TextStyle,
+    pub text_style: TextStyle,
     /// One word, at most `STATE_LABEL_WIDTH` columns.
     pub label: &'static str,
     pub class: DisplayPriority,
@@ -40,7 +40,7 @@ const DOT: &str = "·";
 impl StateStyle {
     /// `restoring` is set while the pod is being rolled back.
     pub fn of(state: PodState, restoring: bool) -> Self {
-        let style = |symbol, text_style, label, class| Self { symbol, paint: text_style, label, class };
+        let style = |symbol, text_style, label, class| Self { symbol, text_style, label, class };
         match state {
             PodState::Chosen | PodState::Pending | PodState::InProgress | PodState::Applied if restoring => {
                 style(IN_FLIGHT, TextStyle::Attention, "Restoring", DisplayPriority::InFlight)

@@ -155,7 +155,7 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
         };
         Line::new()
             .with(TextStyle::Plain, "    ")
-            .with(style.paint, style.symbol)
+            .with(style.text_style, style.symbol)
             .with(TextStyle::Plain, format!(" {}  {words}", text::pad(&text::sanitize(&pod.name), name_width)))
     };
     let mut lines = pods.iter().take(shown).map(row).collect::<Vec<_>>();

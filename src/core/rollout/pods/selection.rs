@@ -20,7 +20,7 @@ use crate::core::rollout::health;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StepSlots {
     /// Pods to have touched by the end of the step, including earlier steps.
-    pub wanted: usize,
+    pub desired: usize,
     /// Pods to select now.
     pub missing: usize,
     /// The step has lost more pods than it may substitute.
@@ -34,7 +34,7 @@ impl StepSlots {
         // If the step covers all pods, stopping would spare none. Pods removed by a scale-down do not count as lost.
         let covers_all = desired == eligible || eligible + counts.reverted < run.started.eligible;
         let too_many_lost = !covers_all && counts.lost > desired;
-        Self { wanted: desired, missing: desired.saturating_sub(counts.touched()), too_many_lost }
+        Self { desired, missing: desired.saturating_sub(counts.touched()), too_many_lost }
     }
 }
 

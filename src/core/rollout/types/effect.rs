@@ -26,7 +26,7 @@ pub enum Effect {
     /// Install the admission policies that persist the values, and verify that they take effect.
     Persist(Box<PersistRequest>),
     /// Read or update the pod template without replacing pods.
-    Adopt(Box<adopt::AdoptionOrder>),
+    Adopt(Box<adopt::AdoptionRequest>),
     /// Stop waiting for an external deploy to apply the manifest.
     StopAwaitingDeploy,
     /// Create, read or delete a pod of the startup check.

@@ -248,7 +248,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     let message = LEASE_NOT_RENEWED.to_owned();
                     return Input::Resized(resize.uid, ResizePatchResult::Retryable { message }, None);
                 }
-                let ResizeResponse { answer: result, pod } = cluster.resize(&namespace, &resize, WriteMode::Real).await;
+                let ResizeResponse { result, pod } = cluster.resize(&namespace, &resize, WriteMode::Real).await;
                 match result {
                     ResizePatchResult::Lost { message } => loop {
                         match cluster.pod(&namespace, &resize.name).await {
