@@ -49,16 +49,16 @@ impl Exit {
             Self::Done => "done, or nothing to do",
             Self::Unexpected => "unexpected error",
             Self::Usage => "invalid usage, or confirmation is required (no terminal and no --yes)",
-            Self::RolledBack => "failed, and every pod was verified to be rolled back",
-            Self::RollbackIncomplete => "failed, and the rollback is incomplete: the listed pods need attention",
+            Self::RolledBack => "failed; the rollback of every pod was verified",
+            Self::RollbackIncomplete => "failed; the rollback is incomplete, and the listed pods need attention",
             Self::TimedOut => "--timeout expired; the run can be resumed",
             Self::LeaseHeld => "another kapr process holds the workload's lease",
             Self::Refused => "refused before anything was changed",
-            Self::PartiallyDone => "done, except for the listed pods or the requested persistence",
-            Self::Paused => "--pause manual: a step passed, and `resume` approves the next one",
+            Self::PartiallyDone => "partly done: the listed pods were not resized, or the values were not persisted",
+            Self::Paused => "--pause manual: a step passed; run `resume` to approve the next one",
             Self::ChangesPending => "plan --exit-code: there are changes to make",
             Self::Inconclusive => {
-                "inconclusive: the analysis (the run is held), or the startup check (its changes are undone)"
+                "the analysis was inconclusive and the run can be resumed, or the startup check was inconclusive and its changes were undone"
             }
             Self::Interrupted => "stopped by SIGINT; the run can be resumed",
             Self::Terminated => "stopped by SIGTERM or SIGHUP; the run can be resumed",
@@ -68,16 +68,20 @@ impl Exit {
     /// The state of the cluster after this exit.
     pub const fn cluster_state(self) -> &'static str {
         match self {
-            Self::Done => "at target",
+            Self::Done => "the pods have the new values",
             Self::Unexpected => "see the error message",
-            Self::Usage | Self::ChangesPending => "not changed by this command",
-            Self::LeaseHeld => "not changed by this command; if an active run was taken over, as recorded",
-            Self::Refused => "not changed by this command; if a permission was revoked during a run, as recorded",
+            Self::Usage | Self::ChangesPending => "unchanged",
+            Self::LeaseHeld => "unchanged, unless the lease was lost during the run: see `status`",
+            Self::Refused => "unchanged, unless a permission was revoked during the run: see `status`",
             Self::RolledBack => "as before the run",
-            Self::RollbackIncomplete => "mixed: see the listed pods",
-            Self::TimedOut | Self::Inconclusive | Self::Interrupted | Self::Terminated => "mixed and safe, as recorded",
-            Self::PartiallyDone => "at target, except for the listed pods; the result shows what new pods get",
-            Self::Paused => "the steps so far are at target",
+            Self::RollbackIncomplete => "the listed pods may still have the new values",
+            Self::TimedOut | Self::Inconclusive | Self::Interrupted | Self::Terminated => {
+                "some pods may have the new values; `status` lists them"
+            }
+            Self::PartiallyDone => {
+                "all but the listed pods have the new values; the result shows which values new pods get"
+            }
+            Self::Paused => "the pods of the completed steps have the new values",
         }
     }
 }
@@ -91,8 +95,8 @@ impl Serialize for Exit {
 /// The text of docs/reference/exit-codes.md.
 pub fn reference() -> String {
     let mut text = String::from(
-        "# Exit codes\n\nGenerated from `src/core/exit.rs`; do not edit. `-o json` repeats the number as `exitCode`, \
-         because `kubectl` on Windows\ndoes not propagate it; a command that fails before its result ends with a line of kind `Error`.\n\nThe table describes \
+        "# Exit codes\n\nGenerated from `src/core/exit.rs`; do not edit. `-o json` also reports the code as `exitCode`, \
+         because `kubectl` on Windows\ndoes not propagate it. If a command fails before it has a result, its last JSON line has the kind `Error`.\n\nThe table describes \
          a run. Some codes have other meanings for [`evict`](../guides/eviction.md#how-it-ends), [`adopt`](../guides/adopt.md), \
          [`commit`](../guides/manifests.md) and [many workloads](../guides/fleet.md).\n\n| code | meaning | cluster state |\n|---|---|---|\n",
     );

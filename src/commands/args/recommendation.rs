@@ -129,7 +129,7 @@ impl SourceArgs {
     ) -> CommandResult<Vec<LoadedRecommendation>> {
         let namespace = &scope.namespace;
         let workload = |flag: &str| {
-            let message = format!("{flag} needs the workload: write TYPE/NAME, such as deployment/web");
+            let message = format!("{flag} requires a workload: specify TYPE/NAME, such as deployment/web");
             named.cloned().ok_or_else(|| CommandError::usage(message))
         };
         match (self.filename.as_slice(), self.set.as_slice(), &self.from) {
@@ -146,7 +146,7 @@ impl SourceArgs {
                 let values = "--set app=requests.cpu=250m,limits.memory=256Mi";
                 let target = named.map_or_else(String::new, |named| format!(" {named}"));
                 Err(CommandError::usage(message)
-                    .hint(format!("such as: kubectl kapr plan {workload} -n {namespace} {values}"))
+                    .hint(format!("for example: kubectl kapr plan {workload} -n {namespace} {values}"))
                     .hint(format!(
                         "to compute values from usage history: kubectl kapr recommend{target} -n {namespace}"
                     )))
@@ -181,16 +181,19 @@ async fn with_container_names(
 ) -> CommandResult<Vec<String>> {
     let Some(unnamed) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
     let Some(session) = session else {
-        let message = format!("--set {unnamed:?} names no container, and this command cannot look it up in a cluster");
-        return Err(CommandError::usage(message).hint(format!("with the container app: --set app={unnamed}")));
+        let message = format!("--set {unnamed:?} names no container, and this command runs offline");
+        return Err(CommandError::usage(message).hint(format!("for example: --set app={unnamed}")));
     };
     // Fails with a helpful error if the workload does not exist.
     session.workload(workload).await?;
     let containers = names::containers(&session.connection, workload).await?;
     let [only] = containers.as_slice() else {
-        let message = format!("--set {unnamed:?} names no container, and {workload} has {}", containers.join(", "));
+        let message = format!(
+            "--set {unnamed:?} names no container, and {workload} has these containers: {}",
+            containers.join(", ")
+        );
         let first = containers.first().map_or("app", String::as_str);
-        return Err(CommandError::usage(message).hint(format!("such as: --set {first}={unnamed}")));
+        return Err(CommandError::usage(message).hint(format!("for example: --set {first}={unnamed}")));
     };
     let named = |text: &String| if names_no_container(text) { format!("{only}={text}") } else { text.clone() };
     Ok(set.iter().map(named).collect())
@@ -227,7 +230,7 @@ async fn from_cluster(
     const TYPES: [&str; 3] = ["vpa", "verticalpodautoscaler", "verticalpodautoscalers"];
     let name = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_valid_name(name, 253));
     let Some((_, name)) = name else {
-        return Err(CommandError::usage(format!("--from {from:?}: write vpa/NAME")));
+        return Err(CommandError::usage(format!("invalid --from {from:?}: expected vpa/NAME")));
     };
     let Some(session) = session else {
         return Err(CommandError::usage("--from requires a cluster, and this command runs offline")
@@ -241,7 +244,7 @@ async fn from_cluster(
             .hint(format!("kubectl get vpa -n {namespace}"))
     })?;
     // Omit the position, which is meaningless in a single line of JSON.
-    let refused = |why: &str| CommandError::refused(format!("vpa/{name}: {why}"));
+    let refused = |reason: &str| CommandError::refused(format!("vpa/{name}: {reason}"));
     let found = document::read(&format!("vpa/{name}"), &text, namespace);
     let found = found.map_err(|diagnostic| refused(diagnostic.message()))?;
     match found.unusable.first() {
@@ -266,14 +269,14 @@ async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&s
     };
     let missing = named(false, &current);
     if !missing.is_empty() {
-        notify(&format!("skipped from {origin}: containers that {reference} does not have: {}", missing.join(", ")));
+        notify(&format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")));
     }
     let mut added = named(false, &workload.template);
     added.retain(|name| current.contains_key(name));
     if !added.is_empty() {
         let added = added.join(", ");
         notify(&format!(
-            "{added} is in the pods of {reference} and not in its template: new pods get their values from its injector"
+            "{added} is injected into the pods of {reference}: new pods get its values from the injector, not the template"
         ));
     }
     let mut recommended = recommended.clone();
@@ -286,7 +289,7 @@ async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&s
             let changed = changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             let namespace = &reference.namespace;
             notify(&format!(
-                "{origin} fitted to the limits of namespace {namespace}, as the autoscaler does: {changed}"
+                "{origin} adjusted to the LimitRange of namespace {namespace}, as the VPA does: {changed}"
             ));
         }
         recommended = fitted;
@@ -307,16 +310,14 @@ async fn skip_hpa_requests(
     notify: fn(&str),
 ) -> CommandResult<()> {
     let scalers = list_hpas(&session.connection.read, reference).await.unwrap_or_else(|error| {
-        notify(&format!(
-            "cannot determine whether an autoscaler scales {reference} on what {origin} recommends: {error}"
-        ));
+        notify(&format!("cannot check {origin} for conflicts with an HPA of {reference}: {error}"));
         Vec::new()
     });
     let Some(AutoscaledValues { values, by }) = exclude_autoscaled(&scalers, recommended) else { return Ok(()) };
     let override_hint = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
     let values = format_values(&values);
     if recommended.is_empty() {
-        let message = format!("{by} scales {reference} on all that {origin} recommends: {values}");
+        let message = format!("{by} scales {reference} on every value that {origin} recommends: {values}");
         return Err(CommandError::refused(message).hint(override_hint));
     }
     notify(&format!("skipped from {origin}: {values}, because {by} scales {reference} on it; {override_hint}"));

@@ -41,7 +41,7 @@ impl ResourceFlags {
             }
             None => {
                 return Err(CommandError::usage("this command cannot look up containers in a cluster")
-                    .hint("name the container, such as: -c app"));
+                    .hint("name the container, for example: -c app"));
             }
         };
         Ok(containers.iter().map(|name| format!("{name}={resources}")).collect())

@@ -35,7 +35,7 @@ pub async fn metrics_group(connection: &Connection, flags: &PrometheusFlags) -> 
 /// Checks a Prometheus with the same queries as a rollout.
 async fn server_checks(connection: &Connection, source: &PrometheusSource) -> Vec<Check> {
     const ID: &str = "prometheus-answers";
-    let hint = "only a rollout with --analyze requires it";
+    let hint = "Prometheus is required only for analysis, usage history and recommend";
     let server = match connect(source, connection, &connection.namespace) {
         Ok(server) => server,
         Err(error) => return vec![Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)],
@@ -49,11 +49,11 @@ async fn server_checks(connection: &Connection, source: &PrometheusSource) -> Ve
     let now = clock.now();
     let skew = skew(server_time, started_at, now);
     let clocks = if skew > TOLERATED_SKEW {
-        let text = format!("{source} answers, but its clock differs from this machine's by {}s", skew.as_secs());
+        let text = format!("{source} is reachable, but its clock differs from this machine's by {}s", skew.as_secs());
         let hint = "synchronize the clocks: the skew is added to the settle time";
         Check::warn(ID, sanitize(&text).into_owned(), hint)
     } else {
-        Check::pass(ID, sanitize(&format!("{source} answers")).into_owned())
+        Check::pass(ID, sanitize(&format!("{source} is reachable")).into_owned())
     };
     vec![clocks, metrics_check(connection, &server, source, now).await]
 }
@@ -74,7 +74,7 @@ async fn metrics_check(
         let hint = "a rollout with --analyze runs the same query and would be refused";
         Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)
     };
-    let (mut with, mut without) = (Vec::new(), Vec::new());
+    let (mut available, mut unavailable) = (Vec::new(), Vec::new());
     for evaluator in evaluators(&policy).iter().filter(|evaluator| !evaluator.metrics().is_empty()) {
         let response = match server.query_all(&evaluator.queries(&selector), now).await {
             Ok(response) => response,
@@ -84,20 +84,22 @@ async fn metrics_check(
             let mut series = response.series.iter().map(|series| &series.labels);
             series.any(|labels| *labels.metric == **metric && !labels.pod.is_empty() && !labels.container.is_empty())
         };
-        if evaluator.metrics().iter().all(has_series) { &mut with } else { &mut without }.push(evaluator.name());
+        if evaluator.metrics().iter().all(has_series) { &mut available } else { &mut unavailable }
+            .push(evaluator.name());
     }
     match find_http_source(server, &selector, now, |pod| !pod.is_empty()).await {
-        Ok(Some(source)) => with.push(format!("latency and errors ({})", source.preset.name)),
-        Ok(None) => without.push("latency and errors".to_owned()),
+        Ok(Some(source)) => available.push(format!("latency and errors ({})", source.preset.name)),
+        Ok(None) => unavailable.push("latency and errors".to_owned()),
         Err(error) => return query_failed(&error),
     }
-    if with.is_empty() {
-        let text = format!("it has no metrics of pods in namespace {namespace} for {}", without.join(", "));
-        let hint = "check that it scrapes this cluster and keeps these metrics, and check --prometheus-label-names";
+    if available.is_empty() {
+        let text = format!("Prometheus has no pod metrics in namespace {namespace} for {}", unavailable.join(", "));
+        let hint = "verify that Prometheus scrapes this cluster, does not drop these metrics, and uses the labels in --prometheus-label-names";
         return Check::warn(ID, sanitize(&text).into_owned(), hint);
     }
-    let missing = if without.is_empty() { String::new() } else { format!(", none for {}", without.join(", ")) };
-    let text = format!("it has metrics of pods in namespace {namespace} for {}{missing}", with.join(", "));
+    let missing =
+        if unavailable.is_empty() { String::new() } else { format!("; missing for {}", unavailable.join(", ")) };
+    let text = format!("Prometheus has pod metrics in namespace {namespace} for {}{missing}", available.join(", "));
     Check::pass(ID, sanitize(&text).into_owned())
 }
 

@@ -182,7 +182,7 @@ impl Plain {
             }
             Event::Measured { measurement, .. } => {
                 for line in measurement::log_lines(measurement) {
-                    self.line(at, "look", &line);
+                    self.line(at, "measure", &line);
                 }
             }
             Event::StepPassed { step, share, pods } => {

@@ -72,19 +72,19 @@ const LOST_MARKER: char = '*';
 /// The human-readable status, at most `columns` wide.
 pub fn table(view: &StatusView<'_>, wide: bool, columns: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { columns });
-    head(view, &mut page);
+    header(view, &mut page);
     match &view.status.record.run {
         Some(run) => run_fields(view, run, &mut page),
-        None => page.field("run", "none is recorded"),
+        None => page.field("run", "none"),
     }
     page.gap();
     pods(view, wide, &mut page);
     page.gap();
-    foot(view, &mut page);
+    footer(view, &mut page);
     page.into_text()
 }
 
-fn head(view: &StatusView<'_>, page: &mut Page) {
+fn header(view: &StatusView<'_>, page: &mut Page) {
     let status = view.status;
     if let Some(context) = view.context {
         page.field("context", &text::sanitize(context));
@@ -98,7 +98,7 @@ fn head(view: &StatusView<'_>, page: &mut Page) {
         let command = command("status", parent);
         page.field(
             "note",
-            &format!("it belongs to {}: {}", text::sanitize(&parent.to_string()), text::sanitize(&command)),
+            &format!("controlled by {}: {}", text::sanitize(&parent.to_string()), text::sanitize(&command)),
         );
     }
     if status.foreign_record {
@@ -223,13 +223,13 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
     }
     if view.status.is_overwritten() {
         return format!(
-            "{word} once: {} the template has since been changed to other values",
+            "{word}, then overwritten: {} the template now has other values",
             crate::render::rollout::state_style::WARNING
         );
     }
     if let Some(result) = result {
-        let (symbol, _, words) = wording::outcome(result);
-        return format!("{word}, {since} ago: {symbol} {words}");
+        let (symbol, _, outcome) = wording::outcome(result);
+        return format!("{word}, {since} ago: {symbol} {outcome}");
     }
     let mut line = format!("{word} for {since}");
     if let Some(step) = step_of(run) {
@@ -239,29 +239,29 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
             write!(line, ": step {share}({} of {}), {}", (step + 1).min(shares.len()), shares.len(), progress(view));
     }
     if !view.status.holder.may_be_alive() {
-        let why = run.stopped.as_ref().map_or("its process exited unexpectedly".to_owned(), stopped);
-        let _ = write!(line, "; no process is running it: {why}");
+        let reason = run.stopped.as_ref().map_or("its process exited unexpectedly".to_owned(), stopped);
+        let _ = write!(line, "; no process is running it: {reason}");
     }
     line
 }
 
 fn progress(view: &StatusView<'_>) -> String {
     let counts = view.status.pods.iter().filter_map(PodStatus::state).collect::<StateCounts>();
-    let words = counts.summary();
-    if words.is_empty() { "no pod selected yet".to_owned() } else { words }
+    let summary = counts.summary();
+    if summary.is_empty() { "no pod selected yet".to_owned() } else { summary }
 }
 
 fn stopped(stop: &StopReason) -> String {
     match stop {
         StopReason::Interrupted { signal } => format!("it was interrupted by {}", wording::signal_name(*signal)),
         StopReason::TimedOut => "--timeout expired".to_owned(),
-        StopReason::AwaitingApproval { .. } => "resume approves the next step".to_owned(),
+        StopReason::AwaitingApproval { .. } => "the next step requires approval".to_owned(),
         StopReason::Inconclusive { evaluator, message } => {
             format!("{} was inconclusive: {}", text::sanitize(evaluator), text::sanitize(message))
         }
         StopReason::SupersedeRequested { by } => format!("{} requested a takeover", text::sanitize(by)),
         StopReason::LostLease { holder, .. } => format!("{} took over", text::sanitize(holder)),
-        StopReason::Refused { message } => format!("it was refused: {}", text::sanitize(message)),
+        StopReason::Refused { message } => format!("refused: {}", text::sanitize(message)),
     }
 }
 
@@ -358,11 +358,11 @@ fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
     let message = pod.in_run.as_ref().map(|event| event.message.clone());
     let cell = |of: fn(&Drift) -> Option<u64>, mark: bool| {
         let keys = view.status.values.iter().map(|(_, key)| *key);
-        let one = |(key, drift): (ResourceKey, &Drift)| {
+        let format_value = |(key, drift): (ResourceKey, &Drift)| {
             let lost = if mark && drift.is_lost_when_replaced() { LOST_MARKER.to_string() } else { String::new() };
             format!("{}{lost}", shown(key, of(drift)))
         };
-        keys.zip(&pod.drift).map(one).collect::<Vec<_>>().join(",")
+        keys.zip(&pod.drift).map(format_value).collect::<Vec<_>>().join(",")
     };
     [
         pod.name.to_string(),
@@ -430,7 +430,7 @@ fn messages(status: &Status, page: &mut Page) {
     }
 }
 
-fn foot(view: &StatusView<'_>, page: &mut Page) {
+fn footer(view: &StatusView<'_>, page: &mut Page) {
     let status = view.status;
     let lost = status.pods.iter().filter(|pod| pod.is_lost_when_replaced()).count();
     if lost > 0 {
@@ -443,12 +443,12 @@ fn foot(view: &StatusView<'_>, page: &mut Page) {
     if !status.new_pod_values.is_empty() {
         let new_pod_values = wording::values(&status.new_pod_values);
         let waiting = status.record.compacted.persistence.as_ref().is_some_and(Persistence::is_pending);
-        let words = match (waiting, status.is_overwritten()) {
+        let prefix = match (waiting, status.is_overwritten()) {
             (true, _) => "until the next change of the template, new pods",
             (false, true) => "no longer persisted: new pods",
             (false, false) => "not persisted: new pods",
         };
-        page.line(&format!("{words} get {new_pod_values}"));
+        page.line(&format!("{prefix} get {new_pod_values}"));
     }
     if let Some(last) = last_finished(status) {
         let (word, run) = (wording::short_state(outcome_name(&last.outcome)), last.started.run);
@@ -458,7 +458,7 @@ fn foot(view: &StatusView<'_>, page: &mut Page) {
     let denied = &status.record.compacted.denied;
     if !denied.is_empty() {
         let short = denied.keys().map(|revision| &revision[..crate::core::model::revision::SHORT.min(revision.len())]);
-        page.line(&format!("denied here: {}", text::list(short, 5)));
+        page.line(&format!("denied revisions: {}", text::list(short, 5)));
     }
 }
 

@@ -56,7 +56,7 @@ async fn recommender_output_excludes_autoscaled_requests() {
     refused.refused(
         7,
         &[
-            "scales deployment/web on all that vpa.yaml:1 recommends: app: requests.cpu 250m",
+            "scales deployment/web on every value that vpa.yaml:1 recommends: app: requests.cpu 250m",
             "--set app=requests.cpu=250m",
         ],
     );

@@ -33,11 +33,11 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     assert_eq!(planned.code, Some(0), "{planned:?}");
     // The limit stays at twice the request.
     assert!(planned.stdout.contains("201326592") || planned.stdout.contains("192Mi"), "{}", planned.stdout);
-    assert_eq!(planned.stderr, "skipped from vpa/web:1: containers that deployment/web does not have: istio-proxy\n");
+    assert_eq!(planned.stderr, "skipped from vpa/web:1: containers not found in deployment/web: istio-proxy\n");
     workdir.put("vpa.yaml", AUTOSCALER);
     assert_eq!(run(&["plan", "-f", "vpa.yaml", "-o", "json"]).stdout, planned.stdout);
     run(&["plan", "--from", "vpa/api"]).refused(7, &["VerticalPodAutoscaler \"api\" not found in namespace \"shop\""]);
-    run(&["plan", "--from", "web"]).refused(2, &["write vpa/NAME"]);
+    run(&["plan", "--from", "web"]).refused(2, &["expected vpa/NAME"]);
     run(&["revision", "--from", "vpa/web"]).refused(2, &["this command runs offline"]);
     let set = ["--set", "app=requests.cpu=1"];
     run(&[&["rollout", "deploy/web", "--follow"], &set[..]].concat()).refused(2, &["--follow requires a source"]);
@@ -56,7 +56,7 @@ async fn values_of_an_autoscaler_are_fitted_into_the_limit_range() {
     let planned = workdir.run(&["plan", "-f", "vpa.yaml", "-n", "shop", "-o", "json"]);
     assert_eq!(
         planned.stderr,
-        "vpa.yaml:2 fitted to the limits of namespace shop, as the autoscaler does: \
+        "vpa.yaml:2 adjusted to the LimitRange of namespace shop, as the VPA does: \
          app requests.cpu 100m instead of 150m, app requests.memory 80Mi instead of 96Mi\n"
     );
     assert!(planned.stdout.contains("160Mi"), "{}", planned.stdout);

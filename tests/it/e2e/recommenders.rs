@@ -77,7 +77,7 @@ fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) 
     let path = folder.path().join("vpa.json");
     std::fs::write(&path, autoscaler(&[("app", "60m")])).unwrap();
     let refused = ns.kapr(&["plan", "-f", path.to_str().unwrap()]).expect(7);
-    assert!(refused.stderr.contains("scales deployment/web on all that"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("scales deployment/web on every value that"), "{}", refused.stderr);
     let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=60m"]).expect(0);
     let reported = "targets 50% of requests.cpu of container \"app\": 10m per pod now, 30m after the resize";
     assert!(planned.stdout.contains(reported), "{}", planned.stdout);
@@ -128,11 +128,7 @@ fn a_sidecar_that_only_the_pods_have_is_resized_and_named(#[values(V1_37)] versi
     let file = folder.path().join("vpa.json");
     std::fs::write(&file, autoscaler(&[("app", "25m"), ("mesh-proxy", "40m")])).unwrap();
     let output = ns.kapr(&[&["rollout", "-f", file.to_str().unwrap()], &AT_ONCE[..]].concat()).expect(0);
-    assert!(
-        output.stderr.contains("mesh-proxy is in the pods of deployment/web and not in its template"),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("mesh-proxy is injected into the pods of deployment/web"), "{}", output.stderr);
     let pods = ns.pods("web");
     assert!(
         pods.iter().all(|pod| pod.has("mesh-proxy", "requests.cpu", "40m") && pod.has("app", "requests.cpu", "25m"))
