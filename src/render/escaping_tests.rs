@@ -118,7 +118,7 @@ fn poison_reason(reason: &mut WaitReason, payload: &str) {
         WaitReason::ApiServer { message } | WaitReason::MetricsRetry { message, .. } => *message = payload.into(),
         WaitReason::SecondMeasurement { evaluator } => *evaluator = payload.into(),
         WaitReason::RepeatMeasurement { evaluator, message } => {
-            (*evaluator, *message) = (payload.into(), payload.into())
+            (*evaluator, *message) = (payload.into(), payload.into());
         }
         WaitReason::Metrics
         | WaitReason::StayingReady { .. }
@@ -130,6 +130,22 @@ fn poison_reason(reason: &mut WaitReason, payload: &str) {
         | WaitReason::Template
         | WaitReason::Deploy
         | WaitReason::Responses { .. } => {}
+    }
+}
+
+fn poison_conclusion(conclusion: &mut Conclusion, payload: &str) {
+    match conclusion {
+        Conclusion::Ended(RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause }) => {
+            poison_cause(cause, payload);
+        }
+        Conclusion::Ended(RunOutcome::Aborted { by }) => *by = payload.into(),
+        Conclusion::Stopped(StopReason::Inconclusive { evaluator, message }) => {
+            (*evaluator, *message) = (payload.into(), payload.into());
+        }
+        Conclusion::Stopped(StopReason::Refused { message } | StopReason::LostLease { holder: message, .. }) => {
+            *message = payload.into();
+        }
+        Conclusion::Ended(_) | Conclusion::Stopped(_) => {}
     }
 }
 
@@ -169,21 +185,7 @@ fn poison_event(event: &mut Event, payload: &str) {
         }
         Event::Notice { message, .. } => *message = payload.into(),
         Event::Result(result) => {
-            match &mut result.conclusion {
-                Conclusion::Ended(RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause }) => {
-                    poison_cause(cause, payload);
-                }
-                Conclusion::Ended(RunOutcome::Aborted { by }) => *by = payload.into(),
-                Conclusion::Stopped(StopReason::Inconclusive { evaluator, message }) => {
-                    (*evaluator, *message) = (payload.into(), payload.into());
-                }
-                Conclusion::Stopped(
-                    StopReason::Refused { message } | StopReason::LostLease { holder: message, .. },
-                ) => {
-                    *message = payload.into();
-                }
-                Conclusion::Ended(_) | Conclusion::Stopped(_) => {}
-            }
+            poison_conclusion(&mut result.conclusion, payload);
             result.workload.name = payload.into();
             result.workload.namespace = payload.into();
             for pod in &mut result.pods {

@@ -170,7 +170,7 @@ async fn assert_parity(contents: &[&str], args: &str, expected: &str) {
     let agrees = |client: &str, got: &Result<String, String>| match (expected.strip_prefix("refused: "), got) {
         (None, Ok(actual)) => assert_eq!(actual, expected, "{client}"),
         (Some(fragment), Err(output)) => {
-            assert!(client == "kubectl" || output.contains(fragment), "{client}: {output}")
+            assert!(client == "kubectl" || output.contains(fragment), "{client}: {output}");
         }
         _ => panic!("{client}: {got:?} instead of {expected}"),
     };

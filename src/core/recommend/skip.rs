@@ -12,7 +12,7 @@ use crate::core::usage::short_duration;
 pub enum SkipReason {
     NoRunningPods,
     BestEffort,
-    /// No single set of values preserves the QoS class of every pod.
+    /// No single set of values preserves the quality-of-service class of every pod.
     PodsDiffer,
     /// Prometheus returned only part of the history, for this reason.
     IncompleteHistory(String),

@@ -153,7 +153,7 @@ fn held(fixture: &PersistFixture<'_>) {
         "the old resources by hand",
         || {
             fixture
-                .kubectl(&["set", "resources"], &["-c=app", "--requests=cpu=20m,memory=16Mi", "--limits=memory=16Mi"])
+                .kubectl(&["set", "resources"], &["-c=app", "--requests=cpu=20m,memory=16Mi", "--limits=memory=16Mi"]);
         },
         WANT,
         true,
