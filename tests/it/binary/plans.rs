@@ -40,7 +40,7 @@ async fn with_several_containers_one_is_named() {
     let second = "      containers:\n      - {name: log, image: kapr.test/busybox:1}\n";
     let cluster = Cluster::with(&workdir, |manifest| manifest.replace("      containers:\n", second)).await;
     let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
-    planned.refused(2, &["deployment/web has log, app", "--set log=requests.cpu=150m"]);
+    planned.refused(2, &["deployment/web has these containers: log, app", "--set log=requests.cpu=150m"]);
     drop(cluster);
 }
 
