@@ -56,6 +56,11 @@ impl HeapCheck {
         }
     }
 
+    /// Whether the runtime computes its heap from the memory limit when it starts.
+    pub const fn follows_limit(&self) -> bool {
+        matches!(self.heap.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
+    }
+
     /// `the heap of the JVM`.
     pub fn heap(&self) -> String {
         match self.heap.runtime {
@@ -130,7 +135,19 @@ impl HeapCheck {
                 "container {container}: {runtime} read its limit at startup and will not use the increase: {grows} stays at {shown} ({setting})"
             )
         });
-        tight.into_iter().chain(stays).collect()
+        tight.into_iter().chain(stays).chain(self.untested_heap_warning()).collect()
+    }
+
+    /// A resized container keeps its heap, so the canary cannot show the effect of a smaller one.
+    fn untested_heap_warning(&self) -> Option<String> {
+        let shrinks = self.follows_limit() && !self.restarts && self.before.is_some_and(|before| self.after < before);
+        shrinks.then(|| {
+            let (container, heap, setting) = (&self.container, self.heap(), self.setting());
+            format!(
+                "container {container}: {heap} ({setting}) will shrink at the next container start, which this run \
+                 does not test under load; set a fixed heap size to keep it"
+            )
+        })
     }
 }
 

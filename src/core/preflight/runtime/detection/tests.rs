@@ -54,7 +54,10 @@ fn a_size_is_compared_with_the_new_limit() {
 
 #[test]
 fn a_percentage_uses_the_limit_at_startup() {
-    let with = |resized, restarts| messages(SHARE, "limits.memory=2Gi", "limits.memory=600Mi", resized, restarts);
+    let with = |resized, restarts| {
+        let messages = messages(SHARE, "limits.memory=2Gi", "limits.memory=600Mi", resized, restarts);
+        messages.lines().next().unwrap_or_default().to_owned()
+    };
     // Never resized, or started after it: half of 1Gi.
     assert_snapshot!(with(None, false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
     assert_snapshot!(with(Some("2026-12-01T11:00:00Z"), false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
@@ -63,6 +66,13 @@ fn a_percentage_uses_the_limit_at_startup() {
     // Restarted by the resize: half of the new limit.
     assert_snapshot!(with(None, true), @"");
     assert_snapshot!(messages(SHARE, "limits.memory=1Gi", "limits.memory=2Gi", None, true), @"");
+}
+
+#[test]
+fn a_heap_that_shrinks_at_the_next_start_is_reported() {
+    let with = |restarts| messages(SHARE, "limits.memory=1Gi", "limits.memory=768Mi", None, restarts);
+    assert_snapshot!(with(false), @"container app: the heap of the JVM (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS) will shrink at the next container start, which this run does not test under load; set a fixed heap size to keep it");
+    assert_snapshot!(with(true), @"");
 }
 
 #[test]
