@@ -116,7 +116,8 @@ pub async fn compute(args: &RecommendArgs, session: &Session) -> CommandResult<R
     let charts = if is_single { workloads[0].histories(&usage[0]) } else { Vec::new() };
     workloads.sort_by_key(WorkloadRecommendation::cost_delta);
     let until = usage.first().map_or_else(|| session.clock.now(), |usage| usage.period.end);
-    Ok(RecommendView { span: args.history, until, workloads, charts, has_namespaces: args.all_namespaces })
+    let (span, has_namespaces, has_prometheus_flags) = (args.history, args.all_namespaces, source.is_configured());
+    Ok(RecommendView { span, until, workloads, charts, has_namespaces, has_prometheus_flags })
 }
 
 async fn candidates(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<Candidate>> {

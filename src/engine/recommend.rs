@@ -3,8 +3,9 @@
 use super::preflight::{PreflightDepth, PreflightFailure, PreflightRunner};
 use crate::cluster::resources::hpas::list_hpas;
 use crate::core::model::workload::{ConflictingController, WorkloadRef};
-use crate::core::recommend::{Candidate, Constraints, Margins, WorkloadRecommendation};
+use crate::core::recommend::{Candidate, Constraints, Margins, SkipReason, WorkloadRecommendation};
 use crate::core::usage::WorkloadUsage;
+use crate::store::StoreError;
 
 impl PreflightRunner<'_> {
     pub async fn candidate(&self, reference: &WorkloadRef) -> Result<Candidate, PreflightFailure> {
@@ -25,12 +26,19 @@ impl PreflightRunner<'_> {
             self.cluster.limit_ranges(&reference.namespace),
             self.record(&candidate.workload, PreflightDepth::Recommendation)
         );
+        let record = match record {
+            Err(error @ StoreError::Unreadable { .. }) => {
+                let reason = SkipReason::UnreadableRecord(error.to_string());
+                return Ok(WorkloadRecommendation::new(reference.clone(), 0, Some(reason)));
+            }
+            record => record?.0.record,
+        };
         let unreadable = [hpas.as_ref().err(), limit_ranges.as_ref().err()].into_iter().flatten();
         let notes = unreadable.map(|error| format!("not checked: {error}")).collect::<Vec<_>>();
         candidate.workload.conflicting_controllers.extend(hpas.into_iter().flatten().map(ConflictingController::Hpa));
         let constraints = Constraints {
             margins,
-            record: &record?.0.record,
+            record: &record,
             limit_ranges: limit_ranges.unwrap_or_default(),
             heaps: &[],
             server_minor: self.version.minor,

@@ -25,6 +25,8 @@ pub struct RecommendView {
     pub charts: Vec<UsageHistory>,
     /// The workloads may be in several namespaces.
     pub has_namespaces: bool,
+    /// The user named Prometheus, so a rollout may not be able to discover it.
+    pub has_prometheus_flags: bool,
 }
 
 const COLUMNS: &[Column] = &[
@@ -66,7 +68,11 @@ impl RecommendView {
         let unknown_kills = usage().any(|usage| usage.oom_kills.is_none());
         let unknown_kills =
             unknown_kills.then(|| "without kube-state-metrics, OOM kills are known only from pod status".to_owned());
-        workload.notes.iter().cloned().chain(short).chain(unknown_kills).collect()
+        let unknown_throttling = workload.containers.iter().any(|container| {
+            container.current.get(ResourceKey::LimitsCpu).is_some() && container.usage.throttled_percent.is_none()
+        });
+        let unknown_throttling = unknown_throttling.then(|| "Prometheus has no CPU throttling metrics".to_owned());
+        workload.notes.iter().cloned().chain(short).chain(unknown_kills).chain(unknown_throttling).collect()
     }
 }
 
@@ -101,11 +107,24 @@ pub fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
     }
     page.gap();
     add_findings(view, wide, &mut page);
-    if view.workloads.iter().any(|workload| workload.recommendation().is_some()) {
-        page.field("next", "add `-o yaml > FILE` to save the values, then run:");
-        page.field("", "kubectl kapr rollout -f FILE --analyze auto --verify-startup");
-    }
+    page.fields("next", &next_steps(view));
     page.into_text()
+}
+
+fn next_steps(view: &RecommendView) -> Vec<String> {
+    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some());
+    let Some(allows_trial_pods) = changed.map(|workload| workload.workload.kind.has_replica_sets()).min() else {
+        return Vec::new();
+    };
+    let flags = if view.has_prometheus_flags { " with the same Prometheus flags" } else { "" };
+    let mut lines = vec![format!("add `-o yaml > FILE` to save the values, then run{flags}:")];
+    let rollout = "kubectl kapr rollout -f FILE --analyze auto";
+    if allows_trial_pods {
+        lines.push(format!("{rollout} --verify-startup"));
+    } else {
+        lines.extend([rollout, "kubectl kapr adopt -f FILE --verify-startup=replace"].map(str::to_owned));
+    }
+    lines
 }
 
 /// Everything but the values: totals, risks, skipped workloads and notes.

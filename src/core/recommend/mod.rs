@@ -88,12 +88,14 @@ impl Candidate {
 
     /// The queries that the rules need, and with `has_charts` those of [`WorkloadRecommendation::histories`].
     pub fn usage_target(&self, has_charts: bool) -> UsageTarget {
-        let has_cpu_limit = self.current().values().any(|resources| resources.get(ResourceKey::LimitsCpu).is_some());
+        let has = |key| self.current().values().any(|resources| resources.get(key).is_some());
         let queries = [
             (UsageQuery::Memory, true),
             (UsageQuery::CpuPercentile, true),
+            (UsageQuery::CpuCoverage, true),
             (UsageQuery::OomReason, true),
-            (UsageQuery::Throttling, has_cpu_limit),
+            (UsageQuery::ChildOomKills, has(ResourceKey::LimitsMemory)),
+            (UsageQuery::Throttling, has(ResourceKey::LimitsCpu)),
             (UsageQuery::CpuPeak, self.is_guaranteed()),
             (UsageQuery::CpuSamples, has_charts),
         ];
@@ -160,9 +162,12 @@ impl Candidate {
         draft
     }
 
-    /// Adds the OOM kills that pod status shows, which needs no kube-state-metrics.
+    /// Drops CPU figures that rest on too little data, and adds the OOM kills that pod status shows.
     fn summary(&self, name: &str, usage: &WorkloadUsage) -> UsageSummary {
         let (mut summary, mut kills) = (usage.summary(name), 0);
+        if usage.cpu_covered(name) < MIN_HISTORY {
+            (summary.cpu_p95, summary.cpu_peak) = (None, None);
+        }
         for (pod, view) in self.containers(name) {
             if view
                 .last_termination()
@@ -224,14 +229,15 @@ impl Candidate {
         constraints: &Constraints<'_>,
         notes: &mut Vec<String>,
     ) -> ContainerRecommendation {
-        let heaps = constraints.heaps.iter().filter(|check| check.container == name);
+        let mut heaps = constraints.heaps.iter().filter(|check| check.container == name);
         let sizing = Sizing {
             current,
             usage,
             margins: constraints.margins,
             is_guaranteed: self.is_guaranteed(),
             limit_range: constraints.limit_ranges.container,
-            heap: heaps.filter_map(|check| check.heap.max.bytes()).max(),
+            heap: heaps.clone().filter_map(|check| check.heap.max.bytes()).max(),
+            heap_follows_limit: heaps.any(HeapCheck::follows_limit),
             denied_limit: oom_denials::highest_killed_limit(constraints.record.compacted.denied.values(), &name),
             is_memory_limit_fixed: forbids_memory_limit_decrease(constraints.server_minor)
                 && self.containers(&name).any(|(_, view)| !view.restarts_on.memory),
@@ -241,7 +247,7 @@ impl Candidate {
             values.set(key, Some(proposal.value));
             reasons.insert(key, proposal.reason);
         }
-        for (key, reason) in sizing.unsized_requests() {
+        for (key, reason) in sizing.unchanged_values() {
             notes.push(format!("{key} of container {name} is left alone: {reason}"));
         }
         for controller in &self.workload.conflicting_controllers {

@@ -18,6 +18,8 @@ const NEAR_LIMIT: u64 = 90;
 /// With less data, a weekly peak may be missing, and a lower memory limit is much more likely to be exceeded.
 const MIN_HISTORY_TO_LOWER_LIMIT: Duration = Duration::from_hours(6 * 24);
 
+const HEAP_FOLLOWS_LIMIT: &str = "a lower limit would shrink the heap, which is a percentage of it";
+
 /// Headroom above usage, in percent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Margins {
@@ -40,6 +42,8 @@ pub(super) struct Sizing {
     pub limit_range: LimitRange,
     /// The largest heap that a runtime may use.
     pub heap: Option<u64>,
+    /// A lower memory limit would shrink the heap of new containers, and the history says nothing about that.
+    pub heap_follows_limit: bool,
     /// The highest denied memory limit that caused an OOM kill, and its run.
     pub denied_limit: Option<(u64, u32)>,
     /// Kubernetes 1.33 can neither lower the memory limit nor undo an increase.
@@ -118,15 +122,18 @@ impl Sizing {
         proposals
     }
 
-    /// The requests that get no proposal, with the reason.
-    pub(super) fn unsized_requests(&self) -> impl Iterator<Item = (ResourceKey, &'static str)> {
+    /// The values that cannot be sized from usage, with the reason.
+    pub(super) fn unchanged_values(&self) -> impl Iterator<Item = (ResourceKey, &'static str)> {
         let requests =
             [(ResourceKey::RequestsCpu, self.cpu_demand()), (ResourceKey::RequestsMemory, self.memory_demand())];
-        requests.into_iter().filter_map(|(key, demand)| match (self.current.get(key), demand) {
+        let requests = requests.into_iter().filter_map(|(key, demand)| match (self.current.get(key), demand) {
             (None, _) => Some((key, "it is not set, and adding it could not be rolled back")),
-            (_, None) => Some((key, "its usage was not measured")),
+            (_, None) => Some((key, "Prometheus has less than 1d of its usage")),
             _ => None,
-        })
+        });
+        let limit = self.memory_demand().zip(self.current.get(ResourceKey::LimitsMemory));
+        let is_kept = limit.is_some_and(|(demand, limit)| self.limit(&demand, limit).reason == HEAP_FOLLOWS_LIMIT);
+        requests.chain(is_kept.then_some((ResourceKey::LimitsMemory, HEAP_FOLLOWS_LIMIT)))
     }
 
     fn cpu_demand(&self) -> Option<Demand> {
@@ -178,6 +185,7 @@ impl Sizing {
             let is_too_short = self.usage.covered < MIN_HISTORY_TO_LOWER_LIMIT && !equals_request;
             let reason = format!("not lowered with less than {} of data", short_duration(MIN_HISTORY_TO_LOWER_LIMIT));
             vec![
+                self.heap_follows_limit.then(|| Proposal::new(current, HEAP_FOLLOWS_LIMIT)),
                 self.heap.map(heap),
                 self.denied_limit.map(denied),
                 is_too_short.then(|| Proposal::new(current, reason)),

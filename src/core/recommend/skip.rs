@@ -21,6 +21,8 @@ pub enum SkipReason {
     /// The history is shorter than [`MIN_HISTORY`].
     ShortHistory,
     RunUnfinished(u32),
+    /// Without its record, the deny-list is unknown.
+    UnreadableRecord(String),
     LimitRange(ResourceKey),
     /// A rollout of the recommendation would be refused.
     Preflight(PreflightError),
@@ -36,7 +38,7 @@ impl fmt::Display for SkipReason {
             Self::PodsDiffer => f.write_str(
                 "its pods differ in their containers, in which values they set, or in which requests equal their limits",
             ),
-            Self::IncompleteHistory(reason) => f.write_str(reason),
+            Self::IncompleteHistory(reason) | Self::UnreadableRecord(reason) => f.write_str(reason),
             Self::NoHistory(span) => write!(f, "Prometheus has no data for the last {}", short_duration(*span)),
             Self::ShortHistory => write!(f, "Prometheus has less than {} of data", short_duration(MIN_HISTORY)),
             Self::RunUnfinished(run) => write!(f, "run {run} has not finished"),

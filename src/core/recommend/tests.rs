@@ -152,6 +152,23 @@ fn the_deciding_bound_is_the_reason() {
 }
 
 #[test]
+fn a_limit_that_sizes_the_heap_is_not_lowered() {
+    let fixture = Fixture { heap: Some(512 * MIB), ..Fixture::new(&[("app", BURSTABLE)], usage()) };
+    let mut heaps = fixture.heap_checks(0);
+    heaps[0].heap.max = MaxHeap::OfLimit(512 * MIB);
+    let Fixture { margins, limit_ranges, server_minor, .. } = fixture;
+    let constraints = Constraints { margins, record: &fixture.record, limit_ranges, heaps: &heaps, server_minor };
+    let draft = fixture.candidate.recommend_from(&fixture.usage, SPAN, &constraints);
+    assert_eq!(draft.containers[0].recommended.to_string(), "requests.cpu=120m,requests.memory=232Mi");
+    assert_eq!(
+        draft.notes,
+        [
+            "limits.memory of container app is left alone: a lower limit would shrink the heap, which is a percentage of it"
+        ]
+    );
+}
+
+#[test]
 fn a_request_that_an_hpa_measures_is_left_alone_but_its_risk_is_reported() {
     let mut fixture = Fixture::new(&[("app", "requests.cpu=50m,requests.memory=1Gi")], usage());
     fixture.candidate.workload.conflicting_controllers = vec![testing::hpa_on("web", &[ResourceKey::RequestsCpu])];

@@ -34,7 +34,7 @@ pub struct UsageSummary {
     pub throttled_percent: Option<u64>,
     /// The highest CPU limit at which a pod was heavily throttled.
     pub throttled_limit: Option<u64>,
-    /// The number of pods that were OOM-killed. `None` without kube-state-metrics.
+    /// The number of pods with an OOM kill. `None` if none is known and kube-state-metrics is missing.
     pub oom_kills: Option<u64>,
     /// The highest memory limit at which a pod was OOM-killed.
     pub oom_limit: Option<u64>,
@@ -45,6 +45,8 @@ struct ContainerUsage {
     /// The figures that the server computes.
     summary: UsageSummary,
     restarts: Option<u64>,
+    child_oom_kills: Option<u64>,
+    cpu_intervals: Option<u64>,
     memory: IntervalPeaks,
     cpu: IntervalPeaks,
     /// The number of samples by usage in millicores.
@@ -113,14 +115,18 @@ impl WorkloadUsage {
     /// percentile, that is an upper bound.
     pub(super) fn add(&mut self, query: &UsageQuery, series: &Series, points: &[Point]) {
         let (period, pod) = (&self.period, &*series.labels.pod);
+        let is_valid = |point: &Point| point.value.is_finite() && point.value >= 0.0;
         let usage = self.containers.entry(series.labels.container.to_string()).or_default();
-        let scaled = |scale: f64| round_to_u64(series.trace.last.value * scale);
-        let keep_highest = |field: &mut Option<u64>, scale: f64| *field = (*field).max(Some(scaled(scale)));
-        let add_count = |field: &mut Option<u64>| *field = Some(field.unwrap_or(0).saturating_add(scaled(1.0)));
-        let points = points.iter().filter(|point| point.value.is_finite());
+        let scaled = |scale: f64| is_valid(&series.trace.last).then(|| round_to_u64(series.trace.last.value * scale));
+        let keep_highest = |field: &mut Option<u64>, scale: f64| *field = (*field).max(scaled(scale));
+        let add_count = |field: &mut Option<u64>| {
+            *field = scaled(1.0).map(|count| count.saturating_add(field.unwrap_or(0))).or(*field);
+        };
+        let points = points.iter().filter(|point| is_valid(point));
         match query {
             UsageQuery::Memory => {
-                for point in points {
+                // A running container always uses memory, so zero means that the exporter is broken.
+                for point in points.filter(|point| point.value > 0.0) {
                     if let Some(index) =
                         point.at.checked_sub(period.alignment()).ok().and_then(|at| period.index_of(at))
                     {
@@ -146,6 +152,8 @@ impl WorkloadUsage {
             UsageQuery::Throttling => keep_highest(&mut usage.summary.throttled_percent, 100.0),
             UsageQuery::ThrottledLimit => keep_highest(&mut usage.summary.throttled_limit, 1e3),
             UsageQuery::OomLimit => keep_highest(&mut usage.summary.oom_limit, 1.0),
+            UsageQuery::CpuCoverage => add_count(&mut usage.cpu_intervals),
+            UsageQuery::ChildOomKills => add_count(&mut usage.child_oom_kills),
             UsageQuery::Restarts => add_count(&mut usage.restarts),
             UsageQuery::OomReason => usage.summary.oom_kills = usage.summary.oom_kills.or(Some(0)),
             UsageQuery::OomKills => add_count(&mut usage.summary.oom_kills),
@@ -166,8 +174,15 @@ impl WorkloadUsage {
             covered: usage.memory.covered(&self.period),
             memory_steady: usage.memory.percentile(),
             memory_peak: usage.memory.peak().map(|peak| peak.value),
+            oom_kills: usage.summary.oom_kills.max(usage.child_oom_kills.filter(|pods| *pods > 0)),
             ..usage.summary
         }
+    }
+
+    /// How much of the period has CPU data. Requires [`UsageQuery::CpuCoverage`].
+    pub fn cpu_covered(&self, container: &str) -> Duration {
+        let intervals = self.containers.get(container).and_then(|usage| usage.cpu_intervals).unwrap_or(0);
+        self.period.length(usize::try_from(intervals).unwrap_or(usize::MAX))
     }
 
     /// A container's usage compared with its new values.

@@ -13,6 +13,7 @@ use crate::core::analysis::source::{LabelNames, PrometheusSource};
 
 const CPU: &str = "container_cpu_usage_seconds_total";
 const MEMORY: &str = "container_memory_working_set_bytes";
+const OOM_EVENTS: &str = "container_oom_events_total";
 const PERIODS: &str = "container_cpu_cfs_periods_total";
 const THROTTLED: &str = "container_cpu_cfs_throttled_periods_total";
 const RESTARTS: &str = "kube_pod_container_status_restarts_total";
@@ -36,6 +37,8 @@ pub enum UsageQuery {
     /// A percentile of the busiest pod's usage.
     CpuPercentile,
     CpuPeak,
+    /// The number of intervals with CPU data.
+    CpuCoverage,
     /// Every sample of the busiest pod, for charts and for comparison with any value.
     CpuSamples,
     /// A percentile of the share of CFS periods in which the most throttled pod was throttled, by interval.
@@ -50,6 +53,8 @@ pub enum UsageQuery {
     OomKills,
     /// The highest memory limit at which a pod was OOM-killed.
     OomLimit,
+    /// The number of pods in which a process was OOM-killed while its container kept running.
+    ChildOomKills,
 }
 
 /// One query for some workloads and intervals.
@@ -123,22 +128,21 @@ impl<'a> QueryWriter<'a> {
                 format!("({})[{span}:{interval}]", self.busiest_pod(&peak))
             }
             UsageQuery::MemoryPeakTime { pod: pod_name, container: container_name } => {
-                format!(
-                    "{MEMORY}{{{matchers},{pod}={},{container}={}}}[{span}]",
-                    quoted(pod_name),
-                    quoted(container_name)
-                )
+                let (pod_name, container_name) = (quoted(pod_name), quoted(container_name));
+                format!("{MEMORY}{{{matchers},{pod}={pod_name},{container}={container_name}}}[{span}]")
             }
             UsageQuery::CpuPercentile => {
                 format!("quantile_over_time(0.{PERCENTILE}, ({})[{span}:{window}])", self.by_workload("max", &cpu))
             }
             UsageQuery::CpuPeak => format!("max_over_time(({})[{span}:{window}])", self.by_workload("max", &cpu)),
+            UsageQuery::CpuCoverage => {
+                let has_data = self.by_workload("max", &format!("{CPU}{{{matchers}}}"));
+                format!("count_over_time(({has_data})[{span}:{interval}])")
+            }
             UsageQuery::CpuSamples => format!("({})[{span}:{window}]", self.busiest_pod(&cpu)),
             UsageQuery::Throttling => {
-                format!(
-                    "quantile_over_time(0.{PERCENTILE}, ({})[{span}:{interval}])",
-                    self.by_workload("max", &throttled_share)
-                )
+                let highest = self.by_workload("max", &throttled_share);
+                format!("quantile_over_time(0.{PERCENTILE}, ({highest})[{span}:{interval}])")
             }
             UsageQuery::ThrottledLimit => {
                 let is_throttled = format!("{throttled_share} >= 0.{HEAVY_THROTTLING}");
@@ -147,8 +151,10 @@ impl<'a> QueryWriter<'a> {
             UsageQuery::Restarts => {
                 let increase =
                     format!("{} - {}", over("max_over_time", RESTARTS, &span), over("min_over_time", RESTARTS, &span));
-                // Replicated servers or scrape jobs duplicate series; count each pod once.
-                self.by_workload("sum", &format!("max by ({}) ({increase})", self.pod_labels()))
+                self.sum_over_pods(&increase)
+            }
+            UsageQuery::ChildOomKills => {
+                self.sum_over_pods(&format!("clamp_max({}, 1)", over("changes", OOM_EVENTS, &span)))
             }
             UsageQuery::OomReason => {
                 self.by_workload("max", &format!("max_over_time({oom_reason}[{span}]) or {RESTARTS}{{{matchers}}} * 0"))
@@ -197,6 +203,11 @@ impl<'a> QueryWriter<'a> {
 
     fn by_workload(&self, operator: &str, expression: &str) -> String {
         format!("{operator} by ({}) ({})", self.workload_labels(), self.with_workload_label(expression))
+    }
+
+    /// Counts each pod once, although replicated servers or scrape jobs duplicate its series.
+    fn sum_over_pods(&self, expression: &str) -> String {
+        self.by_workload("sum", &format!("max by ({}) ({expression})", self.pod_labels()))
     }
 
     /// The maximum across pods, with the name of the pod. `cluster` is kept to detect a store that holds several.

@@ -144,3 +144,30 @@ fn only_workloads_with_an_oom_reason_are_searched_for_oom_kills() {
     let usage = reader.finish();
     assert_eq!((usage[0].summary("app").oom_kills, usage[2].summary("app").oom_kills), (Some(0), None));
 }
+
+#[rstest]
+#[case::zero_memory(UsageQuery::Memory, 0.0)]
+#[case::negative_memory(UsageQuery::Memory, -1.0)]
+#[case::negative_cpu(UsageQuery::CpuPercentile, -1.0)]
+#[case::no_child_was_killed(UsageQuery::ChildOomKills, 0.0)]
+fn these_results_measure_nothing(#[case] query: UsageQuery, #[case] value: f64) {
+    assert_eq!(read_one(&query, value).summary("app"), UsageSummary::default());
+}
+
+#[test]
+fn a_killed_child_process_is_an_oom_kill() {
+    assert_eq!(read_one(&UsageQuery::ChildOomKills, 2.0).summary("app").oom_kills, Some(2));
+}
+
+#[test]
+fn cpu_coverage_counts_intervals() {
+    assert_eq!(read_one(&UsageQuery::CpuCoverage, 3.0).cpu_covered("app"), Duration::from_hours(3));
+}
+
+fn read_one(query: &UsageQuery, value: f64) -> WorkloadUsage {
+    let (targets, source) = (targets(1, 2, query), PrometheusSource::default());
+    let mut reader = UsageReader::new(&targets, &source, period(14));
+    let batch = reader.next_batch().unwrap();
+    reader.record(&batch, &result(&[("shop", "w0", "")], &[(1001 * HOUR, value)]));
+    reader.finish().remove(0)
+}

@@ -68,7 +68,7 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     skipped    deployment/new: Prometheus has less than 1d of data
     notes      deployment/web, deployment/api: the data covers 7d of 14d
                deployment/web, deployment/api: without kube-state-metrics, OOM kills are known only from pod status
-    next       add `-o yaml > FILE` to save the values, then run:
+    next       add `-o yaml > FILE` to save the values, then run with the same Prometheus flags:
                kubectl kapr rollout -f FILE --analyze auto --verify-startup
     ");
     shop.cluster.assert_untouched();
@@ -132,4 +132,18 @@ async fn a_plan_batches_its_workloads_and_splits_at_a_sample_limit() {
     let both_workloads = Mock::given(body_string_contains("api-%7Cweb-"));
     both_workloads.respond_with(ResponseTemplate::new(422).set_body_json(error)).with_priority(1).mount(&server).await;
     assert_eq!(queries().await, 4 + 2 * 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_record_skips_only_its_workload() {
+    let shop = Shop::start().await;
+    let rollout = shop.run("rollout deploy/api --set=requests.cpu=90m --steps=100% --pause=0s --min-ready=0s --yes");
+    assert_eq!(rollout.code, Some(0), "{rollout:?}");
+    let name = shop.cluster.sandbox.view().list("configmaps", "shop")[0]["metadata"]["name"].clone();
+    let path = format!("/api/v1/namespaces/shop/configmaps/{}", name.as_str().unwrap());
+    let damage = json!({"binaryData": {"e00000001": "AAAA"}}).to_string();
+    shop.cluster.sandbox.request("PATCH", &path, "application/merge-patch+json", damage.into()).await.unwrap();
+    let workloads = shop.json("recommend")["workloads"].take();
+    assert_eq!(workloads[0]["containers"][0]["recommended"]["requests"]["cpu"], "25m");
+    assert!(workloads[1]["skipped"].as_str().unwrap().contains("cannot be read"), "{workloads}");
 }

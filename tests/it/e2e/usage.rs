@@ -88,6 +88,7 @@ fn samples(begin: i64) -> String {
     });
     family("container_memory_working_set_bytes", "gauge", &|life, at, _| real((life.memory)(at)));
     family("kube_pod_container_status_restarts", "counter", &|life, at, _| real((life.restarts)(at)));
+    family("container_oom_events", "counter", &|_, at, _| real((at / DAY).min(2)));
     family("container_cpu_cfs_periods", "counter", &|_, at, _| real(at * 10));
     family("container_cpu_cfs_throttled_periods", "counter", &|_, at, _| real(at.min(DAY) * 5));
     let limits = "kube_pod_container_resource_limits";
@@ -159,6 +160,7 @@ async fn usage_history_matches_the_known_week() {
         set::parse_all(&["app=requests.cpu=150m,limits.cpu=250m,limits.memory=128Mi".to_owned()]).unwrap()["app"];
     let mut targets = [UsageTarget::for_history(workload)];
     targets[0].queries.extend([UsageQuery::CpuPercentile, UsageQuery::CpuPeak, UsageQuery::Throttling]);
+    targets[0].queries.push(UsageQuery::CpuCoverage);
     // The end is not a multiple of the interval.
     let period = Period::new(Timestamp::from_second(now + 30).unwrap(), Duration::from_hours(7 * 24));
     let reader = UsageReader::new(&targets, &source, period);
@@ -184,6 +186,12 @@ async fn usage_history_matches_the_known_week() {
         (summary.throttled_percent, summary.throttled_limit, summary.oom_limit),
         (Some(50), Some(500), Some(300_000_000))
     );
+
+    assert!((143..=145).contains(&(usage.cpu_covered("app").as_secs() / 3600)), "{usage:?}");
+    targets[0].queries = vec![UsageQuery::ChildOomKills];
+    let reader = UsageReader::new(&targets, &source, period);
+    let children = read_usage(reader, |_| Ok(by_url(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
+    assert_eq!(children.summary("app").oom_kills, Some(1), "two kills in one pod");
 
     let (warns, message) = usage.history("other", &wanted).findings().remove(0);
     assert!(warns && message.contains("usage is unknown"), "{message}");
