@@ -83,11 +83,8 @@ impl<'a> Comparison<'a> {
     pub fn new(rules: &'a EvaluatorRules, evidence: ComparisonSamples<'a>) -> Self {
         let baselines = evidence.baseline.iter().filter_map(|sample| Some((&sample.uid, sample.state.measured()?)));
         let baselines = baselines.collect::<BTreeMap<_, _>>();
-        let control = if rules.margin.is_some() {
-            ControlStats::of(evidence.current, &baselines)
-        } else {
-            ControlStats::default()
-        };
+        let control =
+            if rules.margin.is_some() { ControlStats::of(evidence, &baselines) } else { ControlStats::default() };
         let typical_baseline = Decimal::mean(baselines.values().map(|baseline| baseline.value));
         let control_pods = evidence.current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
         let kills = control_pods
@@ -225,8 +222,8 @@ fn paired_usage<'a>(pairs: impl Iterator<Item = (&'a SampleValue, &'a SampleValu
 
 impl ControlStats {
     /// Requires values for at least half of the expected control pods; fewer are not representative.
-    fn of(now: &[PodSample], past: &BTreeMap<&PodUid, &SampleValue>) -> Self {
-        let control = || now.iter().filter(|sample| sample.group == AnalysisGroup::Control);
+    fn of(evidence: ComparisonSamples<'_>, past: &BTreeMap<&PodUid, &SampleValue>) -> Self {
+        let control = || evidence.current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
         let unknown = control().filter(|sample| sample.state.class() == SampleClass::Unknown).count();
         let known = control()
             .filter(|sample| matches!(sample.state.class(), SampleClass::Measured | SampleClass::Idle))
@@ -237,8 +234,11 @@ impl ControlStats {
         let paired = control()
             .filter_map(|sample| Some((sample.state.measured()?, *past.get(&sample.uid)?)))
             .collect::<Vec<_>>();
+        // Idle pods are a valid control group only if all pods were idle before: a leader may always be busier.
+        let was_idle = evidence.baseline.iter().all(|sample| sample.state.class() == SampleClass::Idle);
+        let idle_mean = (known > 0 && was_idle && !evidence.baseline.is_empty()).then_some(Decimal::ZERO);
         Self {
-            mean: Decimal::mean(control().filter_map(|sample| Some(sample.state.measured()?.value))),
+            mean: Decimal::mean(control().filter_map(|sample| Some(sample.state.measured()?.value))).or(idle_mean),
             drift: Decimal::mean(paired.iter().map(|(now, past)| now.value.minus(past.value))),
             usage: paired_usage(paired.into_iter()),
             busy: control().filter(|sample| sample.state.measured().is_some()).count(),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::auto;
 use super::decimal::Decimal;
-use super::evaluators::{requests, restarts};
+use super::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, requests, restarts};
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
 use crate::core::model::policy::duration_text;
@@ -228,6 +228,12 @@ impl AnalysisPolicy {
         if self.control == ControlMode::None && spec(requests::LATENCY).is_some_and(|spec| spec.threshold.is_none()) {
             return Some("without a control group, latency requires a threshold, such as latency:250ms".to_owned());
         }
+        let is_share = |threshold| (Decimal::ZERO..Decimal::ONE).contains(&threshold);
+        if spec(requests::ERRORS).is_some_and(|spec| !spec.threshold.is_none_or(is_share)) {
+            return Some(
+                "the threshold of errors must be a share below 1, such as errors:0.05 or errors:5%".to_owned(),
+            );
+        }
         let promql = spec(super::evaluators::promql::NAME)?;
         if self.promql.is_empty() {
             return Some("the promql evaluator requires a query in analysis.promql".to_owned());
@@ -235,6 +241,20 @@ impl AnalysisPolicy {
         let lineless = |check: &&PromqlCheck| check.above.is_none() && check.below.is_none();
         let check = self.promql.iter().find(lineless).filter(|_| promql.threshold.is_none())?;
         Some(format!("query {:?} requires a threshold: set above or below", check.name))
+    }
+
+    /// Warnings for ratios whose threshold is above 1, which is probably meant as a percentage.
+    pub fn threshold_warnings(&self) -> impl Iterator<Item = String> {
+        self.evaluators.iter().filter_map(|EvaluatorSpec { name, threshold }| {
+            let threshold = match name.as_str() {
+                cpu_throttling::NAME => threshold.unwrap_or(self.threshold),
+                cpu_pressure::NAME | memory_headroom::NAME => (*threshold)?,
+                _ => return None,
+            };
+            (threshold > Decimal::ONE).then(|| {
+                format!("{name} is a ratio and can never exceed {threshold}; for a percentage, write {threshold}%")
+            })
+        })
     }
 
     /// The margin above the control group. False failure rates on unchanged pods at W = 60 s: for any pod of a pair,
@@ -324,6 +344,19 @@ mod tests {
         assert_eq!("latency:1s 500ms".parse::<EvaluatorSpec>().unwrap().to_string(), "latency:1500ms");
         assert_eq!("latency:0.25".parse::<EvaluatorSpec>(), Err(EvaluatorSpecError::Latency));
         assert_eq!("auto:1".parse::<EvaluatorSpec>(), Err(EvaluatorSpecError::Auto));
+    }
+
+    #[test]
+    fn a_threshold_that_no_ratio_can_exceed_is_reported() {
+        let with = |spec: &str| AnalysisPolicy { evaluators: vec![spec.parse().unwrap()], ..AnalysisPolicy::default() };
+        for (spec, is_valid) in [("errors:5", false), ("errors:1", false), ("errors:5%", true), ("errors", true)] {
+            assert_eq!(with(spec).validation_error().is_none(), is_valid, "{spec}");
+        }
+        assert_eq!(
+            with("cpu-throttling:25").threshold_warnings().collect::<Vec<_>>(),
+            ["cpu-throttling is a ratio and can never exceed 25; for a percentage, write 25%"]
+        );
+        assert_eq!(with("memory-headroom:1").threshold_warnings().count(), 0);
     }
 
     #[test]

@@ -303,6 +303,7 @@ impl PreflightReport {
             .chain(oom_kills)
             .chain(self.safety.notes(spec).filter(|_| is_new_run))
             .chain(self.analysis_suggestion(spec).filter(|_| is_new_run))
+            .chain(spec.policy.analysis.threshold_warnings().filter(|_| is_new_run))
             .chain(quota_warnings)
             .chain(self.surge_warning.clone())
             .chain(persistence_notes.into_iter().flatten())

@@ -71,6 +71,10 @@ impl Evaluator for MemoryHeadroom {
             return state;
         }
         let part = round_to_u64(working_set.trace.max);
+        // A running container always uses memory, so the exporter is broken.
+        if part == 0 {
+            return SampleState::NoSeries;
+        }
         let Some(value) = Decimal::ratio(part, limit) else { return SampleState::NotApplicable };
         let value = value.min(Decimal::ONE);
         SampleState::Measured(SampleValue {

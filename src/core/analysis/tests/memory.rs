@@ -72,3 +72,11 @@ fn a_kill_counter_that_stops_during_the_run_never_passes(#[case] last_scrape: Op
     let measurement = measure(&policy(&["memory-headroom"]), &pair(), &answer([series]), Some(&baseline));
     assert!(matches!(measurement.verdict(), Some(Verdict::Inconclusive { .. })), "{measurement:?}");
 }
+
+#[rstest]
+fn a_working_set_that_is_not_positive_never_passes(#[values(0.0, -1.0)] bytes: f64) {
+    let points = (END - 285..=END).step_by(15).map(|second| (second, bytes));
+    let current = answer([vec![scraped("container_memory_working_set_bytes", "canary", points)]]);
+    let measurement = measure(&policy(&["memory-headroom"]), &pair(), &current, None);
+    assert!(matches!(measurement.verdict(), Some(Verdict::Inconclusive { .. })), "{measurement:?}");
+}

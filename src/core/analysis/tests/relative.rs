@@ -82,6 +82,15 @@ fn a_mostly_unknown_control_group_is_not_used() {
 }
 
 #[test]
+fn an_idle_control_group_counts_if_the_canary_was_idle_too() {
+    let idle = [SampleState::Idle];
+    assert_eq!(judge(ANY, [&[value(90)], &idle], Some([&idle, &idle])), Verdict::Fail);
+    for past in [None, Some([&[value(30)][..], &idle])] {
+        assert_eq!(why(judge(ANY, [&[value(90)], &idle], past)), InconclusiveReason::NoControl { pods: 1 });
+    }
+}
+
+#[test]
 fn control_none_is_the_threshold_alone() {
     let policy = AnalysisPolicy { control: ControlMode::None, ..policy(&["cpu-throttling"]) };
     let rules = evaluators(&policy).remove(0).rules();
