@@ -15,7 +15,8 @@ use super::pipeline::execute::RunTask;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption};
-use crate::core::journal::Run;
+use crate::core::journal::{Record, Run};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
@@ -23,7 +24,7 @@ use crate::engine::preflight::run_permissions;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::render::control;
-use crate::store::RecordOwner;
+use crate::source::LoadedRecommendation;
 
 /// Resume an interrupted run, or approve its next step
 ///
@@ -93,12 +94,12 @@ impl ControlArgs {
         self.fleet.is_set() || !self.filename.is_empty() || !is_one && self.workload.len() > 1
     }
 
-    async fn resolve(&self, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
+    async fn resolve(&self, session: &Session) -> CommandResult<Vec<ControlTarget>> {
         if !self.is_fleet() {
-            return Ok(vec![parse(&self.workload, &session.connection.namespace)?]);
+            return Ok(vec![parse(&self.workload, &session.connection.namespace)?.into()]);
         }
         if self.filename.is_empty() {
-            return parse_all(&self.workload, &session.connection.namespace);
+            return Ok(parse_all(&self.workload, &session.connection.namespace)?.into_iter().map(Into::into).collect());
         }
         let source = SourceArgs {
             workload: self.workload.clone(),
@@ -108,7 +109,27 @@ impl ControlArgs {
             ..SourceArgs::default()
         };
         let loaded = source.read(&session.load_context(), None).await?;
-        Ok(loaded.into_iter().map(|one| one.recommendation.workload).collect())
+        let target = |one: LoadedRecommendation| ControlTarget {
+            values: Some(one.recommendation.containers().clone()),
+            is_fitted: one.advice.is_some(),
+            workload: one.recommendation.workload,
+        };
+        Ok(loaded.into_iter().map(target).collect())
+    }
+}
+
+/// A selected workload.
+pub struct ControlTarget {
+    pub workload: WorkloadRef,
+    /// Its values in the file of `-f`.
+    pub values: Option<ContainerResources>,
+    /// The values come from a recommender, and `rollout` may have adjusted them.
+    pub is_fitted: bool,
+}
+
+impl From<WorkloadRef> for ControlTarget {
+    fn from(workload: WorkloadRef) -> Self {
+        Self { workload, values: None, is_fitted: false }
     }
 }
 
@@ -160,11 +181,11 @@ impl<'a> ControlRequest<'a> {
         self,
         session: &Session,
         workload: &WorkloadView,
+        record: &Record,
         warn: Warn<'_>,
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
         let refusal = |error: ControlError| refusal(&error, self.action, &workload.reference);
-        let record = session.store.get_cached(&RecordOwner::of(workload)).await?.record;
-        let (run, intent) = match self.action.select(&record, self.skip_analysis) {
+        let (run, intent) = match self.action.select(record, self.skip_analysis) {
             Err(error) if error.is_noop() => return Ok(Err(refusal(error))),
             selected => selected.map_err(refusal)?,
         };
@@ -196,7 +217,8 @@ impl<'a> ControlRequest<'a> {
     ) -> CommandResult<Preflight> {
         require_permissions(session, reference).await?;
         let workload = session.workload(reference).await?;
-        let SelectedRun { run, intent, metrics, warnings } = match self.select(session, &workload, warn).await? {
+        let selected = self.select(session, &workload, &session.record(&workload).await?, warn).await?;
+        let SelectedRun { run, intent, metrics, warnings } = match selected {
             Ok(selected) => selected,
             Err(reason) => return Ok(Preflight::NothingToDo(reason)),
         };

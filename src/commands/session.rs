@@ -145,6 +145,11 @@ impl Session {
         Ok(self.preflight().workload(reference).await?)
     }
 
+    /// The workload's record, from the informer if there is one.
+    pub async fn record(&self, workload: &WorkloadView) -> Result<Record, StoreError> {
+        Ok(self.store.get_cached(&RecordOwner::of(workload)).await?.record)
+    }
+
     pub async fn journal(&self, workload: &WorkloadView) -> Result<Journal, StoreError> {
         Journal::open(&self.store, RecordOwner::of(workload), &self.holder.operator).await
     }

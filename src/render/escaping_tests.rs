@@ -327,6 +327,7 @@ fn pages(
         workload: reference.clone(),
         record,
         holder: LeaseHolder::Unknown(payload.into()),
+        managed_by: None,
     });
     let mut pages = vec![
         ("denied", history::denied_table(&record, true, usize::MAX, now)),

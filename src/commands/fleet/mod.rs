@@ -1,5 +1,6 @@
 //! Many workloads at once, with one prompt, one failure budget and one result table.
 
+mod approval;
 mod execute;
 mod survey;
 
@@ -132,6 +133,7 @@ impl<'a> Options<'a> {
 
 pub async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
     let mut all = survey(targets, clusters).await;
+    approval::check(&mut all).await;
     sort_for_execution(&mut all);
     let has_work = !options.is_dry_run && all.iter().any(Surveyed::is_pending);
     if has_work && !confirm(prompt(&all, options), options.yes)? {

@@ -10,7 +10,7 @@ use crate::commands::session::Session;
 use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
-use crate::core::fleet::{FleetMember, RequestsDelta, WorkloadOutcome};
+use crate::core::fleet::{FleetMember, RequestsDelta, WorkloadOutcome, approval};
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::engine::preflight::PreflightFailure;
@@ -18,7 +18,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::{control, plan as plan_view};
 
 /// The number of workloads that are read concurrently.
-const CONCURRENCY: usize = 16;
+pub(super) const CONCURRENCY: usize = 16;
 
 pub(super) struct Surveyed<'a> {
     pub target: Target<'a>,
@@ -107,8 +107,10 @@ async fn control_status(
     let Some(workload) = session.find(&member.workload).await? else {
         return Ok(Status::NotFound(session.preflight().not_found_error(&member.workload).await.into()));
     };
+    let record = session.record(&workload).await?;
+    member.uses_approval = approval::uses_approval(&record);
     // Preflight prints the warnings when the workload starts.
-    let run = match request.select(session, &workload, &|_| {}).await? {
+    let run = match request.select(session, &workload, &record, &|_| {}).await? {
         Ok(selected) => selected.run,
         Err(reason) => return Ok(Status::Settled(nothing_to_do(&reason))),
     };

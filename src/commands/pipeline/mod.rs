@@ -11,7 +11,7 @@ use futures::future::join_all;
 use self::execute::{BackgroundTask, RunTask, execute_run};
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::workload::full_name;
-use super::control::{ControlArgs, ControlRequest};
+use super::control::{ControlArgs, ControlRequest, ControlTarget};
 use super::fleet::FleetArgs;
 use super::rollout::{self, RolloutArgs};
 use super::session::{Session, is_env_set, print_wrapped, warn, write_stderr};
@@ -118,7 +118,7 @@ pub struct Target<'a> {
 
 pub enum Operation<'a> {
     Rollout(&'a RolloutArgs, Box<RunSpec>),
-    Control(ControlRequest<'a>, WorkloadRef),
+    Control(ControlRequest<'a>, ControlTarget),
 }
 
 /// Receives warnings: stderr, or the fleet's event stream.
@@ -145,7 +145,7 @@ impl Target<'_> {
     pub fn workload(&self) -> &WorkloadRef {
         match &self.operation {
             Operation::Rollout(_, spec) => &spec.recommendation.workload,
-            Operation::Control(_, workload) => workload,
+            Operation::Control(_, target) => &target.workload,
         }
     }
 
@@ -159,7 +159,7 @@ impl Target<'_> {
     pub async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
         match &self.operation {
             Operation::Rollout(args, spec) => rollout::preflight(self.session, args, spec, warn).await,
-            Operation::Control(request, workload) => request.preflight(self.session, workload, warn).await,
+            Operation::Control(request, target) => request.preflight(self.session, &target.workload, warn).await,
         }
     }
 
@@ -172,15 +172,19 @@ impl Target<'_> {
         };
         let args = ControlArgs { timeout, ..ControlArgs::default() };
         let request = ControlRequest { prometheus, ..ControlRequest::new(ControlAction::Resume, &args) };
-        let resume = Target { session: self.session, operation: Operation::Control(request, self.workload().clone()) };
-        // A JSON stream ends with its result, and a CI job may have an unattended terminal.
-        let is_interactive = can_prompt() && self.session.mode().output == OutputFlag::Text && !is_env_set("CI");
-        while exit == Exit::Paused && is_interactive {
+        let resume =
+            Target { session: self.session, operation: Operation::Control(request, self.workload().clone().into()) };
+        while exit == Exit::Paused && self.prompts_for_approval() {
             write_stderr("\n");
             let Some(next) = Box::pin(resume.run_once(None)).await? else { break };
             exit = next;
         }
         Ok(exit)
+    }
+
+    /// A JSON stream ends with its result, and a CI job may have an unattended terminal.
+    fn prompts_for_approval(&self) -> bool {
+        can_prompt() && self.session.mode().output == OutputFlag::Text && !is_env_set("CI")
     }
 
     /// Returns `None` if the user declined.
@@ -208,14 +212,15 @@ impl Target<'_> {
     }
 }
 
-/// Runs the targets one after another, and stops at the first that does not succeed.
+/// Runs the targets one after another, and stops at the first that does not succeed. Without a prompt, a target that awaits
+/// approval does not block the others, so that one `resume -f` approves a step of each.
 pub async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
     let mut worst = Exit::Done;
     for target in targets {
-        let exit = Box::pin(target.run(None)).await?;
-        worst = worst.max(exit);
-        if !matches!(exit, Exit::Done | Exit::PartiallyDone) {
-            break;
+        match Box::pin(target.run(None)).await? {
+            exit @ (Exit::Done | Exit::PartiallyDone) => worst = worst.max(exit),
+            Exit::Paused if !target.prompts_for_approval() => worst = Exit::Paused,
+            exit => return Ok(exit),
         }
     }
     Ok(worst)

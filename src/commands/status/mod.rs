@@ -6,6 +6,7 @@ pub mod watch;
 
 use clap::Args;
 use futures::future::join_all;
+use futures::stream::{StreamExt as _, iter};
 
 use self::contexts::{combined_exit, warn_failed};
 use self::watch as status_watch;
@@ -16,9 +17,10 @@ use super::fleet::ContextsArg;
 use super::session::{Session, write_stderr};
 use super::ui::printer::{columns, show};
 use crate::clock::Clock;
+use crate::cluster::Cluster as _;
 use crate::core::exit::Exit;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::status::Status;
+use crate::core::status::{Status, next_verbs};
 use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::json;
@@ -107,7 +109,12 @@ pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
     let first = &sessions[0];
     formats::expect(&first.output.output, "status")?;
     let (mut all, mut failed) = (Vec::new(), Vec::new());
-    let results = join_all(sessions.iter().map(|session| list_records(session, args.all_namespaces))).await;
+    let results = join_all(sessions.iter().map(|session| async {
+        let mut rows = list_records(session, args.all_namespaces).await?;
+        read_managers(session, &mut rows).await;
+        CommandResult::Ok(rows)
+    }))
+    .await;
     for (session, found) in sessions.iter().zip(results) {
         let context = session.connection.context.clone().filter(|_| sessions.len() > 1);
         match found {
@@ -159,9 +166,25 @@ pub async fn list_records(session: &Session, all: bool) -> CommandResult<Vec<Sta
             Err(crate::store::StoreError::Unreadable { reason, .. }) => Err(reason),
             Err(error) => Err(error.to_string()),
         };
-        StatusRow { context: None, workload: owner.workload, record, holder }
+        StatusRow { context: None, workload: owner.workload, record, holder, managed_by: None }
     });
     let mut rows = join_all(rows).await;
     rows.sort_by(|a, b| a.workload.cmp(&b.workload));
     Ok(rows)
+}
+
+/// The number of workloads that are read concurrently.
+const CONCURRENCY: usize = 16;
+
+/// Reads the workloads for which the list would suggest `adopt`, which is refused if another tool manages the manifest.
+pub async fn read_managers(session: &Session, rows: &mut [StatusRow]) {
+    let suggests_adopt = |row: &&mut StatusRow| {
+        let run = row.record.as_ref().ok().and_then(|record| record.run.as_ref());
+        run.is_some_and(|run| next_verbs(&row.workload, None, run, &row.holder).contains(&"adopt"))
+    };
+    let reads = iter(rows.iter_mut().filter(suggests_adopt)).for_each_concurrent(CONCURRENCY, |row| async move {
+        row.managed_by =
+            session.cluster.get_cached(&row.workload).await.ok().flatten().and_then(|view| view.managed_by);
+    });
+    reads.await;
 }

@@ -130,6 +130,7 @@ pub async fn watch_records(session: &Session, all_namespaces: bool) -> CommandRe
             let value = list::item(row);
             printed.insert(row.workload.clone(), value.clone()) != Some(value)
         });
+        super::read_managers(session, &mut records).await;
         if first && records.is_empty() && !std::mem::replace(&mut is_waiting, true) {
             write_stderr(&format!(
                 "{}; waiting for one (Ctrl-C to stop)\n",

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::analysis::measurement::MeasurementOutcome;
 use super::analysis::verdict::Verdict;
-use super::journal::{RunSummary, StepRecord};
+use super::journal::{Run, RunSummary, StepRecord};
 use super::rollout::types::cause::Cause;
 use super::startup::StartupCheck;
 
@@ -33,8 +33,17 @@ pub struct Checks {
 
 impl Checks {
     pub fn of(run: &RunSummary) -> Self {
+        Self::of_steps(run, run.validated_at().is_some())
+    }
+
+    /// A run that awaits approval shows the results of its steps so far, because the approver decides on them.
+    pub fn of_current(run: &Run) -> Self {
+        let summary = run.summary(run.started.run, run.last_entry_at);
+        Self::of_steps(&summary, summary.validated_at().is_some() || run.awaited_approval().is_some())
+    }
+
+    fn of_steps(run: &RunSummary, is_complete: bool) -> Self {
         let passed_if = |passed: bool| if passed { CheckResult::Passed } else { CheckResult::NotChecked };
-        let is_complete = run.validated_at().is_some();
         let mut checks = Self {
             resize_applied: passed_if(is_complete),
             readiness: passed_if(is_complete),

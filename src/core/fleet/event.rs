@@ -43,6 +43,9 @@ pub struct FleetMember {
     /// An earlier run denied the revision.
     #[serde(skip)]
     pub is_denied: bool,
+    /// Its recorded run has `--pause manual`.
+    #[serde(skip)]
+    pub uses_approval: bool,
 }
 
 impl FleetMember {
@@ -60,6 +63,7 @@ impl FleetMember {
             startup_warning: None,
             lacks_capacity: false,
             is_denied: false,
+            uses_approval: false,
         }
     }
 
@@ -81,6 +85,7 @@ impl FleetMember {
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
             is_denied: matches!(preflight.start_decision(spec), StartDecision::Denied(_)),
+            uses_approval: false,
             warning: preflight.too_large_warning(spec).or(shortage),
             startup_warning: preflight.safety.startup_warning.clone(),
         }
@@ -213,11 +218,14 @@ pub struct WorkloadOutcome {
     pub outcome: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    /// The run's first suggested command.
+    #[serde(skip)]
+    pub next: Option<String>,
 }
 
 impl WorkloadOutcome {
     pub fn new(exit: Exit, outcome: &str, reason: impl Into<String>) -> Self {
-        Self { exit_code: exit.code(), outcome: outcome.to_owned(), reason: reason.into() }
+        Self { exit_code: exit.code(), outcome: outcome.to_owned(), reason: reason.into(), next: None }
     }
 
     pub fn of(result: &RunResult) -> Self {
@@ -250,7 +258,7 @@ impl WorkloadOutcome {
                 StopReason::Refused { message } => ("stopped", message.clone()),
             },
         };
-        Self { exit_code: result.exit_code, outcome: outcome.to_owned(), reason }
+        Self { exit_code: result.exit_code, outcome: outcome.to_owned(), reason, next: result.next.first().cloned() }
     }
 }
 

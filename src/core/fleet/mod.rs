@@ -3,6 +3,7 @@
 //! A fleet has no record of its own; its state is in the records of its workloads. Rerunning the command skips finished
 //! workloads and resumes interrupted ones.
 
+pub mod approval;
 mod event;
 pub mod promotion;
 mod waves;

@@ -308,6 +308,16 @@ impl Run {
         self.stopped = Some(reason);
     }
 
+    /// Whether the template got the values from a manifest that `adopt` waited for, so there is nothing to commit.
+    pub const fn is_adopted_from_manifest(&self) -> bool {
+        match &self.adoption {
+            Some(AdoptionState::InProgress(adoption) | AdoptionState::Finished(adoption)) => {
+                adoption.manifest_deadline.is_some()
+            }
+            Some(AdoptionState::Requested { .. }) | None => false,
+        }
+    }
+
     /// The step after which the run waits for approval, if it does.
     pub fn awaited_approval(&self) -> Option<usize> {
         let Stage::Pausing { step, .. } = self.stage else { return None };

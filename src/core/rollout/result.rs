@@ -116,7 +116,7 @@ fn checks(rollout: &Rollout, conclusion: &Conclusion, observation: &Observation<
     let summary = rollout.run.summary(rollout.run.started.run, observation.now);
     match conclusion {
         Conclusion::Ended(ending) => Checks::of(&RunSummary { outcome: ending.clone(), ..summary }),
-        Conclusion::Stopped(_) => Checks::of(&summary),
+        Conclusion::Stopped(_) => Checks::of_current(&rollout.run),
     }
 }
 
@@ -244,7 +244,7 @@ fn next_commands(
         }
         // The manifest needs the values too, unless they came from it.
         Conclusion::Ended(RunOutcome::Persisted) if rollout.run.adoption.is_some() => {
-            let commit = delivery.is_none().then(|| command("commit"));
+            let commit = (delivery.is_none() && !rollout.run.is_adopted_from_manifest()).then(|| command("commit"));
             commit.into_iter().chain([command("status"), command("rollback")]).collect()
         }
         Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],

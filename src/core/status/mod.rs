@@ -12,7 +12,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
-use super::adopt::{AdoptionState, preflight};
+use super::adopt::preflight;
 use super::evidence::Checks;
 use super::evidence::recheck::{self, UnhealthyPod};
 use super::journal::{Record, Run, Stage};
@@ -139,7 +139,7 @@ impl LeaseHolder {
 
 impl Status {
     pub fn checks(&self, run: &Run) -> Checks {
-        Checks::of(&run.summary(run.started.run, run.last_entry_at)).rechecked(&self.unhealthy)
+        Checks::of_current(run).rechecked(&self.unhealthy)
     }
 
     /// `OOMKilled` or `CrashLoopBackOff`.
@@ -434,10 +434,7 @@ pub fn next_verbs(
             RunOutcome::ValidatedAwaitingPersistence => &["persist status", "rollback"],
             RunOutcome::Persisted => match &run.adoption {
                 None => &["persist status"],
-                // The manifest has the values.
-                Some(AdoptionState::Finished(adoption)) if adoption.manifest_deadline.is_some() => {
-                    &["history", "rollback"]
-                }
+                Some(_) if run.is_adopted_from_manifest() => &["history", "rollback"],
                 Some(_) => &["commit", "rollback"],
             },
             RunOutcome::Aborted { .. } => &["rollback", "history"],

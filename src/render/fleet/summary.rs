@@ -116,28 +116,35 @@ impl Summary {
 /// Suggested next commands.
 fn next_commands(total: &FleetTotals, has_contexts: bool) -> String {
     let first = |outcomes: &[&str]| total.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
-    let on = |verb: &str, item: &FleetItem| {
+    let context_flag = |item: &FleetItem| {
         let context = item.member.context.as_deref().filter(|_| has_contexts);
-        let context = context.map_or(String::new(), |context| format!(" --context {context}"));
-        format!("{}{context}", command(verb, &item.member.workload))
+        context.map_or(String::new(), |context| format!(" --context {context}"))
     };
     let mut text = String::new();
     let mut add = |what: &str, how: &str| {
         let _ = writeln!(text, "{what:<19}  {}", text::sanitize(how));
     };
     for (outcome, label, verb) in [("validated", "to keep the values", "adopt"), ("paused", "to approve", "resume")] {
-        let mut groups = BTreeMap::<_, Vec<&FleetItem>>::new();
+        let mut groups = BTreeMap::<_, Vec<String>>::new();
         for item in total.items.iter().filter(|item| item.outcome.outcome == outcome) {
-            groups.entry((&item.member.context, &item.member.workload.namespace)).or_default().push(item);
+            let workload = &item.member.workload;
+            let next = item.outcome.next.clone().unwrap_or_else(|| command(verb, workload));
+            let (name, next) = (workload.to_string(), next + &context_flag(item));
+            let Some((before, after)) = next.split_once(&name) else { continue };
+            // `export` and `rollout` take only one workload.
+            let takes_several = [" adopt ", " commit ", " resume "].iter().any(|verb| before.ends_with(verb));
+            groups
+                .entry((after.to_owned(), before.to_owned(), (!takes_several).then_some(workload)))
+                .or_default()
+                .push(name);
         }
-        for items in groups.values() {
-            let names = items.iter().map(|item| item.member.workload.to_string()).collect::<Vec<_>>();
-            add(label, &on(verb, items[0]).replacen(&names[0], &names.join(" "), 1));
+        for ((after, before, _), names) in groups {
+            add(label, &format!("{before}{}{after}", names.join(" ")));
         }
     }
-    let odd = first(&["rolled back", "rollback incomplete", "held"]);
+    let odd = first(&["rolled back", "rollback incomplete", "held", "not validated"]);
     if let Some(item) = odd.filter(|item| item.outcome.exit_code != 0) {
-        add("to see why", &on("history", item));
+        add("to see why", &(command("history", &item.member.workload) + &context_flag(item)));
     }
     if first(&["not tried", "interrupted", "out of time"]).is_some() {
         let label = if first(&["paused"]).is_some() { "for later waves" } else { "to resume" };

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::core::journal::{PodDisposition, Record, Run, Stage};
 use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::persist::ManagedBy;
 use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::status::{LeaseHolder, next_verbs, outcome_name, state_name, state_since, step_of};
 use crate::render::rollout::wording;
@@ -20,6 +21,8 @@ pub struct StatusRow {
     pub workload: WorkloadRef,
     pub record: Result<Record, String>,
     pub holder: LeaseHolder,
+    /// The tool that manages the manifest. Read only where it decides the next command.
+    pub managed_by: Option<ManagedBy>,
 }
 
 /// NAMESPACE and STEP are shown where a row has one.
@@ -107,7 +110,7 @@ fn row(listed: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         format!("{}/{}", changed(run), run.started.eligible),
         holder,
         text::age_at(state_since(run, &listed.holder), now),
-        next_verbs(&listed.workload, None, run, &listed.holder).first().copied().unwrap_or("-").to_owned(),
+        next_verbs(&listed.workload, listed.managed_by, run, &listed.holder).first().copied().unwrap_or("-").to_owned(),
     ]
 }
 
@@ -167,7 +170,7 @@ pub fn item(listed: &StatusRow) -> Value {
                     "step": step_of(run),
                     "taken": selected_count(run),
                     "eligible": run.started.eligible,
-                    "next": next_verbs(&listed.workload, None, run, &listed.holder),
+                    "next": next_verbs(&listed.workload, listed.managed_by, run, &listed.holder),
                 })
             });
             out["lastFinished"] = record.compacted.runs.last().map_or(

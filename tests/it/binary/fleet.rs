@@ -373,3 +373,40 @@ async fn adopt_takes_the_same_files_and_contexts() {
         }
     }
 }
+
+fn resume(desk: &TestDir) -> (Option<i32>, Vec<(String, usize)>) {
+    let output = desk.run(&["resume", "-n=shop", "-f=all.yaml", "-o=json", "--yes"]);
+    (output.code, outcomes(&output))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_approval_gate_succeeds_only_when_every_workload_has_the_values() {
+    let desk = TestDir::new();
+    let _cluster = fleet(&desk, 2, &[]).await;
+    let start = |flags: &[&str]| {
+        let common = ["rollout", "-n=shop", "-f=all.yaml", "--steps=1,100%", "--pause=manual", "--min-ready=0s", "-y"];
+        desk.run(&[&common[..], flags].concat()).code
+    };
+    assert_eq!(start(&["--waves=50%,100%"]), Some(9));
+    assert_eq!(resume(&desk), (Some(8), counts(&[("not started", 1), ("validated", 1)])));
+
+    assert_eq!(start(&[]), Some(9));
+    let file = std::fs::read_to_string(desk.dir.path().join("all.yaml")).unwrap();
+    desk.put("all.yaml", file.replace("50m", "60m"));
+    assert_eq!(resume(&desk), (Some(8), counts(&[("not started", 1), ("refused", 1)])));
+    desk.put("all.yaml", file);
+    assert_eq!(resume(&desk), (Some(0), counts(&[("nothing to do", 1), ("validated", 1)])));
+
+    assert_eq!(desk.run(&["rollback", "-n=shop", "deploy/w0", "--yes"]).code, Some(0));
+    assert_eq!(resume(&desk), (Some(8), counts(&[("not validated", 1), ("nothing to do", 1)])));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_workload_shows_its_checks_and_does_not_block_the_next() {
+    let desk = TestDir::new();
+    let _cluster = fleet(&desk, 2, &[]).await;
+    let paused =
+        desk.run(&["rollout", "-n=shop", "-f=all.yaml", "--steps=1,100%", "--pause=manual", "--min-ready=0s", "-y"]);
+    assert_eq!((paused.code, paused.stdout.matches("readiness: passed").count()), (Some(9), 2), "{paused:?}");
+    assert_eq!(resume(&desk), (Some(0), counts(&[("validated", 2)])));
+}

@@ -9,6 +9,7 @@ fn listed(name: &str, record: Result<Record, String>, holder: LeaseHolder) -> St
         workload: WorkloadRef { name: name.into(), ..record_fixtures::reference() },
         record,
         holder,
+        managed_by: None,
     }
 }
 
