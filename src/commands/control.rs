@@ -16,7 +16,6 @@ use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption};
 use crate::core::journal::{Record, Run};
-use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
@@ -110,9 +109,8 @@ impl ControlArgs {
         };
         let loaded = source.read(&session.load_context(), None).await?;
         let target = |one: LoadedRecommendation| ControlTarget {
-            values: Some(one.recommendation.containers().clone()),
-            is_fitted: one.advice.is_some(),
-            workload: one.recommendation.workload,
+            workload: one.recommendation.workload.clone(),
+            recommendation: Some(Box::new(one)),
         };
         Ok(loaded.into_iter().map(target).collect())
     }
@@ -121,15 +119,13 @@ impl ControlArgs {
 /// A selected workload.
 pub struct ControlTarget {
     pub workload: WorkloadRef,
-    /// Its values in the file of `-f`.
-    pub values: Option<ContainerResources>,
-    /// The values come from a recommender, and `rollout` may have adjusted them.
-    pub is_fitted: bool,
+    /// Its entry in the file of `-f`.
+    pub recommendation: Option<Box<LoadedRecommendation>>,
 }
 
 impl From<WorkloadRef> for ControlTarget {
     fn from(workload: WorkloadRef) -> Self {
-        Self { workload, values: None, is_fitted: false }
+        Self { workload, recommendation: None }
     }
 }
 

@@ -4,6 +4,7 @@ use super::prompt::Prompt;
 use super::rollout::wording::{changes, rollback_changes};
 use super::term::text::plural;
 use crate::core::control::{ControlAction, ControlError, resized_pods};
+use crate::core::fleet::approval::Incomplete;
 use crate::core::journal::Run;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::status::command;
@@ -71,6 +72,22 @@ pub fn template_note(workload: &WorkloadView) -> String {
             "the template is restored too; applying a manifest with the new values would replace the pods".to_owned()
         }
     }
+}
+
+/// The label and the reason for a workload that an approval gate does not pass.
+pub fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
+    let (label, reason) = match incomplete {
+        Incomplete::NotStarted => ("not started", "run the `rollout` command again to start it"),
+        Incomplete::OtherValues => {
+            ("refused", "its run has values that differ from the file; run `rollout -f` to supersede it")
+        }
+        Incomplete::RollingBack | Incomplete::NotValidated => ("not validated", "its run was rolled back or aborted"),
+        Incomplete::NotKept => ("incomplete", "the requested persistence or startup check did not succeed"),
+        Incomplete::PodsLackValues(pods) => {
+            return ("incomplete", format!("the values are missing on {}; run `rollout` again", plural(pods, "pod")));
+        }
+    };
+    (label, reason.to_owned())
 }
 
 /// The message and its hints.

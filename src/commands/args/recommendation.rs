@@ -254,7 +254,7 @@ async fn from_cluster(
 }
 
 /// Fits a recommender's output to the workload's containers and the namespace's `LimitRange`s.
-async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&str)) -> CommandResult<()> {
+pub async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&str)) -> CommandResult<()> {
     let Some(advice) = loaded.advice.take() else { return Ok(()) };
     let workload = session.workload(&loaded.recommendation.workload).await?;
     let (origin, reference) = (&loaded.origin, &workload.reference);

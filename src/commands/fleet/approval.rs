@@ -3,51 +3,65 @@
 use futures::stream::{StreamExt as _, iter};
 
 use super::survey::{CONCURRENCY, Surveyed, failed};
-use crate::commands::control::ControlTarget;
-use crate::commands::pipeline::Operation;
-use crate::commands::session::Session;
+use crate::commands::args::recommendation::fit;
+use crate::commands::pipeline::{Operation, Target};
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::WorkloadOutcome;
 use crate::core::fleet::approval::{self, Incomplete};
 use crate::error::CommandResult;
-use crate::render::rollout::wording::values;
+use crate::render::control;
 
-/// If any workload uses manual approval, refuses those that would make a successful exit misleading.
-pub(super) async fn check(all: &mut [Surveyed<'_>]) {
-    if !all.iter().any(|one| one.member.uses_approval) {
-        return;
-    }
-    let checks = iter(all.iter_mut().filter(|one| one.refusal().is_none()));
-    let checks = checks.for_each_concurrent(CONCURRENCY, |one| async move {
-        let Operation::Control(request, target) = &one.target.operation else { return };
-        if request.action == ControlAction::Resume {
-            let refusal = refusal(one.target.session, target).await.unwrap_or_else(|error| Some(failed(&error)));
-            one.outcome = refusal.or(one.outcome.take());
-        }
-    });
-    checks.await;
+#[derive(Default)]
+struct Assessment {
+    uses_approval: bool,
+    incomplete: Option<Incomplete>,
 }
 
-async fn refusal(session: &Session, target: &ControlTarget) -> CommandResult<Option<WorkloadOutcome>> {
-    let workload = session.workload(&target.workload).await?;
-    let record = session.record(&workload).await?;
-    let refused = |label: &str, reason: String| WorkloadOutcome::new(Exit::Refused, label, reason);
-    let expected = target.values.as_ref().filter(|_| !target.is_fitted || !approval::uses_approval(&record));
-    if let Some(run) = record.active() {
-        let differs =
-            run.awaited_approval().and(expected).is_some_and(|values| approval::has_other_values(run, values));
-        let (number, recorded) = (run.started.run, values(&run.started.target));
-        let reason = format!("run {number} has other values than the file ({recorded}); `rollout` supersedes it");
-        return Ok(differs.then(|| refused("refused", reason)));
+/// If any workload uses manual approval, refuses those whose rollout is incomplete. Returns whether a run is rolling
+/// back: it is resumed, but must not count as a success.
+pub(super) async fn check(all: &mut [Surveyed<'_>]) -> bool {
+    if !all.iter().any(|one| one.member.uses_approval) {
+        return false;
     }
+    let assessments = iter(&*all).map(|one| assess(&one.target)).buffered(CONCURRENCY).collect::<Vec<_>>().await;
+    if assessments.iter().all(|result| result.as_ref().is_ok_and(|assessment| !assessment.uses_approval)) {
+        return false;
+    }
+    let mut is_rolling_back = false;
+    for (one, assessment) in all.iter_mut().zip(assessments).filter(|(one, _)| one.refusal().is_none()) {
+        match assessment.map(|assessment| assessment.incomplete) {
+            Err(error) => one.outcome = Some(failed(&error)),
+            Ok(None) => {}
+            Ok(Some(Incomplete::RollingBack)) => is_rolling_back = true,
+            Ok(Some(incomplete)) => {
+                let (label, reason) = control::incomplete(incomplete);
+                one.outcome = Some(WorkloadOutcome::new(Exit::Refused, label, reason));
+            }
+        }
+    }
+    is_rolling_back
+}
+
+async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Assessment> {
+    let target = match operation {
+        Operation::Control(request, target) if request.action == ControlAction::Resume => target,
+        Operation::Control(..) | Operation::Rollout(..) => return Ok(Assessment::default()),
+    };
+    let workload = session.workload(&target.workload).await?;
+    let mut loaded = target.recommendation.clone();
+    if let Some(loaded) = &mut loaded {
+        match fit(loaded, session, |_| {}).await {
+            // `rollout` skips such an entry of a recommender's report.
+            Err(error) if error.exit == Exit::Refused => return Ok(Assessment::default()),
+            result => result?,
+        }
+    }
+    let (record, file) = (session.record(&workload).await?, loaded.as_ref().map(|loaded| &loaded.recommendation));
     let mut pods = session.cluster.cached_pods(&workload).await?;
     pods.retain(|pod| workload.owns(pod));
-    Ok(approval::incomplete(&record, expected, &pods).map(|incomplete| match incomplete {
-        Incomplete::NotStarted => refused("not started", "run the `rollout` command again to start it".to_owned()),
-        Incomplete::NotValidated { run, outcome } => {
-            let cause = outcome.cause().map_or_else(String::new, |cause| format!(": {cause}"));
-            refused("not validated", format!("run {run} ended without validating the values{cause}"))
-        }
-    }))
+    Ok(Assessment {
+        uses_approval: approval::uses_approval(&record, file),
+        incomplete: approval::incomplete(&record, file, &pods),
+    })
 }

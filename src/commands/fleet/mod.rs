@@ -85,7 +85,7 @@ pub struct Options<'a> {
     unchanged: &'static str,
     yes: bool,
     is_dry_run: bool,
-    /// A cluster was skipped while its recommendations were loaded.
+    /// The exit code is 8 even if every workload succeeds, such as when a cluster was skipped.
     is_partial: bool,
 }
 
@@ -133,13 +133,13 @@ impl<'a> Options<'a> {
 
 pub async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
     let mut all = survey(targets, clusters).await;
-    approval::check(&mut all).await;
+    let is_partial = approval::check(&mut all).await || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut all);
     let has_work = !options.is_dry_run && all.iter().any(Surveyed::is_pending);
     if has_work && !confirm(prompt(&all, options), options.yes)? {
         return Ok(Exit::Done);
     }
-    execute(all, Options { is_partial: options.is_partial || clusters.is_partial, ..options }).await
+    execute(all, Options { is_partial, ..options }).await
 }
 
 /// Prints the plans as one table, highest risk first.

@@ -64,6 +64,18 @@ pub fn since_validation<'a>(
         .unwrap_or_default()
 }
 
+/// The same, but for a run that awaits approval, of that run's values since it started.
+pub fn of_current_run<'a>(
+    record: &Record,
+    pods: impl Iterator<Item = &'a PodView>,
+    now: Timestamp,
+) -> Vec<UnhealthyPod> {
+    match record.active().filter(|run| run.awaited_approval().is_some()) {
+        Some(run) => unhealthy_pods(&[run.summary(run.started.run, run.at)], &run.started.target, pods, now),
+        None => since_validation(record, pods, now),
+    }
+}
+
 fn problem(container: &ContainerView, period: &Period, now: Timestamp) -> Option<&'static str> {
     let end = container.last_termination().filter(|end| end.finished_at.is_none_or(|at| period.contains(at)))?;
     let crashed_again = container.restart_count >= 2 && end.exit_code != 0;

@@ -4,74 +4,128 @@
 use crate::core::journal::{Record, Run, Stage};
 use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::model::policy::Pause;
-use crate::core::model::resources::{ContainerResources, contains_values};
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::Revision;
 use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::startup::StartupCheck;
 
-/// Why a workload without an active run has not completed the rollout.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// Why resuming a workload's run, if it has one, cannot complete its rollout.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Incomplete {
     NotStarted,
-    NotValidated { run: u32, outcome: Box<RunOutcome> },
+    /// The active run has values that differ from the file.
+    OtherValues,
+    RollingBack,
+    NotValidated,
+    /// The requested persistence or startup check did not succeed.
+    NotKept,
+    PodsLackValues(usize),
 }
 
-/// Whether the workload's last run needs or needed approvals.
-pub fn uses_approval(record: &Record) -> bool {
-    record.run.as_ref().is_some_and(|run| run.started.policy.pause == Pause::Manual)
+/// Whether the workload's last run needs or needed approvals. With a file, an unrelated run that has ended is ignored.
+pub fn uses_approval(record: &Record, file: Option<&Recommendation>) -> bool {
+    let is_relevant = |run: &&Run| !run.is_ended() || matches_file(run, file);
+    record.run.as_ref().filter(is_relevant).is_some_and(|run| run.started.policy.pause == Pause::Manual)
 }
 
-/// Whether a value of the run differs from the file's. Values may be missing from either, because a recommender's output
-/// is fitted to the workload.
-pub fn has_other_values(run: &Run, expected: &ContainerResources) -> bool {
-    let pairs = run.started.target.iter().filter_map(|(name, values)| Some((values, expected.get(name)?)));
-    let pairs = pairs.flat_map(|(values, expected)| {
-        values.present().filter_map(move |(key, value)| expected.get(key).map(|expected| value == expected))
-    });
-    // A run that shares no key with the file is unrelated to it.
-    pairs.min() != Some(true)
+fn matches_file(run: &Run, file: Option<&Recommendation>) -> bool {
+    file.is_none_or(|file| run.started.revision == Revision::of(file))
 }
 
-/// `expected` holds the file's values, if the workloads were selected with one.
-pub fn incomplete(record: &Record, expected: Option<&ContainerResources>, pods: &[PodView]) -> Option<Incomplete> {
-    let has_values = |values: &ContainerResources| {
-        let mut running = pods.iter().filter(|pod| pod.phase == PodPhase::Running && !pod.terminating);
-        running.all(|pod| contains_values(&pod.desired_of(values.keys()), values))
+/// `file` is the workload's recommendation, if it was selected with `-f`.
+pub fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &[PodView]) -> Option<Incomplete> {
+    let live = pods.iter().filter(|pod| !pod.terminating && matches!(pod.phase, PodPhase::Running | PodPhase::Pending));
+    let lacking = |values| live.clone().filter(|pod| !has_values(pod, values)).count();
+    let Some(run) = record.run.as_ref().filter(|run| matches_file(run, file)) else {
+        return match record.active() {
+            Some(_) => Some(Incomplete::OtherValues),
+            None => (lacking(file?.containers()) > 0).then_some(Incomplete::NotStarted),
+        };
     };
-    let run = record.run.as_ref().filter(|run| expected.is_none_or(|expected| !has_other_values(run, expected)));
-    match run.map(|run| (run.started.run, &run.stage)) {
-        Some((run, Stage::Ended { outcome, .. })) if !outcome.is_validated() => {
-            Some(Incomplete::NotValidated { run, outcome: Box::new(outcome.clone()) })
+    let Stage::Ended { outcome, .. } = &run.stage else {
+        return run.is_rolling_back().then_some(Incomplete::RollingBack);
+    };
+    let policy = &run.started.policy;
+    let is_persisted = policy.persist.is_none() || *outcome != RunOutcome::ValidatedWithoutPersistence;
+    let all = live.clone().count();
+    let beyond_last_step = all - policy.steps.shares().last().map_or(all, |share| share.of(all).min(all));
+    match lacking(&run.started.target) {
+        _ if !outcome.is_validated() => Some(Incomplete::NotValidated),
+        _ if !is_persisted || run.startup.as_ref().is_some_and(|check| *check != StartupCheck::Passed) => {
+            Some(Incomplete::NotKept)
         }
-        Some(_) => None,
-        None => (!expected.is_some_and(has_values)).then_some(Incomplete::NotStarted),
+        pods => (pods > beyond_last_step).then_some(Incomplete::PodsLackValues(pods)),
     }
+}
+
+/// By pod status, or by the spec for a container that has not started.
+fn has_values(pod: &PodView, values: &ContainerResources) -> bool {
+    values.iter().all(|(name, values)| {
+        let container = pod.containers.get(name.as_str());
+        container.is_some_and(|view| values.changes_from(&view.actual.unwrap_or(view.desired)).is_empty())
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use jiff::Timestamp;
     use rstest::rstest;
 
     use super::*;
     use crate::core::control::tests::record;
-    use crate::core::testing::{containers, pod};
+    use crate::core::persist::Persist;
+    use crate::core::rollout::types::cause::Cause;
+    use crate::core::testing::{containers, pod, workload};
 
-    #[rstest]
-    #[case::same("requests.cpu=250m", false)]
-    #[case::more_keys("requests.cpu=250m,requests.memory=1Gi", false)]
-    #[case::changed("requests.cpu=200m", true)]
-    #[case::unrelated("requests.memory=1Gi", true)]
-    fn a_run_is_compared_with_the_file(#[case] values: &str, #[case] expected: bool) {
-        assert_eq!(has_other_values(&record(Vec::new()).run.unwrap(), &containers(&[("app", values)])), expected);
+    const NEW: &str = "requests.cpu=250m";
+    const OLD: &str = "requests.cpu=10m";
+
+    fn file(values: &str) -> Recommendation {
+        Recommendation::new(workload("").reference, containers(&[("app", values)])).unwrap()
+    }
+
+    /// A run of [`NEW`].
+    fn run(change: impl FnOnce(&mut Run)) -> Record {
+        let mut record = record(Vec::new());
+        let run = record.run.as_mut().unwrap();
+        run.started.revision = Revision::of(&file(NEW));
+        change(run);
+        record
+    }
+
+    fn ended(outcome: RunOutcome, persist: Persist) -> Record {
+        run(|run| {
+            run.started.policy.persist = persist;
+            run.stage = Stage::Ended { outcome, at: Timestamp::UNIX_EPOCH, not_restored: Vec::new() };
+        })
+    }
+
+    fn validated(persist: Persist) -> Record {
+        ended(RunOutcome::ValidatedWithoutPersistence, persist)
+    }
+
+    fn rolled_back() -> Record {
+        ended(RunOutcome::RolledBack { cause: Cause::Requested { by: "ann@desk".into() } }, Persist::None)
     }
 
     #[rstest]
-    #[case::at_the_values(Some("requests.cpu=100m"), None)]
-    #[case::at_other_values(Some("requests.cpu=50m"), Some(Incomplete::NotStarted))]
-    #[case::without_a_file(None, Some(Incomplete::NotStarted))]
-    fn a_workload_without_a_run_is_judged_by_its_pods(
+    #[case::unchanged(Record::default(), Some(NEW), NEW, None)]
+    #[case::later_wave(Record::default(), Some(NEW), OLD, Some(Incomplete::NotStarted))]
+    #[case::no_run_and_no_file(Record::default(), None, OLD, None)]
+    #[case::active(run(|_| {}), Some(NEW), OLD, None)]
+    #[case::key_added(run(|_| {}), Some("requests.cpu=250m,limits.cpu=1"), OLD, Some(Incomplete::OtherValues))]
+    #[case::validated(validated(Persist::None), Some(NEW), NEW, None)]
+    #[case::pods_replaced(validated(Persist::None), Some(NEW), OLD, Some(Incomplete::PodsLackValues(1)))]
+    #[case::not_adopted(validated(Persist::Adopt), Some(NEW), NEW, Some(Incomplete::NotKept))]
+    #[case::earlier_values(validated(Persist::None), Some("requests.cpu=1"), NEW, Some(Incomplete::NotStarted))]
+    #[case::rolled_back(rolled_back(), None, OLD, Some(Incomplete::NotValidated))]
+    fn a_workload_is_judged_by_its_run_and_its_pods(
+        #[case] record: Record,
         #[case] values: Option<&str>,
+        #[case] on_pod: &str,
         #[case] expected: Option<Incomplete>,
     ) {
-        let values = values.map(|values| containers(&[("app", values)]));
-        assert_eq!(incomplete(&Record::default(), values.as_ref(), &[pod(&[("app", "requests.cpu=100m")])]), expected);
+        assert_eq!(incomplete(&record, values.map(file).as_ref(), &[pod(&[("app", on_pod)])]), expected);
     }
 }

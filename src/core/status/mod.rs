@@ -51,7 +51,7 @@ pub struct Status {
     pub pods: Vec<PodStatus>,
     /// The template values that differ from the recommendation.
     pub new_pod_values: ContainerResources,
-    /// Pods that have crashed at the last validated values, replacements included. Sorted by name.
+    /// Pods that have crashed at the values that were validated or await approval, replacements included. Sorted by name.
     pub unhealthy: Vec<UnhealthyPod>,
     /// See [`WorkloadView::stale_hash`](super::model::workload::WorkloadView::stale_hash).
     pub stale_hash: Option<i64>,
@@ -215,7 +215,7 @@ pub fn status(
     Status {
         adoption_blocker: adoption::pods_blocker(&record, observation, server_minor),
         stale_hash: argo::stale_hash(observation, &record),
-        unhealthy: recheck::since_validation(&record, observation.pods.values(), observation.now),
+        unhealthy: recheck::of_current_run(&record, observation.pods.values(), observation.now),
         workload,
         gone,
         parent,

@@ -125,24 +125,23 @@ fn next_commands(total: &FleetTotals, has_contexts: bool) -> String {
         let _ = writeln!(text, "{what:<19}  {}", text::sanitize(how));
     };
     for (outcome, label, verb) in [("validated", "to keep the values", "adopt"), ("paused", "to approve", "resume")] {
-        let mut groups = BTreeMap::<_, Vec<String>>::new();
+        let mut groups = BTreeMap::<_, Vec<&FleetItem>>::new();
         for item in total.items.iter().filter(|item| item.outcome.outcome == outcome) {
-            let workload = &item.member.workload;
+            let (workload, context) = (&item.member.workload, &item.member.context);
             let next = item.outcome.next.clone().unwrap_or_else(|| command(verb, workload));
-            let (name, next) = (workload.to_string(), next + &context_flag(item));
-            let Some((before, after)) = next.split_once(&name) else { continue };
-            // `export` and `rollout` take only one workload.
-            let takes_several = [" adopt ", " commit ", " resume "].iter().any(|verb| before.ends_with(verb));
-            groups
-                .entry((after.to_owned(), before.to_owned(), (!takes_several).then_some(workload)))
-                .or_default()
-                .push(name);
+            // Only these commands take several workloads.
+            match [verb, "commit"].into_iter().find(|verb| command(verb, workload) == next) {
+                Some(verb) => groups.entry((context, &workload.namespace, verb)).or_default().push(item),
+                None => add(label, &(next + &context_flag(item))),
+            }
         }
-        for ((after, before, _), names) in groups {
-            add(label, &format!("{before}{}{after}", names.join(" ")));
+        for ((.., verb), items) in groups {
+            let names = items.iter().map(|item| item.member.workload.to_string()).collect::<Vec<_>>();
+            let first = command(verb, &items[0].member.workload) + &context_flag(items[0]);
+            add(label, &first.replacen(&names[0], &names.join(" "), 1));
         }
     }
-    let odd = first(&["rolled back", "rollback incomplete", "held", "not validated"]);
+    let odd = first(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
     if let Some(item) = odd.filter(|item| item.outcome.exit_code != 0) {
         add("to see why", &(command("history", &item.member.workload) + &context_flag(item)));
     }

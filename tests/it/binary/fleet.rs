@@ -404,9 +404,19 @@ async fn an_approval_gate_succeeds_only_when_every_workload_has_the_values() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_workload_shows_its_checks_and_does_not_block_the_next() {
     let desk = TestDir::new();
-    let _cluster = fleet(&desk, 2, &[]).await;
+    let cluster = fleet(&desk, 2, &[]).await;
     let paused =
         desk.run(&["rollout", "-n=shop", "-f=all.yaml", "--steps=1,100%", "--pause=manual", "--min-ready=0s", "-y"]);
     assert_eq!((paused.code, paused.stdout.matches("readiness: passed").count()), (Some(9), 2), "{paused:?}");
-    assert_eq!(resume(&desk), (Some(0), counts(&[("validated", 2)])));
+
+    let view = cluster.sandbox.view();
+    let is_canary = |pod: &&Value| {
+        pod["metadata"]["labels"]["app"] == "w0"
+            && pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "50m"
+    };
+    let canary = view.list("pods", "shop").into_iter().find(is_canary).unwrap();
+    cluster.sandbox.oom_kill("shop", canary["metadata"]["name"].as_str().unwrap());
+    let status = desk.run(&["status", "-n=shop", "deploy/w0"]);
+    assert!(status.stdout.contains("readiness: failed"), "{status:?}");
+    assert_eq!(resume(&desk), (Some(8), counts(&[("rolled back", 1), ("validated", 1)])));
 }
