@@ -67,7 +67,7 @@ impl RecommendView {
             .map(|covered| format!("the data covers {} of {}", short_duration(covered), short_duration(self.span)));
         let unknown_kills = usage().any(|usage| usage.oom_kills.is_none());
         let unknown_kills =
-            unknown_kills.then(|| "without kube-state-metrics, OOM kills are known only from pod status".to_owned());
+            unknown_kills.then(|| "without kube-state-metrics, OOM kills of deleted pods are unknown".to_owned());
         let unknown_throttling = workload.containers.iter().any(|container| {
             container.current.get(ResourceKey::LimitsCpu).is_some() && container.usage.throttled_percent.is_none()
         });
@@ -112,19 +112,18 @@ pub fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
 }
 
 fn next_steps(view: &RecommendView) -> Vec<String> {
-    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some());
-    let Some(allows_trial_pods) = changed.map(|workload| workload.workload.kind.has_replica_sets()).min() else {
+    let changed = || view.workloads.iter().filter(|workload| workload.recommendation().is_some());
+    if changed().next().is_none() {
         return Vec::new();
-    };
-    let flags = if view.has_prometheus_flags { " with the same Prometheus flags" } else { "" };
-    let mut lines = vec![format!("add `-o yaml > FILE` to save the values, then run{flags}:")];
-    let rollout = "kubectl kapr rollout -f FILE --analyze auto";
-    if allows_trial_pods {
-        lines.push(format!("{rollout} --verify-startup"));
-    } else {
-        lines.extend([rollout, "kubectl kapr adopt -f FILE --verify-startup=replace"].map(str::to_owned));
     }
-    lines
+    let flags = if view.has_prometheus_flags { " with the same Prometheus flags" } else { "" };
+    let save = format!("add `-o yaml > FILE` to save the values, then run{flags}:");
+    let rollout = "kubectl kapr rollout -f FILE --analyze auto";
+    if changed().all(|workload| workload.workload.kind.has_replica_sets()) {
+        return vec![save, format!("{rollout} --verify-startup")];
+    }
+    let note = "to add --verify-startup, save the Deployments separately: other kinds cannot have a trial pod";
+    vec![save, rollout.to_owned(), note.to_owned()]
 }
 
 /// Everything but the values: totals, risks, skipped workloads and notes.

@@ -132,7 +132,9 @@ impl Sizing {
             _ => None,
         });
         let limit = self.memory_demand().zip(self.current.get(ResourceKey::LimitsMemory));
-        let is_kept = limit.is_some_and(|(demand, limit)| self.limit(&demand, limit).reason == HEAP_FOLLOWS_LIMIT);
+        let unconstrained = Self { heap_follows_limit: false, ..*self };
+        let is_kept = self.heap_follows_limit
+            && limit.is_some_and(|(demand, limit)| unconstrained.limit(&demand, limit).value < limit);
         requests.chain(is_kept.then_some((ResourceKey::LimitsMemory, HEAP_FOLLOWS_LIMIT)))
     }
 

@@ -154,7 +154,11 @@ impl<'a> QueryWriter<'a> {
                 self.sum_over_pods(&increase)
             }
             UsageQuery::ChildOomKills => {
-                self.sum_over_pods(&format!("clamp_max({}, 1)", over("changes", OOM_EVENTS, &span)))
+                // A container that started within the period may have had kills before its first scrape.
+                let kills = over("max_over_time", OOM_EVENTS, &span);
+                self.sum_over_pods(&format!(
+                    "clamp_max({kills} - {OOM_EVENTS}{{{matchers}}} offset {span} or {kills}, 1)"
+                ))
             }
             UsageQuery::OomReason => {
                 self.by_workload("max", &format!("max_over_time({oom_reason}[{span}]) or {RESTARTS}{{{matchers}}} * 0"))

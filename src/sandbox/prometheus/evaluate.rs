@@ -69,7 +69,6 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
             ("count_over_time", [inner]) => {
                 over_time(inner, &|points, _, _| (!points.is_empty()).then(|| points.iter().map(|_| 1.0).sum()))
             }
-            ("changes", [inner]) => over_time(inner, &|points, _, _| changes(points)),
             ("clamp_max", [inner, Expression::Number(max)]) => {
                 Ok(map(instant(inner, times, storage)?, |value| value.min(*max)))
             }
@@ -108,11 +107,6 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
 
 fn values(points: &[(i64, f64)]) -> impl Iterator<Item = f64> {
     points.iter().map(|(_, value)| *value)
-}
-
-fn changes(points: &[(i64, f64)]) -> Option<f64> {
-    let changed = points.windows(2).filter(|pair| pair[0].1.total_cmp(&pair[1].1).is_ne());
-    (!points.is_empty()).then(|| changed.fold(0.0, |count, _| count + 1.0))
 }
 
 fn map(mut matrix: Matrix, function: impl Fn(f64) -> f64) -> Matrix {

@@ -67,7 +67,7 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     total      2 of 3 workloads to change, requests -300m CPU, -1584Mi memory
     skipped    deployment/new: Prometheus has less than 1d of data
     notes      deployment/web, deployment/api: the data covers 7d of 14d
-               deployment/web, deployment/api: without kube-state-metrics, OOM kills are known only from pod status
+               deployment/web, deployment/api: without kube-state-metrics, OOM kills of deleted pods are unknown
     next       add `-o yaml > FILE` to save the values, then run with the same Prometheus flags:
                kubectl kapr rollout -f FILE --analyze auto --verify-startup
     ");

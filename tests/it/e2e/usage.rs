@@ -88,7 +88,7 @@ fn samples(begin: i64) -> String {
     });
     family("container_memory_working_set_bytes", "gauge", &|life, at, _| real((life.memory)(at)));
     family("kube_pod_container_status_restarts", "counter", &|life, at, _| real((life.restarts)(at)));
-    family("container_oom_events", "counter", &|_, at, _| real((at / DAY).min(2)));
+    family("container_oom_events", "counter", &|life, _, _| real(1 + life.created / DAY));
     family("container_cpu_cfs_periods", "counter", &|_, at, _| real(at * 10));
     family("container_cpu_cfs_throttled_periods", "counter", &|_, at, _| real(at.min(DAY) * 5));
     let limits = "kube_pod_container_resource_limits";
@@ -191,7 +191,7 @@ async fn usage_history_matches_the_known_week() {
     targets[0].queries = vec![UsageQuery::ChildOomKills];
     let reader = UsageReader::new(&targets, &source, period);
     let children = read_usage(reader, |_| Ok(by_url(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
-    assert_eq!(children.summary("app").oom_kills, Some(1), "two kills in one pod");
+    assert_eq!(children.summary("app").oom_kills, Some(1), "the first pod's kill was before the week");
 
     let (warns, message) = usage.history("other", &wanted).findings().remove(0);
     assert!(warns && message.contains("usage is unknown"), "{message}");
