@@ -156,7 +156,10 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
             for (uid, pod) in &undisturbed {
                 // A template that could not be restored keeps creating pods with the new values. That is reported separately.
                 let is_from_template = !run.intents.contains(uid) && checker.workload.template != run.template_before;
-                let Some(before) = run.before.get(uid).filter(|_| !is_from_template) else { continue };
+                // Another client has replaced the values of a pod that the run never selected.
+                let is_external =
+                    !run.intents.contains(uid) && pod.resized_externally.is_some() && !contains(&pod.spec, &run.target);
+                let Some(before) = run.before.get(uid).filter(|_| !is_from_template && !is_external) else { continue };
                 if (*before != pod.spec || *before != pod.status) && named(uid).is_none() {
                     let other = if *before == pod.spec { &pod.status } else { &pod.spec };
                     let message = format!("{}: before and now {}", pod.name, difference(before, other));
@@ -186,14 +189,17 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
 }
 
 /// How many ready pods the last step does not cover. A partial step is a share of the eligible pods, and a new pod is
-/// eligible only after `--min-ready`. A step of 100% waits for it.
+/// eligible only after `--min-ready`. A step of 100% waits for it. A pod that another client resized keeps its place in the step.
 fn outside_last_step(run: &Run, pods: &[(String, Pod)], scenario: &Scenario) -> usize {
     let share = run.steps.last().copied().unwrap_or(Share::Percent(100));
     let ready = pods.iter().filter_map(|(uid, pod)| Some((uid, pod.ready_since?))).collect::<Vec<_>>();
     let is_eligible = |(uid, since): &&(&String, Instant)| {
         share == Share::Percent(100) || run.resized.contains(*uid) || since.elapsed() >= scenario.policy.min_ready
     };
-    ready.len() - share.of(ready.iter().filter(is_eligible).count())
+    let is_unready_foreign =
+        |(uid, pod): &&(String, Pod)| !pod.ready && pod.resized_externally.is_some() && run.resized.contains(uid);
+    let foreign = pods.iter().filter(is_unready_foreign).count();
+    ready.len() + foreign - share.of(ready.iter().filter(is_eligible).count() + foreign)
 }
 
 /// At most `unrequired` ready pods lack the values without being reported.
