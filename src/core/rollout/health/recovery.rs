@@ -18,11 +18,14 @@ pub(crate) fn applies(run: &Run, intent: &RecordedPod, view: &PodView) -> bool {
     intent.restarts.keys().any(|name| applies_to(run, intent, view, name))
 }
 
-/// The container had terminated before the resize, was last OOM-killed, and gets a higher memory limit.
+/// The container had terminated before the resize, was last OOM-killed, and gets a higher memory limit than its baseline
+/// or than a superseded run gave it.
 fn applies_to(run: &Run, intent: &RecordedPod, view: &PodView, name: &str) -> bool {
-    let change = intent.baseline.get(name).zip(run.started.target.get(name));
+    let Some(baseline) = intent.baseline.get(name) else { return false };
+    let desired = baseline.overlaid(&run.started.target.get(name).copied().unwrap_or_default());
+    let mut earlier = run.superseded_targets.iter().filter_map(|target| target.get(name)).chain([baseline]);
     intent.restarts.contains_key(name)
-        && change.is_some_and(|(from, to)| resize::raises_memory_limit(from, to))
+        && earlier.any(|from| resize::raises_memory_limit(from, &desired))
         && view.containers.get(name).is_some_and(super::was_last_oom_killed)
 }
 

@@ -7,7 +7,7 @@ use self::transitions::FOREIGN;
 use std::time::Duration;
 
 use crate::core::journal::{PodDisposition, RecordedPod, Run, Stage};
-use crate::core::model::pod::{PodPhase, PodUid, PodView};
+use crate::core::model::pod::{ContainerView, PodPhase, PodUid, PodView};
 use crate::core::model::resize::{self, ResizeState};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::preflight::eligibility;
@@ -214,6 +214,8 @@ impl PodReconciler<'_> {
                 };
                 match eligibility::check_eligibility(view, &started.target, &context) {
                     Ok(_) if one_way() => PodProgress::Ineligible { temporary: false },
+                    // The restart would otherwise be attributed to this run.
+                    Ok(_) if awaits_restart(view) => PodProgress::Ineligible { temporary: true },
                     Ok(_) => PodProgress::Eligible,
                     Err(refusal) => PodProgress::Ineligible { temporary: is_temporary(&refusal) },
                 }
@@ -369,6 +371,15 @@ const fn is_temporary(refusal: &IneligibleReason) -> bool {
             | IneligibleReason::ContainerNotRunning { .. }
             | IneligibleReason::StartupBoost { .. }
     )
+}
+
+/// Whether a resize that is in flight, and neither deferred nor infeasible, will restart a container.
+fn awaits_restart(view: &PodView) -> bool {
+    let is_unobserved = view.observed_generation.is_some_and(|observed| observed < view.generation);
+    let will_restart = |container: &ContainerView| {
+        container.restarts_for(&container.desired.changes_from(&resize::applied_resources(container)))
+    };
+    (is_unobserved || view.resize_in_progress.is_some()) && view.containers.values().any(will_restart)
 }
 
 /// Whether the kubelet has not started the resize, so that restarts cannot be attributed to it.
