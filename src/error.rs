@@ -266,6 +266,9 @@ impl From<PlacementError> for CommandError {
             PlacementError::AboveLimit { .. } => "validate the request and the limit in one run",
             PlacementError::UnknownKey { .. } => "pass --values-file FILE --values-path CONTAINER=PATH",
             PlacementError::NoEffect { .. } => "check --values-file and --values-path, or set the values by hand",
+            PlacementError::IncompleteSearch { .. } => {
+                "retry, with a longer --render-timeout if it timed out; if it fails again, set the values by hand"
+            }
             PlacementError::Shared { .. } => {
                 "give this environment its own patch or values file, or pass --allow-shared"
             }

@@ -30,6 +30,8 @@ pub enum PlacementError {
     UnknownKey { container: String, reason: String },
     #[error("no key in {origin} sets the resources of container {container:?}")]
     NoEffect { container: String, origin: String },
+    #[error("the search for the resources of container {container:?} in {origin} is incomplete: {reason}")]
+    IncompleteSearch { container: String, origin: String, reason: String },
     #[error("{file} overrides the resources of container {container:?}")]
     Overridden { container: String, file: String },
     #[error("editing {file} would also change {other}")]

@@ -152,7 +152,8 @@ impl Search<'_> {
         if self.remaining(container).is_empty() {
             return Ok(());
         }
-        let mut refusal = self.no_effect(container);
+        let (renderer, mut refusal) = (&self.verifier.lookup.catalog.renderer, self.no_effect(container));
+        renderer.take_transient_failure();
         for location in self.locations(container) {
             match self.attempt(&location, container) {
                 // A patch on top of generated output would hide later changes to its source.
@@ -162,7 +163,13 @@ impl Search<'_> {
                 _ => {}
             }
         }
-        Err(refusal)
+        // The render that failed may have been the one for the right location.
+        Err(match (refusal, renderer.take_transient_failure()) {
+            (PlacementError::NoEffect { container, origin }, Some(reason)) => {
+                PlacementError::IncompleteSearch { container, origin, reason }
+            }
+            (refusal, _) => refusal,
+        })
     }
 
     /// The refusal if no location changes the container.

@@ -40,10 +40,7 @@ impl Verifier<'_> {
     pub fn leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
         let release = self.lookup.live.release.as_ref();
         if let (Build::Helm(helm), None) = (build, &self.selected.rendered) {
-            return (
-                Arc::new(Output { objects: vec![effective_values(snapshot, helm, release)], incomplete_reason: None }),
-                Some(0),
-            );
+            return (Arc::new(Output::complete(vec![effective_values(snapshot, helm, release)])), Some(0));
         }
         let output = self.lookup.catalog.renderer.render(snapshot, build, release);
         let position = self.lookup.position(&output.objects);
@@ -115,12 +112,17 @@ impl Verifier<'_> {
     /// Another environment that `edits` would change, with the file that it shares.
     pub fn other_environment(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Option<(String, String)> {
         let after = Snapshot { edits, ..self.lookup.snapshot };
+        // A build that cannot be rendered is assumed to change with its inputs.
+        let describe = |label: String, comparison: Result<bool, String>| match comparison {
+            Ok(is_changed) => is_changed.then_some(label),
+            Err(reason) => Some(format!("an input of {label}, which cannot be rendered: {reason}")),
+        };
+        let declared =
+            |owner: &DeclaredOwner| describe(owner.pipeline.label(), self.changes_owner(owner, after, edited));
+        let undeclared = |build: Build| describe(build.label(), self.changes(&build, &build, after, edited));
         edited.iter().find_map(|file| {
-            let declared =
-                self.declared_readers(file).into_iter().find(|owner| self.changes_owner(owner, after, edited));
-            let undeclared =
-                || self.undeclared_readers(file).into_iter().find(|build| self.changes(build, build, after, edited));
-            let other = declared.map(|owner| owner.pipeline.label()).or_else(|| Some(undeclared()?.label()))?;
+            let other = self.declared_readers(file).into_iter().find_map(declared);
+            let other = other.or_else(|| self.undeclared_readers(file).into_iter().find_map(undeclared))?;
             Some(((*file).to_owned(), other))
         })
     }
@@ -137,37 +139,45 @@ impl Verifier<'_> {
         others
     }
 
-    fn changes_owner(&self, owner: &DeclaredOwner, after: Snapshot<'_>, edited: &BTreeSet<&str>) -> bool {
-        let resolve =
-            |snapshot| owner.pipeline.resolve(self.lookup.catalog, snapshot).map(|ResolvedPipeline { leaf, .. }| leaf);
+    fn changes_owner(
+        &self,
+        owner: &DeclaredOwner,
+        after: Snapshot<'_>,
+        edited: &BTreeSet<&str>,
+    ) -> Result<bool, String> {
+        let resolve = |snapshot| {
+            owner.pipeline.try_resolve(self.lookup.catalog, snapshot).map(|ResolvedPipeline { leaf, .. }| leaf)
+        };
         // A sibling from the same parent build has already been compared.
         let (ours, theirs) = (&self.selected.pipeline, &owner.pipeline);
         let is_sibling = ours.root == theirs.root && ours.hops.starts_with(&theirs.hops[..theirs.hops.len() - 1]);
         if is_sibling && ours.hops.len() >= theirs.hops.len() && !edited.iter().any(|file| owner.deploys(file)) {
-            return false;
+            return Ok(false);
         }
         match (resolve(self.lookup.snapshot), resolve(after)) {
-            (Some(old), Some(new)) => self.changes(&old, &new, after, edited),
-            (old, new) => old != new,
+            (Ok(old), Ok(new)) => self.changes(&old, &new, after, edited),
+            (Ok(_), Err(reason)) | (Err(reason), Ok(_)) => reason.map_or(Ok(true), Err),
+            (Err(_), Err(_)) => Ok(false),
         }
     }
 
-    /// A build that cannot be rendered is assumed to change with its inputs.
-    fn changes(&self, old: &Build, new: &Build, after: Snapshot<'_>, edited: &BTreeSet<&str>) -> bool {
+    /// Whether the output of a build changes. The error is why it cannot be rendered, if it reads an edited file.
+    fn changes(&self, old: &Build, new: &Build, after: Snapshot<'_>, edited: &BTreeSet<&str>) -> Result<bool, String> {
         let Lookup { catalog, snapshot: before, .. } = self.lookup;
         if old != new {
-            return true;
+            return Ok(true);
         }
         let inputs = catalog.inputs(old);
         if !edited.iter().any(|file| inputs.files.contains(*file)) {
-            return false;
+            return Ok(false);
         }
         let build = narrow(catalog, old, edited);
         let [old, new] = [before, after].map(|snapshot| catalog.renderer.render(snapshot, &build, None));
         let again = || catalog.renderer.render_again(before, &build, None, &old).objects;
-        old.incomplete_reason.is_some()
-            || new.incomplete_reason.is_some()
-            || first_change(&old.objects, &new.objects, |_, _| false, again).is_some()
+        match old.incomplete_reason.as_ref().or(new.incomplete_reason.as_ref()) {
+            Some(reason) => Err(reason.clone()),
+            None => Ok(first_change(&old.objects, &new.objects, |_, _| false, again).is_some()),
+        }
     }
 
     /// The overlays and values files that read `file` and that no declared owner deploys. Their owners may be elsewhere.

@@ -63,8 +63,7 @@ fn defaults(snapshot: Snapshot<'_>, chart: &str, depth: usize) -> Value {
 
 impl Renderer {
     pub(super) fn helm(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Output {
-        self.template(snapshot, helm, release)
-            .unwrap_or_else(|error| Output { objects: Vec::new(), incomplete_reason: Some(error.to_string()) })
+        self.template(snapshot, helm, release).unwrap_or_else(|error| Output::failed(&error))
     }
 
     fn template(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Result<Output, ToolError> {
@@ -77,9 +76,7 @@ impl Renderer {
             (_, Some(stored)) => unpack(stored, &chart, !self.tools.is_offline)?,
             (source, None) => match self.download(source) {
                 Ok(archive) => chart = archive,
-                Err(incomplete_reason) => {
-                    return Ok(Output { objects: Vec::new(), incomplete_reason: Some(incomplete_reason) });
-                }
+                Err(incomplete_reason) => return Ok(Output::unavailable(incomplete_reason)),
             },
         }
         let mut args =
@@ -94,12 +91,13 @@ impl Renderer {
         }
         args.extend(["--".to_owned(), helm.release.clone(), chart.to_string_lossy().into_owned()]);
         let text = self.tools.helm(directory.path(), &args.iter().map(String::as_str).collect::<Vec<_>>());
+        let transient_failure = text.as_ref().err().and_then(ToolError::transient_reason);
         // A missing dependency explains a failure better than Helm's error does.
         let text = if incomplete_reasons.is_empty() { text? } else { text.unwrap_or_default() };
         // Templates that range over `keys` emit their objects in random order.
         let mut objects = objects(json_documents(&text));
         objects.sort_by_cached_key(|object| (string(&object["kind"]).to_owned(), json::name(object).to_owned()));
-        Ok(Output { objects, incomplete_reason: incomplete_reasons.into_iter().next() })
+        Ok(Output { objects, incomplete_reason: incomplete_reasons.into_iter().next(), transient_failure })
     }
 
     /// Copies a chart and its dependencies. An unavailable dependency is replaced by an empty chart and added to `incomplete_reasons`.

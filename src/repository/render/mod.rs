@@ -27,6 +27,22 @@ pub struct Output {
     pub objects: Vec<Value>,
     /// Why `objects` is incomplete or only an approximation.
     pub incomplete_reason: Option<String>,
+    /// A timeout, or a renderer failure that the input is not known to cause.
+    transient_failure: Option<String>,
+}
+
+impl Output {
+    pub fn complete(objects: Vec<Value>) -> Self {
+        Self { objects, ..Self::default() }
+    }
+
+    fn unavailable(reason: String) -> Self {
+        Self { incomplete_reason: Some(reason), ..Self::default() }
+    }
+
+    fn failed(error: &ToolError) -> Self {
+        Self { transient_failure: error.transient_reason(), ..Self::unavailable(error.to_string()) }
+    }
 }
 
 #[derive(Debug)]
@@ -38,6 +54,7 @@ pub struct Renderer {
     /// Downloaded chart archives, or why the download failed.
     downloads: RefCell<BTreeMap<ChartSource, Result<PathBuf, String>>>,
     runs: Cell<usize>,
+    transient_failure: RefCell<Option<String>>,
 }
 
 impl Renderer {
@@ -47,8 +64,8 @@ impl Renderer {
         #[cfg(unix)]
         builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
         let scratch = builder.prefix("kapr-render-").tempdir()?;
-        let (inputs, outputs, downloads, runs) = Default::default();
-        Ok(Self { tools, scratch, inputs, outputs, downloads, runs })
+        let (inputs, outputs, downloads, runs, transient_failure) = Default::default();
+        Ok(Self { tools, scratch, inputs, outputs, downloads, runs, transient_failure })
     }
 
     /// The number of times that kubectl or helm has rendered.
@@ -82,12 +99,17 @@ impl Renderer {
             snapshot.edits.get_key_value(&file).hash(&mut hasher);
         }
         let key = hasher.finish();
-        if let Some(output) = self.outputs.borrow().get(&key) {
-            return output.clone();
+        let render = || Arc::new(self.render_uncached(snapshot, build, release));
+        let output = self.outputs.borrow_mut().entry(key).or_insert_with(render).clone();
+        if output.transient_failure.is_some() {
+            self.transient_failure.replace(output.transient_failure.clone());
         }
-        let output = Arc::new(self.render_uncached(snapshot, build, release));
-        self.outputs.borrow_mut().insert(key, output.clone());
         output
+    }
+
+    /// The last transient failure among the outputs that `render` has returned since the previous call.
+    pub fn take_transient_failure(&self) -> Option<String> {
+        self.transient_failure.take()
     }
 
     /// Drops the cached outputs of trial edits, which would otherwise accumulate over many workloads.
@@ -119,7 +141,7 @@ impl Renderer {
                 output
             }
             Build::Helm(helm) => self.helm(snapshot, helm, release),
-            Build::Unsupported(reason) => Output { objects: Vec::new(), incomplete_reason: Some(reason.clone()) },
+            Build::Unsupported(reason) => Output::unavailable(reason.clone()),
         }
     }
 
@@ -127,20 +149,18 @@ impl Renderer {
         let mut files = manifests.entries.iter().chain(&manifests.components);
         if manifests.overlay.is_empty() && !files.any(|file| is_kustomization(file)) {
             let documents = manifests.entries.iter().flat_map(|file| snapshot.documents(file));
-            return Output { objects: objects(documents), incomplete_reason: None };
+            return Output::complete(objects(documents));
         }
         let files = self.input_files(snapshot, build);
-        let rendered = if self.tools.is_offline && self.inputs(snapshot.files, build).has_remote {
-            Err(format!("{} has a remote base or file, and --offline is set", build.label()))
+        let incomplete = if self.tools.is_offline && self.inputs(snapshot.files, build).has_remote {
+            Output::unavailable(format!("{} has a remote base or file, and --offline is set", build.label()))
         } else {
-            self.kustomize(snapshot, manifests, &files).map_err(|error| error.to_string())
-        };
-        match rendered {
-            Ok(text) => Output { objects: objects(json_documents(&text)), incomplete_reason: None },
-            Err(incomplete_reason) => {
-                Output { objects: model::approximate(snapshot, manifests), incomplete_reason: Some(incomplete_reason) }
+            match self.kustomize(snapshot, manifests, &files) {
+                Ok(text) => return Output::complete(objects(json_documents(&text))),
+                Err(error) => Output::failed(&error),
             }
-        }
+        };
+        Output { objects: model::approximate(snapshot, manifests), ..incomplete }
     }
 
     fn kustomize(&self, snapshot: Snapshot<'_>, manifests: &Manifests, files: &[String]) -> Result<String, ToolError> {

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::io::{self, Read as _, Seek as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -49,9 +49,18 @@ pub enum ToolError {
     #[error("{0} timed out or was interrupted")]
     Stopped(String),
     #[error("{0} failed: {1}; run it in the work tree to see the error")]
-    Failed(String, String),
+    InvalidInput(String, &'static str),
+    #[error("{0} failed: {1}; run it in the work tree to see the error")]
+    Failed(String, ExitStatus),
     #[error("cannot render: {0}")]
     Io(#[from] io::Error),
+}
+
+impl ToolError {
+    /// The message, if the same render may succeed on a retry.
+    pub fn transient_reason(&self) -> Option<String> {
+        matches!(self, Self::Stopped(_) | Self::Failed(..) | Self::Io(_)).then(|| self.to_string())
+    }
 }
 
 impl Tools {
@@ -106,7 +115,9 @@ impl Tools {
         if status.success() {
             return Ok(text);
         }
-        let cause = CAUSES.iter().find(|(phrase, _)| text.contains(phrase));
-        Err(ToolError::Failed(what, cause.map_or_else(|| status.to_string(), |(_, cause)| (*cause).to_owned())))
+        Err(match CAUSES.into_iter().find(|(phrase, _)| text.contains(phrase)) {
+            Some((_, cause)) => ToolError::InvalidInput(what, cause),
+            None => ToolError::Failed(what, status),
+        })
     }
 }

@@ -326,6 +326,14 @@ fn a_helm_error_is_not_quoted() {
 
 #[test]
 #[ignore = "needs helm"]
+fn a_failed_probe_is_not_reported_as_a_missing_key() {
+    let resources = "{{ if .Values.resources }}{{ .Values.missing.key }}{{ end }}{}";
+    let refusal = environments(resources, "", "").refusal();
+    assert!(refusal.contains("is incomplete: helm template failed"), "{refusal}");
+}
+
+#[test]
+#[ignore = "needs helm"]
 fn a_values_file_that_fails_to_render_is_not_ruled_out() {
     let resources = "{{ if .Values.invalid }}{{ fail \"no\" }}{{ end }}{{ toJson .Values.resources }}";
     let mut tree = environments(resources, "", RESOURCES).argo("web");

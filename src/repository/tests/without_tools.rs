@@ -247,6 +247,31 @@ fn a_failed_second_render_does_not_excuse_a_side_effect() {
     );
 }
 
+#[cfg(unix)]
+#[rstest]
+#[case::before_the_edit(1)]
+#[case::after_the_edit(2)]
+fn a_transient_renderer_failure_is_not_reported_as_a_missing_key(#[case] failing_run: usize) {
+    let script = format!(
+        "#!/bin/sh\necho >>\"$0.runs\"\n[ $(wc -l <\"$0.runs\") -ne {failing_run} ] && cat repo/base/web.yaml\n"
+    );
+    let refusal = tree(&BASE).fake_kubectl(&script).refusal();
+    let expected = "the search for the resources of container \"app\" in base/kustomization.yaml is incomplete: \
+        kubectl kustomize failed: exit status: 1";
+    assert!(refusal.starts_with(expected), "{refusal}");
+}
+
+#[test]
+fn an_environment_that_cannot_be_rendered_is_reported_with_the_reason() {
+    let mut tree = tree(&BASE).with(&OVERLAYS);
+    tree.choice.file = Some("base/web.yaml".to_owned());
+    assert_eq!(
+        tree.refusal(),
+        "editing base/web.yaml would also change an input of dev/kustomization.yaml, which cannot be rendered: \
+         kubectl is not installed"
+    );
+}
+
 #[rstest]
 #[case::base("resources: [web.yaml, 'https://example.invalid/a.yaml']\n")]
 #[case::patch("resources: [web.yaml]\npatches: [{path: 'https://example.invalid/a.yaml'}]\n")]
