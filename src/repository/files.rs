@@ -156,6 +156,11 @@ impl Files {
         self.is_chart(folder(file)) && file == default_values(folder(file))
     }
 
+    /// Whether a file is a link in a chart's `ci/` directory: an input of chart-testing, and not of any environment.
+    pub fn is_chart_testing_link(&self, file: &str) -> bool {
+        self.link(file).is_some() && self.chart_of(file).is_some_and(|chart| folder(file) == child(chart, "ci"))
+    }
+
     /// The directory of the innermost chart that contains a file.
     pub fn chart_of<'a>(&self, file: &'a str) -> Option<&'a str> {
         ancestors(file).chain([""]).find(|directory| self.is_chart(directory))

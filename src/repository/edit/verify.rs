@@ -10,7 +10,7 @@ use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
 use crate::repository::discovery::select::{Lookup, SelectedSource};
-use crate::repository::files::{Edits, Snapshot, child, default_values, folder, is_kustomization};
+use crate::repository::files::{Edits, Snapshot, default_values, is_kustomization};
 use crate::repository::json::{self, JsonPath, differences, string};
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
@@ -213,10 +213,7 @@ impl Verifier<'_> {
         let (chart, release, namespace) = (&helm.chart, &helm.release, &helm.namespace);
         let mut candidates = BTreeSet::new();
         if helm.files.iter().any(|values| files.resolve(values) == file) {
-            // The values files in a chart's `ci/` directory are inputs of chart-testing, not environments.
-            let is_test_input =
-                |link: &&str| files.chart_of(link).is_some_and(|chart| folder(link) == child(chart, "ci"));
-            candidates.extend(files.links_to(file).into_iter().filter(|link| !is_test_input(link)));
+            candidates.extend(files.links_to(file).into_iter().filter(|link| !files.is_chart_testing_link(link)));
         }
         if let ChartSource::Local(chart) = chart
             && files.resolve(&default_values(chart)) == file

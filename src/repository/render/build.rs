@@ -185,7 +185,8 @@ impl Inputs {
         }
         // Values files for environments are read only if a build names them.
         let variants = values_variants(files, directory);
-        for file in files.under(directory).filter(|file| !variants.contains(file)) {
+        for file in files.under(directory).filter(|file| !variants.contains(file) && !files.is_chart_testing_link(file))
+        {
             self.add(files, file);
         }
         for dependency in dependencies(files, directory) {

@@ -380,5 +380,6 @@ fn a_lower_layer_is_edited_only_if_the_files_beside_it_override_it(#[case] lower
 #[ignore = "needs helm"]
 fn a_link_for_chart_testing_is_not_an_environment() {
     let mut tree = environments(BLOCK, RESOURCES, BIG).link("chart/ci/prod-values.yaml", "../values-prod.yaml");
-    tree.edit(&["chart/values-prod.yaml"]);
+    tree = tree.link("chart/ci/test-values.yaml", "../values-test.yaml");
+    assert!(!tree.edit(&["chart/values-prod.yaml"]).inputs.contains("chart/values-test.yaml"));
 }
