@@ -98,14 +98,15 @@ impl Git {
     pub async fn commit(&self, writes: &[Write<'_>], message: &str) -> Result<String, GitError> {
         let (parent, mut written) = (self.head().await?, 0);
         if let Err(error) = self.try_commit(writes, message, &mut written).await {
-            // An interrupt during the post-commit hook kills git after it has made the commit.
+            // An interrupt can kill git after it has made the commit, and even before it has updated the index.
             let files = writes.iter().map(|write| write.file);
             let is_committed = self.head().await.is_ok_and(|head| head != parent)
-                && self.run("diff", &["--quiet", "HEAD"], files, "").await.is_ok();
+                && self.run("diff", &["--quiet", "HEAD"], files.clone(), "").await.is_ok();
             if !is_committed {
                 self.restore(&writes[..written]).await;
                 return Err(error);
             }
+            let _ = self.run("reset", &["--quiet"], files, "").await;
         }
         self.head().await
     }
@@ -176,6 +177,11 @@ impl Git {
         }
         if subcommand == "status" {
             command.env("GIT_OPTIONAL_LOCKS", "0");
+        }
+        // These find the outcome of a commit and clean up after it, so the terminal's Ctrl-C must not reach them.
+        #[cfg(unix)]
+        if ["rev-parse", "diff", "reset", "rm"].contains(&subcommand) {
+            command.process_group(0);
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(GitError::Spawn)?;

@@ -333,15 +333,40 @@ async fn an_interrupt_during_a_render_leaves_nothing_behind() {
 }
 
 #[cfg(unix)]
+#[rstest::rstest]
+#[case::after_the_index_update("post-commit", "true")]
+#[case::before_the_index_update("reference-transaction", "[ $1 = committed ] && grep -q refs/heads/")]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_is_kept_if_git_dies_in_the_post_commit_hook() {
+async fn a_commit_is_kept_if_git_dies_after_making_it(#[case] hook: &str, #[case] condition: &str) {
     let desk = TestDir::new();
     let _cluster = validated(&desk, &["web".to_owned()]).await;
     let tree = Tree::new(&desk, "tree", &[("web.yaml", &manifest("web"))]);
-    tree.put(".git/hooks/post-commit", "#!/bin/sh\nkill -TERM $PPID\n");
-    make_executable(&tree.root.join(".git/hooks/post-commit"));
+    let hook = format!(".git/hooks/{hook}");
+    tree.put(&hook, &format!("#!/bin/sh\nif {condition}; then kill -TERM $PPID; fi\n"));
+    make_executable(&tree.root.join(hook));
     let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
     assert_eq!((done.code, tree.commits(), tree.status()), (Some(0), 2, String::new()), "{done:?}");
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupt_just_after_the_commit_still_counts_it() {
+    use std::os::unix::process::CommandExt as _;
+    let desk = TestDir::new();
+    let _cluster = validated(&desk, &["web".to_owned()]).await;
+    let tree = Tree::new(&desk, "tree", &[("web.yaml", &manifest("web"))]);
+    let bin = desk.dir.path().join("bin");
+    std::fs::create_dir(&bin).unwrap();
+    // Once the commit exists, each git command signals kapr's process group, as Ctrl-C does.
+    let wrapper = "#!/bin/sh\nPATH=${PATH#*:}\n\
+        git -C \"$2\" rev-parse --quiet --verify HEAD~ >/dev/null && kill -INT -$PPID\nexec git \"$@\"\n";
+    desk.put("bin/git", wrapper);
+    make_executable(&bin.join("git"));
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
+    let mut command = desk.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
+    let output = CommandOutput::from(command.envs(GIT).env("PATH", path).process_group(0).output().unwrap());
+    assert_eq!((output.code, tree.commits(), tree.status()), (Some(130), 2, String::new()), "{output:?}");
+    assert!(output.stderr.contains("stopped after 1 commit"), "{output:?}");
 }
 
 #[cfg(unix)]
