@@ -1,19 +1,30 @@
 //! Detection of generated files, which the next build would overwrite.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 use crate::repository::files::{Snapshot, ancestors, base_name, child, folder, is_yaml, join};
 
 /// The lines at the top of a file that may mark it as generated.
 const HEADER_LINES: usize = 10;
 
-/// The paths that scripts write to, each with the script and its line. `*/NAME` is a file in a computed directory.
+static VARIABLE: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\$(?:\{[^}]*\}|\([^)]*\)|\w+)").expect("the pattern is valid"));
+
+/// The outputs of the repository's scripts, each with the script and its line.
 #[derive(Debug, Default)]
-pub struct Generators(BTreeMap<String, String>);
+pub struct Generators {
+    /// Files and directories. `*/NAME` is a file in a computed directory.
+    paths: BTreeMap<String, String>,
+    /// Files with a computed name.
+    patterns: Vec<(Regex, String)>,
+}
 
 impl Generators {
     pub fn scan(snapshot: Snapshot<'_>) -> Self {
-        let mut outputs = BTreeMap::new();
+        let (mut outputs, mut patterns) = (BTreeMap::new(), Vec::new());
         for script in snapshot.files.under("").filter(|file| is_script(file)) {
             let text = snapshot.text(script).unwrap_or_default();
             for (number, line) in text.lines().enumerate() {
@@ -23,11 +34,13 @@ impl Generators {
                 }
                 let paths = targets(line).into_iter().flat_map(|path| [join("", &path), join(folder(script), &path)]);
                 let paths = paths.chain([computed_target(line, &text).map(|name| child("*", name))]);
-                outputs.extend(paths.flatten().map(|path| (path, format!("line {} of {script}", number + 1))));
+                let location = || format!("line {} of {script}", number + 1);
+                outputs.extend(paths.flatten().map(|path| (path, location())));
+                patterns.extend(computed_name(line).map(|pattern| (pattern, location())));
             }
         }
         outputs.remove("");
-        Self(outputs)
+        Self { paths: outputs, patterns }
     }
 
     /// The likely generator of a file, if its source is in this repository.
@@ -42,14 +55,20 @@ impl Generators {
             Some(format!("`helm template` from chart {chart}"))
         };
         // The name alone is weak evidence, so the file must also be a stream of objects, as a renderer's output is.
-        let computed = || self.0.get(&child("*", base_name(file))).filter(|_| snapshot.documents(file).len() > 1);
-        paths.find_map(|path| self.0.get(path)).or_else(computed).cloned().or_else(hydrated).or_else(chart)
+        let computed = || self.paths.get(&child("*", base_name(file))).filter(|_| snapshot.documents(file).len() > 1);
+        let matching = || self.patterns.iter().find(|(pattern, _)| pattern.is_match(file)).map(|(_, script)| script);
+        let script = paths.find_map(|path| self.paths.get(path)).or_else(computed).or_else(matching);
+        script.cloned().or_else(hydrated).or_else(chart)
     }
 }
 
 /// Whether a comment at the top of the text forbids edits.
 pub fn has_generated_header(text: &str) -> bool {
-    let comments = text.lines().take(HEADER_LINES).filter(|line| line.starts_with('#')).map(str::to_lowercase);
+    let first = text.lines().take(HEADER_LINES).filter(|line| line.starts_with('#')).map(str::to_lowercase);
+    // The notice may follow a license. That far down, a comment may also describe the first key.
+    let leading = text.lines().take_while(|line| line.starts_with('#') || ["", "---"].contains(&line.trim()));
+    let is_notice = |comment: &String| comment.contains("this file") || comment.contains("do not edit");
+    let mut comments = first.chain(leading.map(str::to_lowercase).filter(is_notice));
     let markers = [
         "do not edit",
         "do not modify",
@@ -59,7 +78,7 @@ pub fn has_generated_header(text: &str) -> bool {
         "generated from",
         "@generated",
     ];
-    comments.into_iter().any(|comment| markers.iter().any(|marker| comment.contains(marker)))
+    comments.any(|comment| markers.iter().any(|marker| comment.contains(marker)))
 }
 
 fn is_script(file: &str) -> bool {
@@ -83,6 +102,20 @@ fn computed_target<'a>(line: &'a str, script: &'a str) -> Option<&'a str> {
     let path = statements.find_map(|statement| statement.strip_prefix(variable)?.strip_prefix('=')).unwrap_or(target);
     let name = base_name(path.trim().trim_end_matches('"'));
     (is_yaml(name) && !path.to_lowercase().contains("tmp")).then_some(name)
+}
+
+/// The paths that `generator > $NAME.patch.yaml` may write. The name needs a fixed part besides the extension.
+fn computed_name(line: &str) -> Option<Regex> {
+    let converts = |command: &str| command.split_whitespace().any(|word| ["yq", "jq", "istioctl"].contains(&word));
+    let (command, target) =
+        line.rsplit_once('>').filter(|(command, _)| runs_generator(command) || converts(command))?;
+    let target = VARIABLE.replace_all(target, "*").replace(['"', '\'', ';'], "");
+    let path = target.split_whitespace().next().filter(|_| !command.ends_with('>'))?.trim_start_matches("./");
+    let (stem, _) = base_name(path).rsplit_once('.')?;
+    if !stem.contains('*') || !stem.contains(char::is_alphabetic) {
+        return None;
+    }
+    Regex::new(&format!("(?:^|/){}$", regex::escape(path).replace(r"\*", "[^/]+"))).ok()
 }
 
 /// The files and directories that a command line writes: after `>`, or after an output flag of a generator.
