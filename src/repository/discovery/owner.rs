@@ -8,7 +8,7 @@ use crate::manifest::path::{json_documents, segments};
 use crate::repository::files::{Files, ancestors, base_name, child, folder, is_template, is_yaml, join};
 use crate::repository::json::{self, items, merge, string};
 use crate::repository::live::OwnerKind;
-use crate::repository::render::build::{Build, ChartSource, HelmBuild, Manifests};
+use crate::repository::render::build::{Build, ChartSource, HelmBuild, Manifests, plugin_reason};
 use crate::repository::render::objects;
 
 /// Resolves the source references of owners.
@@ -111,8 +111,10 @@ impl Sources {
         for file in override_files(files, owner, &path) {
             merge_maps(source, &json_documents(files.text(&file).unwrap_or_default()));
         }
-        if !source["plugin"].is_null() {
-            return Some(Build::Unsupported(format!("{path} is rendered by an Argo CD plugin")));
+        let has_plugin = !source["plugin"].is_null();
+        // A plugin passes its own values to a chart.
+        if has_plugin && files.is_chart(&path) {
+            return Some(Build::Unsupported(plugin_reason(&path)));
         }
         if files.is_chart(&path) {
             return Some(argo_helm(owner, source, ChartSource::Local(path)));
@@ -122,7 +124,7 @@ impl Sources {
         }
         let mut manifests = manifests(files, path, source["directory"]["recurse"] == true, &source["kustomize"]);
         manifests.namespace = source["kustomize"]["namespace"].as_str().map(str::to_owned);
-        Some(Build::Manifests(manifests))
+        Some(Build::Manifests(Manifests { has_plugin, ..manifests }))
     }
 
     fn kustomization(&self, files: &Files, spec: &Value, siblings: &[Value]) -> Option<Build> {

@@ -9,7 +9,7 @@ use super::generated::has_generated_header;
 use super::locations::{EditLocation, Preference, in_manifests, in_values};
 use super::probe::{is_block, matching_block, probe};
 use super::verify::{Verdict, Verifier};
-use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::gotmpl;
 use crate::manifest::inject::{InjectedChange, above_limit};
 use crate::manifest::path::{self, Segment, Shape, dotted, segments};
@@ -18,7 +18,7 @@ use crate::repository::discovery::select::{Lookup, SelectedSource};
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, is_kustomization, is_template};
 use crate::repository::json::{self, JsonPath, string};
-use crate::repository::render::build::Build;
+use crate::repository::render::build::{Build, plugin_reason};
 use crate::repository::render::helm::{effective_values, user_values};
 
 /// The most locations that are tried for one container.
@@ -74,6 +74,7 @@ pub fn place(
     let blocks = desired.keys().map(block).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
     let mut verifier = Verifier { lookup, selected: &selected, blocks, goal: ContainerResources::new() };
     let (current, mut changes) = (verifier.resources(&object), Vec::new());
+    reject_plugin_mismatch(&lookup, &leaf, &current, desired)?;
     for ((name, desired), before) in desired.iter().zip(current.values()) {
         if let Some(reason) = above_limit(name, before, desired) {
             return Err(PlacementError::AboveLimit { origin: selected.pipeline.label(), reason });
@@ -99,6 +100,26 @@ pub fn place(
     let inputs = inputs.chain(lookup.override_files(&selected.resolved)).collect();
     let is_kustomization = is_kustomization(&leaf.label());
     Ok(Placement { files, before, inputs, changes, unverified, shared_with, is_kustomization })
+}
+
+/// Without running a plugin, the only evidence that it passes resources through is that git has the live or desired ones.
+fn reject_plugin_mismatch(
+    lookup: &Lookup<'_>,
+    leaf: &Build,
+    current: &ContainerResources,
+    desired: &ContainerResources,
+) -> Result<(), PlacementError> {
+    let Build::Manifests(manifests) = leaf else { return Ok(()) };
+    let agrees = |(name, current): (&String, &Resources)| {
+        let live = json::container_resources(&lookup.live.workload, name).unwrap_or_default();
+        let goal = live.overlaid(&desired[name]);
+        ResourceKey::ALL.into_iter().all(|key| [live.get(key), goal.get(key)].contains(&current.get(key)))
+    };
+    if !manifests.has_plugin || lookup.choice.file.is_some() || current.iter().all(agrees) {
+        return Ok(());
+    }
+    let reason = format!("{}, and its files have other resources than the cluster", plugin_reason(&manifests.path));
+    Err(PlacementError::Unrenderable { workload: lookup.workload.clone(), reason })
 }
 
 /// The path of a container's resources in `object`: the rendered workload, or the values of an unrenderable chart.

@@ -32,6 +32,8 @@ pub struct Manifests {
     pub namespace: Option<String>,
     /// Flux's post-build substitutions.
     pub variables: BTreeMap<String, String>,
+    /// An Argo CD plugin renders the directory. It is never run, so the output is an approximation.
+    pub has_plugin: bool,
 }
 
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -47,6 +49,11 @@ pub struct HelmBuild {
     pub values: Value,
     /// `--set` values, which override everything.
     pub parameters: BTreeMap<String, Value>,
+}
+
+/// Why the render of a directory with a plugin is missing or incomplete.
+pub fn plugin_reason(path: &str) -> String {
+    format!("{} is rendered by an Argo CD plugin", if path.is_empty() { "." } else { path })
 }
 
 impl HelmBuild {

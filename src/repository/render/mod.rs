@@ -15,7 +15,7 @@ pub mod helm;
 mod model;
 pub mod tool;
 
-use self::build::{Build, ChartSource, Inputs, Manifests};
+use self::build::{Build, ChartSource, Inputs, Manifests, plugin_reason};
 use self::tool::{ToolError, Tools};
 use super::files::{Files, Snapshot, folder, is_kustomization};
 use super::json::{items, string, substitute};
@@ -138,6 +138,9 @@ impl Renderer {
             Build::Manifests(manifests) => {
                 let mut output = self.manifests(snapshot, build, manifests);
                 output.objects.iter_mut().for_each(|object| post_build(object, manifests));
+                if manifests.has_plugin {
+                    output.incomplete_reason.get_or_insert_with(|| plugin_reason(&manifests.path));
+                }
                 output
             }
             Build::Helm(helm) => self.helm(snapshot, helm, release),

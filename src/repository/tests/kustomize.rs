@@ -166,3 +166,13 @@ fn an_overlay_that_fails_to_render_is_not_ruled_out(#[case] rest: String) {
     tree.choice.file = Some("test".to_owned());
     assert_eq!(tree.edit(&["test/kustomization.yaml", "test/web-resources.yaml"]).unverified, None);
 }
+
+#[test]
+#[ignore = "needs kubectl"]
+fn an_overlay_behind_a_plugin_gets_its_own_patch() {
+    let owner = application("web", "{path: prod, plugin: {name: secrets}}");
+    let mut tree = overlay("").with(&[("argo.yaml", &owner)]).argo("web");
+    tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
+    assert_eq!(tree.edit(NEW_PATCH).unverified.as_deref(), Some("prod is rendered by an Argo CD plugin"));
+    assert_eq!(prod(&tree)[0]["spec"]["template"]["spec"]["containers"][1]["resources"]["requests"]["cpu"], "250m");
+}

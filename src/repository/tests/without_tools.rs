@@ -302,3 +302,28 @@ fn offline_skips_a_kustomization_with_a_remote_file(#[case] kustomization: &str)
     let placement = tree(&[("kustomization.yaml", kustomization), ("web.yaml", WEB)]).edit(&["web.yaml"]);
     assert!(placement.unverified.unwrap().ends_with("and --offline is set"));
 }
+
+/// A directory that an Argo CD plugin renders, and a live workload with the resources of `WEB`.
+fn with_plugin(files: &[(&str, &str)]) -> WorkTree {
+    let owner = application("web", "{path: app, plugin: {name: secrets}}");
+    let mut tree = tree(files).with(&[("argo.yaml", &owner)]).argo("web");
+    tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
+    tree
+}
+
+#[test]
+fn a_manifest_behind_a_plugin_is_edited_but_not_verified() {
+    let placement = with_plugin(&[("app/web.yaml", WEB)]).edit(&["app/web.yaml"]);
+    assert_eq!(placement.files["app/web.yaml"], WEB.replace("100m", "250m"));
+    assert_eq!(placement.unverified.as_deref(), Some("app is rendered by an Argo CD plugin"));
+}
+
+#[rstest]
+#[case::other_resources("app/web.yaml", WEB.replace("100m", "50m"))]
+#[case::placeholder("app/web.yaml", WEB.replace("100m", "$CPU"))]
+#[case::chart("app/Chart.yaml", "name: web\n".to_owned())]
+#[case::no_manifest("app/helmfile.yaml", "releases: []\n".to_owned())]
+fn a_plugin_that_may_set_the_resources_is_refused(#[case] file: &str, #[case] text: String) {
+    let refusal = with_plugin(&[(file, &text)]).refusal();
+    assert!(refusal.starts_with("cannot render deployment/web: app is rendered by an Argo CD plugin"), "{refusal}");
+}
