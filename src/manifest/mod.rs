@@ -2,6 +2,7 @@
 //!
 //! Pure: text in, text out, with no cluster access. Unchanged text is preserved byte for byte.
 
+pub mod chart_template;
 mod edit;
 mod embedded;
 pub mod export;

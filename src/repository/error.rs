@@ -6,6 +6,9 @@ use crate::source::diagnostic::{Diagnostic, InputError};
 /// The most names that a message lists.
 const MAX_NAMES: usize = 4;
 
+const HARD_CODED: &str =
+    ": the chart hard-codes them; add a value to its template, or patch its output with a post-renderer";
+
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PlacementError {
     #[error("no tracked file produces {workload} in namespace {}", workload.namespace)]
@@ -28,8 +31,8 @@ pub enum PlacementError {
     AboveLimit { origin: String, reason: String },
     #[error("cannot find the values key for container {container:?}: {reason}")]
     UnknownKey { container: String, reason: String },
-    #[error("no key in {origin} sets the resources of container {container:?}")]
-    NoEffect { container: String, origin: String },
+    #[error("no key in {origin} sets the resources of container {container:?}{}", if *is_hard_coded { HARD_CODED } else { "" })]
+    NoEffect { container: String, origin: String, is_hard_coded: bool },
     #[error("the search for the resources of container {container:?} in {origin} is incomplete: {reason}")]
     IncompleteSearch { container: String, origin: String, reason: String },
     #[error("{file} overrides the resources of container {container:?}")]

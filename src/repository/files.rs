@@ -156,6 +156,11 @@ impl Files {
         self.is_chart(folder(file)) && file == default_values(folder(file))
     }
 
+    /// Whether a file is in the `templates/` directory of a chart.
+    pub fn is_chart_template(&self, file: &str) -> bool {
+        self.chart_of(file).is_some_and(|chart| file.starts_with(&child(chart, "templates/")))
+    }
+
     /// Whether a file is a link in a chart's `ci/` directory: an input of chart-testing, and not of any environment.
     pub fn is_chart_testing_link(&self, file: &str) -> bool {
         self.link(file).is_some() && self.chart_of(file).is_some_and(|chart| folder(file) == child(chart, "ci"))

@@ -4,4 +4,5 @@ mod generated;
 mod locations;
 mod probe;
 pub mod search;
+mod templates;
 mod verify;

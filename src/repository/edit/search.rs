@@ -8,11 +8,12 @@ pub use super::generated::Generators;
 use super::generated::has_generated_header;
 use super::locations::{EditLocation, Preference, in_manifests, in_values};
 use super::probe::{is_block, matching_block, probe};
+use super::templates::{in_templates, is_hard_coded};
 use super::verify::{Verdict, Verifier};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
-use crate::manifest::gotmpl;
 use crate::manifest::inject::{InjectedChange, above_limit};
 use crate::manifest::path::{self, Segment, Shape, dotted, segments};
+use crate::manifest::{chart_template, gotmpl};
 use crate::repository::discovery::pipeline::narrow;
 use crate::repository::discovery::select::{Lookup, SelectedSource};
 use crate::repository::error::PlacementError;
@@ -146,8 +147,11 @@ fn block_path(
         let holds_block =
             |node: &Value| node.is_null() || is_block(node) || node.as_object().is_some_and(serde_json::Map::is_empty);
         let path = path.filter(|path| holds_block(json::get(object, path)));
-        return path
-            .ok_or_else(|| PlacementError::NoEffect { container: name, origin: format!("{given} of {origin}") });
+        return path.ok_or_else(|| PlacementError::NoEffect {
+            container: name,
+            origin: format!("{given} of {origin}"),
+            is_hard_coded: false,
+        });
     }
     let usual = segments(&if desired.len() == 1 { "resources".to_owned() } else { format!("{container}.resources") });
     let usual = (lookup.choice.values_file.is_some() && json::get(object, &usual).is_object()).then_some(usual);
@@ -179,6 +183,8 @@ impl Search<'_> {
             match self.attempt(&location, container) {
                 // A patch on top of generated output would hide later changes to its source.
                 Err(error @ PlacementError::Generated { generator: Some(_), .. }) => return Err(error),
+                // The block was another container's, with equal resources.
+                Err(PlacementError::SideEffect { file, .. }) if self.is_chart_template(&file) => {}
                 Err(error) if error.rank() > refusal.rank() => refusal = error,
                 Ok(()) if self.remaining(container).is_empty() => return Ok(()),
                 _ => {}
@@ -186,7 +192,7 @@ impl Search<'_> {
         }
         // The render that failed may have been the one for the right location.
         Err(match (refusal, renderer.take_transient_failure()) {
-            (PlacementError::NoEffect { container, origin }, Some(reason)) => {
+            (PlacementError::NoEffect { container, origin, .. }, Some(reason)) => {
                 PlacementError::IncompleteSearch { container, origin, reason }
             }
             (refusal, _) => refusal,
@@ -207,7 +213,9 @@ impl Search<'_> {
             (Some(path), Some(file)) => format!("{path} of {file}"),
             _ => selected.pipeline.label(),
         };
-        PlacementError::NoEffect { container, origin }
+        let is_hard_coded = !lookup.choice.values_paths.contains_key(name)
+            && is_hard_coded(lookup, &selected.resolved.leaf, &self.current[name]);
+        PlacementError::NoEffect { container, origin, is_hard_coded }
     }
 
     fn locations(&self, container: &str) -> Vec<EditLocation> {
@@ -234,7 +242,11 @@ impl Search<'_> {
                 }
                 (Build::Helm(helm), ..) => {
                     let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
-                    keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape)).collect()
+                    if keys.is_empty() {
+                        in_templates(lookup, resolved, &self.current[container])
+                    } else {
+                        keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape)).collect()
+                    }
                 }
                 (_, Some(workload), _) => in_manifests(lookup, resolved, workload, container, self.desired),
             };
@@ -310,12 +322,23 @@ impl Search<'_> {
             && field.ends_with(&format!("{} {}", workload.kind.name(), workload.name))
     }
 
+    fn is_chart_template(&self, file: &str) -> bool {
+        let Verifier { lookup, selected, .. } = &self.verifier;
+        matches!(selected.resolved.leaf, Build::Helm(_)) && lookup.snapshot.files.is_chart_template(file)
+    }
+
     fn write(&self, location: &EditLocation, values: &Resources) -> Result<Edits, PlacementError> {
         let (mut edits, file) = (self.edits.clone(), &location.file);
         edits.extend(location.setup.clone());
         let text =
             Snapshot { edits: &edits, ..self.verifier.lookup.snapshot }.text(file).unwrap_or_default().into_owned();
-        let set = if is_template(file) { gotmpl::set } else { path::set };
+        let set = if self.is_chart_template(file) {
+            chart_template::set
+        } else if is_template(file) {
+            gotmpl::set
+        } else {
+            path::set
+        };
         let new = set(&text, &location.path, location.shape, values)
             .map_err(|error| PlacementError::uneditable(error, file))?;
         edits.insert(file.clone(), new);

@@ -10,7 +10,7 @@ use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
 use crate::repository::discovery::select::{Lookup, SelectedSource};
-use crate::repository::files::{Edits, Snapshot, default_values, is_kustomization};
+use crate::repository::files::{Edits, Snapshot, child, default_values, is_kustomization};
 use crate::repository::json::{self, JsonPath, differences, string};
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
@@ -206,8 +206,8 @@ impl Verifier<'_> {
         builds
     }
 
-    /// Other releases of a chart that would read `file`: as the chart's defaults, as a lower layer, or through
-    /// a symbolic link.
+    /// Other releases of a chart that would read `file`: as the chart's defaults or a template, as a lower layer, or
+    /// through a symbolic link.
     fn undeclared_releases(&self, helm: &HelmBuild, file: &str) -> Vec<Build> {
         let (catalog, files) = (self.lookup.catalog, &self.lookup.catalog.files);
         let (chart, release, namespace) = (&helm.chart, &helm.release, &helm.namespace);
@@ -216,7 +216,7 @@ impl Verifier<'_> {
             candidates.extend(files.links_to(file).into_iter().filter(|link| !files.is_chart_testing_link(link)));
         }
         if let ChartSource::Local(chart) = chart
-            && files.resolve(&default_values(chart)) == file
+            && (files.resolve(&default_values(chart)) == file || file.starts_with(&child(chart, "templates/")))
         {
             candidates.extend(values_variants(files, chart));
             candidates.extend(catalog.values_in_chart(chart));

@@ -383,3 +383,31 @@ fn a_link_for_chart_testing_is_not_an_environment() {
     tree = tree.link("chart/ci/test-values.yaml", "../values-test.yaml");
     assert!(!tree.edit(&["chart/values-prod.yaml"]).inputs.contains("chart/values-test.yaml"));
 }
+
+const LITERAL: &str = "\n          requests:\n            cpu: 100m";
+
+#[test]
+#[ignore = "needs helm"]
+fn resources_in_the_template_of_one_release_are_edited() {
+    let owner = application("web", "{path: chart}");
+    let other = template(LITERAL).replace("{{ .Release.Name }}", "api");
+    let mut tree = chart(LITERAL, "").with(&[("argo.yaml", &owner), ("chart/templates/api.yaml", &other)]).argo("web");
+    tree.assert_edit(&["chart/templates/web.yaml"], |tree| tree.render("helm template web chart"), &[]);
+}
+
+#[rstest]
+#[case::declared(environments(LITERAL, "", ""), "Application web-test")]
+#[case::undeclared(environments(LITERAL, "", "").with(&[("argo/test.yaml", "")]), "chart/values-test.yaml")]
+#[ignore = "needs helm"]
+fn resources_in_a_shared_template_are_refused(#[case] tree: WorkTree, #[case] other: &str) {
+    let refusal = tree.refusal();
+    assert!(refusal.starts_with(&format!("editing chart/templates/web.yaml would also change {other}")), "{refusal}");
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_chart_that_may_have_other_releases_is_reported_as_hard_coding_the_resources() {
+    let tree = installed(&[("prod.yaml", "zone: a\n"), ("chart/templates/web.yaml", &template(LITERAL))], "zone: a\n");
+    let refusal = tree.refusal();
+    assert!(refusal.contains("the chart hard-codes them"), "{refusal}");
+}

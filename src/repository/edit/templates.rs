@@ -1,0 +1,48 @@
+//! Resources that a chart hard-codes in a template instead of reading them from its values.
+
+use super::locations::{EditLocation, Preference};
+use crate::core::model::resources::Resources;
+use crate::manifest::chart_template;
+use crate::manifest::path::{Segment, Shape};
+use crate::repository::discovery::pipeline::ResolvedPipeline;
+use crate::repository::discovery::select::Lookup;
+use crate::repository::files::child;
+use crate::repository::json::{self, key};
+use crate::repository::live::OwnerKind;
+use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::render::helm::template_texts;
+
+/// The indexes of the literal blocks in a template that equal `current`.
+fn matching_blocks(text: &str, current: &Resources) -> Vec<usize> {
+    let blocks = chart_template::blocks(text).into_iter().enumerate();
+    let matching = blocks.filter(|(_, block)| !current.is_empty() && json::resources(&block["resources"]) == *current);
+    matching.map(|(index, _)| index).collect()
+}
+
+/// Whether a template of the build's chart, local or stored in the release, spells out these resources.
+pub fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resources) -> bool {
+    let inputs = lookup.catalog.inputs(build);
+    let texts = template_texts(lookup.snapshot, &inputs.ordered, lookup.live.release.as_ref());
+    matches!(build, Build::Helm(_)) && texts.iter().any(|text| !matching_blocks(text, current).is_empty())
+}
+
+/// The literal blocks in a local chart that may be a container's. Like the chart's defaults, they are not candidates
+/// if the chart may have releases that the repository does not declare.
+pub fn in_templates(lookup: &Lookup<'_>, resolved: &ResolvedPipeline, current: &Resources) -> Vec<EditLocation> {
+    let Build::Helm(HelmBuild { chart: ChartSource::Local(chart), files: values_files, .. }) = &resolved.leaf else {
+        return Vec::new();
+    };
+    let is_application = |owner| OwnerKind::of(owner) == Some(OwnerKind::Application);
+    if !resolved.parents.last().map_or(values_files.is_empty(), |parent| is_application(&parent.owner)) {
+        return Vec::new();
+    }
+    let (files, mut found) = (lookup.snapshot.files, Vec::new());
+    let is_unlinked = |file: &&str| files.link(file).is_none() && files.links_to(file).is_empty();
+    for file in files.under(&child(chart, "templates")).filter(is_unlinked) {
+        for index in matching_blocks(&lookup.snapshot.text(file).unwrap_or_default(), current) {
+            let path = vec![Segment::Document(index), key("resources")];
+            found.push(EditLocation::new(file, path, Shape::Block, Preference::LastResort));
+        }
+    }
+    found
+}
