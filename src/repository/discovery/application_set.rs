@@ -1,4 +1,5 @@
-//! Expansion of Argo CD `ApplicationSet` objects with list, git, cluster and matrix generators and simple `{{ name }}` parameters.
+//! Expansion of Argo CD `ApplicationSet` objects with list, git, cluster, matrix and merge generators and simple
+//! `{{ name }}` parameters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +12,9 @@ use crate::repository::json::{self, items, leaves, string};
 
 type Parameters = BTreeMap<String, String>;
 
+/// The name of the stand-in for the clusters of a cluster generator.
+const OTHER_CLUSTER: &str = "OTHER-CLUSTER";
+
 pub fn is_application_set(object: &Value) -> bool {
     object["kind"] == "ApplicationSet" && string(&object["apiVersion"]).starts_with("argoproj.io/")
 }
@@ -21,7 +25,12 @@ pub fn expand(files: &Files, set: &Value) -> Vec<Value> {
     let mut application = json!({"apiVersion": set["apiVersion"], "kind": "Application", "spec": template["spec"]});
     application["metadata"] = json!({"name": template["metadata"]["name"], "namespace": set["metadata"]["namespace"]});
     let all = items(&set["spec"]["generators"]).iter().flat_map(|generator| generate(files, generator));
-    let all = all.map(|parameters| substitute(&application, &parameters));
+    // Owners are identified by name, so each stand-in needs its own.
+    let all = all.enumerate().map(|(index, mut parameters)| {
+        let names = parameters.values_mut().filter(|value| index > 0 && *value == OTHER_CLUSTER);
+        names.for_each(|name| *name = format!("{OTHER_CLUSTER}-{index}"));
+        substitute(&application, &parameters)
+    });
     let is_complete = |application: &Value| {
         let spec = &application["spec"];
         [&application["metadata"], &spec["source"], &spec["sources"]]
@@ -40,10 +49,13 @@ fn generate(files: &Files, generator: &Value) -> Vec<Parameters> {
         return generate(files, first).into_iter().flat_map(combine).collect();
     }
     // The clusters are unknown. One stand-in reveals the files that all of them read.
-    if generator.get("clusters").is_some() {
-        return vec![
-            ["name", "nameNormalized", "server"].map(|key| (key.to_owned(), "OTHER-CLUSTER".to_owned())).into(),
-        ];
+    if let Some(clusters) = generator.get("clusters") {
+        let cluster = ["name", "nameNormalized", "server"].map(|key| (key.to_owned(), OTHER_CLUSTER.to_owned())).into();
+        let values = flatten(&json!({"values": substitute(&clusters["values"], &cluster)}));
+        return vec![cluster.into_iter().chain(values).collect()];
+    }
+    if let Some(merge) = generator.get("merge") {
+        return merged(files, merge);
     }
     let git = &generator["git"];
     let directories = files.texts().filter(|_| git["directories"].is_array()).flat_map(|(file, _)| ancestors(file));
@@ -56,6 +68,31 @@ fn generate(files: &Files, generator: &Value) -> Vec<Parameters> {
     });
     let elements = items(&generator["list"]["elements"]).iter().map(flatten);
     elements.chain(directories.into_iter().map(path_parameters)).chain(configs).collect()
+}
+
+/// The parameters of a merge generator's first generator, overridden by the later entries with the same merge keys.
+fn merged(files: &Files, merge: &Value) -> Vec<Parameters> {
+    let keys = items(&merge["mergeKeys"]).iter().map(string).collect::<Vec<_>>();
+    let mut generated = items(&merge["generators"]).iter().map(|generator| generate(files, generator));
+    let (bases, overrides) = (generated.next().unwrap_or_default(), generated.flatten().collect::<Vec<_>>());
+    // A cluster with overrides of its own is found through its live Application. Equal overrides mean shared files.
+    let without_keys = |entry: &Parameters| {
+        entry.clone().into_iter().filter(|(name, _)| !keys.contains(&name.as_str())).collect::<Parameters>()
+    };
+    let mut seen = BTreeSet::new();
+    let shared =
+        overrides.iter().map(without_keys).filter(|entry| !seen.insert(entry.clone())).collect::<BTreeSet<_>>();
+    let mut all = Vec::new();
+    for base in bases {
+        if keys.iter().any(|key| base.get(*key).is_some_and(|value| value == OTHER_CLUSTER)) {
+            all.extend(shared.iter().map(|entry| base.clone().into_iter().chain(entry.clone()).collect()));
+            all.push(base);
+        } else {
+            let matching = overrides.iter().filter(|entry| keys.iter().all(|key| entry.get(*key) == base.get(*key)));
+            all.push(base.clone().into_iter().chain(matching.flat_map(Parameters::clone)).collect());
+        }
+    }
+    all
 }
 
 /// The paths that match an entry of a git generator and none of its exclusions.

@@ -327,3 +327,24 @@ fn a_plugin_that_may_set_the_resources_is_refused(#[case] file: &str, #[case] te
     let refusal = with_plugin(&[(file, &text)]).refusal();
     assert!(refusal.starts_with("cannot render deployment/web: app is rendered by an Argo CD plugin"), "{refusal}");
 }
+
+#[rstest]
+#[case::default_path("{clusters: {values: {size: small}}}", "small", true)]
+#[case::path_of_two_clusters("{clusters: {values: {size: small}}}", "large", true)]
+#[case::path_of_one_cluster("{clusters: {values: {size: small}}}", "huge", false)]
+#[case::listed_clusters("{list: {elements: [{name: a}, {name: b}, {name: c}]}}", "large", true)]
+#[case::override_without_a_cluster("{list: {elements: [{name: a}, {name: c}]}}", "large", false)]
+fn a_merge_generator_declares_shared_paths(#[case] base: &str, #[case] path: &str, #[case] is_shared: bool) {
+    let overrides = "[{name: a, values.size: large}, {name: b, values.size: large}, {name: c, values.size: huge}]";
+    let set = format!(
+        "apiVersion: argoproj.io/v1alpha1\nkind: ApplicationSet\nmetadata: {{name: web}}\nspec:\n  generators:\n  \
+         - merge: {{mergeKeys: [name], generators: [{base}, {{list: {{elements: {overrides}}}}}]}}\n  template:\n    \
+         metadata: {{name: 'web-{{{{name}}}}'}}\n    spec: {{source: {{path: '{{{{values.size}}}}'}}}}\n"
+    );
+    let mut tree = tree(&[("set.yaml", &set), (&format!("{path}/web.yaml"), WEB)]).argo("web-a");
+    tree.live.owners = json_documents(&application("web-a", &format!("{{path: {path}}}")));
+    match tree.place() {
+        Ok(placement) => assert!(!is_shared && placement.files.len() == 1, "{placement:?}"),
+        Err(error) => assert!(is_shared && matches!(error, PlacementError::Shared { .. }), "{error}"),
+    }
+}
