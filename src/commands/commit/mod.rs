@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::{Args, ValueHint};
 
 use self::output::{self as commit_result, CommitItem};
-use self::planner::{Planner, interrupted};
+use self::planner::{Planner, interrupted, interruptible};
 use super::args::formats;
 use super::args::workload::parse_all;
 use super::export::values_paths;
@@ -247,7 +247,7 @@ async fn plan(
     signals: &mut Signals,
 ) -> CommandResult<bool> {
     let (mut some_skipped, mut elsewhere) = (false, Vec::new());
-    let dirty = git.dirty().await?;
+    let dirty = interruptible(signals, git.dirty()).await??;
     for mut item in std::mem::take(items) {
         let (name, placement) =
             (named(&item.recommendation.workload), planner.place(session, &mut item, signals).await?);

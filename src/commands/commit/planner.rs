@@ -29,6 +29,16 @@ pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandErr
     CommandError::from_message(if signal == 2 { Exit::Interrupted } else { Exit::Terminated }, message)
 }
 
+/// Runs read-only work until a signal arrives.
+pub(crate) async fn interruptible<T>(signals: &mut Signals, work: impl Future<Output = T>) -> CommandResult<T> {
+    tokio::select! {
+        // Ctrl-C also kills git, which must not be reported as its failure.
+        biased;
+        signal = signals.next() => Err(interrupted(signal, "interrupted")),
+        result = work => Ok(result),
+    }
+}
+
 /// Runs blocking work. A signal stops the renderer and waits for the work, so that the scratch directory is removed.
 async fn blocking<T: Send + 'static>(
     tools: &Tools,
@@ -56,7 +66,8 @@ impl Planner {
         tools: Tools,
         signals: &mut Signals,
     ) -> CommandResult<Self> {
-        let (root, names, remotes) = (git.root.clone(), git.files().await?, git.remotes().await);
+        let names = interruptible(signals, git.files()).await??;
+        let (root, remotes) = (git.root.clone(), git.remotes().await);
         let renderer = Renderer::new(tools.clone())?;
         let deleted = git.deleted().await;
         let index = move || Repository::new(Files::read(&root, names).with_deleted(deleted), renderer, &remotes);

@@ -349,6 +349,25 @@ async fn a_commit_is_kept_if_git_dies_after_making_it(#[case] hook: &str, #[case
 }
 
 #[cfg(unix)]
+#[rstest::rstest]
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupt_of_a_git_query_is_not_a_git_failure(#[values("ls-files", "status")] subcommand: &str) {
+    use std::os::unix::process::CommandExt as _;
+    let desk = TestDir::new();
+    let _cluster = validated(&desk, &["web".to_owned()]).await;
+    let tree = Tree::new(&desk, "tree", &[("web.yaml", &manifest("web"))]);
+    let bin = desk.dir.path().join("bin");
+    std::fs::create_dir(&bin).unwrap();
+    let interrupt = format!("[ $3 = {subcommand} ] && kill -INT -$PPID");
+    desk.put("bin/git", &format!("#!/bin/sh\nPATH=${{PATH#*:}}\n{interrupt}\nexec git \"$@\"\n"));
+    make_executable(&bin.join("git"));
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
+    let mut command = desk.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
+    let output = CommandOutput::from(command.envs(GIT).env("PATH", path).process_group(0).output().unwrap());
+    assert_eq!((output.code, tree.commits(), tree.status()), (Some(130), 1, String::new()), "{output:?}");
+}
+
+#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_just_after_the_commit_still_counts_it() {
     use std::os::unix::process::CommandExt as _;
