@@ -77,7 +77,9 @@ pub fn template_note(workload: &WorkloadView) -> String {
 /// The label and the reason for a workload that an approval gate does not pass.
 pub fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
     let (label, reason) = match incomplete {
-        Incomplete::NotStarted => ("not started", "run the `rollout` command again to start it"),
+        Incomplete::NotStarted => {
+            ("not started", "it lacks the file's values and has no run for them; run `rollout -f`")
+        }
         Incomplete::OtherValues => {
             ("refused", "its run has values that differ from the file; run `rollout -f` to supersede it")
         }

@@ -12,12 +12,6 @@ use crate::core::fleet::approval::{self, Incomplete};
 use crate::error::CommandResult;
 use crate::render::control;
 
-#[derive(Default)]
-struct Assessment {
-    uses_approval: bool,
-    incomplete: Option<Incomplete>,
-}
-
 /// If any workload uses manual approval, refuses those whose rollout is incomplete. Returns whether a run is rolling
 /// back: it is resumed, but must not count as a success.
 pub(super) async fn check(all: &mut [Surveyed<'_>]) -> bool {
@@ -25,12 +19,9 @@ pub(super) async fn check(all: &mut [Surveyed<'_>]) -> bool {
         return false;
     }
     let assessments = iter(&*all).map(|one| assess(&one.target)).buffered(CONCURRENCY).collect::<Vec<_>>().await;
-    if assessments.iter().all(|result| result.as_ref().is_ok_and(|assessment| !assessment.uses_approval)) {
-        return false;
-    }
     let mut is_rolling_back = false;
     for (one, assessment) in all.iter_mut().zip(assessments).filter(|(one, _)| one.refusal().is_none()) {
-        match assessment.map(|assessment| assessment.incomplete) {
+        match assessment {
             Err(error) => one.outcome = Some(failed(&error)),
             Ok(None) => {}
             Ok(Some(Incomplete::RollingBack)) => is_rolling_back = true,
@@ -43,25 +34,22 @@ pub(super) async fn check(all: &mut [Surveyed<'_>]) -> bool {
     is_rolling_back
 }
 
-async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Assessment> {
+async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Option<Incomplete>> {
     let target = match operation {
         Operation::Control(request, target) if request.action == ControlAction::Resume => target,
-        Operation::Control(..) | Operation::Rollout(..) => return Ok(Assessment::default()),
+        Operation::Control(..) | Operation::Rollout(..) => return Ok(None),
     };
     let workload = session.workload(&target.workload).await?;
     let mut loaded = target.recommendation.clone();
     if let Some(loaded) = &mut loaded {
         match fit(loaded, session, |_| {}).await {
             // `rollout` skips such an entry of a recommender's report.
-            Err(error) if error.exit == Exit::Refused => return Ok(Assessment::default()),
+            Err(error) if error.exit == Exit::Refused => return Ok(None),
             result => result?,
         }
     }
     let (record, file) = (session.record(&workload).await?, loaded.as_ref().map(|loaded| &loaded.recommendation));
     let mut pods = session.cluster.cached_pods(&workload).await?;
     pods.retain(|pod| workload.owns(pod));
-    Ok(Assessment {
-        uses_approval: approval::uses_approval(&record, file),
-        incomplete: approval::incomplete(&record, file, &pods),
-    })
+    Ok(approval::incomplete(&record, file, &pods))
 }

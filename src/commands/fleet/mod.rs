@@ -135,6 +135,10 @@ pub async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options
     let mut all = survey(targets, clusters).await;
     let is_partial = approval::check(&mut all).await || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut all);
+    if let Some(Waves::Shares(_)) = options.waves {
+        // The first waves of a rerun must be the workloads that they had before.
+        all.sort_by_key(|one| !one.member.is_started);
+    }
     let has_work = !options.is_dry_run && all.iter().any(Surveyed::is_pending);
     if has_work && !confirm(prompt(&all, options), options.yes)? {
         return Ok(Exit::Done);

@@ -108,7 +108,7 @@ async fn control_status(
         return Ok(Status::NotFound(session.preflight().not_found_error(&member.workload).await.into()));
     };
     let record = session.record(&workload).await?;
-    member.uses_approval = approval::uses_approval(&record, None);
+    member.uses_approval = approval::uses_approval(&record);
     // Preflight prints the warnings when the workload starts.
     let run = match request.select(session, &workload, &record, &|_| {}).await? {
         Ok(selected) => selected.run,

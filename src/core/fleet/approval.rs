@@ -23,10 +23,9 @@ pub enum Incomplete {
     PodsLackValues(usize),
 }
 
-/// Whether the workload's last run needs or needed approvals. With a file, an unrelated run that has ended is ignored.
-pub fn uses_approval(record: &Record, file: Option<&Recommendation>) -> bool {
-    let is_relevant = |run: &&Run| !run.is_ended() || matches_file(run, file);
-    record.run.as_ref().filter(is_relevant).is_some_and(|run| run.started.policy.pause == Pause::Manual)
+/// Whether the workload's last run needs or needed approvals.
+pub fn uses_approval(record: &Record) -> bool {
+    record.run.as_ref().is_some_and(|run| run.started.policy.pause == Pause::Manual)
 }
 
 fn matches_file(run: &Run, file: Option<&Recommendation>) -> bool {

@@ -43,6 +43,9 @@ pub struct FleetMember {
     /// An earlier run denied the revision.
     #[serde(skip)]
     pub is_denied: bool,
+    /// Its recorded run is for the same revision.
+    #[serde(skip)]
+    pub is_started: bool,
     /// Its recorded run has `--pause manual`.
     #[serde(skip)]
     pub uses_approval: bool,
@@ -63,6 +66,7 @@ impl FleetMember {
             startup_warning: None,
             lacks_capacity: false,
             is_denied: false,
+            is_started: false,
             uses_approval: false,
         }
     }
@@ -85,6 +89,7 @@ impl FleetMember {
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
             is_denied: matches!(preflight.start_decision(spec), StartDecision::Denied(_)),
+            is_started: preflight.record.run.as_ref().is_some_and(|run| run.started.revision == spec.revision()),
             uses_approval: false,
             warning: preflight.too_large_warning(spec).or(shortage),
             startup_warning: preflight.safety.startup_warning.clone(),

@@ -390,8 +390,12 @@ async fn an_approval_gate_succeeds_only_when_every_workload_has_the_values() {
     assert_eq!(start(&["--waves=50%,100%"]), Some(9));
     assert_eq!(resume(&desk), (Some(8), counts(&[("not started", 1), ("validated", 1)])));
 
-    assert_eq!(start(&[]), Some(9));
     let file = std::fs::read_to_string(desk.dir.path().join("all.yaml")).unwrap();
+    desk.put("all.yaml", file.replace("50m", "60m"));
+    assert_eq!(resume(&desk), (Some(8), counts(&[("not started", 2)])));
+    desk.put("all.yaml", &file);
+
+    assert_eq!(start(&[]), Some(9));
     desk.put("all.yaml", file.replace("50m", "60m"));
     assert_eq!(resume(&desk), (Some(8), counts(&[("not started", 1), ("refused", 1)])));
     desk.put("all.yaml", file);
@@ -419,4 +423,24 @@ async fn a_paused_workload_shows_its_checks_and_does_not_block_the_next() {
     let status = desk.run(&["status", "-n=shop", "deploy/w0"]);
     assert!(status.stdout.contains("readiness: failed"), "{status:?}");
     assert_eq!(resume(&desk), (Some(8), counts(&[("rolled back", 1), ("validated", 1)])));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rerun_keeps_started_workloads_in_their_wave() {
+    let desk = TestDir::new();
+    let cluster = fleet(&desk, 3, &[]).await;
+    let start = || {
+        let flags = ["-f=all.yaml", "--waves=10%,100%", "--steps=1,100%", "--pause=manual", "--min-ready=0s"];
+        outcomes(&desk.run(&[&["rollout", "-n=shop", "-o=json", "-y"][..], &flags].concat()))
+    };
+    let first_wave = counts(&[("not tried", 2), ("paused", 1)]);
+    assert_eq!(start(), first_wave);
+    // With more pods, it would no longer sort first.
+    let (path, scale) = ("/apis/apps/v1/namespaces/shop/deployments/w0", r#"{"spec": {"replicas": 4}}"#);
+    cluster.sandbox.request("PATCH", path, "application/merge-patch+json", scale.into()).await.unwrap();
+    let scaled = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "w0") == 4);
+    assert!(scaled.await.is_ok());
+    assert_eq!(start(), first_wave);
+    assert_eq!(resume(&desk).0, Some(8));
+    assert_eq!(start(), counts(&[("paused", 2), ("unchanged", 1)]));
 }
