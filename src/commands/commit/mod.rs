@@ -130,7 +130,7 @@ pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let done = commit(session, &git, &planner, &mut items, &mut signals).await;
     commit_result::print(session, &git, &items, || commit_result::lines(&items))?;
     done?;
-    write_stderr(&commit_result::next(&items, branch.as_deref(), git.default_branch().await.as_deref()));
+    write_stderr(&commit_result::next(&items, &args.repo, branch.as_deref(), git.default_branch().await.as_deref()));
     Ok(exit)
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::IsTerminal as _;
+use std::path::Path;
 
 use serde_json::{Value, json};
 use similar::TextDiff;
@@ -14,7 +15,7 @@ use crate::core::model::workload::WorkloadKind;
 use crate::core::persist::ManagedBy;
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
-use crate::render::term::text::sanitize;
+use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::Placement;
 use crate::repository::git::Git;
 
@@ -109,7 +110,10 @@ pub(crate) fn diff(git: &Git, items: &[CommitItem]) -> String {
 }
 
 /// The commands that deploy the commits without a restart. Whatever triggers a sync must run while `adopt` holds the workloads.
-pub(crate) fn next(items: &[CommitItem], branch: Option<&str>, default_branch: Option<&str>) -> String {
+pub(crate) fn next(items: &[CommitItem], repo: &Path, branch: Option<&str>, default_branch: Option<&str>) -> String {
+    let directory =
+        (repo != Path::new(".")).then(|| format!(" -C {}", shell_quote(&sanitize(&repo.to_string_lossy()))));
+    let push = format!("git{} push", directory.unwrap_or_default());
     let committed = items.iter().filter(|item| item.commit.is_some()).collect::<Vec<_>>();
     let is_deployed = |branch: &str| match committed.iter().find_map(|item| item.synced_branch.as_deref()) {
         Some(synced) if synced == branch => true,
@@ -117,15 +121,15 @@ pub(crate) fn next(items: &[CommitItem], branch: Option<&str>, default_branch: O
     };
     let topic_branch = branch.filter(|branch| !is_deployed(branch));
     let trigger = match (branch, topic_branch) {
-        (None, _) => "git push origin HEAD:BRANCH",
-        (_, None) => "git push",
+        (None, _) => &format!("{push} origin HEAD:BRANCH"),
+        (_, None) => &push,
         (_, Some(_)) => "MERGE-COMMAND",
     };
     let mut lines = deploy_commands(&committed, trigger);
     if let Some(branch) = topic_branch.map(sanitize) {
         lines.splice(
             0..0,
-            [format!("git push -u origin {branch}"), "open a pull request; once it is approved:".to_owned()],
+            [format!("{push} -u origin {branch}"), "open a pull request; once it is approved:".to_owned()],
         );
         lines.push(format!("MERGE-COMMAND is, for example, `gh pr merge {branch} --merge`."));
         if committed.iter().any(|item| !item.is_adopted) {

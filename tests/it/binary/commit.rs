@@ -240,9 +240,9 @@ async fn unusual_paths_submodules_and_new_files() {
     assert!(asked.stderr.contains("This makes 1 commit on a detached HEAD"), "{asked:?}");
     let done = commit(&desk, &tree.root.join("the apps"), &["deploy", "web", "--yes"]);
     assert_eq!((done.code, tree.text(path)), (Some(0), old.replace("cpu: 100m", "cpu: 150m")), "{done:?}");
-    assert!(done.stderr.ends_with(
-        "next  git push origin HEAD:BRANCH\n      kubectl kapr adopt deployment/web -n shop -- kubectl apply -f FILE\n"
-    ), "{done:?}");
+    let push = format!("next  git -C '{}' push origin HEAD:BRANCH", tree.root.join("the apps").display());
+    let adopt = "kubectl kapr adopt deployment/web -n shop -- kubectl apply -f FILE";
+    assert!(done.stderr.ends_with(&format!("{push}\n      {adopt}\n")), "{done:?}");
     assert_eq!(tree.text("built/web.yaml"), manifest("web"));
 
     // A submodule is a separate repository.
@@ -299,8 +299,7 @@ async fn a_topic_branch_is_merged_through_adopt() {
     commit(&desk, &tree.root, &["deploy/web", "--yes", "--strict"]).refused(7, &[reason, "app: requests.cpu=150m"]);
     assert_eq!((tree.commits(), tree.status()), (1, String::new()));
     let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
-    for words in [&format!("not verified: {reason}"), "next  git push -u origin resize\n", "-n shop -- MERGE-COMMAND\n"]
-    {
+    for words in [&format!("not verified: {reason}"), " push -u origin resize\n", "-n shop -- MERGE-COMMAND\n"] {
         assert!(done.stderr.contains(words), "{done:?}");
     }
     assert!(tree.git(&["log", "-1", "--format=%B"]).contains("The edit was not verified: the source of"));
