@@ -265,6 +265,7 @@ impl From<PlacementError> for CommandError {
             PlacementError::NoContainer { .. } => "deploy the current manifest first, then validate the values again",
             PlacementError::AboveLimit { .. } => "validate the request and the limit in one run",
             PlacementError::UnknownKey { .. } => "pass --values-file FILE --values-path CONTAINER=PATH",
+            PlacementError::NoEffect { is_hard_coded: true, .. } => "set the values by hand",
             PlacementError::NoEffect { .. } => "check --values-file and --values-path, or set the values by hand",
             PlacementError::IncompleteSearch { .. } => {
                 "retry, with a longer --render-timeout if it timed out; if it fails again, set the values by hand"

@@ -323,7 +323,7 @@ fn no_eligible_pods(workload: &WorkloadRef, reasons: &[(Box<str>, usize, Ineligi
 }
 
 fn reason((pod, pods, reason): &(Box<str>, usize, IneligibleReason)) -> String {
-    if *pods == 1 { format!("pod {pod} {reason}") } else { format!("pod {pod} (and {} like it) {reason}", pods - 1) }
+    if *pods == 1 { format!("pod {pod} {reason}") } else { format!("pod {pod} (and {} more) {reason}", pods - 1) }
 }
 
 fn heap_exceeds_limit(workload: &WorkloadRef, runtime: &runtime::HeapCheck) -> String {

@@ -12,7 +12,7 @@ use super::term::text::{self, plural, sanitize};
 use super::usage::charts;
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::resources::ResourceKey;
-use crate::core::recommend::{ContainerRecommendation, WorkloadRecommendation};
+use crate::core::recommend::{ContainerRecommendation, SkipReason, WorkloadRecommendation};
 use crate::core::usage::{UsageHistory, is_fully_covered, short_duration};
 
 #[derive(Debug)]
@@ -114,7 +114,11 @@ pub fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
 fn next_steps(view: &RecommendView) -> Vec<String> {
     let changed = || view.workloads.iter().filter(|workload| workload.recommendation().is_some());
     if changed().next().is_none() {
-        return Vec::new();
+        let lacks_history = |workload: &WorkloadRecommendation| {
+            matches!(workload.skipped, Some(SkipReason::NoHistory(_) | SkipReason::ShortHistory))
+        };
+        let advice = "wait for a day of data, or choose values with `rollout --requests` and `--limits`";
+        return view.workloads.iter().any(lacks_history).then(|| advice.to_owned()).into_iter().collect();
     }
     let flags = if view.has_prometheus_flags { " with the same Prometheus flags" } else { "" };
     let save = format!("add `-o yaml > FILE` to save the values, then run{flags}:");

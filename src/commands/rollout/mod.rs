@@ -177,7 +177,10 @@ pub async fn preflight(
     if let StartDecision::Resume(run) = report.start_decision(spec)
         && run.started.policy != report.policy(spec).for_record()
     {
-        warn(&[format!("run {} keeps the settings it was started with", run.started.run)]);
+        warn(&[format!(
+            "run {} keeps the settings it was started with; to change them, roll it back first",
+            run.started.run
+        )]);
     }
     let (prompt, warnings) = (prompt(session, spec, &report), report.prompt_warnings(spec));
     let start = report.start(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));

@@ -252,7 +252,7 @@ impl AnalysisPolicy {
                 _ => return None,
             };
             (threshold > Decimal::ONE).then(|| {
-                format!("{name} is a ratio and can never exceed {threshold}; for a percentage, write {threshold}%")
+                format!("{name} is a ratio from 0 to 1, so its threshold {threshold} has no effect; did you mean {threshold}%?")
             })
         })
     }
@@ -354,7 +354,7 @@ mod tests {
         }
         assert_eq!(
             with("cpu-throttling:25").threshold_warnings().collect::<Vec<_>>(),
-            ["cpu-throttling is a ratio and can never exceed 25; for a percentage, write 25%"]
+            ["cpu-throttling is a ratio from 0 to 1, so its threshold 25 has no effect; did you mean 25%?"]
         );
         assert_eq!(with("memory-headroom:1").threshold_warnings().count(), 0);
     }

@@ -84,7 +84,10 @@ impl Reporter<FleetEvent> for Plain {
                 let all = text::plural(started.members.len(), "workload");
                 (
                     None,
-                    Some(("fleet", format!("{all}, {} at a time; {} may fail", started.parallel, started.max_failed))),
+                    Some((
+                        "fleet",
+                        format!("{all}, {} at a time; failure budget {}", started.parallel, started.max_failed),
+                    )),
                 )
             }
             FleetEvent::Run { member, event } => (Some(*member), self.run_event_line(*member, event)),

@@ -284,7 +284,7 @@ fn notes(view: &PlanView<'_>, page: &mut Page) {
     for (at, (asked, refusal)) in view.preflight.dry_run_rejections().enumerate() {
         let label = if at == 0 { "server" } else { "" };
         let others = asked.pods.len().saturating_sub(1);
-        let alike = if others > 0 { format!(" (and {others} like it)") } else { String::new() };
+        let alike = if others > 0 { format!(" (and {others} more)") } else { String::new() };
         page.field(
             label,
             &format!("pod {}{alike}: {}", text::sanitize(&asked.pod), text::sanitize(&refusal.to_string())),

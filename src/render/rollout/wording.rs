@@ -141,7 +141,7 @@ pub fn run_and_revision(started: &Started) -> String {
 fn restored_summary(result: &RunResult) -> String {
     let restored = result.pods.iter().any(|pod| !matches!(pod.state, PodState::Gone | PodState::Foreign));
     match (result.pods.is_empty(), restored) {
-        (true, _) => "no pod had been touched".to_owned(),
+        (true, _) => "no pod was changed".to_owned(),
         (false, false) => format!("no pod was left to restore{}", except(result, EXCLUDED)),
         (false, true) => {
             let old = old_values(result);
