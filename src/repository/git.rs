@@ -178,9 +178,10 @@ impl Git {
         if subcommand == "status" {
             command.env("GIT_OPTIONAL_LOCKS", "0");
         }
-        // These find the outcome of a commit and clean up after it, so the terminal's Ctrl-C must not reach them.
+        // Ctrl-C must only reach commands that may wait for a hook, a filter or a passphrase. A killed query would look
+        // like a git failure, and others find the outcome of a commit and clean up after it.
         #[cfg(unix)]
-        if ["rev-parse", "diff", "reset", "rm"].contains(&subcommand) {
+        if !["add", "commit"].contains(&subcommand) {
             command.process_group(0);
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -32,7 +32,6 @@ pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandErr
 /// Runs read-only work until a signal arrives.
 pub(crate) async fn interruptible<T>(signals: &mut Signals, work: impl Future<Output = T>) -> CommandResult<T> {
     tokio::select! {
-        // Ctrl-C also kills git, which must not be reported as its failure.
         biased;
         signal = signals.next() => Err(interrupted(signal, "interrupted")),
         result = work => Ok(result),
