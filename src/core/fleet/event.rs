@@ -19,6 +19,7 @@ use crate::core::usage::{UsageHistory, UsageRisk};
 /// A planned workload of the fleet.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts from preflight")]
 pub struct FleetMember {
     pub workload: WorkloadRef,
     pub context: Option<String>,

@@ -358,7 +358,7 @@ async fn an_interrupt_of_a_git_query_is_not_a_git_failure(#[values("ls-files", "
     let bin = desk.dir.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
     let interrupt = format!("[ $3 = {subcommand} ] && kill -INT -$PPID");
-    desk.put("bin/git", &format!("#!/bin/sh\nPATH=${{PATH#*:}}\n{interrupt}\nexec git \"$@\"\n"));
+    desk.put("bin/git", format!("#!/bin/sh\nPATH=${{PATH#*:}}\n{interrupt}\nexec git \"$@\"\n"));
     make_executable(&bin.join("git"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let mut command = desk.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
