@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use kapr::core::model::policy::OnDeferred;
+
 use crate::invariants::{Invariant, Violation};
 use crate::scenario::Scenario;
 use crate::simulation::{Outcome, simulate};
@@ -26,7 +28,9 @@ pub fn evaluate(scenario: &Scenario) -> Verdict {
         let mut undisturbed = scenario.clone();
         undisturbed.actions.retain(|timed| timed.at.is_none());
         let other = simulate(&undisturbed).end;
-        if other != end {
+        // A resumed run restarts the deferred timeouts, which decide whether a pod is evicted or gets the capacity of another.
+        let may_evict_other_pods = scenario.policy.on_deferred == OnDeferred::Evict;
+        if other.0 != end.0 || other.1 != end.1 && !may_evict_other_pods {
             let message = format!("{} with {:?}; without interruptions {} with {:?}", end.0, end.1, other.0, other.1);
             trace.push((Duration::ZERO, format!("VIOLATED: {}: {message}", Invariant::SameResult.description())));
             violations.push(Violation { invariant: Invariant::SameResult, message });
