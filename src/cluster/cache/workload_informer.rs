@@ -4,7 +4,7 @@ use kube::Client;
 use kube::runtime::watcher::Config;
 
 use super::reflector::Reflector;
-use crate::cluster::resources::workloads::{ReplicaSetInfo, deployment_view, with_replica_sets};
+use crate::cluster::resources::workloads::{PAGE_SIZE, ReplicaSetInfo, deployment_view, with_replica_sets};
 use crate::cluster::wire::partial_workload::api;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 
@@ -16,9 +16,10 @@ pub(crate) struct WorkloadInformer {
 impl WorkloadInformer {
     pub(crate) fn new(client: &Client, namespace: &str) -> Self {
         let api = |kind| api(client, kind, namespace);
+        let config = || Config::default().page_size(PAGE_SIZE);
         Self {
-            deployments: Reflector::of(api(WorkloadKind::Deployment), Config::default(), deployment_view),
-            sets: Reflector::of(api(WorkloadKind::ReplicaSet), Config::default(), ReplicaSetInfo::of),
+            deployments: Reflector::of(api(WorkloadKind::Deployment), config(), deployment_view),
+            sets: Reflector::of(api(WorkloadKind::ReplicaSet), config(), ReplicaSetInfo::of),
         }
     }
 

@@ -19,6 +19,9 @@ use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
 use crate::core::model::workload::{ConflictingController, RelatedWorkload, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::persist::{ManagedBy, OperatorOwner, REVISION};
 
+/// Workloads per list request. Decoded, each takes about 17 kB, mostly for its managed fields.
+pub(crate) const PAGE_SIZE: u32 = 100;
+
 /// The template revision label of StatefulSet and DaemonSet pods.
 const REVISION_HASH: &str = "controller-revision-hash";
 
@@ -115,10 +118,9 @@ pub async fn list(
     namespace: Option<&str>,
     selector: &str,
 ) -> Result<Vec<WorkloadRef>, ClusterError> {
-    const PAGE: u32 = 500;
     let api = namespace
         .map_or_else(|| Api::all_with(client.clone(), &resource(kind)), |name| api::<Status>(client, kind, name));
-    let (mut params, mut workloads) = (ListParams::default().labels(selector).limit(PAGE), Vec::new());
+    let (mut params, mut workloads) = (ListParams::default().labels(selector).limit(PAGE_SIZE), Vec::new());
     loop {
         let page = api.list_metadata(&params).await;
         let page = page.map_err(|error| ClusterError::of(format!("cannot list {}", kind.plural()), &error))?;
