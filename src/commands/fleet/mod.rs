@@ -136,7 +136,7 @@ pub async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options
     let is_partial = approval::check(&mut all).await || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut all);
     if let Some(Waves::Shares(_)) = options.waves {
-        // The first waves of a rerun must be the workloads that they had before.
+        // A rerun keeps the workloads of its first waves. One that failed is replaced, so that the wave still tests something.
         all.sort_by_key(|one| !one.member.is_started);
     }
     let has_work = !options.is_dry_run && all.iter().any(Surveyed::is_pending);

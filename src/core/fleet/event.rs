@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::MaxFailed;
 use crate::core::exit::Exit;
-use crate::core::journal::Run;
+use crate::core::journal::{Run, Stage};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::plan::Plan;
@@ -44,7 +44,7 @@ pub struct FleetMember {
     /// An earlier run denied the revision.
     #[serde(skip)]
     pub is_denied: bool,
-    /// Its recorded run is for the same revision.
+    /// Its recorded run is for the same revision, and is unfinished or validated.
     #[serde(skip)]
     pub is_started: bool,
     /// Its recorded run has `--pause manual`.
@@ -80,6 +80,10 @@ impl FleetMember {
             | StartDecision::Supersede(_)
             | StartDecision::Denied(_) => RequestsDelta::of(&preflight.plan),
         };
+        let is_started = |run: &Run| {
+            let has_failed = matches!(&run.stage, Stage::Ended { outcome, .. } if !outcome.is_validated());
+            run.started.revision == spec.revision() && !has_failed && !run.is_rolling_back()
+        };
         let shortage = preflight.shortages().first().map(ToString::to_string);
         Self {
             workload: preflight.workload.reference.clone(),
@@ -90,7 +94,7 @@ impl FleetMember {
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
             is_denied: matches!(preflight.start_decision(spec), StartDecision::Denied(_)),
-            is_started: preflight.record.run.as_ref().is_some_and(|run| run.started.revision == spec.revision()),
+            is_started: preflight.record.run.as_ref().is_some_and(is_started),
             uses_approval: false,
             warning: preflight.too_large_warning(spec).or(shortage),
             startup_warning: preflight.safety.startup_warning.clone(),

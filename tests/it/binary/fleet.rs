@@ -444,3 +444,12 @@ async fn a_rerun_keeps_started_workloads_in_their_wave() {
     assert_eq!(resume(&desk).0, Some(8));
     assert_eq!(start(), counts(&[("paused", 2), ("unchanged", 1)]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rerun_does_not_count_a_failed_workload_as_its_first_wave() {
+    let desk = TestDir::new();
+    let _cluster = fleet(&desk, 3, &[0, 1]).await;
+    let run = || outcomes(&rollout(&desk, &["--waves=10%,100%", "--parallel=2"]));
+    assert_eq!(run(), counts(&[("not tried", 2), ("rolled back", 1)]));
+    assert_eq!(run(), counts(&[("not tried", 1), ("refused", 1), ("rolled back", 1)]));
+}
