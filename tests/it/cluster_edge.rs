@@ -103,7 +103,8 @@ async fn rbac_yaml_grants_the_resize_that_a_namespace_admin_lacks() {
         &kubeconfig,
         &name,
         "kapr-ann",
-        &[&["patch pods/resize", "get rollouts.argoproj.io", VPA], &OF_CLUSTER[..]].concat(),
+        &[&["patch pods/resize", "get rollouts.argoproj.io", VPA, "list rollouts.argoproj.io"], &OF_CLUSTER[..]]
+            .concat(),
     )
     .await;
 
