@@ -1,5 +1,5 @@
-//! Discovery of Prometheus-compatible servers: finds candidate Services by their labels, then asks each for the pods'
-//! series. Candidates are reached only through the API server's proxy, and never with credentials.
+//! Discovery of Prometheus-compatible servers: finds candidate Services by their labels, then queries each for the
+//! pods' series. Candidates are reached only through the API server's proxy, and never with credentials.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -88,7 +88,7 @@ struct PrometheusCandidate {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DiscoveryFailure {
     pub reason: String,
-    /// The flags that name each candidate, with what it answered.
+    /// The flags that name each candidate, with the result of its probe.
     pub candidates: Vec<String>,
 }
 

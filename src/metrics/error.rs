@@ -93,7 +93,7 @@ impl MetricsError {
 
     /// Whether a smaller query may succeed: this one hit a sample limit, a size limit or a timeout.
     pub fn is_too_expensive(&self) -> bool {
-        const SIGNS: [&str; 5] = ["too many", "exceed", "limit", "timed out", "timeout"];
+        const KEYWORDS: [&str; 5] = ["too many", "exceed", "limit", "timed out", "timeout"];
         match &self.problem {
             MetricsErrorKind::Timeout(_)
             | MetricsErrorKind::TooLong(_)
@@ -103,7 +103,7 @@ impl MetricsError {
             MetricsErrorKind::Execution(message)
             | MetricsErrorKind::BadQuery(message)
             | MetricsErrorKind::Unavailable { status: 500.., message } => {
-                SIGNS.iter().any(|sign| message.contains(sign))
+                KEYWORDS.iter().any(|keyword| message.contains(keyword))
             }
             _ => false,
         }

@@ -31,7 +31,7 @@ impl HttpTransport {
     /// Validates the settings without sending a request.
     pub fn new(url: &str, source: &PrometheusSource) -> Result<Self, MetricsError> {
         let name = source.to_string();
-        Self::build(url, source).map_err(|problem| MetricsError::new(&name, problem))
+        Self::build(url, source).map_err(|kind| MetricsError::new(&name, kind))
     }
 
     fn build(url: &str, source: &PrometheusSource) -> Result<Self, MetricsErrorKind> {
@@ -42,20 +42,20 @@ impl HttpTransport {
         Ok(Self { base, source: source.clone(), client: client(source)? })
     }
 
-    fn url(&self, call: &QueryRequest) -> Url {
+    fn url(&self, query: &QueryRequest) -> Url {
         let mut url = self.base.clone();
-        let path = format!("{}{}", url.path().trim_end_matches('/'), call.path);
+        let path = format!("{}{}", url.path().trim_end_matches('/'), query.path);
         url.set_path(&path);
-        url.set_query(call.url_query(self.base.query()).as_deref());
+        url.set_query(query.url_query(self.base.query()).as_deref());
         url
     }
 
-    async fn exchange(&self, call: QueryRequest) -> Result<QueryResponse, MetricsErrorKind> {
-        let url = self.url(&call);
-        let mut request = match call.method {
+    async fn exchange(&self, query: QueryRequest) -> Result<QueryResponse, MetricsErrorKind> {
+        let url = self.url(&query);
+        let mut request = match query.method {
             Method::Get => self.client.get(url),
             Method::Post => {
-                self.client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(call.form)
+                self.client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(query.form)
             }
         };
         request = request.headers(headers(&self.source)?);
@@ -81,8 +81,8 @@ impl HttpTransport {
 }
 
 impl Transport for HttpTransport {
-    fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
-        Box::pin(self.exchange(call))
+    fn send(&self, query: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
+        Box::pin(self.exchange(query))
     }
 
     fn secrets(&self) -> Vec<String> {
@@ -92,18 +92,18 @@ impl Transport for HttpTransport {
 
 /// The request headers, including those read from files.
 pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, MetricsErrorKind> {
-    let bad = |name: &String| MetricsErrorKind::Settings(format!("invalid name or value for header {name:?}"));
+    let invalid = |name: &String| MetricsErrorKind::Settings(format!("invalid name or value for header {name:?}"));
     let mut headers = HeaderMap::new();
-    let mut put = |name: &String, value: &str| {
-        let key = HeaderName::try_from(name).map_err(|_| bad(name))?;
-        let mut value = HeaderValue::from_str(value).map_err(|_| bad(name))?;
+    let mut insert = |name: &String, value: &str| {
+        let key = HeaderName::try_from(name).map_err(|_| invalid(name))?;
+        let mut value = HeaderValue::from_str(value).map_err(|_| invalid(name))?;
         value.set_sensitive(true);
         headers.insert(key, value);
         Ok(())
     };
-    source.headers.iter().try_for_each(|(name, value)| put(name, value))?;
+    source.headers.iter().try_for_each(|(name, value)| insert(name, value))?;
     for (name, file) in &source.header_files {
-        put(name, &read_secret(file)?)?;
+        insert(name, &read_secret(file)?)?;
     }
     Ok(headers)
 }
@@ -120,8 +120,8 @@ pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
     if let Some(url) = source.url.as_deref().and_then(|url| Url::parse(url).ok())
         && let Some(password) = url.password()
     {
-        let word = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        all.push(STANDARD.encode(format!("{}:{}", word(url.username()), word(password))));
+        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        all.push(STANDARD.encode(format!("{}:{}", decode(url.username()), decode(password))));
     }
     all
 }
@@ -129,7 +129,7 @@ pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
 fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
     // The builder panics without a crypto provider. This is a no-op if the binary has already installed one.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let broken =
+    let tls_error =
         |error: reqwest::Error| MetricsErrorKind::Settings(format!("TLS cannot be set up: {}", root_cause(&error)));
     // A redirect usually leads to a login page. Report it rather than follow it with the token.
     let mut builder = Client::builder()
@@ -137,8 +137,9 @@ fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
         .connect_timeout(CONNECT_TIMEOUT)
         .user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION")));
     // The image of `job` has no system CA certificates, which plain HTTP does not need.
-    let is_plain = source.url.as_deref().and_then(|url| Url::parse(url).ok()).is_some_and(|url| url.scheme() == "http");
-    if is_plain && Client::builder().build().is_err() {
+    let is_plain_http =
+        source.url.as_deref().and_then(|url| Url::parse(url).ok()).is_some_and(|url| url.scheme() == "http");
+    if is_plain_http && Client::builder().build().is_err() {
         builder = builder.tls_certs_only([]);
     }
     let identity = match (&source.client_certificate_file, &source.client_key_file) {
@@ -149,27 +150,27 @@ fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
         }
     };
     if let Some(file) = source.ca_file.as_ref().filter(|_| !source.insecure_skip_tls_verify) {
-        return builder.tls_backend_preconfigured(tls_config_with_ca(file, identity)?).build().map_err(broken);
+        return builder.tls_backend_preconfigured(tls_config_with_ca(file, identity)?).build().map_err(tls_error);
     }
     if let Some((mut pem, key)) = identity {
         pem.push(b'\n');
         pem.extend(key);
-        builder = builder.identity(Identity::from_pem(&pem).map_err(broken)?);
+        builder = builder.identity(Identity::from_pem(&pem).map_err(tls_error)?);
     }
-    builder.tls_danger_accept_invalid_certs(source.insecure_skip_tls_verify).build().map_err(broken)
+    builder.tls_danger_accept_invalid_certs(source.insecure_skip_tls_verify).build().map_err(tls_error)
 }
 
 /// TLS configuration that verifies as for a kubeconfig: the file may hold a CA or the server's own certificate.
 fn tls_config_with_ca(file: &str, identity: Option<(Vec<u8>, Vec<u8>)>) -> Result<ClientConfig, MetricsErrorKind> {
-    let broken = |error: rustls::Error| MetricsErrorKind::Settings(format!("TLS cannot be set up: {error}"));
-    let none = |what: &str| MetricsErrorKind::Settings(format!("no {what}"));
-    let trusted = certificates(&file_bytes(file)?).ok_or_else(|| none(&format!("certificate in {file}")))?;
-    let verifier = verifier(trusted).map_err(broken)?;
+    let tls_error = |error: rustls::Error| MetricsErrorKind::Settings(format!("TLS cannot be set up: {error}"));
+    let missing = |what: &str| MetricsErrorKind::Settings(format!("no {what}"));
+    let trusted = certificates(&file_bytes(file)?).ok_or_else(|| missing(&format!("certificate in {file}")))?;
+    let verifier = verifier(trusted).map_err(tls_error)?;
     let config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier);
     let Some((certificate, key)) = identity else { return Ok(config.with_no_client_auth()) };
-    let chain = certificates(&certificate).ok_or_else(|| none("certificate in the client certificate file"))?;
-    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| none("private key in the client key file"))?;
-    config.with_client_auth_cert(chain, key).map_err(broken)
+    let chain = certificates(&certificate).ok_or_else(|| missing("certificate in the client certificate file"))?;
+    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| missing("private key in the client key file"))?;
+    config.with_client_auth_cert(chain, key).map_err(tls_error)
 }
 
 fn file_bytes(file: &str) -> Result<Vec<u8>, MetricsErrorKind> {
@@ -178,13 +179,13 @@ fn file_bytes(file: &str) -> Result<Vec<u8>, MetricsErrorKind> {
 
 /// Reads a secret from a file. Errors omit the path, in case the secret itself was passed instead.
 fn read_secret(file: &str) -> Result<String, MetricsErrorKind> {
-    let unread = |why: String| {
+    let read_error = |why: String| {
         MetricsErrorKind::Settings(format!(
             "cannot read the token, password or header file: {why}; pass a file path, not the secret"
         ))
     };
-    let bytes = std::fs::read(file).map_err(|error| unread(error.to_string()))?;
-    String::from_utf8(bytes).map(|text| text.trim().to_owned()).map_err(|_| unread("invalid UTF-8".to_owned()))
+    let bytes = std::fs::read(file).map_err(|error| read_error(error.to_string()))?;
+    String::from_utf8(bytes).map(|text| text.trim().to_owned()).map_err(|_| read_error("invalid UTF-8".to_owned()))
 }
 
 fn unreachable(error: &reqwest::Error) -> MetricsErrorKind {

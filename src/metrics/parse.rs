@@ -19,7 +19,7 @@ pub(super) const TOO_LARGE: &str = "too many series";
 /// A parsed success or error response.
 #[derive(Debug, Default)]
 pub(super) struct Body {
-    pub answer: QueryResult,
+    pub result: QueryResult,
     /// `success` or `error`; empty if this is not a Prometheus response.
     pub status: String,
     pub error_type: String,
@@ -65,10 +65,10 @@ impl<'de> Visitor<'de> for BodyVisitor<'_> {
                 "error" => body.error = text(map.next_value()?),
                 "kind" => body.kind = text(map.next_value()?),
                 "message" => body.message = text(map.next_value()?),
-                "warnings" => body.answer.warnings = map.next_value::<Option<_>>()?.unwrap_or_default(),
-                "infos" => body.answer.infos = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                "warnings" => body.result.warnings = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                "infos" => body.result.infos = map.next_value::<Option<_>>()?.unwrap_or_default(),
                 "isPartial" => body.is_partial = map.next_value::<serde_json::Value>()? == true,
-                "data" => map.next_value_seed(Data(&mut body.answer, self.0))?,
+                "data" => map.next_value_seed(Data(&mut body.result, self.0))?,
                 _ => {
                     map.next_value::<IgnoredAny>()?;
                 }
@@ -351,7 +351,7 @@ mod tests {
             {"metric":{"pod":"web-1"},"values":[]}]}}"#,
         );
         assert_eq!(body.status, "success");
-        let [series] = body.answer.series.as_slice() else { panic!("one series") };
+        let [series] = body.result.series.as_slice() else { panic!("one series") };
         assert_eq!((&*series.labels.pod, &*series.labels.id, series.trace.samples), ("web-0", "/a", 2));
         assert_eq!((series.trace.count(), series.trace.span_ms()), (90, 30_000));
     }
@@ -363,17 +363,17 @@ mod tests {
             {"metric":{"pod":"web-0"},"value":[1.5,"0.3333333333333333"]},{"metric":{"pod":"web-1"},"value":[1.5,"NaN"]}]},
             "warnings":["PromQL warning: x"],"infos":["PromQL info: y"]}"#,
         );
-        assert_eq!(body.answer.series.len(), 1);
-        assert_eq!((body.answer.warnings.len(), body.answer.infos.len()), (1, 1));
+        assert_eq!(body.result.series.len(), 1);
+        assert_eq!((body.result.warnings.len(), body.result.infos.len()), (1, 1));
         let body =
             parsed(r#"{"status":"success","data":{"resultType":"scalar","result":[1796006790.781,"1796006790.781"]}}"#);
-        let [series] = body.answer.series.as_slice() else { panic!("one series") };
+        let [series] = body.result.series.as_slice() else { panic!("one series") };
         assert_eq!(series.trace.last.at.as_millisecond(), 1_796_006_790_781);
         assert_eq!(series.labels, Labels::default());
     }
 
     #[test]
-    fn errors_of_prometheus_and_of_kubernetes() {
+    fn prometheus_kubernetes_and_google_errors_are_parsed() {
         let body = parsed(r#"{"status":"error","errorType":"bad_data","error":"invalid parameter \"query\""}"#);
         assert_eq!((body.error_type.as_str(), body.error.as_str()), ("bad_data", "invalid parameter \"query\""));
         let body = parsed(r#"{"kind":"Status","status":"Failure","message":"no endpoints","metadata":{},"code":503}"#);
@@ -389,7 +389,7 @@ mod tests {
             {"metric":{"pod":"agent","exported_pod":"web-0"},"value":[1.5,"1"]}]}}"#;
         let options = ParseOptions { label_names: "pod=exported_pod".parse().unwrap(), keeps_points: false };
         let body = parse(text.as_bytes(), &options).unwrap();
-        assert_eq!((&*body.answer.series[0].labels.pod, body.is_partial), ("web-0", true));
+        assert_eq!((&*body.result.series[0].labels.pod, body.is_partial), ("web-0", true));
     }
 
     #[test]

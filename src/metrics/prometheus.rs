@@ -1,5 +1,5 @@
-//! The Prometheus query API over any transport. Queries are sent as POST forms to avoid URL length limits, and responses
-//! are streamed.
+//! The Prometheus query API over any transport. Queries are sent as POST forms to avoid URL length limits, and
+//! responses are streamed.
 
 use std::io::{self, Read};
 use std::time::Duration;
@@ -21,11 +21,12 @@ use crate::core::analysis::source::LabelNames;
 /// Client-side timeout for the whole exchange. Not every server honors the `timeout` parameter.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Slightly shorter, so that the server's own timeout error arrives first.
+/// The `timeout` parameter. It is slightly shorter than `CLIENT_TIMEOUT`, so that the server's own timeout error
+/// arrives first.
 const SERVER_TIMEOUT: &str = "25s";
 
 /// Capacity of the channel between the connection and the parser.
-const CHUNKS: usize = 8;
+const CHANNEL_CAPACITY: usize = 8;
 
 /// Maximum bytes read from an error response.
 const MAX_ERROR_BODY: usize = 64 * 1024;
@@ -65,7 +66,7 @@ pub struct QueryResponse {
 
 /// A connection method to the server.
 pub trait Transport: Send + Sync {
-    fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>>;
+    fn send(&self, request: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>>;
 
     /// The secrets that this transport sends, for redaction.
     fn secrets(&self) -> Vec<String> {
@@ -109,8 +110,8 @@ impl Prometheus {
     async fn query(&self, query: &str, at: Option<Timestamp>) -> Result<QueryResult, MetricsError> {
         let request = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form(query, at)));
         let response = request.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT)));
-        let mut response =
-            response.map_err(|problem| MetricsError::new(&self.name, problem.redacted(&self.transport.secrets())))?;
+        let mut response = response
+            .map_err(|error_kind| MetricsError::new(&self.name, error_kind.redacted(&self.transport.secrets())))?;
         // Read the secret files only if there are messages to redact.
         if !(response.warnings.is_empty() && response.infos.is_empty()) {
             let secrets = self.transport.secrets();
@@ -120,30 +121,30 @@ impl Prometheus {
     }
 
     async fn exchange(&self, form: String) -> Result<QueryResult, MetricsErrorKind> {
-        let call = QueryRequest { method: Method::Post, path: "/api/v1/query", form };
-        let reply = self.transport.send(call.clone()).await?;
-        if reply.status == 200 {
-            return read_success(reply, &self.parse_options).await;
+        let request = QueryRequest { method: Method::Post, path: "/api/v1/query", form };
+        let response = self.transport.send(request.clone()).await?;
+        if response.status == 200 {
+            return read_success(response, &self.parse_options).await;
         }
-        let refused = reply.status;
-        let problem = read_error(reply).await;
+        let first_status = response.status;
+        let error_kind = read_error(response).await;
         // Retry as GET with the namespace. OpenShift's tenancy port rejects POST (403) and requires the namespace in
-        // the URL (400), and other proxies reject POST with 405 or 501. It is not sent at first, because Google rejects
-        // unknown parameters.
-        if !matches!(refused, 400 | 403 | 405 | 501) || matches!(problem, MetricsErrorKind::BadQuery(_)) {
-            return Err(problem);
+        // the URL (400), and other proxies reject POST with 405 or 501. The first request omits the namespace, because
+        // Google rejects unknown parameters.
+        if !matches!(first_status, 400 | 403 | 405 | 501) || matches!(error_kind, MetricsErrorKind::BadQuery(_)) {
+            return Err(error_kind);
         }
-        let mut form = call.form;
+        let mut form = request.form;
         if !self.namespace.is_empty() {
             form.push_str("&namespace=");
             form.extend(utf8_percent_encode(&self.namespace, RESERVED));
         }
-        let again = self.transport.send(QueryRequest { method: Method::Get, path: call.path, form }).await?;
-        match again.status {
-            200 => read_success(again, &self.parse_options).await,
+        let retry = self.transport.send(QueryRequest { method: Method::Get, path: request.path, form }).await?;
+        match retry.status {
+            200 => read_success(retry, &self.parse_options).await,
             // GET is not supported either, so report the original error.
-            400 | 404 | 405 | 501 if refused != 403 => Err(problem),
-            _ => Err(read_error(again).await),
+            400 | 404 | 405 | 501 if first_status != 403 => Err(error_kind),
+            _ => Err(read_error(retry).await),
         }
     }
 }
@@ -179,18 +180,18 @@ fn form(query: &str, at: Option<Timestamp>) -> String {
 }
 
 /// Parses a 200 response on a blocking thread as it arrives. The bounded channel provides backpressure.
-async fn read_success(reply: QueryResponse, options: &ParseOptions) -> Result<QueryResult, MetricsErrorKind> {
-    if reply.content_type.starts_with("text/html") {
+async fn read_success(response: QueryResponse, options: &ParseOptions) -> Result<QueryResult, MetricsErrorKind> {
+    if response.content_type.starts_with("text/html") {
         return Err(MetricsErrorKind::NotPrometheus("a web page".to_owned()));
     }
-    let (sender, receiver) = mpsc::channel(CHUNKS);
+    let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let options = options.clone();
     let parsing = tokio::task::spawn_blocking(move || {
         let mut reader = Chunks { receiver, chunk: Bytes::new() };
         parse::parse(io::BufReader::with_capacity(64 * 1024, &mut reader), &options)
     });
-    let mut body = reply.body;
-    let mut failed = None;
+    let mut body = response.body;
+    let mut transport_error = None;
     while let Some(chunk) = body.next().await {
         match chunk {
             Ok(chunk) => {
@@ -199,17 +200,17 @@ async fn read_success(reply: QueryResponse, options: &ParseOptions) -> Result<Qu
                     break;
                 }
             }
-            Err(problem) => {
-                failed = Some(problem);
+            Err(error_kind) => {
+                transport_error = Some(error_kind);
                 break;
             }
         }
     }
     drop(sender);
     let parsed = parsing.await.map_err(|error| MetricsErrorKind::Malformed(error.to_string()))?;
-    match (parsed, failed) {
+    match (parsed, transport_error) {
         (Ok(body), None) => success(body),
-        (_, Some(problem)) => Err(problem),
+        (_, Some(error_kind)) => Err(error_kind),
         (Err(error), None) if error.is_eof() => Err(MetricsErrorKind::Truncated("unexpected end of input".to_owned())),
         (Err(error), None) if error.to_string().starts_with(parse::TOO_LARGE) => {
             Err(MetricsErrorKind::TooLarge(parse::MAX_SERIES))
@@ -224,17 +225,17 @@ async fn read_success(reply: QueryResponse, options: &ParseOptions) -> Result<Qu
 fn success(body: Body) -> Result<QueryResult, MetricsErrorKind> {
     match body.status.as_str() {
         "success" if body.is_partial => Err(MetricsErrorKind::Partial),
-        "success" => Ok(body.answer),
+        "success" => Ok(body.result),
         "error" => Err(MetricsErrorKind::Execution(body.error)),
         _ => Err(MetricsErrorKind::NotPrometheus("unrelated JSON".to_owned())),
     }
 }
 
 /// Classifies a non-200 response.
-async fn read_error(reply: QueryResponse) -> MetricsErrorKind {
-    let (status, content_type) = (reply.status, reply.content_type);
+async fn read_error(response: QueryResponse) -> MetricsErrorKind {
+    let (status, content_type) = (response.status, response.content_type);
     let mut text = Vec::new();
-    let mut body = reply.body;
+    let mut body = response.body;
     while let Some(Ok(chunk)) = body.next().await {
         text.extend_from_slice(&chunk);
         if text.len() > MAX_ERROR_BODY {

@@ -12,37 +12,37 @@ use crate::core::analysis::source::{PrometheusSource, ServiceRef};
 
 /// The API server's service proxy.
 pub struct Proxy {
-    reach: ServiceClient,
+    client: ServiceClient,
     service: ServiceRef,
     source: PrometheusSource,
 }
 
 /// A port-forward to a pod, opened for each query.
 pub struct PortForward {
-    reach: ServiceClient,
+    client: ServiceClient,
     service: ServiceRef,
     source: PrometheusSource,
 }
 
 impl Proxy {
     pub fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Self {
-        Self { reach: ServiceClient::new(connection), service: service.clone(), source: source.clone() }
+        Self { client: ServiceClient::new(connection), service: service.clone(), source: source.clone() }
     }
 }
 
 impl PortForward {
     pub fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Result<Self, MetricsError> {
         if service.https {
-            let problem =
+            let kind =
                 MetricsErrorKind::Settings("port-forward supports only plain HTTP: use the proxy or a URL".to_owned());
-            return Err(MetricsError::new(&source.to_string(), problem));
+            return Err(MetricsError::new(&source.to_string(), kind));
         }
-        Ok(Self { reach: ServiceClient::new(connection), service: service.clone(), source: source.clone() })
+        Ok(Self { client: ServiceClient::new(connection), service: service.clone(), source: source.clone() })
     }
 }
 
 impl Transport for Proxy {
-    fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
+    fn send(&self, query: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         Box::pin(async move {
             let path = format!(
                 "/api/v1/namespaces/{}/services/{}{}{}/proxy{}{}",
@@ -51,10 +51,10 @@ impl Transport for Proxy {
                 self.service.name,
                 self.service.port.as_ref().map(|port| format!(":{port}")).unwrap_or_default(),
                 self.source.path_prefix.trim_end_matches('/'),
-                call.path
+                query.path
             );
-            let request = request(&call, &path, &self.source)?;
-            self.reach.through_proxy(request).await.map(reply).map_err(problem)
+            let request = http_request(&query, &path, &self.source)?;
+            self.client.through_proxy(request).await.map(into_query_response).map_err(into_error_kind)
         })
     }
 
@@ -64,12 +64,16 @@ impl Transport for Proxy {
 }
 
 impl Transport for PortForward {
-    fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
+    fn send(&self, query: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         Box::pin(async move {
-            let path = format!("{}{}", self.source.path_prefix.trim_end_matches('/'), call.path);
-            let request = request(&call, &path, &self.source)?;
+            let path = format!("{}{}", self.source.path_prefix.trim_end_matches('/'), query.path);
+            let request = http_request(&query, &path, &self.source)?;
             let ServiceRef { namespace, name, port, .. } = &self.service;
-            self.reach.through_port_forward(namespace, name, port.as_deref(), request).await.map(reply).map_err(problem)
+            self.client
+                .through_port_forward(namespace, name, port.as_deref(), request)
+                .await
+                .map(into_query_response)
+                .map_err(into_error_kind)
         })
     }
 
@@ -78,28 +82,28 @@ impl Transport for PortForward {
     }
 }
 
-fn request(
-    call: &QueryRequest,
+fn http_request(
+    query: &QueryRequest,
     path: &str,
     source: &PrometheusSource,
 ) -> Result<http::Request<Vec<u8>>, MetricsErrorKind> {
-    let mut builder = match call.method {
+    let mut builder = match query.method {
         Method::Post => http::Request::post(path).header("content-type", "application/x-www-form-urlencoded"),
-        Method::Get => http::Request::get(format!("{path}?{}", call.form)),
+        Method::Get => http::Request::get(format!("{path}?{}", query.form)),
     };
     for (name, value) in &headers(source)? {
         builder = builder.header(name, value);
     }
-    let body = if call.method == Method::Post { call.form.clone().into_bytes() } else { Vec::new() };
+    let body = if query.method == Method::Post { query.form.clone().into_bytes() } else { Vec::new() };
     builder.body(body).map_err(|error| MetricsErrorKind::Settings(error.to_string()))
 }
 
-fn reply(reached: ServiceResponse) -> QueryResponse {
-    let ServiceResponse { status, content_type, body } = reached;
+fn into_query_response(response: ServiceResponse) -> QueryResponse {
+    let ServiceResponse { status, content_type, body } = response;
     QueryResponse { status, content_type, body: body.map(|chunk| chunk.map_err(MetricsErrorKind::Truncated)).boxed() }
 }
 
-fn problem(error: ServiceError) -> MetricsErrorKind {
+fn into_error_kind(error: ServiceError) -> MetricsErrorKind {
     match error {
         ServiceError::Unreachable(message) => MetricsErrorKind::Unreachable(message),
         ServiceError::Forbidden(message) => MetricsErrorKind::Forbidden { status: 403, message },

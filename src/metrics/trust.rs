@@ -1,7 +1,8 @@
 //! Which local credentials this user has approved for sending to which Prometheus.
 //!
-//! A record or a downloaded recommendation can name any file and any server, so neither is enough to send the file. Each approved
-//! pair is an empty file named after its digest, which needs no locking and reveals no address or path.
+//! A record or a downloaded recommendation can name any file and any server, so a file is sent only if the user has
+//! approved that pair. Each approval is stored as an empty file named after the pair's digest, which needs no locking
+//! and reveals no address or path.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -22,15 +23,15 @@ pub struct CredentialUse {
     digest: String,
 }
 
-/// The uses of local credentials that `source` implies. `cluster` is the API server, which Service names are relative to.
-/// `typed` has the secrets that the user gave inline; other inline secrets did not come from this machine.
+/// The uses of local credentials that `source` implies. `cluster` is the API server, which Service names are relative
+/// to. `inline` has the secrets that this user passed inline; any other inline secrets did not come from this machine.
 pub fn credential_uses(
     source: &PrometheusSource,
-    typed: Option<&PrometheusSource>,
+    inline: Option<&PrometheusSource>,
     cluster: &str,
 ) -> Vec<CredentialUse> {
     let Some(destination) = destination(source, cluster) else { return Vec::new() };
-    // Whatever else decides who can read the request.
+    // The TLS settings and the `Host` header also determine who receives the request, so they are part of the digest.
     let host = source.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("host")).collect::<Vec<_>>();
     let route = format!("{destination:?} {} {:?} {host:?}", source.insecure_skip_tls_verify, source.ca_file);
     let files = files(source).map(|(flag, file)| {
@@ -38,9 +39,9 @@ pub fn credential_uses(
         let key = format!("{} {path}", flag.to_lowercase());
         (path, key)
     });
-    let headers = typed.into_iter().flat_map(|typed| {
-        let redacted = typed.redacted().headers;
-        let secret = typed.headers.iter().filter(move |(name, value)| redacted.get(*name) != Some(value));
+    let headers = inline.into_iter().flat_map(|inline| {
+        let redacted = inline.redacted().headers;
+        let secret = inline.headers.iter().filter(move |(name, value)| redacted.get(*name) != Some(value));
         secret.map(|(name, _)| (format!("the header {name}"), name.to_lowercase()))
     });
     let uses = files.chain(headers).map(|(credential, key)| {
@@ -120,20 +121,20 @@ impl TrustStore {
         self.in_memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn contains(&self, usage: &CredentialUse) -> bool {
-        self.in_memory().contains(&usage.digest)
-            || self.directory.as_ref().is_some_and(|directory| directory.join(&usage.digest).exists())
+    pub fn contains(&self, credential_use: &CredentialUse) -> bool {
+        self.in_memory().contains(&credential_use.digest)
+            || self.directory.as_ref().is_some_and(|directory| directory.join(&credential_use.digest).exists())
     }
 
     /// After an error, the use is still approved for this process.
-    pub fn insert(&self, usage: &CredentialUse) -> io::Result<()> {
-        if self.contains(usage) {
+    pub fn insert(&self, credential_use: &CredentialUse) -> io::Result<()> {
+        if self.contains(credential_use) {
             return Ok(());
         }
-        self.in_memory().insert(usage.digest.clone());
+        self.in_memory().insert(credential_use.digest.clone());
         let directory = self.directory.as_ref().ok_or_else(|| io::Error::other("no home directory"))?;
         fs::create_dir_all(directory)?;
-        fs::write(directory.join(&usage.digest), "")
+        fs::write(directory.join(&credential_use.digest), "")
     }
 }
 
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn only_secret_headers_that_the_user_typed_are_credentials() {
+    fn only_inline_secret_headers_are_credentials() {
         let used = source("{url: 'https://good.example', headers: {X-Api-Key: secret, X-Scope-OrgID: a}}");
         assert_eq!(credential_uses(&used, None, "c"), []);
         let uses = credential_uses(&used, Some(&used), "c");

@@ -11,8 +11,8 @@ use crate::core::model::resources::ResourceKey;
 
 pub const NAME: &str = "auto";
 
-/// A request that arrives in a throttled period waits for up to 100 ms, so tail latency suffers long before the general
-/// default of 0.25.
+/// The `cpu-throttling` threshold that `auto` sets. A request that arrives in a throttled period waits for up to 100
+/// ms, so tail latency suffers long before the ratio reaches the default threshold of 0.25.
 const THROTTLING_THRESHOLD: Decimal = Decimal::percent(4);
 
 /// `auto` has no evaluator of its own: preflight replaces it.
@@ -34,7 +34,7 @@ pub struct Candidate {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Availability {
     Available,
-    /// It applies to none of the pods as they are now.
+    /// The evaluator applies to none of the current pods.
     NotApplicable,
     Unavailable(String),
 }
@@ -59,7 +59,7 @@ pub fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey>) -> V
     };
     let if_lowered = |key, name, checks| lowered.contains(&key).then(|| candidate(name, checks, Some(key)));
     let memory = if_lowered(ResourceKey::LimitsMemory, memory_headroom::NAME, "memory headroom").unwrap_or_else(|| {
-        // The limit is not the cause of high usage here, so only kills can fail.
+        // The run does not lower the memory limit, so high usage is not its fault. Only OOM kills can fail it.
         let mut kills_only = candidate(memory_headroom::NAME, "OOM-killed child processes", None);
         kills_only.spec.threshold = Some(Decimal::ONE);
         kills_only

@@ -62,7 +62,7 @@ pub struct ControlStats {
     pub drift: Option<Decimal>,
     /// Current and baseline CPU usage of those pods, in millicores.
     pub usage: Option<(u64, u64)>,
-    /// Control pods that were measured, and so had load.
+    /// The number of control pods that had enough load to be measured.
     pub busy: usize,
 }
 
@@ -80,19 +80,19 @@ pub struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn new(rules: &'a EvaluatorRules, evidence: ComparisonSamples<'a>) -> Self {
-        let baselines = evidence.baseline.iter().filter_map(|sample| Some((&sample.uid, sample.state.measured()?)));
+    pub fn new(rules: &'a EvaluatorRules, samples: ComparisonSamples<'a>) -> Self {
+        let baselines = samples.baseline.iter().filter_map(|sample| Some((&sample.uid, sample.state.measured()?)));
         let baselines = baselines.collect::<BTreeMap<_, _>>();
         let control =
-            if rules.margin.is_some() { ControlStats::of(evidence, &baselines) } else { ControlStats::default() };
+            if rules.margin.is_some() { ControlStats::of(samples, &baselines) } else { ControlStats::default() };
         let typical_baseline = Decimal::mean(baselines.values().map(|baseline| baseline.value));
-        let control_pods = evidence.current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
+        let control_pods = samples.current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
         let kills = control_pods
             .filter_map(|sample| OomKills::since(baselines.get(&sample.uid).copied(), sample.state.measured()?));
         let control_oom_kills = kills.map(|kills| kills.count).max().unwrap_or(0);
         let mut comparison =
             Self { rules, control, judged: Vec::new(), baselines, typical_baseline, control_oom_kills };
-        comparison.judged = evidence
+        comparison.judged = samples
             .current
             .iter()
             .filter(|sample| sample.group == AnalysisGroup::Canary && sample.state.class() != SampleClass::Excluded)
@@ -116,17 +116,17 @@ impl<'a> Comparison<'a> {
             }
             (Some(now), _) if now.value > cutoff => self.result_above_cutoff(),
             (Some(_), _) | (None, SampleClass::Idle | SampleClass::Excluded | SampleClass::Measured) => Fails::No,
-            (None, SampleClass::Unknown) if sample.at_least.is_some_and(|least| least > cutoff) => {
+            (None, SampleClass::Unknown) if sample.at_least.is_some_and(|bound| bound > cutoff) => {
                 self.result_above_cutoff()
             }
-            (None, SampleClass::Unknown) if self.rules.upper_bound.is_some_and(|most| most <= cutoff) => Fails::No,
+            (None, SampleClass::Unknown) if self.rules.upper_bound.is_some_and(|bound| bound <= cutoff) => Fails::No,
             (None, SampleClass::Unknown) => Fails::Perhaps,
         };
         JudgedPod { sample, baseline, cutoff, fails, capped: false, oom_kills }
     }
 
     /// The cutoff for a pod with this baseline.
-    pub fn cutoff(&self, past: Option<Decimal>) -> Decimal {
+    pub fn cutoff(&self, baseline: Option<Decimal>) -> Decimal {
         let EvaluatorRules { threshold, margin: Some(margin), .. } = *self.rules else { return self.rules.threshold };
         let EvaluatorRules { relative_margin, min_margin, .. } = *self.rules;
         let margin_over = |value: Decimal| match (relative_margin, min_margin) {
@@ -136,16 +136,17 @@ impl<'a> Comparison<'a> {
         };
         let above = |value: Decimal| value.plus(margin_over(value));
         let above_control = self.control.mean.map(above);
-        let above_past = match (past, self.control.mean, self.control.drift) {
-            (Some(past), Some(_), Some(drift)) => Some(above(past.plus(drift))),
-            // Such a threshold may be below the usual value, so a pod without a baseline gets that of the others.
+        let above_baseline = match (baseline, self.control.mean, self.control.drift) {
+            (Some(baseline), Some(_), Some(drift)) => Some(above(baseline.plus(drift))),
+            // With a scaled margin, the threshold may be below the workload's usual value. So the mean of all baselines
+            // is the minimum, which also covers a pod without a baseline.
             (_, None, _) if relative_margin.or(min_margin).is_some() => {
-                past.max(self.typical_baseline).map(|past| above(past).plus(margin_over(past)))
+                baseline.max(self.typical_baseline).map(|baseline| above(baseline).plus(margin_over(baseline)))
             }
-            (Some(past), None, _) => Some(past.plus(MARGIN_WITHOUT_CONTROL.max(margin))),
+            (Some(baseline), None, _) => Some(baseline.plus(MARGIN_WITHOUT_CONTROL.max(margin))),
             (None, _, _) | (Some(_), Some(_), None) => None,
         };
-        [above_control, above_past].into_iter().flatten().fold(threshold, Decimal::max)
+        [above_control, above_baseline].into_iter().flatten().fold(threshold, Decimal::max)
     }
 
     /// The result for a pod above its cutoff. Relative rules need a control group for a definite failure.
@@ -153,12 +154,13 @@ impl<'a> Comparison<'a> {
         if self.rules.margin.is_some() && self.control.mean.is_none() { Fails::Perhaps } else { Fails::Yes }
     }
 
-    pub fn is_saturated(&self, past: Option<Decimal>) -> bool {
-        self.rules.saturates && [self.control.mean, past].into_iter().flatten().any(|value| value > SATURATION_RATIO)
+    pub fn is_saturated(&self, baseline: Option<Decimal>) -> bool {
+        self.rules.saturates
+            && [self.control.mean, baseline].into_iter().flatten().any(|value| value > SATURATION_RATIO)
     }
 
-    /// Judges a saturated pod. The new limit is the cause if the pod uses all of it, that is clearly less than before,
-    /// and the control group's usage is unchanged.
+    /// Judges a saturated pod by its CPU usage. The pod fails if it uses all of its new limit, its usage is well below
+    /// its baseline, and the control group's usage is unchanged.
     fn judge_by_usage(
         &self,
         sample: &'a PodSample,
@@ -192,7 +194,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Whether both groups use less than 70 % of their baseline CPU, through contention or lower load. The absence of
-    /// throttling then shows nothing.
+    /// throttling then does not show that the new limit is sufficient.
     pub fn is_starved(&self) -> bool {
         let fell = |usage: Option<(u64, u64)>| usage.is_some_and(|(now, before)| now * 10 < before * 7);
         self.rules.saturates && fell(self.canary_usage()) && fell(self.control.usage)
@@ -216,14 +218,14 @@ pub fn is_capped(usage: u64, limit: u64, before: u64) -> bool {
 
 fn paired_usage<'a>(pairs: impl Iterator<Item = (&'a SampleValue, &'a SampleValue)>) -> Option<(u64, u64)> {
     pairs
-        .filter_map(|(now, past)| Some((now.usage?, past.usage?)))
-        .fold(None, |sum, (now, past)| sum.map_or(Some((now, past)), |(a, b)| Some((a + now, b + past))))
+        .filter_map(|(now, baseline)| Some((now.usage?, baseline.usage?)))
+        .fold(None, |sum, (now, baseline)| sum.map_or(Some((now, baseline)), |(a, b)| Some((a + now, b + baseline))))
 }
 
 impl ControlStats {
     /// Requires values for at least half of the expected control pods; fewer are not representative.
-    fn of(evidence: ComparisonSamples<'_>, past: &BTreeMap<&PodUid, &SampleValue>) -> Self {
-        let control = || evidence.current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
+    fn of(samples: ComparisonSamples<'_>, baselines: &BTreeMap<&PodUid, &SampleValue>) -> Self {
+        let control = || samples.current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
         let unknown = control().filter(|sample| sample.state.class() == SampleClass::Unknown).count();
         let known = control()
             .filter(|sample| matches!(sample.state.class(), SampleClass::Measured | SampleClass::Idle))
@@ -232,14 +234,14 @@ impl ControlStats {
             return Self::default();
         }
         let paired = control()
-            .filter_map(|sample| Some((sample.state.measured()?, *past.get(&sample.uid)?)))
+            .filter_map(|sample| Some((sample.state.measured()?, *baselines.get(&sample.uid)?)))
             .collect::<Vec<_>>();
         // Idle pods are a valid control group only if all pods were idle before: a leader may always be busier.
-        let was_idle = evidence.baseline.iter().all(|sample| sample.state.class() == SampleClass::Idle);
-        let idle_mean = (known > 0 && was_idle && !evidence.baseline.is_empty()).then_some(Decimal::ZERO);
+        let was_idle = samples.baseline.iter().all(|sample| sample.state.class() == SampleClass::Idle);
+        let idle_mean = (known > 0 && was_idle && !samples.baseline.is_empty()).then_some(Decimal::ZERO);
         Self {
             mean: Decimal::mean(control().filter_map(|sample| Some(sample.state.measured()?.value))).or(idle_mean),
-            drift: Decimal::mean(paired.iter().map(|(now, past)| now.value.minus(past.value))),
+            drift: Decimal::mean(paired.iter().map(|(now, baseline)| now.value.minus(baseline.value))),
             usage: paired_usage(paired.into_iter()),
             busy: control().filter(|sample| sample.state.measured().is_some()).count(),
         }

@@ -92,9 +92,10 @@ impl fmt::Display for Decimal {
         let unit = 10u64.pow(6 - places);
         let rounded = (self.0.unsigned_abs() + unit / 2) / unit;
         let whole = rounded / 10u64.pow(places);
-        let part = rounded % 10u64.pow(places);
+        let fraction = rounded % 10u64.pow(places);
         let sign = if self.0 < 0 && rounded > 0 { "-" } else { "" };
-        let mut digits = if places == 0 { String::new() } else { format!("{part:0width$}", width = places as usize) };
+        let mut digits =
+            if places == 0 { String::new() } else { format!("{fraction:0width$}", width = places as usize) };
         if f.precision().is_none() {
             digits.truncate(digits.trim_end_matches('0').len());
         }
@@ -106,21 +107,26 @@ impl FromStr for Decimal {
     type Err = DecimalError;
 
     fn from_str(text: &str) -> Result<Self, DecimalError> {
-        let bad = || DecimalError(text.to_owned());
+        let invalid = || DecimalError(text.to_owned());
         let (number, scale) = text.strip_suffix('%').map_or((text, ONE), |number| (number, ONE / 100));
         let (negative, digits) = number.strip_prefix('-').map_or((false, number), |rest| (true, rest));
-        let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
-        let plain = |s: &str| s.bytes().all(|b| b.is_ascii_digit());
-        if whole.is_empty() && part.is_empty() || !plain(whole) || !plain(part) || part.len() > 18 || whole.len() > 18 {
-            return Err(bad());
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        let is_digits = |s: &str| s.bytes().all(|b| b.is_ascii_digit());
+        if whole.is_empty() && fraction.is_empty()
+            || !is_digits(whole)
+            || !is_digits(fraction)
+            || fraction.len() > 18
+            || whole.len() > 18
+        {
+            return Err(invalid());
         }
-        let all = format!("{whole}{part}").parse::<i128>().map_err(|_| bad())?;
-        let divisor = 10i128.pow(u32::try_from(part.len()).map_err(|_| bad())?);
-        let scaled = all * i128::from(scale);
+        let mantissa = format!("{whole}{fraction}").parse::<i128>().map_err(|_| invalid())?;
+        let divisor = 10i128.pow(u32::try_from(fraction.len()).map_err(|_| invalid())?);
+        let scaled = mantissa * i128::from(scale);
         if scaled % divisor != 0 {
-            return Err(bad());
+            return Err(invalid());
         }
-        let value = i64::try_from(scaled / divisor).map_err(|_| bad())?;
+        let value = i64::try_from(scaled / divisor).map_err(|_| invalid())?;
         Ok(Self(if negative { -value } else { value }))
     }
 }
@@ -176,7 +182,7 @@ mod tests {
     #[case("1", 1_000_000, "1")]
     #[case("12.5%", 125_000, "0.125")]
     #[case("-0.000001", -1, "-0.000001")]
-    fn reads_and_writes(#[case] text: &str, #[case] millionths: i64, #[case] shown: &str) {
+    fn parses_and_formats(#[case] text: &str, #[case] millionths: i64, #[case] shown: &str) {
         let value = text.parse::<Decimal>().unwrap();
         assert_eq!((value.get_millionths(), value.to_string().as_str()), (millionths, shown));
     }
@@ -189,7 +195,7 @@ mod tests {
     #[case("0.0000001")]
     #[case("1e3")]
     #[case("99999999999999999999")]
-    fn refuses(#[case] text: &str) {
+    fn invalid_numbers_are_rejected(#[case] text: &str) {
         assert!(text.parse::<Decimal>().is_err());
     }
 
@@ -208,7 +214,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn json_reads_back(millionths in -1_000_000_000_000_000i64..1_000_000_000_000_000) {
+        fn json_and_text_round_trip(millionths in -1_000_000_000_000_000i64..1_000_000_000_000_000) {
             let value = Decimal::millionths(millionths);
             let text = serde_json::to_string(&value).unwrap();
             prop_assert_eq!(serde_json::from_str::<Decimal>(&text).unwrap(), value);

@@ -1,5 +1,5 @@
-//! The `Evaluator` trait: constant-size queries, how to read a container's sample from the result, and the rules to
-//! judge it by. Aggregation, the control group, repetition and recording are shared.
+//! The `Evaluator` trait and its registry. An evaluator defines its queries, how to read a sample from their result,
+//! and the rules to judge the sample by. Aggregation, the control group, retries and recording are shared.
 //!
 //! To add an evaluator, add a file to `evaluators/` and register it here.
 
@@ -49,14 +49,14 @@ pub struct EvaluatorRules {
     pub threshold: Decimal,
     /// Required distance above the control group and the baseline; `None` uses the threshold alone.
     pub margin: Option<Decimal>,
-    /// Raises the margin to this share of the value that a pod is compared with.
+    /// If set, the margin is at least this share of the reference value (the control group mean or the baseline).
     pub relative_margin: Option<Decimal>,
-    /// Lowers the margin to the value that a pod is compared with, down to this minimum.
+    /// If set, a reference value below `margin` is its own margin, but the margin is never below this minimum.
     pub min_margin: Option<Decimal>,
     /// Lower and upper bounds of the metric, if any.
     pub lower_bound: Option<Decimal>,
     pub upper_bound: Option<Decimal>,
-    /// The metric saturates above 0.6, where CPU usage is judged instead.
+    /// The metric is uninformative above 0.6, so CPU usage is judged instead.
     pub saturates: bool,
     /// A pass requires at least one pod under load.
     pub requires_load: bool,
@@ -111,11 +111,11 @@ pub trait Evaluator: Send + Sync {
     fn sample(&self, container: &ExpectedContainer, series: &ContainerSeries<'_>, window: &Window) -> SampleState;
 
     /// One pod's sample. By default, containers are sampled separately and combined.
-    fn pod_sample(&self, pod: &ExpectedPod, indexed: &SeriesIndex<'_>, window: &Window) -> PodSample {
+    fn pod_sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
         let containers = pod
             .containers
             .iter()
-            .map(|(name, container)| (name.clone(), self.sample(container, &indexed.of(pod, name), window)));
+            .map(|(name, container)| (name.clone(), self.sample(container, &index.of(pod, name), window)));
         PodSample::of_containers(pod.uid.clone(), pod.name.clone(), pod.group, containers)
     }
 
@@ -134,14 +134,14 @@ pub trait Evaluator: Send + Sync {
     fn check_series(
         &self,
         _expected: &ExpectedPods,
-        _indexed: &SeriesIndex<'_>,
+        _index: &SeriesIndex<'_>,
         _lookback: Duration,
     ) -> Result<Option<String>, String> {
         Ok(None)
     }
 
     /// Notes for the user that do not affect the verdict.
-    fn remarks(&self, _expected: &ExpectedPods, _indexed: &SeriesIndex<'_>) -> Vec<String> {
+    fn remarks(&self, _expected: &ExpectedPods, _index: &SeriesIndex<'_>) -> Vec<String> {
         Vec::new()
     }
 
@@ -154,8 +154,8 @@ pub trait Evaluator: Send + Sync {
 /// The evaluators that a policy selects, in order.
 pub fn evaluators(policy: &AnalysisPolicy) -> Vec<Box<dyn Evaluator>> {
     let make = |spec: &EvaluatorSpec| {
-        let known = REGISTRY.iter().find(|(name, _)| *name == spec.name);
-        known.map(|(_, make)| make(policy, spec)).unwrap_or_default()
+        let entry = REGISTRY.iter().find(|(name, _)| *name == spec.name);
+        entry.map(|(_, make)| make(policy, spec)).unwrap_or_default()
     };
     policy.evaluators.iter().flat_map(make).collect()
 }
@@ -167,7 +167,7 @@ pub fn read_samples(
     result: &QueryResult,
     window: &Window,
 ) -> Vec<PodSample> {
-    let indexed = SeriesIndex::new(result, evaluator);
+    let index = SeriesIndex::new(result, evaluator);
     expected
         .pods
         .iter()
@@ -177,7 +177,7 @@ pub fn read_samples(
                 let (uid, name, container) = (pod.uid.clone(), pod.name.clone(), "".into());
                 return PodSample { uid, name, group: pod.group, container, state: SampleState::Gone, at_least: None };
             }
-            evaluator.pod_sample(pod, &indexed, window)
+            evaluator.pod_sample(pod, &index, window)
         })
         .collect()
 }

@@ -55,7 +55,7 @@ pub struct ExpectedPod {
     pub containers: BTreeMap<Box<str>, ExpectedContainer>,
 }
 
-/// All pods that a query result is read for.
+/// The canary and control pods of one measurement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpectedPods {
     pub workload: WorkloadRef,
@@ -84,11 +84,11 @@ impl ExpectedPods {
         control: &BTreeSet<&'a PodUid>,
         pods: &BTreeMap<PodUid, PodView>,
     ) -> Self {
-        let canaries = canary.iter().map(|(uid, known)| match pods.get(*uid) {
-            Some(view) => expected_pod(view, AnalysisGroup::Canary, targeted, Some(*known)),
+        let canaries = canary.iter().map(|(uid, recorded)| match pods.get(*uid) {
+            Some(view) => expected_pod(view, AnalysisGroup::Canary, targeted, Some(*recorded)),
             None => ExpectedPod {
                 uid: (*uid).clone(),
-                name: known.name.into(),
+                name: recorded.name.into(),
                 group: AnalysisGroup::Canary,
                 gone: true,
                 containers: BTreeMap::new(),
@@ -117,7 +117,7 @@ fn expected_pod(
     view: &PodView,
     group: AnalysisGroup,
     targeted: &BTreeSet<Box<str>>,
-    known: Option<CanaryPod<'_>>,
+    recorded: Option<CanaryPod<'_>>,
 ) -> ExpectedPod {
     let containers = view
         .containers
@@ -137,11 +137,11 @@ fn expected_pod(
                 }
             };
             let count = |restarts: &Restarts| restarts.get(&**name).copied().unwrap_or(0);
-            let restarts = known.map_or(0, |known| {
+            let restarts = recorded.map_or(0, |recorded| {
                 container
                     .restart_count
-                    .saturating_sub(count(known.restarts_before))
-                    .saturating_sub(count(known.resize_restarts))
+                    .saturating_sub(count(recorded.restarts_before))
+                    .saturating_sub(count(recorded.resize_restarts))
             });
             let memory_limit = actual.limits.memory.map(Bytes::get);
             ((&**name).into(), ExpectedContainer { cpu_limit, memory_limit, started, running, restarts })

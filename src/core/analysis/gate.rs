@@ -1,7 +1,8 @@
 //! The settle gate. A measurement is valid once every canary pod has been at target, running and ready, without a
 //! restart, for the whole window plus the collection lag.
 //!
-//! Waiting only for the window lets old data leak in: nine of nine resizes showed throttling that had already ended.
+//! Without the lag, the window includes data from before the resize: in nine of nine experiments, it showed throttling
+//! that had already ended.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::core::time::after;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerTiming {
-    /// S: the observed scrape interval.
+    /// The observed scrape interval.
     #[serde(with = "crate::core::model::policy::duration_text")]
     pub interval: Duration,
     /// Absolute clock skew between the server and this machine.
@@ -72,18 +73,23 @@ pub fn settled_since(
 
 impl SettleGate {
     /// Builds the gate from each pod's name and [`settled_since`] result. Without pods, the gate is open.
-    pub fn new(pods: impl IntoIterator<Item = (Box<str>, Result<Timestamp, Unsettled>)>, length: Duration) -> Self {
+    pub fn new(
+        pods: impl IntoIterator<Item = (Box<str>, Result<Timestamp, Unsettled>)>,
+        settle_duration: Duration,
+    ) -> Self {
         let mut latest: Option<(Box<str>, Timestamp)> = None;
         for (name, settled) in pods {
             match settled {
                 Err(why) => return Self { opens: None, last: Some((name, Some(why))) },
-                Ok(since) if latest.as_ref().is_none_or(|(_, most)| since > *most) => latest = Some((name, since)),
+                Ok(since) if latest.as_ref().is_none_or(|(_, latest_since)| since > *latest_since) => {
+                    latest = Some((name, since))
+                }
                 Ok(_) => {}
             }
         }
         let (name, since) = latest.unzip();
         Self {
-            opens: since.map(|since| after(since, length)).or(Some(Timestamp::MIN)),
+            opens: since.map(|since| after(since, settle_duration)).or(Some(Timestamp::MIN)),
             last: name.map(|name| (name, None)),
         }
     }
@@ -117,9 +123,9 @@ mod tests {
     #[test]
     fn settle_time_is_window_plus_lag_interval_and_skew() {
         let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::from_secs(2) };
-        let length = settle_time(&AnalysisPolicy::default(), &server);
-        assert_eq!(length, Duration::from_secs(300 + 30 + 15 + 2));
-        let gate = SettleGate::new([("a".into(), Ok(at(100))), ("b".into(), Ok(at(130)))], length);
+        let settle_duration = settle_time(&AnalysisPolicy::default(), &server);
+        assert_eq!(settle_duration, Duration::from_secs(300 + 30 + 15 + 2));
+        let gate = SettleGate::new([("a".into(), Ok(at(100))), ("b".into(), Ok(at(130)))], settle_duration);
         assert_eq!(gate, SettleGate { opens: Some(at(477)), last: Some(("b".into(), None)) });
         assert!(!gate.is_open(at(476)));
         assert!(gate.is_open(at(477)));

@@ -55,7 +55,8 @@ impl Histogram {
             let others = self.finite_sum(|bucket| bucket.upper);
             return Some(((self.sum - others) / bucket.count).max(bucket.lower));
         }
-        // Uniform over the widest part of the bucket that has the mean position as its middle.
+        // Assume a uniform distribution over the widest range that is centered on the mean position and fits in the
+        // bucket.
         let middle = self.mean_position();
         let spread = middle.min(1.0 - middle);
         let position = middle + spread * (2.0 * (rank / bucket.count).min(1.0) - 1.0);
@@ -64,12 +65,16 @@ impl Histogram {
 
     /// Where observations lie within their buckets on average, from 0 to 1.
     fn mean_position(&self) -> f64 {
-        let (least, most) = (self.finite_sum(|bucket| bucket.lower), self.finite_sum(|bucket| bucket.upper));
+        let (min_sum, max_sum) = (self.finite_sum(|bucket| bucket.lower), self.finite_sum(|bucket| bucket.upper));
         let has_overflow = self.buckets.last().is_some_and(|bucket| bucket.count > 0.0);
-        if has_overflow || most <= least { 0.5 } else { ((self.sum - least) / (most - least)).clamp(0.0, 1.0) }
+        if has_overflow || max_sum <= min_sum {
+            0.5
+        } else {
+            ((self.sum - min_sum) / (max_sum - min_sum)).clamp(0.0, 1.0)
+        }
     }
 
-    /// The sum of the observations in finite buckets, if each had this value.
+    /// The sum of the observations in finite buckets, assuming that each equals `value` of its bucket.
     fn finite_sum(&self, value: fn(&Bucket) -> f64) -> f64 {
         let finite = self.buckets.iter().filter(|bucket| bucket.upper.is_finite());
         finite.map(|bucket| bucket.count * value(bucket)).sum()

@@ -86,7 +86,7 @@ const fn opentelemetry(counter: &'static str, histogram: &'static str, unit_ms: 
 pub struct HttpMetrics {
     /// Identifies the preset.
     pub histogram: String,
-    /// Set if the pod label has another name than on the kubelet's metrics.
+    /// Set if the pod label's name differs from the one on the kubelet's metrics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_label: Option<String>,
 }
@@ -156,7 +156,7 @@ impl HttpSource {
         index: &SeriesIndex<'_>,
         window: &Window,
     ) -> Result<Requests, SampleState> {
-        // A container that started after the window does not invalidate it: that is the baseline of a restarted pod.
+        // A start after the window's end does not invalidate the window, so a restarted pod keeps its baseline.
         let in_window = |started| started > window.latest_valid_start() && started <= window.end;
         if pod.containers.values().any(|container| !container.running || container.started.is_some_and(in_window)) {
             return Err(SampleState::Restarted);
@@ -170,7 +170,8 @@ impl HttpSource {
         let longest = counters.iter().max_by_key(|series| series.trace.span_ms()).ok_or(SampleState::NoSeries)?;
         window.check_freshness(&longest.trace)?;
         window.check_coverage(&longest.trace)?;
-        // Clients create a series on first use. Without its first value, a burst of errors would not count.
+        // Client libraries create a series on first use, so the first value of a new series counts as an increase.
+        // Otherwise a burst of errors would be missed.
         let increase = |series: &Series| {
             let is_new = series.trace.first.at > longest.trace.first.at;
             round_to_u64(series.trace.increase + if is_new { series.trace.first.value } else { 0.0 })

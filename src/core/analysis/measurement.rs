@@ -119,7 +119,7 @@ impl GroupStats {
         self.pods == 0
     }
 
-    fn of<'a>(samples: impl Iterator<Item = &'a PodSample> + Clone, past: &[PodSample]) -> Self {
+    fn of<'a>(samples: impl Iterator<Item = &'a PodSample> + Clone, baseline: &[PodSample]) -> Self {
         let mut states = BTreeMap::<String, usize>::new();
         let mut pods = 0;
         for sample in samples.clone() {
@@ -129,8 +129,8 @@ impl GroupStats {
         let value = |sample: &PodSample| Some(sample.state.measured()?.value);
         let measured = samples.clone().filter_map(value);
         let uids = samples.map(|sample| &sample.uid).collect::<BTreeSet<_>>();
-        let past = past.iter().filter(|sample| uids.contains(&sample.uid)).filter_map(value);
-        Self { pods, states, mean: Decimal::mean(measured), baseline: Decimal::mean(past), failing: 0 }
+        let baseline = baseline.iter().filter(|sample| uids.contains(&sample.uid)).filter_map(value);
+        Self { pods, states, mean: Decimal::mean(measured), baseline: Decimal::mean(baseline), failing: 0 }
     }
 
     /// Counts of pods that lack an expected value, by state.
@@ -157,28 +157,29 @@ impl Measurement {
             interval: server.interval,
             lag: policy.collection_lag,
         };
-        let now = negate_if_below(read_samples(evaluator, expected, results.current, &window), &rules);
-        let past = results.baseline.map_or_else(Vec::new, |(at, result)| {
+        let current = negate_if_below(read_samples(evaluator, expected, results.current, &window), &rules);
+        let baseline = results.baseline.map_or_else(Vec::new, |(at, result)| {
             negate_if_below(read_samples(evaluator, expected, result, &Window { end: at, ..window }), &rules)
         });
-        let judging = if rules.below {
+        let comparison_rules = if rules.below {
             EvaluatorRules { threshold: Decimal::ZERO.minus(rules.threshold), ..rules.clone() }
         } else {
             rules.clone()
         };
-        let evidence = ComparisonSamples { current: &now, baseline: &past };
-        let comparison = Comparison::new(&judging, evidence);
+        let samples = ComparisonSamples { current: &current, baseline: &baseline };
+        let comparison = Comparison::new(&comparison_rules, samples);
         let baseline_warnings = results.baseline.iter().flat_map(|(_, baseline)| &baseline.warnings);
         let mut remarks = results.current.warnings.clone();
         remarks.extend(baseline_warnings.filter(|warning| !results.current.warnings.contains(warning)).cloned());
         remarks.extend(results.vanished_metrics().map(|metric| format!("Prometheus no longer has {metric} series")));
         let partial = !remarks.is_empty();
         let rule = AggregationRule { aggregation: policy.aggregation, percent: policy.percent };
-        let verdict = judge(rule, &comparison, evidence, partial);
-        let pods = pod_measurements(&comparison, &now, &rules);
+        let verdict = judge(rule, &comparison, samples, partial);
+        let pods = pod_measurements(&comparison, &current, &rules);
         let failing = pods.iter().filter(|pod| pod.fails == Fails::Yes).count();
-        let (shown, shown_past) = (negate_if_below(now, &rules), negate_if_below(past, &rules));
-        let tally = |group| GroupStats::of(shown.iter().filter(move |sample| sample.group == group), &shown_past);
+        let (displayed, displayed_baseline) = (negate_if_below(current, &rules), negate_if_below(baseline, &rules));
+        let group_stats =
+            |group| GroupStats::of(displayed.iter().filter(move |sample| sample.group == group), &displayed_baseline);
         remarks.extend(evaluator.remarks(expected, &SeriesIndex::new(results.current, evaluator)));
         Self {
             evaluator: evaluator.name(),
@@ -187,8 +188,8 @@ impl Measurement {
             outcome: MeasurementOutcome::Judged(verdict),
             query: merge_queries(&query_set.queries),
             threshold: rules.threshold,
-            canary: GroupStats { failing, ..tally(AnalysisGroup::Canary) },
-            control: if rules.margin.is_some() { tally(AnalysisGroup::Control) } else { GroupStats::default() },
+            canary: GroupStats { failing, ..group_stats(AnalysisGroup::Canary) },
+            control: if rules.margin.is_some() { group_stats(AnalysisGroup::Control) } else { GroupStats::default() },
             pods,
             remarks,
         }
@@ -251,17 +252,17 @@ fn negate(sample: &mut PodSample) {
     }
 }
 
-fn pod_measurements(comparison: &Comparison<'_>, now: &[PodSample], rules: &EvaluatorRules) -> Vec<PodMeasurement> {
-    let back = |value: Decimal| if rules.below { Decimal::ZERO.minus(value) } else { value };
+fn pod_measurements(comparison: &Comparison<'_>, current: &[PodSample], rules: &EvaluatorRules) -> Vec<PodMeasurement> {
+    let restore_sign = |value: Decimal| if rules.below { Decimal::ZERO.minus(value) } else { value };
     let judged = comparison.judged.iter().map(|pod| PodMeasurement {
         sample: pod.sample.clone(),
-        baseline: pod.baseline.map(|past| back(past.value)),
-        cutoff: Some(back(pod.cutoff)),
+        baseline: pod.baseline.map(|baseline| restore_sign(baseline.value)),
+        cutoff: Some(restore_sign(pod.cutoff)),
         fails: pod.fails,
         capped: pod.capped,
         oom_kills: pod.oom_kills.clone(),
     });
-    let left = now
+    let excluded = current
         .iter()
         .filter(|sample| {
             sample.group == AnalysisGroup::Canary && sample.state.class() == super::sample::SampleClass::Excluded
@@ -274,7 +275,7 @@ fn pod_measurements(comparison: &Comparison<'_>, now: &[PodSample], rules: &Eval
             capped: false,
             oom_kills: None,
         });
-    let mut pods = judged.chain(left).collect::<Vec<_>>();
+    let mut pods = judged.chain(excluded).collect::<Vec<_>>();
     // Worst first: failing, then unknown, then by value and name.
     let value = |pod: &PodMeasurement| pod.sample.state.measured().map(|measured| measured.value);
     pods.sort_by(|a, b| (b.fails, value(b)).cmp(&(a.fails, value(a))).then_with(|| a.sample.name.cmp(&b.sample.name)));

@@ -27,7 +27,8 @@ pub struct OomKills {
 }
 
 impl OomKills {
-    /// The container with the most kills since the baseline. This includes kills between the resize and the window.
+    /// The kills of the container with the most kills since the baseline, including kills between the resize and the
+    /// window.
     pub fn since(baseline: Option<&SampleValue>, current: &SampleValue) -> Option<Self> {
         let kills = current.oom_counters.iter().map(|(container, counter)| {
             let earlier = baseline.map(|baseline| baseline.oom_counters.get(container).map_or(0, |old| old.total));
@@ -37,7 +38,7 @@ impl OomKills {
         kills.filter(|kills| kills.count > 0).max_by_key(|kills| kills.count)
     }
 
-    /// The kills that began with the resize. `background` is the count that unchanged pods suggest.
+    /// The kills that began with the resize. `background` is the highest count among the control pods.
     pub fn caused_by_resize(baseline: Option<&SampleValue>, current: &SampleValue, background: u64) -> Option<Self> {
         let kills = Self::since(baseline, current)?;
         let in_window = |value: &SampleValue| value.oom_counters.get(&kills.container).map_or(0, |c| c.in_window);

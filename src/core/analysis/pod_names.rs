@@ -29,7 +29,7 @@ impl PodNames {
                 (truncate(&prefix, MAX_PREFIX), template_hash(MAX_PREFIX.saturating_sub(prefix.len())))
             }
             WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet => (truncate(&prefix, MAX_PREFIX), String::new()),
-            WorkloadKind::Job => job(&workload.name, &prefix),
+            WorkloadKind::Job => job_pattern(&workload.name, &prefix),
         };
         Self { stem: stem.to_owned(), suffix: format!("{middle}{RANDOM}{{5}}") }
     }
@@ -39,7 +39,7 @@ impl PodNames {
     }
 }
 
-/// A template hash and its dash, of which only `length` characters fit.
+/// The pattern for a template hash and its trailing dash, truncated to `length` characters.
 fn template_hash(length: usize) -> String {
     match length {
         0..=5 => format!("{RANDOM}{{{length}}}"),
@@ -48,8 +48,9 @@ fn template_hash(length: usize) -> String {
     }
 }
 
-/// The pods of an Indexed Job have their index in the name. The controller shortens the Job's name to keep it.
-fn job<'a>(name: &'a str, prefix: &'a str) -> (&'a str, String) {
+/// The stem of a Job's pod names, and the pattern between the stem and the random suffix. The pods of an Indexed Job
+/// have their index in the name, and the controller truncates the Job's name so that the index fits.
+fn job_pattern<'a>(name: &'a str, prefix: &'a str) -> (&'a str, String) {
     let name_length = |digits: usize| MAX_PREFIX - digits - "--".len();
     let stem = truncate(name, name_length(MAX_INDEX_DIGITS));
     if stem == name {

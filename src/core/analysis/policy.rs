@@ -138,10 +138,10 @@ pub struct PromqlCheck {
 pub struct AnalysisPolicy {
     /// Empty disables the analysis.
     pub evaluators: Vec<EvaluatorSpec>,
-    /// W: the measurement window.
+    /// The measurement window.
     #[serde(with = "duration_text")]
     pub lookback: Duration,
-    /// H: the maximum age of counters at scrape time. 30 s covers the kubelet's housekeeping interval (10 s with
+    /// The maximum age of counters at scrape time. 30 s covers the kubelet's housekeeping interval (10 s with
     /// jitter, up to 28 s for idle containers).
     #[serde(with = "duration_text")]
     pub collection_lag: Duration,
@@ -238,8 +238,8 @@ impl AnalysisPolicy {
         if self.promql.is_empty() {
             return Some("the promql evaluator requires a query in analysis.promql".to_owned());
         }
-        let lineless = |check: &&PromqlCheck| check.above.is_none() && check.below.is_none();
-        let check = self.promql.iter().find(lineless).filter(|_| promql.threshold.is_none())?;
+        let lacks_threshold = |check: &&PromqlCheck| check.above.is_none() && check.below.is_none();
+        let check = self.promql.iter().find(lacks_threshold).filter(|_| promql.threshold.is_none())?;
         Some(format!("query {:?} requires a threshold: set above or below", check.name))
     }
 
@@ -257,8 +257,8 @@ impl AnalysisPolicy {
         })
     }
 
-    /// The margin above the control group. False failure rates on unchanged pods at W = 60 s: for any pod of a pair,
-    /// 1.4 % at 0.10 and 0 at 0.15; for the mean of a pair, 0.3 % at 0.10.
+    /// The margin above the control group. False failure rates measured on two unchanged pods with a 60 s window: with
+    /// `AnyPod`, 1.4 % at 0.10 and none at 0.15; with `Average`, 0.3 % at 0.10.
     pub fn margin(&self) -> Decimal {
         self.margin.unwrap_or(match self.aggregation {
             Aggregation::AnyPod => Decimal::percent(15),
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_evaluator_is_named() {
+    fn an_unknown_evaluator_is_rejected() {
         let error = "cpu-throtling".parse::<EvaluatorSpec>().unwrap_err().to_string();
         assert!(
             error.starts_with("unknown evaluator \"cpu-throtling\"; valid evaluators: auto, cpu-throttling,"),

@@ -18,7 +18,7 @@ use super::window::{SeriesIndex, Window};
 /// The largest clock skew that is tolerated.
 const MAX_SKEW: Duration = Duration::from_secs(30);
 
-/// Why `latency` and `errors` cannot run without any preset's series.
+/// The reason why `latency` and `errors` cannot run if Prometheus has the series of no preset.
 pub const NO_REQUEST_METRICS: &str = "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd or \
                                       http_request_duration_seconds";
 
@@ -46,7 +46,7 @@ pub fn check_skew(skew: Duration) -> Result<(), String> {
 }
 
 impl MetricsPreflight {
-    /// The warning for an evaluator that the user named although `auto` would not select it.
+    /// The warning for an explicitly selected evaluator that is unavailable or not applicable.
     pub fn availability_warning(&self, evaluator: &str) -> Option<String> {
         match &self.availability {
             Availability::Available => None,
@@ -66,20 +66,20 @@ pub fn preflight(
 ) -> Result<MetricsPreflight, String> {
     check_skew(skew)?;
     let name = evaluator.name();
-    let there = expected.pods.iter().filter(|pod| !pod.gone).map(|pod| &*pod.name).collect::<BTreeSet<_>>();
+    let live_pods = expected.pods.iter().filter(|pod| !pod.gone).map(|pod| &*pod.name).collect::<BTreeSet<_>>();
     let pods = applicable(policy, evaluator, expected);
     let mut warnings = result.warnings.clone();
     let mut interval = Duration::ZERO;
-    let is_inapplicable = pods.is_empty() && !there.is_empty();
+    let is_inapplicable = pods.is_empty() && !live_pods.is_empty();
     if is_inapplicable {
-        let series = result.series.iter().filter(|series| there.contains(&*series.labels.pod));
+        let series = result.series.iter().filter(|series| live_pods.contains(&*series.labels.pod));
         interval = median_interval(series).unwrap_or_default();
     }
     for metric in evaluator.metrics().iter().filter(|_| !pods.is_empty()) {
         let series = result.series.iter().filter(|series| &*series.labels.metric == *metric);
         let series = series.filter(|series| pods.contains(evaluator.pod_name(&series.labels))).collect::<Vec<_>>();
-        let known = series.iter().map(|series| evaluator.pod_name(&series.labels)).collect::<BTreeSet<_>>().len();
-        if known == 0 {
+        let with_series = series.iter().map(|series| evaluator.pod_name(&series.labels)).collect::<BTreeSet<_>>().len();
+        if with_series == 0 {
             let total = pods.len();
             let advice = if policy.selects(auto::NAME) {
                 ""
@@ -91,17 +91,17 @@ pub fn preflight(
                 "Prometheus has no {metric} series for any of the {total} pods, which {name} requires{advice}"
             ));
         }
-        if known < pods.len() {
-            let (total, missing) = (pods.len(), pods.len() - known);
+        if with_series < pods.len() {
+            let (total, missing) = (pods.len(), pods.len() - with_series);
             warnings.push(format!("Prometheus has no {metric} series for {missing} of {total} pods"));
         }
-        let Some(middle) = median_interval(series.into_iter()) else {
+        let Some(median) = median_interval(series.into_iter()) else {
             let window = humantime::format_duration(window(policy));
             return Err(format!(
                 "every {metric} series has only one sample in {window}: the pods are too new, or the scrape interval is too long"
             ));
         };
-        interval = interval.max(middle);
+        interval = interval.max(median);
     }
     check_lookback(policy, interval)?;
     let index = SeriesIndex::new(result, evaluator);
@@ -117,12 +117,13 @@ pub fn preflight(
 /// The pods that the evaluator applies to. For example, a pod without a CPU limit has no period counter.
 fn applicable<'a>(policy: &AnalysisPolicy, evaluator: &dyn Evaluator, expected: &'a ExpectedPods) -> BTreeSet<&'a str> {
     let (lookback, lag) = (policy.lookback, policy.collection_lag);
-    let whole = Window { end: Timestamp::MAX, lookback, interval: Duration::ZERO, lag };
-    let states = read_samples(evaluator, expected, &QueryResult::default(), &whole);
-    let left = states.iter().filter(|sample| sample.state == SampleState::NotApplicable).map(|sample| &sample.uid);
-    let left = left.collect::<BTreeSet<_>>();
-    let asked = expected.pods.iter().filter(|pod| !pod.gone && !left.contains(&pod.uid));
-    asked.map(|pod| &*pod.name).collect()
+    let window = Window { end: Timestamp::MAX, lookback, interval: Duration::ZERO, lag };
+    let states = read_samples(evaluator, expected, &QueryResult::default(), &window);
+    let inapplicable =
+        states.iter().filter(|sample| sample.state == SampleState::NotApplicable).map(|sample| &sample.uid);
+    let inapplicable = inapplicable.collect::<BTreeSet<_>>();
+    let applicable_pods = expected.pods.iter().filter(|pod| !pod.gone && !inapplicable.contains(&pod.uid));
+    applicable_pods.map(|pod| &*pod.name).collect()
 }
 
 /// The median sample interval of the series.
@@ -134,16 +135,16 @@ fn median_interval<'a>(series: impl Iterator<Item = &'a Series>) -> Option<Durat
 
 /// The lookback must span four scrapes and four kubelet refreshes.
 pub fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Result<(), String> {
-    let (scrapes, series) = (interval.saturating_mul(4), policy.collection_lag.saturating_mul(4));
-    let least = scrapes.max(series);
-    if policy.lookback >= least {
+    let (scrapes, refreshes) = (interval.saturating_mul(4), policy.collection_lag.saturating_mul(4));
+    let min_lookback = scrapes.max(refreshes);
+    if policy.lookback >= min_lookback {
         return Ok(());
     }
     let text = |duration: Duration| {
         humantime::format_duration(Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
             .to_string()
     };
-    let why = if scrapes >= series {
+    let why = if scrapes >= refreshes {
         format!("Prometheus scrapes these pods every {}", text(interval))
     } else {
         format!("the counters lag up to {} behind (--collection-lag)", text(policy.collection_lag))
@@ -151,6 +152,6 @@ pub fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Result<(),
     Err(format!(
         "a lookback of {} is too short: {why}, and the window must be four times that; use --lookback {} or more",
         text(policy.lookback),
-        text(least)
+        text(min_lookback)
     ))
 }

@@ -9,7 +9,7 @@ use super::expected::AnalysisGroup;
 use super::oom::OomCounters;
 use crate::core::model::pod::PodUid;
 
-/// The state of a container's sample. A pod has the state of its deciding container.
+/// The state of a container's sample. A pod takes the state of one of its containers; see [`PodSample::of_containers`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all_fields = "camelCase")]
 pub enum SampleState {
@@ -67,7 +67,7 @@ pub struct SampleValue {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
     pub samples: u32,
-    /// Of all of the pod's targeted containers, if queried.
+    /// The OOM kill counters of all of the pod's targeted containers, if queried.
     #[serde(default, skip_serializing_if = "OomCounters::is_empty")]
     pub oom_counters: OomCounters,
 }
@@ -178,12 +178,12 @@ pub struct PodSample {
     pub uid: PodUid,
     pub name: Box<str>,
     pub group: AnalysisGroup,
-    /// The deciding container; empty if there is none.
+    /// The container whose state the pod takes; empty if there is none.
     pub container: Box<str>,
     #[serde(flatten)]
     pub state: SampleState,
-    /// A lower bound of the value: the confidence bound of an estimate, or for an unknown pod the highest value among its
-    /// measured containers.
+    /// A lower bound of the value: the confidence bound of an estimate, or for an unknown pod the highest value among
+    /// its measured containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<Decimal>,
 }
@@ -196,14 +196,14 @@ impl PodSample {
         group: AnalysisGroup,
         containers: impl IntoIterator<Item = (Box<str>, SampleState)>,
     ) -> Self {
-        let mut greatest: Option<(Box<str>, SampleState, Decimal)> = None;
+        let mut highest: Option<(Box<str>, SampleState, Decimal)> = None;
         let mut unknown: Option<(Box<str>, SampleState)> = None;
         let mut idle: Option<Box<str>> = None;
         for (container, state) in containers {
             match (state.class(), state.measured().map(|measured| measured.value)) {
                 (SampleClass::Measured, Some(value)) => {
-                    if greatest.as_ref().is_none_or(|(_, _, most)| value > *most) {
-                        greatest = Some((container, state, value));
+                    if highest.as_ref().is_none_or(|(_, _, max)| value > *max) {
+                        highest = Some((container, state, value));
                     }
                 }
                 (SampleClass::Idle, _) => idle = idle.or(Some(container)),
@@ -211,9 +211,9 @@ impl PodSample {
                 (SampleClass::Excluded | SampleClass::Measured, _) => {}
             }
         }
-        let at_least = greatest.as_ref().filter(|_| unknown.is_some()).map(|(_, _, value)| *value);
+        let at_least = highest.as_ref().filter(|_| unknown.is_some()).map(|(_, _, value)| *value);
         let (container, state) = unknown
-            .or(greatest.map(|(container, state, _)| (container, state)))
+            .or(highest.map(|(container, state, _)| (container, state)))
             .or(idle.map(|container| (container, SampleState::Idle)))
             .unwrap_or(("".into(), SampleState::NotApplicable));
         Self { uid, name, group, container, state, at_least }
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_container_leaves_the_pod_unknown_with_a_floor() {
+    fn an_unknown_container_leaves_the_pod_unknown_with_a_lower_bound() {
         let sample = of(&[("app", measured(40)), ("proxy", SampleState::NoSeries)]);
         assert_eq!((sample.state, sample.at_least), (SampleState::NoSeries, Some(Decimal::percent(40))));
     }
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_reads_back() {
+    fn a_sample_round_trips() {
         let sample = of(&[("app", measured(40))]);
         let text = serde_json::to_string(&sample).unwrap();
         assert_eq!(serde_json::from_str::<PodSample>(&text).unwrap(), sample);

@@ -49,16 +49,16 @@ impl<'a> UrlParts<'a> {
         let (rest, _) = rest.split_once('#').unwrap_or((rest, ""));
         let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));
         // A password may contain a slash.
-        let (user, place) = rest.rsplit_once('@').map_or((None, rest), |(user, place)| (Some(user), place));
-        let authority = place.split('/').next().unwrap_or_default();
+        let (user, location) = rest.rsplit_once('@').map_or((None, rest), |(user, location)| (Some(user), location));
+        let authority = location.split('/').next().unwrap_or_default();
         let port = authority.rsplit(']').next().and_then(|tail| tail.split_once(':')).map_or("", |(_, port)| port);
-        let is_read = port.bytes().all(|byte| byte.is_ascii_digit());
-        Self { scheme, user, host_and_path: is_read.then_some(place), query }
+        let is_valid_port = port.bytes().all(|byte| byte.is_ascii_digit());
+        Self { scheme, user, host_and_path: is_valid_port.then_some(location), query }
     }
 
     fn host_and_path(&self) -> String {
-        let place = self.host_and_path.unwrap_or("...");
-        if self.scheme.is_empty() { place.to_owned() } else { format!("{}://{place}", self.scheme) }
+        let location = self.host_and_path.unwrap_or("...");
+        if self.scheme.is_empty() { location.to_owned() } else { format!("{}://{location}", self.scheme) }
     }
 }
 
@@ -69,15 +69,15 @@ pub fn display_url(url: &str) -> String {
 
 /// The URL with [`REDACTED`] for its user info and for query values that may be tokens.
 fn redacted(url: &str) -> String {
-    let address = UrlParts::of(url);
-    if address.host_and_path.is_none() {
+    let parts = UrlParts::of(url);
+    if parts.host_and_path.is_none() {
         return REDACTED.to_owned();
     }
-    let mut out = address.host_and_path();
-    if address.user.is_some() {
+    let mut out = parts.host_and_path();
+    if parts.user.is_some() {
         out = out.replacen("://", &format!("://{REDACTED}@"), 1);
     }
-    let pairs = address.query.iter().flat_map(|query| query.split('&')).map(|pair| match pair.split_once('=') {
+    let pairs = parts.query.iter().flat_map(|query| query.split('&')).map(|pair| match pair.split_once('=') {
         Some((name, value)) if is_non_secret(name) || value.is_empty() => pair.to_owned(),
         Some((name, _)) => format!("{name}={REDACTED}"),
         None if is_non_secret(pair) || pair.is_empty() => pair.to_owned(),
@@ -106,29 +106,30 @@ impl PrometheusSource {
     /// Every inline secret in these settings, for scrubbing output.
     pub fn secrets(&self) -> Vec<String> {
         let redacted = self.redacted();
-        let mut all = Vec::new();
+        let mut secrets = Vec::new();
         for (name, value) in &self.headers {
             if redacted.headers.get(name) != Some(value) {
-                all.extend([value.clone()]);
+                secrets.extend([value.clone()]);
                 // A server may echo the token of `Bearer TOKEN` on its own.
-                all.extend(value.split_once(' ').map(|(_, token)| token.to_owned()));
+                secrets.extend(value.split_once(' ').map(|(_, token)| token.to_owned()));
             }
         }
-        let address = UrlParts::of(self.url.as_deref().unwrap_or_default());
-        let user = address.user.into_iter().flat_map(|user| [Some(user), user.split_once(':').map(|(_, word)| word)]);
-        all.extend(user.flatten().map(str::to_owned));
-        let pairs = address.query.into_iter().flat_map(|query| query.split('&'));
+        let parts = UrlParts::of(self.url.as_deref().unwrap_or_default());
+        let user =
+            parts.user.into_iter().flat_map(|user| [Some(user), user.split_once(':').map(|(_, password)| password)]);
+        secrets.extend(user.flatten().map(str::to_owned));
+        let pairs = parts.query.into_iter().flat_map(|query| query.split('&'));
         let secret = pairs.filter(|pair| !is_non_secret(pair.split('=').next().unwrap_or_default()));
-        all.extend(secret.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value).to_owned()));
-        all.retain(|text| text.len() > 2 && text != REDACTED);
-        all
+        secrets.extend(secret.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value).to_owned()));
+        secrets.retain(|text| text.len() > 2 && text != REDACTED);
+        secrets
     }
 
     /// The warning for inline secrets, naming the flags that read them from files.
     pub fn inline_secret_warning(&self) -> Option<String> {
         let flags = self.redacted().flags("--prometheus-header-file NAME=FILE if the server accepts it as a header");
-        let is_typed = *self != self.redacted();
-        is_typed.then(|| {
+        let has_inline_secrets = *self != self.redacted();
+        has_inline_secrets.then(|| {
             let flags = flags.join(", ");
             format!("the Prometheus password or token is not stored with the run; to read it from a file, use {flags}")
         })
@@ -139,23 +140,24 @@ impl PrometheusSource {
         self.flags("--prometheus-url with its full query string")
     }
 
-    /// `for_query` is the hint for a secret in the URL's query, which no flag reads from a file.
-    fn flags(&self, for_query: &str) -> Vec<String> {
+    /// The flags that replace each redacted value. `query_hint` is the hint for a secret in the URL's query, which no
+    /// flag reads from a file.
+    fn flags(&self, query_hint: &str) -> Vec<String> {
         let mut flags = Vec::new();
-        let address = UrlParts::of(self.url.as_deref().unwrap_or_default());
-        if address.user == Some(REDACTED) || self.url.as_deref() == Some(REDACTED) {
+        let parts = UrlParts::of(self.url.as_deref().unwrap_or_default());
+        if parts.user == Some(REDACTED) || self.url.as_deref() == Some(REDACTED) {
             flags.push("--prometheus-user USER with --prometheus-password-file FILE".to_owned());
         }
-        if address.query.is_some_and(|query| query.contains(REDACTED)) {
-            flags.push(for_query.to_owned());
+        if parts.query.is_some_and(|query| query.contains(REDACTED)) {
+            flags.push(query_hint.to_owned());
         }
         let headers = self.headers.iter().filter(|(_, value)| *value == REDACTED);
         flags.extend(headers.map(|(name, _)| format!("--prometheus-header-file {name}=FILE")));
         flags
     }
 
-    /// Merges the stored settings with those `given` on resume. For the same server, the given ones are overlaid; a
-    /// different server replaces them. Labels and label names are always kept.
+    /// Merges the stored settings with those `given` on resume. For the same server, `given` overrides individual
+    /// settings; for a different server, it replaces them all. Labels and label names are always kept.
     #[must_use]
     pub fn merged_for_resume(&self, given: &Self) -> Self {
         if given.is_configured() && given.to_string() != self.to_string() {
@@ -163,35 +165,35 @@ impl PrometheusSource {
             return Self { labels, label_names, ..given.clone() };
         }
         let mut url = given.url.clone().or_else(|| self.url.clone());
-        let has_login = |name: &String| name.eq_ignore_ascii_case("authorization");
-        let other_login = given.basic_user.is_some()
+        let is_authorization = |name: &String| name.eq_ignore_ascii_case("authorization");
+        let has_new_credentials = given.basic_user.is_some()
             || given.bearer_token_file.is_some()
-            || given.headers.keys().chain(given.header_files.keys()).any(has_login);
-        if given.url.is_none() && other_login {
+            || given.headers.keys().chain(given.header_files.keys()).any(is_authorization);
+        if given.url.is_none() && has_new_credentials {
             // Redacted query values remain missing.
             url = url.map(|url| url.replacen(&format!("{REDACTED}@"), "", 1));
         }
-        let given_now = |name: &str| {
-            let known = given.headers.keys().chain(given.header_files.keys());
-            known.into_iter().any(|other| other.eq_ignore_ascii_case(name))
+        let is_given = |name: &str| {
+            let names = given.headers.keys().chain(given.header_files.keys());
+            names.into_iter().any(|other| other.eq_ignore_ascii_case(name))
         };
         let mut headers = self.headers.clone();
-        headers.retain(|name, _| !(given_now(name) || other_login && has_login(name)));
+        headers.retain(|name, _| !(is_given(name) || has_new_credentials && is_authorization(name)));
         headers.extend(given.headers.clone());
         let mut header_files = self.header_files.clone();
-        header_files.retain(|name, _| !given_now(name));
+        header_files.retain(|name, _| !is_given(name));
         header_files.extend(given.header_files.clone());
-        let or = |given: &Option<String>, kept: &Option<String>| given.clone().or_else(|| kept.clone());
+        let or = |given: &Option<String>, stored: &Option<String>| given.clone().or_else(|| stored.clone());
         // New credentials replace the stored ones.
-        let login = if other_login { given } else { self };
+        let credentials = if has_new_credentials { given } else { self };
         Self {
             url,
             service: given.service.clone().or_else(|| self.service.clone()),
             via: if given.service.is_some() { given.via } else { self.via },
             path_prefix: if given.service.is_some() { &given.path_prefix } else { &self.path_prefix }.clone(),
-            bearer_token_file: login.bearer_token_file.clone(),
-            basic_user: login.basic_user.clone(),
-            basic_password_file: login.basic_password_file.clone(),
+            bearer_token_file: credentials.bearer_token_file.clone(),
+            basic_user: credentials.basic_user.clone(),
+            basic_password_file: credentials.basic_password_file.clone(),
             ca_file: or(&given.ca_file, &self.ca_file),
             client_certificate_file: or(&given.client_certificate_file, &self.client_certificate_file),
             client_key_file: or(&given.client_key_file, &self.client_key_file),
@@ -229,12 +231,12 @@ mod tests {
     )]
     #[case("https://p.example?s3cret", "https://p.example?REDACTED", "https://p.example")]
     #[case("https://p.example?extra_filters%5B%5D=a", "https://p.example?extra_filters%5B%5D=a", "https://p.example")]
-    fn urls_are_stored_and_shown_without_secrets(#[case] url: &str, #[case] kept: &str, #[case] seen: &str) {
+    fn urls_are_stored_and_shown_without_secrets(#[case] url: &str, #[case] stored: &str, #[case] displayed: &str) {
         let source = source(url);
-        assert_eq!((source.redacted().url.as_deref(), source.to_string().as_str()), (Some(kept), seen));
+        assert_eq!((source.redacted().url.as_deref(), source.to_string().as_str()), (Some(stored), displayed));
         assert_eq!(source.redacted().redacted(), source.redacted());
         assert!(!format!("{source:?}").contains("cret"));
-        assert_eq!(source.inline_secret_warning().is_some(), url != kept);
+        assert_eq!(source.inline_secret_warning().is_some(), url != stored);
     }
 
     #[test]
@@ -261,12 +263,12 @@ mod tests {
         let file = Some("password".to_owned());
         let (basic_user, basic_password_file) = (Some("ana".to_owned()), file);
         let given = PrometheusSource { basic_user, basic_password_file, header_files, ..PrometheusSource::default() };
-        let now = redacted.merged_for_resume(&given);
-        assert_eq!(now.url.as_deref(), Some("https://p.example/x?dedup=true"));
+        let merged = redacted.merged_for_resume(&given);
+        assert_eq!(merged.url.as_deref(), Some("https://p.example/x?dedup=true"));
         assert!(
-            now.missing_secret_flags().is_empty() && now.headers.is_empty() && now.ca_file.is_some(),
+            merged.missing_secret_flags().is_empty() && merged.headers.is_empty() && merged.ca_file.is_some(),
             "{:?}",
-            now.missing_secret_flags()
+            merged.missing_secret_flags()
         );
         // The same URL again, with its password.
         let again = redacted.merged_for_resume(&source("https://ana:s3cret@p.example/x"));

@@ -50,7 +50,7 @@ impl SeriesSelector<'_> {
         self.pod_matchers(&names.namespace, &names.pod, Some(&format!("{}!=\"\"", names.container)))
     }
 
-    /// The matchers for the pods under these label names, with one more matcher.
+    /// The namespace and pod matchers with these label names, followed by `extra` and the source's matchers.
     pub fn pod_matchers(&self, namespace_label: &str, pod_label: &str, extra: Option<&str>) -> String {
         let (namespace, pods) = (quoted(self.namespace()), quoted(&self.pod_regex()));
         let mut out = format!("{namespace_label}={namespace},{pod_label}=~{pods}");

@@ -129,7 +129,7 @@ pub struct Labels {
     pub id: Box<str>,
     /// Set by stores that hold several clusters.
     pub cluster: Box<str>,
-    /// The pod's name under another label that application metrics commonly have.
+    /// The pod name from an alternative label, such as `k8s_pod_name`, which application metrics often use.
     pub pod_alias: Box<str>,
     /// The upper bound of a histogram bucket.
     pub le: Box<str>,

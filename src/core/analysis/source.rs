@@ -88,11 +88,11 @@ impl LabelNames {
     pub fn validation_error(&self) -> Option<String> {
         let is_label = |name: &str| {
             let mut bytes = name.bytes();
-            let begins = bytes.next().is_some_and(|byte| byte.is_ascii_alphabetic() || byte == b'_');
-            begins && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+            let has_valid_start = bytes.next().is_some_and(|byte| byte.is_ascii_alphabetic() || byte == b'_');
+            has_valid_start && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
         };
-        let bad = [&self.namespace, &self.pod, &self.container].into_iter().find(|name| !is_label(name))?;
-        Some(format!("{bad:?} is not a valid label name"))
+        let invalid = [&self.namespace, &self.pod, &self.container].into_iter().find(|name| !is_label(name))?;
+        Some(format!("{invalid:?} is not a valid label name"))
     }
 }
 
@@ -104,13 +104,13 @@ impl FromStr for LabelNames {
         let mut names = Self::default();
         for pair in text.split(',') {
             let (label, name) = pair.split_once('=').unwrap_or((pair, ""));
-            let known = match label.trim() {
+            let field = match label.trim() {
                 "namespace" => &mut names.namespace,
                 "pod" => &mut names.pod,
                 "container" => &mut names.container,
                 _ => return Err("expected LABEL=NAME, where LABEL is namespace, pod or container".to_owned()),
             };
-            name.trim().clone_into(known);
+            name.trim().clone_into(field);
         }
         names.validation_error().map_or(Ok(names), Err)
     }
@@ -145,13 +145,13 @@ impl FromStr for ServiceRef {
 
     fn from_str(text: &str) -> Result<Self, ServiceRefError> {
         // Do not echo the input: it may be a URL with a password.
-        let bad = || ServiceRefError;
+        let invalid = || ServiceRefError;
         let (https, rest) = text.strip_prefix("https:").map_or((false, text), |rest| (true, rest));
-        let (namespace, rest) = rest.split_once('/').ok_or_else(bad)?;
+        let (namespace, rest) = rest.split_once('/').ok_or_else(invalid)?;
         let (name, port) = rest.split_once(':').map_or((rest, None), |(name, port)| (name, Some(port)));
-        let word = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(&b));
-        if !word(namespace) || !word(name) || !port.is_none_or(word) {
-            return Err(bad());
+        let is_name = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(&b));
+        if !is_name(namespace) || !is_name(name) || !port.is_none_or(is_name) {
+            return Err(invalid());
         }
         Ok(Self { https, namespace: namespace.to_owned(), name: name.to_owned(), port: port.map(str::to_owned) })
     }
@@ -215,7 +215,7 @@ mod tests {
     #[case("monitoring/prometheus:9090")]
     #[case("https:openshift-monitoring/thanos-querier:web")]
     #[case("monitoring/prometheus")]
-    fn services_read_back(#[case] text: &str) {
+    fn services_round_trip(#[case] text: &str) {
         assert_eq!(text.parse::<ServiceRef>().unwrap().to_string(), text);
     }
 

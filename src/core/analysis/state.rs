@@ -1,8 +1,8 @@
 //! The analysis state machine: from measurements to a decision.
 //!
-//! A failure must repeat in non-overlapping windows, because overlapping ones share their noise: a measurement 2 s
-//! after a false failure confirmed it in 80 to 93 of 100 cases, one a full window later in 5. Errors and inconclusive
-//! results never count as a pass and never deny a revision.
+//! A failure must repeat in non-overlapping windows, because overlapping ones share their noise. In experiments, a
+//! false failure repeated in 80 to 93 % of cases after 2 s, but in only 5 % after a full window. Errors and
+//! inconclusive results never count as a pass and never deny a revision.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,7 +23,7 @@ use crate::core::time::{after, elapsed};
 /// Consecutive errors before the analysis is inconclusive.
 pub const MAX_ERRORS: u32 = 4;
 
-/// The limit on consecutive errors bounds the delay.
+/// Needs no maximum, because `MAX_ERRORS` limits the retries.
 const QUERY_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::MAX };
 
 /// Minimum interval after an inconclusive measurement.
@@ -40,7 +40,7 @@ pub struct AnalysisState {
     pub measurements: Vec<Measurement>,
     /// By evaluator.
     pub progress: BTreeMap<String, EvaluatorState>,
-    /// Time of the first measurement, where the timeout starts.
+    /// Time of the first measurement, from which the timeout counts.
     pub open_since: Option<Timestamp>,
     /// Consecutive errors.
     pub errors: u32,
@@ -151,7 +151,8 @@ impl AnalysisState {
         match &measurement.outcome {
             MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => true,
             MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {
-                !matches!(last, Some(UndecidedReason::Inconclusive(output)) if std::mem::discriminant(output) == std::mem::discriminant(why))
+                !matches!(last, Some(UndecidedReason::Inconclusive(previous))
+                    if std::mem::discriminant(previous) == std::mem::discriminant(why))
             }
             MeasurementOutcome::Error { .. } => {
                 !matches!(last, Some(UndecidedReason::Error(_) | UndecidedReason::PermanentError(_)))
@@ -161,20 +162,20 @@ impl AnalysisState {
 
     /// Applies one round of measurements, one per queried evaluator.
     pub fn apply_round(&mut self, policy: &AnalysisPolicy, evaluators: &[Box<dyn Evaluator>], round: Vec<Measurement>) {
-        let mut errors = false;
+        let mut has_errors = false;
         for measurement in round {
-            let needed = evaluators.iter().find(|evaluator| evaluator.name() == measurement.evaluator);
-            let needed = needed.map_or(policy.looks, |evaluator| evaluator.rules().required_failures);
-            errors |= matches!(measurement.outcome, MeasurementOutcome::Error { .. });
+            let evaluator = evaluators.iter().find(|evaluator| evaluator.name() == measurement.evaluator);
+            let required_failures = evaluator.map_or(policy.looks, |evaluator| evaluator.rules().required_failures);
+            has_errors |= matches!(measurement.outcome, MeasurementOutcome::Error { .. });
             self.open_since = self.open_since.or(Some(measurement.at));
             self.last_at = self.last_at.max(Some(measurement.at));
             let should_record = self.should_record(&measurement);
-            self.progress.entry(measurement.evaluator.clone()).or_default().apply(&measurement, needed);
+            self.progress.entry(measurement.evaluator.clone()).or_default().apply(&measurement, required_failures);
             if should_record {
                 self.measurements.push(measurement);
             }
         }
-        self.errors = if errors { self.errors + 1 } else { 0 };
+        self.errors = if has_errors { self.errors + 1 } else { 0 };
     }
 
     /// The next action. `evaluators` are the policy's, in order.
@@ -191,16 +192,16 @@ impl AnalysisState {
         if let Some(evaluator) = names.iter().find(|name| settled(name) == Some(EvaluatorResult::Failed)) {
             return AnalysisAction::Conclude(AnalysisDecision::Fail { evaluator: evaluator.clone() });
         }
-        let open = names.iter().enumerate().filter(|(_, name)| settled(name).is_none()).collect::<Vec<_>>();
-        if open.is_empty() {
+        let unsettled = names.iter().enumerate().filter(|(_, name)| settled(name).is_none()).collect::<Vec<_>>();
+        if unsettled.is_empty() {
             let skipped =
                 names.iter().filter(|name| settled(name) == Some(EvaluatorResult::Skipped)).cloned().collect();
             return AnalysisAction::Conclude(AnalysisDecision::Pass { skipped });
         }
-        if let Some((name, doubt @ UndecidedReason::PermanentError(_))) = self.worst_undecided(&open) {
-            return AnalysisAction::Conclude(self.inconclusive(policy, name, doubt.to_string()));
+        if let Some((name, reason @ UndecidedReason::PermanentError(_))) = self.worst_undecided(&unsettled) {
+            return AnalysisAction::Conclude(self.inconclusive(policy, name, reason.to_string()));
         }
-        if let Some((name, UndecidedReason::Error(message))) = self.worst_undecided(&open)
+        if let Some((name, UndecidedReason::Error(message))) = self.worst_undecided(&unsettled)
             && self.errors >= MAX_ERRORS
         {
             let why = format!("query failed {MAX_ERRORS} times in a row: {message}");
@@ -211,7 +212,8 @@ impl AnalysisState {
         {
             let retry = after(last, QUERY_BACKOFF.delay(self.errors - 1));
             if now < retry {
-                let message = self.worst_undecided(&open).map(|(_, doubt)| doubt.to_string()).unwrap_or_default();
+                let message =
+                    self.worst_undecided(&unsettled).map(|(_, reason)| reason.to_string()).unwrap_or_default();
                 return AnalysisAction::Wait {
                     until: Some(retry),
                     why: AnalysisWait::Retry { errors: self.errors, message },
@@ -219,9 +221,9 @@ impl AnalysisState {
             }
         }
         if !gate.is_open(now) {
-            return self.next_while_closed(policy, server, gate, &open, now);
+            return self.next_while_closed(policy, server, gate, &unsettled, now);
         }
-        self.next_while_open(policy, server, &open, now)
+        self.next_while_open(policy, server, &unsettled, now)
     }
 
     /// The next action while the gate is closed: wait, or time out if the pods never settle.
@@ -230,13 +232,13 @@ impl AnalysisState {
         policy: &AnalysisPolicy,
         server: &ServerTiming,
         gate: &SettleGate,
-        open: &[(usize, &String)],
+        unsettled: &[(usize, &String)],
         now: Timestamp,
     ) -> AnalysisAction {
-        let deadline = self.deadline(policy, server, open);
+        let deadline = self.deadline(policy, server, unsettled);
         let pod = gate.last.as_ref().map(|(pod, _)| pod.clone());
         if now >= deadline {
-            let name = open.first().map(|(_, name)| (*name).clone()).unwrap_or_default();
+            let name = unsettled.first().map(|(_, name)| (*name).clone()).unwrap_or_default();
             let pod = pod.unwrap_or_default();
             let why = format!("timed out waiting for pod {pod} to settle: it must stay at target, running and ready");
             return AnalysisAction::Conclude(self.inconclusive(policy, &name, why));
@@ -249,12 +251,12 @@ impl AnalysisState {
         &self,
         policy: &AnalysisPolicy,
         server: &ServerTiming,
-        open: &[(usize, &String)],
+        unsettled: &[(usize, &String)],
         now: Timestamp,
     ) -> AnalysisAction {
         let mut due = Vec::new();
         let mut earliest: Option<(Timestamp, AnalysisWait)> = None;
-        for (index, name) in open {
+        for (index, name) in unsettled {
             let (at, why) = self.due(policy, server, name);
             if now >= at {
                 due.push(*index);
@@ -262,13 +264,13 @@ impl AnalysisState {
                 earliest = Some((at, why));
             }
         }
-        let deadline = self.deadline(policy, server, open);
-        let asked = self.last_at.is_some() && self.open_since.is_some();
-        if asked
+        let deadline = self.deadline(policy, server, unsettled);
+        let has_measured = self.last_at.is_some() && self.open_since.is_some();
+        if has_measured
             && now >= deadline
-            && let Some((name, doubt)) = self.worst_undecided(open)
+            && let Some((name, reason)) = self.worst_undecided(unsettled)
         {
-            return AnalysisAction::Conclude(self.inconclusive(policy, name, doubt.to_string()));
+            return AnalysisAction::Conclude(self.inconclusive(policy, name, reason.to_string()));
         }
         match earliest {
             Some((until, why)) if due.is_empty() => AnalysisAction::Wait { until: Some(until), why },
@@ -279,11 +281,12 @@ impl AnalysisState {
     /// When this evaluator's next measurement is due.
     fn due(&self, policy: &AnalysisPolicy, server: &ServerTiming, name: &str) -> (Timestamp, AnalysisWait) {
         let progress = self.progress.get(name);
-        let second = progress.and_then(|progress| progress.failed.last()).map(|failed| after(*failed, policy.lookback));
-        let doubt = progress.and_then(|progress| progress.undecided.as_ref());
+        let confirmation =
+            progress.and_then(|progress| progress.failed.last()).map(|failed| after(*failed, policy.lookback));
+        let reason = progress.and_then(|progress| progress.undecided.as_ref());
         // Wait a full window after a value above the threshold that cannot be compared. Frequent retries would
         // eventually pass on noise.
-        let pace = match doubt {
+        let retry_interval = match reason {
             Some(UndecidedReason::Inconclusive(
                 InconclusiveReason::NoControl { .. }
                 | InconclusiveReason::ControlAlsoRose
@@ -291,13 +294,13 @@ impl AnalysisState {
             )) => policy.lookback,
             Some(_) | None => server.interval.max(MIN_REPEAT_INTERVAL),
         };
-        let repeat = self.last_at.map(|last| after(last, pace));
-        match (second, repeat.filter(|_| doubt.is_some())) {
-            (Some(second), repeat) if repeat.is_none_or(|repeat| repeat <= second) => {
-                (second, AnalysisWait::Confirmation { evaluator: name.to_owned() })
+        let repeat = self.last_at.map(|last| after(last, retry_interval));
+        match (confirmation, repeat.filter(|_| reason.is_some())) {
+            (Some(confirmation), repeat) if repeat.is_none_or(|repeat| repeat <= confirmation) => {
+                (confirmation, AnalysisWait::Confirmation { evaluator: name.to_owned() })
             }
             (_, Some(repeat)) => {
-                let why = doubt.map(UndecidedReason::to_string).unwrap_or_default();
+                let why = reason.map(UndecidedReason::to_string).unwrap_or_default();
                 (repeat, AnalysisWait::Remeasure { evaluator: name.to_owned(), why })
             }
             (_, None) => (Timestamp::MIN, AnalysisWait::Gate { pod: None }),
@@ -305,19 +308,20 @@ impl AnalysisState {
     }
 
     /// The deadline: the timeout counts from when the first measurement, or a confirming one, became possible.
-    fn deadline(&self, policy: &AnalysisPolicy, server: &ServerTiming, open: &[(usize, &String)]) -> Timestamp {
+    fn deadline(&self, policy: &AnalysisPolicy, server: &ServerTiming, unsettled: &[(usize, &String)]) -> Timestamp {
         let start = self.open_since.unwrap_or_else(|| after(self.began, settle_time(policy, server)));
-        let second = open
+        let confirmation = unsettled
             .iter()
             .filter_map(|(_, name)| self.progress.get(*name)?.failed.last())
             .map(|failed| after(*failed, policy.lookback));
-        after(second.fold(start, Timestamp::max), policy.analysis_timeout)
+        after(confirmation.fold(start, Timestamp::max), policy.analysis_timeout)
     }
 
     /// The worst problem among undecided evaluators: permanent error, then transient error, then inconclusive.
-    fn worst_undecided<'a>(&'a self, open: &[(usize, &'a String)]) -> Option<(&'a String, &'a UndecidedReason)> {
-        let warnings = open.iter().filter_map(|(_, name)| Some((*name, self.progress.get(*name)?.undecided.as_ref()?)));
-        warnings.min_by_key(|(_, doubt)| match doubt {
+    fn worst_undecided<'a>(&'a self, unsettled: &[(usize, &'a String)]) -> Option<(&'a String, &'a UndecidedReason)> {
+        let reasons =
+            unsettled.iter().filter_map(|(_, name)| Some((*name, self.progress.get(*name)?.undecided.as_ref()?)));
+        reasons.min_by_key(|(_, reason)| match reason {
             UndecidedReason::PermanentError(_) => 0,
             UndecidedReason::Error(_) => 1,
             UndecidedReason::Inconclusive(_) => 2,
@@ -336,7 +340,7 @@ impl AnalysisState {
 }
 
 impl EvaluatorState {
-    fn apply(&mut self, measurement: &Measurement, needed: u8) {
+    fn apply(&mut self, measurement: &Measurement, required_failures: u8) {
         self.undecided = None;
         match &measurement.outcome {
             // Earlier failures did not repeat, so they were noise.
@@ -353,7 +357,7 @@ impl EvaluatorState {
                 }
                 // An OOM kill is not noise, so it needs no confirmation.
                 let has_oom_kills = measurement.pods.iter().any(|pod| pod.oom_kills.is_some());
-                if has_oom_kills || self.failed.len() >= usize::from(needed) {
+                if has_oom_kills || self.failed.len() >= usize::from(required_failures) {
                     self.settled = Some(EvaluatorResult::Failed);
                 }
             }
@@ -374,17 +378,17 @@ impl EvaluatorState {
 /// Evaluators that read only pod status get an empty set.
 pub fn build_queries(
     evaluators: &[Box<dyn Evaluator>],
-    asked: &[usize],
+    indices: &[usize],
     selector: &SeriesSelector<'_>,
     now: Timestamp,
-    before: Option<Timestamp>,
+    baseline_at: Option<Timestamp>,
 ) -> Vec<QuerySet> {
     let mut out = Vec::new();
-    for evaluator in asked.iter().filter_map(|index| evaluators.get(*index)) {
+    for evaluator in indices.iter().filter_map(|index| evaluators.get(*index)) {
         let queries = evaluator.queries(selector);
         let query_set = QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false };
-        if let Some(before) = before.filter(|_| evaluator.needs_baseline() && !query_set.queries.is_empty()) {
-            out.push(QuerySet { at: before, is_baseline: true, ..query_set.clone() });
+        if let Some(baseline_at) = baseline_at.filter(|_| evaluator.needs_baseline() && !query_set.queries.is_empty()) {
+            out.push(QuerySet { at: baseline_at, is_baseline: true, ..query_set.clone() });
         }
         out.push(query_set);
     }

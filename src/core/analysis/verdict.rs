@@ -123,33 +123,33 @@ pub struct AggregationRule {
 pub fn verdict(
     rule: AggregationRule,
     rules: &EvaluatorRules,
-    evidence: ComparisonSamples<'_>,
+    samples: ComparisonSamples<'_>,
     partial: bool,
 ) -> Verdict {
-    judge(rule, &Comparison::new(rules, evidence), evidence, partial)
+    judge(rule, &Comparison::new(rules, samples), samples, partial)
 }
 
 /// The verdict for an existing comparison.
 pub fn judge(
     rule: AggregationRule,
     comparison: &Comparison<'_>,
-    evidence: ComparisonSamples<'_>,
+    samples: ComparisonSamples<'_>,
     partial: bool,
 ) -> Verdict {
     let judged = &comparison.judged;
     let expected = judged.len();
     if expected == 0 {
-        let canary = evidence.current.iter().filter(|sample| sample.group == super::expected::AnalysisGroup::Canary);
+        let canary = samples.current.iter().filter(|sample| sample.group == super::expected::AnalysisGroup::Canary);
         let skipped = canary.into_iter().any(|sample| sample.state == SampleState::NotApplicable);
         return if skipped { Verdict::Skipped } else { Verdict::Inconclusive { why: InconclusiveReason::NothingLeft } };
     }
-    let interval = match rule.aggregation {
+    let fails = match rule.aggregation {
         _ if judged.iter().any(|pod| pod.oom_kills.is_some()) => Fails::Yes,
         Aggregation::AnyPod => judge_counts(judged, 0),
         Aggregation::PercentageOfPods => judge_counts(judged, usize::from(rule.percent)),
         Aggregation::Average => judge_average(comparison),
     };
-    match interval {
+    match fails {
         Fails::Yes => Verdict::Fail,
         Fails::Perhaps => Verdict::Inconclusive { why: inconclusive_reason(rule, comparison) },
         Fails::No => match reason_to_withhold_pass(rule, comparison, partial) {
@@ -159,14 +159,14 @@ pub fn judge(
     }
 }
 
-/// Uses integer arithmetic, so that 1 of 3 pods is more than 33 %.
+/// Whether more than `percent` of the pods fail. Uses integer arithmetic, so that 1 of 3 pods is more than 33 %.
 fn judge_counts(judged: &[JudgedPod<'_>], percent: usize) -> Fails {
     let allowed = judged.len() * percent;
-    let surely = judged.iter().filter(|pod| pod.fails == Fails::Yes).count();
-    let perhaps = judged.iter().filter(|pod| pod.fails != Fails::No).count();
-    if surely * 100 > allowed {
+    let certain = judged.iter().filter(|pod| pod.fails == Fails::Yes).count();
+    let possible = judged.iter().filter(|pod| pod.fails != Fails::No).count();
+    if certain * 100 > allowed {
         Fails::Yes
-    } else if perhaps * 100 > allowed {
+    } else if possible * 100 > allowed {
         Fails::Perhaps
     } else {
         Fails::No
@@ -182,27 +182,28 @@ fn judge_average(comparison: &Comparison<'_>) -> Fails {
     if measured.is_empty() {
         return if unknown.is_empty() { Fails::No } else { Fails::Perhaps };
     }
-    let pasts = judged.iter().filter(|pod| pod.sample.state.measured().is_some()).map(|pod| Some(pod.baseline?.value));
-    let past = pasts.collect::<Option<Vec<_>>>().and_then(Decimal::mean);
-    if comparison.is_saturated(past) {
+    let baselines =
+        judged.iter().filter(|pod| pod.sample.state.measured().is_some()).map(|pod| Some(pod.baseline?.value));
+    let baseline = baselines.collect::<Option<Vec<_>>>().and_then(Decimal::mean);
+    if comparison.is_saturated(baseline) {
         return judge_usage(comparison, unknown.len());
     }
-    let line = comparison.cutoff(past);
+    let cutoff = comparison.cutoff(baseline);
     let count = i128::try_from(measured.len() + unknown.len()).unwrap_or(i128::MAX);
-    let bar = i128::from(line.get_millionths()) * count;
+    let cutoff_sum = i128::from(cutoff.get_millionths()) * count;
     let sum = measured.iter().map(|value| i128::from(value.get_millionths())).sum::<i128>();
-    let total = |bound: Option<Decimal>, floor: bool| {
+    let total = |bound: Option<Decimal>, is_lower: bool| {
         unknown.iter().try_fold(sum, |sum, pod| {
-            let value = if floor { pod.sample.at_least.or(bound) } else { bound }?;
+            let value = if is_lower { pod.sample.at_least.or(bound) } else { bound }?;
             Some(sum + i128::from(value.get_millionths()))
         })
     };
     let sampling_error =
         judged.iter().filter_map(|pod| Some(pod.sample.state.measured()?.value.minus(pod.sample.at_least?)));
     let sampling_error = sampling_error.map(|error| i128::from(error.get_millionths())).sum::<i128>();
-    if total(comparison.rules.lower_bound, true).is_some_and(|least| least - sampling_error > bar) {
+    if total(comparison.rules.lower_bound, true).is_some_and(|min_sum| min_sum - sampling_error > cutoff_sum) {
         comparison.result_above_cutoff()
-    } else if total(comparison.rules.upper_bound, false).is_some_and(|most| most <= bar) {
+    } else if total(comparison.rules.upper_bound, false).is_some_and(|max_sum| max_sum <= cutoff_sum) {
         Fails::No
     } else {
         Fails::Perhaps
@@ -224,9 +225,9 @@ fn judge_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
 /// Why neither Pass nor Fail is certain.
 fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> InconclusiveReason {
     let expected = comparison.judged.len();
-    let of = |status| comparison.judged.iter().filter(|pod| pod.sample.state.class() == status).count();
-    let unknown = of(SampleClass::Unknown);
-    // Definitely above the cutoff, but with no control group.
+    let count_of = |class| comparison.judged.iter().filter(|pod| pod.sample.state.class() == class).count();
+    let unknown = count_of(SampleClass::Unknown);
+    // Pods that have data but no definite result: there is no control group, or the difference is not significant.
     let uncompared = |pod: &&JudgedPod<'_>| {
         pod.fails == Fails::Perhaps && (pod.sample.state.measured().is_some() || pod.sample.at_least > Some(pod.cutoff))
     };
@@ -256,8 +257,8 @@ fn reason_to_withhold_pass(
     partial: bool,
 ) -> Option<InconclusiveReason> {
     let expected = comparison.judged.len();
-    let of = |status| comparison.judged.iter().filter(|pod| pod.sample.state.class() == status).count();
-    let (measured, idle) = (of(SampleClass::Measured), of(SampleClass::Idle));
+    let count_of = |class| comparison.judged.iter().filter(|pod| pod.sample.state.class() == class).count();
+    let (measured, idle) = (count_of(SampleClass::Measured), count_of(SampleClass::Idle));
     let known = measured + idle;
     if known * 100 < expected * 80 {
         return too_few_requests(comparison).or(Some(InconclusiveReason::TooFewKnown { known, expected }));

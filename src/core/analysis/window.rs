@@ -18,16 +18,15 @@ const MIN_SAMPLES: u32 = 3;
 pub const MIN_REFRESHES: u32 = 3;
 
 /// The range of one measurement, `(end - lookback, end]`. Counters are scraped every `interval` and are up to `lag` old
-/// when scraped. The letters are those of docs/internals/analysis.md.
+/// when scraped. docs/internals/analysis.md calls these E, W, S and H.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Window {
-    /// E, in the server's time.
+    /// In the server's time.
     pub end: Timestamp,
-    /// W.
     pub lookback: Duration,
-    /// S.
+    /// The scrape interval.
     pub interval: Duration,
-    /// H.
+    /// The collection lag.
     pub lag: Duration,
 }
 
@@ -44,8 +43,8 @@ impl Window {
     /// The minimum span of the points: the window minus two scrapes, or minus two kubelet refreshes if the points carry
     /// the kubelet's timestamps. A refresh takes up to two thirds of the lag (20 s of 30 s).
     pub fn min_span_ms(&self) -> u64 {
-        let reading = Self::ms(self.lag).saturating_mul(2) / 3;
-        Self::ms(self.lookback).saturating_sub(Self::ms(self.interval).max(reading).saturating_mul(2))
+        let refresh_interval = Self::ms(self.lag).saturating_mul(2) / 3;
+        Self::ms(self.lookback).saturating_sub(Self::ms(self.interval).max(refresh_interval).saturating_mul(2))
     }
 
     /// Checks that the newest point is recent.
@@ -64,10 +63,10 @@ impl Window {
 
     /// A container that started after this time may have points of two instances in the window.
     pub fn latest_valid_start(&self) -> Timestamp {
-        let back = self.lookback.saturating_add(self.lag);
-        jiff::SignedDuration::try_from(back)
+        let offset = self.lookback.saturating_add(self.lag);
+        jiff::SignedDuration::try_from(offset)
             .ok()
-            .and_then(|back| self.end.checked_sub(back).ok())
+            .and_then(|offset| self.end.checked_sub(offset).ok())
             .unwrap_or(Timestamp::MIN)
     }
 }
@@ -82,7 +81,7 @@ pub struct SeriesIndex<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct MetricSeries<'a> {
     pub trace: &'a SeriesSummary,
-    source: u64,
+    fingerprint: u64,
 }
 
 /// The series of one container that belong to the expected pod.
@@ -116,45 +115,49 @@ impl<'a> SeriesIndex<'a> {
 
     /// The series for this pod and container, excluding those whose cgroup path has another pod's UID.
     pub fn of(&self, pod: &ExpectedPod, container: &str) -> ContainerSeries<'a> {
-        let found = self.by_container.get(&(&*pod.name, container)).map(Vec::as_slice).unwrap_or_default();
+        let candidates = self.by_container.get(&(&*pod.name, container)).map(Vec::as_slice).unwrap_or_default();
         ContainerSeries {
-            series: found.iter().copied().filter(|series| cgroup_matches_pod(&series.labels.id, &pod.uid.0)).collect(),
+            series: candidates
+                .iter()
+                .copied()
+                .filter(|series| cgroup_matches_pod(&series.labels.id, &pod.uid.0))
+                .collect(),
         }
     }
 }
 
 /// Whether a cgroup path has this pod's UID (with dashes, or underscores under systemd) or no UID at all.
 fn cgroup_matches_pod(id: &str, uid: &str) -> bool {
-    uid_in(id).is_none_or(|found| found == uid)
+    uid_in(id).is_none_or(|path_uid| path_uid == uid)
 }
 
 /// The first pod UID after `pod` in a cgroup path, normalized to dashes.
 fn uid_in(id: &str) -> Option<String> {
-    id.match_indices("pod").find_map(|(at, word)| {
-        let uid = id.get(at + word.len()..at + word.len() + 36)?;
-        let fits = uid.bytes().enumerate().all(|(i, b)| match i {
+    id.match_indices("pod").find_map(|(at, prefix)| {
+        let uid = id.get(at + prefix.len()..at + prefix.len() + 36)?;
+        let is_uid = uid.bytes().enumerate().all(|(i, b)| match i {
             8 | 13 | 18 | 23 => b == b'-' || b == b'_',
             _ => b.is_ascii_hexdigit(),
         });
-        fits.then(|| uid.replace('_', "-"))
+        is_uid.then(|| uid.replace('_', "-"))
     })
 }
 
 impl<'a> ContainerSeries<'a> {
-    /// Of duplicate series, the one from the same scraper as `like`, or else the one with the largest increase (the
-    /// fewest gaps).
-    pub fn metric(&self, name: &str, like: Option<&MetricSeries<'a>>) -> Option<MetricSeries<'a>> {
-        let mut found: Option<MetricSeries<'a>> = None;
+    /// The series of this metric. Among duplicates, prefers the one from the same scraper as `paired_with`, then the
+    /// one with the largest increase, which has the fewest gaps.
+    pub fn metric(&self, name: &str, paired_with: Option<&MetricSeries<'a>>) -> Option<MetricSeries<'a>> {
+        let mut best: Option<MetricSeries<'a>> = None;
         for series in self.series.iter().filter(|series| &*series.labels.metric == name) {
-            let reading = MetricSeries { trace: &series.trace, source: series.labels.fingerprint };
-            if like.is_some_and(|like| like.source == reading.source) {
-                return Some(reading);
+            let candidate = MetricSeries { trace: &series.trace, fingerprint: series.labels.fingerprint };
+            if paired_with.is_some_and(|paired_with| paired_with.fingerprint == candidate.fingerprint) {
+                return Some(candidate);
             }
-            if found.as_ref().is_none_or(|best| reading.trace.increase.total_cmp(&best.trace.increase).is_gt()) {
-                found = Some(reading);
+            if best.as_ref().is_none_or(|best| candidate.trace.increase.total_cmp(&best.trace.increase).is_gt()) {
+                best = Some(candidate);
             }
         }
-        found
+        best
     }
 
     /// The state that invalidates all of this container's series: several clusters, or several container instances.
@@ -164,8 +167,9 @@ impl<'a> ContainerSeries<'a> {
         if clusters.len() > 1 {
             return Some(SampleState::Ambiguous { series: u32::try_from(clusters.len()).unwrap_or(u32::MAX) });
         }
-        let lives = of_metric().map(|series| &*series.labels.id).filter(|id| !id.is_empty()).collect::<BTreeSet<_>>();
-        (lives.len() > 1).then_some(SampleState::Restarted)
+        let instances =
+            of_metric().map(|series| &*series.labels.id).filter(|id| !id.is_empty()).collect::<BTreeSet<_>>();
+        (instances.len() > 1).then_some(SampleState::Restarted)
     }
 
     /// The series of the evaluator's primary metric, or the reason why it is unusable.
@@ -174,22 +178,22 @@ impl<'a> ContainerSeries<'a> {
         metric: &str,
         container: &ExpectedContainer,
         window: &Window,
-        counter: bool,
+        is_counter: bool,
     ) -> Result<MetricSeries<'a>, SampleState> {
         // Pod status also reveals restarts that no scrape caught.
         if !container.running || container.started.is_some_and(|started| started > window.latest_valid_start()) {
             return Err(SampleState::Restarted);
         }
-        if let Some(flaw) = self.invalid_state(metric) {
-            return Err(flaw);
+        if let Some(state) = self.invalid_state(metric) {
+            return Err(state);
         }
-        let reading = self.metric(metric, None).ok_or(SampleState::NoSeries)?;
-        window.check_freshness(reading.trace)?;
-        if counter && reading.trace.resets > 0 {
+        let series = self.metric(metric, None).ok_or(SampleState::NoSeries)?;
+        window.check_freshness(series.trace)?;
+        if is_counter && series.trace.resets > 0 {
             return Err(SampleState::Restarted);
         }
-        window.check_coverage(reading.trace)?;
-        Ok(reading)
+        window.check_coverage(series.trace)?;
+        Ok(series)
     }
 }
 

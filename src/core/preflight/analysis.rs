@@ -11,7 +11,8 @@ use crate::core::model::resources::ResourceKey;
 const SUGGESTION: &str = "lower values are not checked against metrics; add --analyze auto";
 
 impl PreflightReport {
-    /// The analysis settings. A resumed run keeps its own, but reaches Prometheus as this invocation specifies.
+    /// The analysis settings. A resumed run keeps its recorded settings, but this invocation's Prometheus flags
+    /// override the recorded ones.
     pub fn analysis(&self, spec: &RunSpec) -> AnalysisPolicy {
         let StartDecision::Resume(run) = self.start_decision(spec) else { return self.requested_analysis(spec) };
         let mut analysis = run.started.policy.analysis.clone();
@@ -19,7 +20,7 @@ impl PreflightReport {
         analysis
     }
 
-    /// The requested settings, with what they leave open filled in by preflight or by the run that is resumed.
+    /// The requested settings, completed with the values that preflight resolved or that the resumed run recorded.
     pub(super) fn requested_analysis(&self, spec: &RunSpec) -> AnalysisPolicy {
         let mut requested = spec.policy.analysis.clone();
         let StartDecision::Resume(run) = self.start_decision(spec) else {

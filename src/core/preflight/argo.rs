@@ -23,7 +23,8 @@ pub fn unsupported_persistence(workload: &WorkloadRef, persist: Persist) -> Opti
         .then(|| PreflightError::ArgoPersistUnsupported { workload: workload.clone(), mode: persist })
 }
 
-/// The `collisionCount` that repairs a Rollout after an adoption by an earlier version. After a rollback the hash is correct again.
+/// The `collisionCount` that repairs a Rollout's stale pod template hash, left by an adoption with an earlier kapr
+/// version. A rollback needs no repair, because it makes the hash correct again.
 pub fn stale_hash(observation: &Observation<'_>, record: &Record) -> Option<i64> {
     let ObservedWorkload::Present(workload) = observation.workload else { return None };
     workload

@@ -24,8 +24,8 @@ pub enum SupersedeScope {
 }
 
 impl ConsentFlags {
-    /// An interactive yes supersedes the holder that the prompt `named_holder`. `--yes` alone does not: a script must not stop
-    /// a run that it knows nothing about.
+    /// An interactive yes supersedes `named_holder`, the holder that the prompt named. `--yes` alone does not: a script
+    /// must not stop a run that it knows nothing about.
     pub fn resolve(self, is_confirmed: bool, named_holder: Option<&str>) -> ConsentDecision {
         match (is_confirmed, self.supersede, named_holder) {
             (false, _, _) => ConsentDecision::No,
@@ -57,8 +57,8 @@ mod tests {
 
     #[rstest]
     #[case::no_holder("", true, None, "")]
-    #[case::ann_was_named("", true, Some("ann"), "ann")]
-    #[case::a_no("", false, Some("ann"), "")]
+    #[case::interactive_with_a_named_holder("", true, Some("ann"), "ann")]
+    #[case::declined("", false, Some("ann"), "")]
     #[case::a_script("yes", true, Some("ann"), "")]
     #[case::a_script_with_supersede("yes supersede", true, None, "ann bob")]
     #[case::interactive_with_supersede("supersede", true, Some("ann"), "ann bob")]
@@ -70,9 +70,9 @@ mod tests {
         #[case] want: &str,
     ) {
         let consent = ConsentFlags { yes: flags.contains("yes"), supersede: flags.contains("supersede") };
-        let agreed = consent.resolve(is_confirmed, named_holder);
-        let stopped = ["ann", "bob"].into_iter().filter(|holder| agreed.may_supersede(holder)).collect::<Vec<_>>();
-        assert_eq!(stopped.join(" "), want);
-        assert_eq!(agreed == ConsentDecision::No, !is_confirmed);
+        let decision = consent.resolve(is_confirmed, named_holder);
+        let superseded = ["ann", "bob"].into_iter().filter(|holder| decision.may_supersede(holder)).collect::<Vec<_>>();
+        assert_eq!(superseded.join(" "), want);
+        assert_eq!(decision == ConsentDecision::No, !is_confirmed);
     }
 }

@@ -85,7 +85,7 @@ struct ContainerChange<'a> {
     after: Resources,
     /// The target's keys that differ from the current values.
     changes: Resources,
-    /// It is in an OOM crash loop, and the target raises its memory limit.
+    /// The container is in an OOM crash loop, and the target raises its memory limit.
     recovers: bool,
 }
 
@@ -130,7 +130,7 @@ pub fn check_eligibility(
             .map(|change| change.name.to_owned())
             .collect(),
         at_target: container_changes.is_empty(),
-        // The target may name only some of a container's values, which are all compared.
+        // Compare all of each container's values, even if the target names only some.
         is_pending: container_changes.is_empty()
             && classify(pod, &pod.desired_of(target.keys())) != ResizeState::Applied,
         warnings: pod_warnings(pod, &container_changes, &pod_level, context),
@@ -248,8 +248,9 @@ fn check_fractional_bytes(pod: &PodView, container_changes: &[ContainerChange<'_
             .find(|change| change.name == &**name)
             .map(|change| change.changes)
             .unwrap_or_default();
-        let left = view.desired.present().filter(|(key, _)| view.fractions.of(*key) && changes.get(*key).is_none());
-        for (key, value) in left {
+        let fractional =
+            view.desired.present().filter(|(key, _)| view.fractions.of(*key) && changes.get(*key).is_none());
+        for (key, value) in fractional {
             rounded.entry(name.to_string()).or_default().set(key, Some(value.saturating_add(1)));
         }
     }
@@ -293,9 +294,9 @@ fn check_qos(
     container_changes: &[ContainerChange<'_>],
     pod_level: &Resources,
 ) -> Result<(), IneligibleReason> {
-    let blocks = containers_after(pod, container_changes).map(|(_, block)| block).collect::<Vec<_>>();
+    let resources_after = containers_after(pod, container_changes).map(|(_, resources)| resources).collect::<Vec<_>>();
     // Pod-level resources, if set, alone determine the class.
-    let class = if pod_level.is_empty() { qos_class(&blocks) } else { qos_class([pod_level]) };
+    let class = if pod_level.is_empty() { qos_class(&resources_after) } else { qos_class([pod_level]) };
     if class == pod.qos {
         return Ok(());
     }
@@ -344,7 +345,7 @@ fn check_node(
         let rises = container_changes.iter().any(|change| change.after.get(key) > change.view.desired.get(key));
         let requested = containers_after(pod, container_changes)
             .filter(|(view, _)| view.role != ContainerRole::Init)
-            .filter_map(|(_, block)| block.get(key))
+            .filter_map(|(_, resources)| resources.get(key))
             .fold(0, u64::saturating_add);
         let requested = pod_level.get(key).unwrap_or(requested);
         if let Some(allocatable) = allocatable.get(key)
@@ -371,7 +372,7 @@ fn pod_warnings(
         match controller {
             ConflictingController::Hpa(hpa) => {
                 warnings
-                    .extend(hpa.shifted_targets(pod, after).map(|(share, moved)| PodWarning::hpa(hpa, share, moved)));
+                    .extend(hpa.shifted_targets(pod, after).map(|(target, shift)| PodWarning::hpa(hpa, target, shift)));
             }
             ConflictingController::Vpa { name, mode } if mode == "Initial" => {
                 warnings.push(PodWarning::VpaInitial { name: name.clone() });
@@ -409,12 +410,12 @@ fn pod_level_warnings(
     container_changes: &[ContainerChange<'_>],
     pod_level: &Resources,
 ) -> Vec<PodWarning> {
-    let held = |key: ResourceKey| {
+    let warning_for = |key: ResourceKey| {
         let shrinks = container_changes.iter().any(|change| change.after.get(key) < change.view.desired.get(key));
         let value = pod_level.get(key).filter(|value| shrinks && pod.pod_level.get(key) == Some(*value))?;
         Some(PodWarning::PodLevelRequest { key, value })
     };
-    [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().filter_map(held).collect()
+    [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().filter_map(warning_for).collect()
 }
 
 /// Decreased requests that free less capacity than expected because an init container requests more.
@@ -427,13 +428,13 @@ fn init_container_warnings(pod: &PodView, container_changes: &[ContainerChange<'
     let running = |name: &str, view: &ContainerView| {
         if view.role == ContainerRole::Init { Resources::default() } else { after(name, view) }
     };
-    let (before, counted, runs) = (pod.footprint(now), pod.footprint(&after), pod.footprint(running));
-    let held = |key: ResourceKey| {
+    let (before, counted, without_init) = (pod.footprint(now), pod.footprint(&after), pod.footprint(running));
+    let warning_for = |key: ResourceKey| {
         let shrinks = container_changes.iter().any(|change| change.after.get(key) < change.view.desired.get(key));
-        let value = counted.get(key).filter(|value| shrinks && Some(*value) > runs.get(key))?;
+        let value = counted.get(key).filter(|value| shrinks && Some(*value) > without_init.get(key))?;
         Some(PodWarning::InitContainerRequest { key, value, gives_back: before.get(key) > Some(value) })
     };
-    [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().filter_map(held).collect()
+    [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().filter_map(warning_for).collect()
 }
 
 #[cfg(test)]

@@ -63,7 +63,8 @@ pub enum PreflightError {
         finding: String,
         exceeds_memory_limit: bool,
     },
-    /// None is named, and discovery chose none for this reason. `candidates` has the flags for each Service.
+    /// No Prometheus is configured, and discovery found none to use, for `reason`. `candidates` has the flags for each
+    /// Service.
     PrometheusNotConfigured {
         needed_by: String,
         reason: String,
@@ -74,7 +75,7 @@ pub enum PreflightError {
     /// The analysis could not reach a verdict, for this reason.
     AnalysisUnusable(String),
 
-    /// The API server, of this version, has no admission policies.
+    /// The API server has no admission policies. `version` is its version.
     PersistUnsupported {
         workload: WorkloadRef,
         version: String,

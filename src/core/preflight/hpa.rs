@@ -30,7 +30,7 @@ pub struct Hpa {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UtilizationTarget {
-    /// The request.
+    /// The request that `percent` refers to.
     pub key: ResourceKey,
     /// Set for a `ContainerResource` metric.
     pub container: Option<String>,
@@ -84,10 +84,10 @@ impl UtilizationTarget {
     }
 
     /// The pod's total request as the controller computes it, without init containers.
-    fn total_request(&self, pod: &PodView, block: impl Fn(&str, &ContainerView) -> Resources) -> u64 {
+    fn total_request(&self, pod: &PodView, resources_of: impl Fn(&str, &ContainerView) -> Resources) -> u64 {
         let counted =
             pod.containers.iter().filter(|(name, view)| view.role != ContainerRole::Init && self.applies_to(name));
-        counted.filter_map(|(name, view)| block(name, view).get(self.key)).fold(0, u64::saturating_add)
+        counted.filter_map(|(name, view)| resources_of(name, view).get(self.key)).fold(0, u64::saturating_add)
     }
 }
 
@@ -98,31 +98,35 @@ impl Hpa {
         pod: &'a PodView,
         after: impl Fn(&str, &ContainerView) -> Resources + 'a,
     ) -> impl Iterator<Item = (&'a UtilizationTarget, TargetShift)> + 'a {
-        self.targets.iter().filter_map(move |share| {
-            let (before, after) = (share.total_request(pod, |_, view| view.desired), share.total_request(pod, &after));
-            let of = |request: u64| request.saturating_mul(share.percent) / 100;
-            let pods = share
+        self.targets.iter().filter_map(move |target| {
+            let (before, after) =
+                (target.total_request(pod, |_, view| view.desired), target.total_request(pod, &after));
+            let absolute = |request: u64| request.saturating_mul(target.percent) / 100;
+            let pods = target
                 .current_percent
-                .map(|used| (self.replicas, self.desired_replicas(share.percent, used, before, after)));
-            let moved = TargetShift { percent: share.percent, before: of(before), after: of(after), pods };
-            (before != after).then_some((share, moved))
+                .map(|used| (self.replicas, self.desired_replicas(target.percent, used, before, after)));
+            let shift = TargetShift { percent: target.percent, before: absolute(before), after: absolute(after), pods };
+            (before != after).then_some((target, shift))
         })
     }
 
     /// The desired replicas for this target alone, by the controller's formula.
     fn desired_replicas(&self, percent: u64, used: u64, before: u64, after: u64) -> u64 {
         let [percent, used, before, after] = [percent, used, before, after].map(u128::from);
-        let (uses, target) = (used * before, (percent * after).max(1));
-        let is_near = uses.abs_diff(target) * 100 <= target * TOLERANCE;
-        let desired_replicas =
-            if is_near { u128::from(self.replicas) } else { (u128::from(self.replicas) * uses).div_ceil(target) };
+        let (usage, target) = (used * before, (percent * after).max(1));
+        let is_within_tolerance = usage.abs_diff(target) * 100 <= target * TOLERANCE;
+        let desired_replicas = if is_within_tolerance {
+            u128::from(self.replicas)
+        } else {
+            (u128::from(self.replicas) * usage).div_ceil(target)
+        };
         u64::try_from(desired_replicas)
             .unwrap_or(u64::MAX)
             .clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))
     }
 }
 
-/// Recommended requests that were excluded because an autoscaler scales on them, with their limits.
+/// Recommended requests, and their limits, that were excluded because an autoscaler scales on the requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AutoscaledValues<'a> {
     pub values: ContainerResources,
@@ -133,23 +137,23 @@ pub struct AutoscaledValues<'a> {
 /// Removes the requests that an autoscaler scales on from a recommender's output. Otherwise each new request would
 /// change the replica count, and with it the next recommendation.
 pub fn exclude_autoscaled<'a>(hpas: &'a [Hpa], recommended: &mut ContainerResources) -> Option<AutoscaledValues<'a>> {
-    let mut spared = None;
-    for (container, block) in &mut *recommended {
+    let mut excluded = None;
+    for (container, resources) in &mut *recommended {
         for (request, limit) in ResourceKey::PAIRS {
-            let measures =
-                |by: &&Hpa| by.targets.iter().any(|share| share.key == request && share.applies_to(container));
-            let Some(by) = hpas.iter().find(measures).filter(|_| block.get(request).is_some()) else { continue };
+            let scales_on =
+                |by: &&Hpa| by.targets.iter().any(|target| target.key == request && target.applies_to(container));
+            let Some(by) = hpas.iter().find(scales_on).filter(|_| resources.get(request).is_some()) else { continue };
             let AutoscaledValues { values, .. } =
-                spared.get_or_insert_with(|| AutoscaledValues { values: ContainerResources::new(), by });
+                excluded.get_or_insert_with(|| AutoscaledValues { values: ContainerResources::new(), by });
             let values = values.entry(container.clone()).or_default();
             for key in [request, limit] {
-                values.set(key, block.get(key));
-                block.set(key, None);
+                values.set(key, resources.get(key));
+                resources.set(key, None);
             }
         }
     }
-    recommended.retain(|_, block| !block.is_empty());
-    spared
+    recommended.retain(|_, resources| !resources.is_empty());
+    excluded
 }
 
 #[cfg(test)]
@@ -159,11 +163,12 @@ mod tests {
     use super::*;
     use crate::core::testing::{block, containers, pod};
 
-    fn scaler(key: ResourceKey, container: Option<&str>, current_percent: Option<u64>) -> Hpa {
-        let share = UtilizationTarget { key, container: container.map(str::to_owned), percent: 80, current_percent };
+    fn hpa_with_target(key: ResourceKey, container: Option<&str>, current_percent: Option<u64>) -> Hpa {
+        let utilization =
+            UtilizationTarget { key, container: container.map(str::to_owned), percent: 80, current_percent };
         Hpa {
             name: "web".to_owned(),
-            targets: vec![share],
+            targets: vec![utilization],
             replicas: 5,
             min_replicas: 1,
             max_replicas: 10,
@@ -183,13 +188,13 @@ mod tests {
         Some(80),
         "80m 200m at the current load this metric scales to about 2 pods instead of 5"
     )]
-    #[case::at_most(
+    #[case::capped_at_max_replicas(
         Some("app"),
         "10m",
         Some(80),
         "80m 8m at the current load this metric scales to about 10 pods instead of 5"
     )]
-    #[case::near_enough(Some("app"), "95m", Some(80), "80m 76m at the current load this metric keeps 5 pods")]
+    #[case::within_tolerance(Some("app"), "95m", Some(80), "80m 76m at the current load this metric keeps 5 pods")]
     #[case::idle(
         Some("app"),
         "50m",
@@ -205,20 +210,20 @@ mod tests {
         let pod = pod(&[("app", "requests.cpu=100m"), ("log", "requests.cpu=100m")]);
         let target = block(&format!("requests.cpu={cpu}"));
         let after = |name: &str, view: &ContainerView| if name == "app" { target } else { view.desired };
-        let hpa = scaler(ResourceKey::RequestsCpu, container, used);
-        let moved = hpa.shifted_targets(&pod, after).map(|(share, moved)| {
-            format!("{} {} {moved}", share.key.display(moved.before), share.key.display(moved.after))
+        let hpa = hpa_with_target(ResourceKey::RequestsCpu, container, used);
+        let shift = hpa.shifted_targets(&pod, after).map(|(utilization, shift)| {
+            format!("{} {} {shift}", utilization.key.display(shift.before), utilization.key.display(shift.after))
         });
-        assert_eq!(moved.collect::<String>(), want);
+        assert_eq!(shift.collect::<String>(), want);
     }
 
     #[rstest]
-    #[case::of_all(
+    #[case::pod_metric(
         None,
         "app=requests.memory=1Gi,limits.memory=2Gi",
         "app=requests.cpu=1,limits.cpu=2 log=requests.cpu=50m"
     )]
-    #[case::of_one(
+    #[case::container_metric(
         Some("log"),
         "app=requests.cpu=1,requests.memory=1Gi,limits.cpu=2,limits.memory=2Gi",
         "log=requests.cpu=50m"
@@ -226,12 +231,12 @@ mod tests {
     fn autoscaled_requests_are_excluded(#[case] container: Option<&str>, #[case] remaining: &str, #[case] want: &str) {
         let app = "requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=2Gi";
         let mut recommended = containers(&[("app", app), ("log", "requests.cpu=50m")]);
-        let hpas = [scaler(ResourceKey::RequestsCpu, container, None)];
-        let spared = exclude_autoscaled(&hpas, &mut recommended).unwrap();
+        let hpas = [hpa_with_target(ResourceKey::RequestsCpu, container, None)];
+        let excluded = exclude_autoscaled(&hpas, &mut recommended).unwrap();
         let display = |all: &ContainerResources| {
             all.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(display(&spared.values), want);
+        assert_eq!(display(&excluded.values), want);
         assert_eq!(display(&recommended), remaining);
     }
 }

@@ -66,13 +66,13 @@ pub enum IneligibleReason {
         own_key: ResourceKey,
         own: u64,
     },
-    /// Kubernetes 1.33 without `resizePolicy: RestartContainer` for memory.
+    /// Kubernetes 1.33 cannot lower a memory limit without `resizePolicy: RestartContainer`.
     MemoryLimitDecrease {
         container: String,
         from: u64,
         to: u64,
     },
-    /// Under the same conditions, a memory limit cannot be added.
+    /// Kubernetes 1.33 cannot add a memory limit without `resizePolicy: RestartContainer`.
     MemoryLimitAdded {
         container: String,
     },
@@ -82,7 +82,8 @@ pub enum IneligibleReason {
         limit: u64,
         in_use: u64,
     },
-    /// Computed from the node. `NodeCapacity` is the API server's verdict.
+    /// The requests exceed the node's allocatable resources. If the API server reports this, it is `NodeCapacity`
+    /// instead.
     NodeAllocatable {
         node: String,
         key: ResourceKey,
@@ -145,18 +146,18 @@ impl IneligibleReason {
             "minimum memory usage per",
             "max limit to request ratio per",
         ];
-        let says = |plugin: &[&str]| plugin.iter().any(|part| words.contains(part));
+        let matches_any = |plugin: &[&str]| plugin.iter().any(|part| words.contains(part));
         let words = words.to_owned();
-        if says(&QUOTA) {
+        if matches_any(&QUOTA) {
             Self::ResourceQuota { words }
-        } else if says(&RANGE) {
+        } else if matches_any(&RANGE) {
             Self::LimitRange { words }
         } else {
             Self::ServerRejected { words }
         }
     }
 
-    /// A limit of the namespace, which is no evidence against the recommendation.
+    /// Whether a quota or `LimitRange` is the cause, which is no evidence against the recommendation.
     pub const fn is_namespace_limit(&self) -> bool {
         matches!(self, Self::ResourceQuota { .. } | Self::LimitRange { .. })
     }
@@ -228,8 +229,8 @@ impl fmt::Display for IneligibleReason {
             }
             Self::QosWouldChange { from, to } => write_qos(f, from, to),
             Self::RequestAboveLimit { container, request, request_value, limit, limit_value } => {
-                let (value, most) = request.display_pair(*request_value, *limit_value);
-                write!(f, "container {container:?} would have {request} {value} above {limit} {most}: {CHANGE_BOTH}")
+                let (value, max) = request.display_pair(*request_value, *limit_value);
+                write!(f, "container {container:?} would have {request} {value} above {limit} {max}: {CHANGE_BOTH}")
             }
             Self::ExceedsPodLevel { container, key, wanted, own_key, own } => {
                 write_exceeds_pod_level(f, container.as_deref(), (*key, *wanted), (*own_key, *own))
@@ -276,20 +277,24 @@ const BY_RESTART: &str = "without resizePolicy RestartContainer";
 fn write_exceeds_pod_level(
     f: &mut fmt::Formatter<'_>,
     container: Option<&str>,
-    (key, wanted): (ResourceKey, u64),
-    (own_key, own): (ResourceKey, u64),
+    (key, requested): (ResourceKey, u64),
+    (pod_key, pod_value): (ResourceKey, u64),
 ) -> fmt::Result {
-    let (wanted, own) = key.display_pair(wanted, own);
+    let (requested, pod_value) = key.display_pair(requested, pod_value);
     match container {
-        Some(container) => write!(f, "container {container:?} would have {key} {wanted}, ")?,
-        None => write!(f, "would need {key} {wanted} for all of its containers, ")?,
+        Some(container) => write!(f, "container {container:?} would have {key} {requested}, ")?,
+        None => write!(f, "would need {key} {requested} for all of its containers, ")?,
     }
-    write!(f, "but the pod-level value is {own_key} {own}: lower it, or raise spec.resources.{own_key} in its template")
+    write!(
+        f,
+        "but the pod-level value is {pod_key} {pod_value}: lower it, or raise spec.resources.{pod_key} in its template"
+    )
 }
 
-fn write_fractional_bytes(f: &mut fmt::Formatter<'_>, whole: &ContainerResources) -> fmt::Result {
-    let whole = whole.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" and ");
-    write!(f, "has fractional bytes of memory, so no resize can complete: also set {whole}")
+fn write_fractional_bytes(f: &mut fmt::Formatter<'_>, rounded: &ContainerResources) -> fmt::Result {
+    let rounded =
+        rounded.iter().map(|(name, resources)| format!("{name}={resources}")).collect::<Vec<_>>().join(" and ");
+    write!(f, "has fractional bytes of memory, so no resize can complete: also set {rounded}")
 }
 
 fn write_qos(f: &mut fmt::Formatter<'_>, from: &str, to: &str) -> fmt::Result {
@@ -327,7 +332,7 @@ pub enum PodWarning {
     },
     /// A VerticalPodAutoscaler in mode Initial overrides the values in new pods.
     VpaInitial { name: String },
-    /// It belongs to an older template and will be replaced.
+    /// The pod belongs to an older template and will be replaced.
     OlderTemplate,
     /// The API server defaults this request from the new limit.
     ServerAddsRequest { container: String, key: ResourceKey, value: u64 },
@@ -344,9 +349,9 @@ pub enum PodWarning {
 }
 
 impl PodWarning {
-    pub fn hpa(scaler: &Hpa, share: &UtilizationTarget, moved: TargetShift) -> Self {
-        let UtilizationTarget { key, container, .. } = share.clone();
-        Self::Hpa { name: scaler.name.clone(), key, by: scaler.to_string(), container, moved }
+    pub fn hpa(hpa: &Hpa, target: &UtilizationTarget, moved: TargetShift) -> Self {
+        let UtilizationTarget { key, container, .. } = target.clone();
+        Self::Hpa { name: hpa.name.clone(), key, by: hpa.to_string(), container, moved }
     }
 
     /// The stable code, for JSON and grouping.

@@ -1,5 +1,5 @@
-//! Capping of recommended requests to a namespace's `LimitRange`, by the VerticalPodAutoscaler's rules. Its
-//! recommendations assume this step, and the API server may reject them without it.
+//! Capping of recommended requests to a namespace's `LimitRange`, by the VerticalPodAutoscaler's rules. VPA
+//! recommendations assume this capping, and the API server may reject uncapped values.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -44,7 +44,7 @@ impl LimitRange {
     /// The stricter of two ranges.
     #[must_use]
     pub fn intersect(self, other: Self) -> Self {
-        let both = |a: Amounts, b: Amounts, largest: bool| {
+        let merge = |a: Amounts, b: Amounts, largest: bool| {
             let (a, b) = (as_limits(a), as_limits(b));
             let mut out = a.overlaid(&b);
             for (_, key) in ResourceKey::PAIRS {
@@ -55,9 +55,9 @@ impl LimitRange {
             out.limits
         };
         Self {
-            min: both(self.min, other.min, true),
-            max: both(self.max, other.max, false),
-            default: both(self.default, other.default, false),
+            min: merge(self.min, other.min, true),
+            max: merge(self.max, other.max, false),
+            default: merge(self.default, other.default, false),
             max_ratio: [0, 1].map(|index| [self.max_ratio[index], other.max_ratio[index]].into_iter().flatten().min()),
         }
     }
@@ -88,27 +88,27 @@ impl LimitRange {
     }
 
     /// The containers' resources with the default limits applied.
-    pub fn with_defaults(&self, have: &ContainerResources) -> ContainerResources {
-        have.iter().map(|(name, have)| (name.clone(), as_limits(self.default).overlaid(have))).collect()
+    pub fn with_defaults(&self, current: &ContainerResources) -> ContainerResources {
+        current.iter().map(|(name, current)| (name.clone(), as_limits(self.default).overlaid(current))).collect()
     }
 
-    /// The capped requests, and which of them changed. `have` is the current resources after
+    /// The capped requests, and which of them changed. `current` is the result of
     /// [`Self::with_defaults`]. Containers in `limits_follow` keep their limit-to-request ratio; the others keep
     /// their limits, which cap the requests.
     pub fn cap(
         &self,
         recommended: &ContainerResources,
-        have: &ContainerResources,
+        current: &ContainerResources,
         limits_follow: &BTreeSet<String>,
     ) -> (ContainerResources, Vec<CappedRequest>) {
         let (mut out, mut changed) = (recommended.clone(), Vec::new());
         for (name, values) in &mut out {
-            let Some(have) = have.get(name) else { continue };
+            let Some(current) = current.get(name) else { continue };
             for (request, limit) in ResourceKey::PAIRS {
                 let Some(recommended) = values.get(request) else { continue };
-                let mut capped = self.allowed(recommended, have, request, limit);
+                let mut capped = self.allowed(recommended, current, request, limit);
                 if !limits_follow.contains(name) {
-                    capped = capped.min(have.get(limit).filter(|limit| *limit > 0).unwrap_or(capped));
+                    capped = capped.min(current.get(limit).filter(|limit| *limit > 0).unwrap_or(capped));
                 }
                 if capped != recommended {
                     values.set(request, Some(capped));
@@ -120,16 +120,16 @@ impl LimitRange {
     }
 
     /// The nearest request whose limit, at the current ratio, is also within the range.
-    fn allowed(&self, advised: u64, have: &Resources, request: ResourceKey, limit: ResourceKey) -> u64 {
+    fn allowed(&self, recommended: u64, current: &Resources, request: ResourceKey, limit: ResourceKey) -> u64 {
         let (min, max) = self.bounds(limit);
-        let old_limit = have.get(limit).filter(|old| *old > 0);
-        let old = have.get(request).filter(|old| *old > 0).or(old_limit);
-        let (old, old_limit) = old.zip(old_limit).unwrap_or((1, 1));
-        let scaled = |bound: u64| u128::from(bound) * u128::from(old);
-        let narrow = |value: u128| u64::try_from(value).unwrap_or(u64::MAX);
-        let least = min.map_or(0, |min| narrow(scaled(min).div_ceil(old_limit.into())).max(min));
-        let most = max.map_or(u64::MAX, |max| narrow(scaled(max) / u128::from(old_limit)));
-        advised.max(least).min(most)
+        let old_limit = current.get(limit).filter(|value| *value > 0);
+        let old_request = current.get(request).filter(|value| *value > 0).or(old_limit);
+        let (old_request, old_limit) = old_request.zip(old_limit).unwrap_or((1, 1));
+        let scaled = |bound: u64| u128::from(bound) * u128::from(old_request);
+        let to_u64 = |value: u128| u64::try_from(value).unwrap_or(u64::MAX);
+        let min_request = min.map_or(0, |min| to_u64(scaled(min).div_ceil(old_limit.into())).max(min));
+        let max_request = max.map_or(u64::MAX, |max| to_u64(scaled(max) / u128::from(old_limit)));
+        recommended.max(min_request).min(max_request)
     }
 }
 
@@ -158,18 +158,18 @@ mod tests {
     #[case("requests.cpu=100m,limits.cpu=200m", true, "requests.cpu=1m", "requests.cpu=10m")]
     #[case("requests.cpu=100m,limits.cpu=200m", true, "requests.cpu=300m", "requests.cpu=300m")]
     #[case("", true, "requests.memory=1Gi", "requests.memory=1Gi")]
-    fn requests_are_fitted_as_the_autoscaler_does(
+    fn requests_are_capped_like_the_vpa(
         #[case] template: &str,
         #[case] follow: bool,
-        #[case] advised: &str,
+        #[case] recommended: &str,
         #[case] want: &str,
     ) {
         let range = range("limits.cpu=10m", "limits.cpu=1", "limits.cpu=200m");
-        let have = range.with_defaults(&containers(&[("app", template)]));
+        let current = range.with_defaults(&containers(&[("app", template)]));
         let follow = follow.then(|| "app".to_owned()).into_iter().collect();
-        let (fitted, changed) = range.cap(&containers(&[("app", advised)]), &have, &follow);
-        assert_eq!(fitted, containers(&[("app", want)]));
-        assert_eq!(changed.len(), usize::from(advised != want), "{changed:?}");
+        let (capped, changed) = range.cap(&containers(&[("app", recommended)]), &current, &follow);
+        assert_eq!(capped, containers(&[("app", want)]));
+        assert_eq!(changed.len(), usize::from(recommended != want), "{changed:?}");
     }
 
     #[rstest]
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_narrowest_of_several_ranges_counts() {
+    fn the_strictest_bounds_of_several_ranges_apply() {
         let one = range("limits.cpu=10m", "limits.cpu=1", "");
         let two = range("limits.cpu=20m", "limits.cpu=2,limits.memory=1Gi", "limits.cpu=100m");
         assert_eq!(one.intersect(two), range("limits.cpu=20m", "limits.cpu=1,limits.memory=1Gi", "limits.cpu=100m"));

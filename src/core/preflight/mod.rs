@@ -21,15 +21,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::evidence::preflight::{SafetyChecks, needs_startup_check};
 
-use self::argo as canary;
 use self::capacity::node_autoscaler::NodeAutoscaler;
 use self::capacity::preemption::{self, Preemption, unresolved_shortages};
 use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, quota_surge_warnings, rollback_capacity_warning};
 use self::error::{EvictionFallbackError, PreflightError, StartupCheckError};
 use self::ineligible::IneligibleReason;
-use self::oom_denials as core_oom_denials;
 use self::plan::Plan;
-use self::runtime as core_runtime;
 use self::start_decision::{StartDecision, decide_start};
 use super::analysis::gate::ServerTiming;
 use super::analysis::policy::AnalysisPolicy;
@@ -63,8 +60,8 @@ pub struct PreflightReport {
     pub nodes: Vec<NodeCapacity>,
     pub quotas: Vec<QuotaUsage>,
     /// Heap settings of the containers whose memory limit changes.
-    pub runtimes: Vec<core_runtime::HeapCheck>,
-    pub oversized_volumes: BTreeSet<core_runtime::OversizedVolumes>,
+    pub runtimes: Vec<runtime::HeapCheck>,
+    pub oversized_volumes: BTreeSet<runtime::OversizedVolumes>,
     /// Set if no node can hold one more pod after the run.
     pub surge_warning: Option<String>,
     /// A node autoscaler that was detected from the cluster rather than from a node.
@@ -155,12 +152,13 @@ impl PreflightReport {
         matches!(self.start_decision(spec), StartDecision::Resume(_))
     }
 
-    /// Whether to check that the template can be adopted. If an interrupted run has paused the workload, the new run releases it.
+    /// Whether to check that the values can be adopted. Skipped if an interrupted adoption has paused the workload,
+    /// because the new run releases it.
     pub fn needs_adopt_check(&self, spec: &RunSpec) -> bool {
         spec.policy.persist == Persist::Adopt && self.record.active().is_none_or(|run| run.adoption.is_none())
     }
 
-    /// A pod that the resize would restart, which requires its PodDisruptionBudget to allow that.
+    /// A pod that the resize would restart, if any. Its PodDisruptionBudget must allow the restart.
     pub fn restarting_pod(&self) -> Option<Box<str>> {
         self.plan.eligible().find(|(_, eligible)| !eligible.restarts.is_empty()).map(|(pod, _)| pod.name.clone())
     }
@@ -228,13 +226,13 @@ impl PreflightReport {
 
     /// The errors of `--require-history`.
     fn history_errors(&self, spec: &RunSpec) -> impl Iterator<Item = PreflightError> {
-        let found = self.usage_history.iter().filter(|_| spec.policy.require_history.is_some());
-        found.filter(|found| found.risk() >= UsageRisk::Unknown).filter_map(|found| {
+        let histories = self.usage_history.iter().filter(|_| spec.policy.require_history.is_some());
+        histories.filter(|history| history.risk() >= UsageRisk::Unknown).filter_map(|history| {
             Some(PreflightError::HistoryRisk {
                 workload: self.workload.reference.clone(),
-                container: found.container.clone(),
-                finding: found.findings().into_iter().next()?.1,
-                exceeds_memory_limit: found.risk() == UsageRisk::Memory,
+                container: history.container.clone(),
+                finding: history.findings().into_iter().next()?.1,
+                exceeds_memory_limit: history.risk() == UsageRisk::Memory,
             })
         })
     }
@@ -251,10 +249,10 @@ impl PreflightReport {
     pub fn conflict_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
         let is_new_run = !self.is_resumed(spec);
         let has_work = self.has_work(spec) || self.plan.pods.is_empty();
-        let heap_errors = core_runtime::heap_errors(&self.runtimes, &self.workload.reference);
+        let heap_errors = runtime::heap_errors(&self.runtimes, &self.workload.reference);
         let reference = &self.workload.reference;
-        let argo_errors = canary::update_in_progress(reference, &self.plan).into_iter();
-        let argo_errors = argo_errors.chain(canary::unsupported_persistence(reference, spec.policy.persist));
+        let argo_errors = argo::update_in_progress(reference, &self.plan).into_iter();
+        let argo_errors = argo_errors.chain(argo::unsupported_persistence(reference, spec.policy.persist));
         let errors = owner::objection(&self.workload).into_iter().chain(argo_errors).chain(heap_errors);
         errors.chain(self.history_errors(spec)).filter(|_| is_new_run && has_work).collect()
     }
@@ -291,13 +289,13 @@ impl PreflightReport {
         let persistence_notes =
             is_new_run.then(|| notes::notes(&self.record, &self.workload, target, spec.policy.persist));
         let owner = is_new_run.then(|| owner::unknown_owner_warning(&self.workload)).flatten();
-        let runtimes = core_runtime::heap_warnings(&self.runtimes);
+        let runtimes = runtime::heap_warnings(&self.runtimes);
         let autoscaler =
             self.nodes.iter().find_map(|node| node.autoscaler).or(self.node_autoscaler).filter(|_| is_new_run);
         let autoscaler_warning =
             autoscaler.and_then(|autoscaler| autoscaler.warning(&self.workload, target, spec.policy.persist));
         let others = preemption.into_iter().chain(owner).chain(runtimes);
-        let oom_kills = core_oom_denials::warnings(&self.record, target).into_iter().filter(|_| is_new_run);
+        let oom_kills = oom_denials::warnings(&self.record, target).into_iter().filter(|_| is_new_run);
         others
             .chain(self.oversized_volumes.iter().map(ToString::to_string))
             .chain(oom_kills)
@@ -316,8 +314,8 @@ impl PreflightReport {
         rollback_capacity_warning(&self.plan.changes(), self.can_preempt())
     }
 
-    /// The dry run's permanent rejections. A node that is too small is not one: the canary finds that, and the revision
-    /// is denied.
+    /// The dry run's permanent rejections. Insufficient node capacity is excluded: the canary step detects it and
+    /// denies the revision.
     pub fn dry_run_rejections(&self) -> impl Iterator<Item = (&DryRunResult, IneligibleReason)> {
         self.dry_runs.iter().filter_map(|dry_run| match &dry_run.response {
             ResizePatchResult::NamespaceLimit { message } | ResizePatchResult::Refused { message } => {
@@ -352,9 +350,9 @@ impl PreflightReport {
         let steps = spec.policy.steps.warnings(self.plan.eligible().count());
         let shortages = self.shortages().into_iter().map(|shortage| shortage.to_string());
         let cluster_warnings = self.too_large_warning(spec).into_iter().chain(shortages).chain(self.notes(spec));
-        let history_warnings = self.usage_history.iter().flat_map(|found| {
-            let warnings = found.findings().into_iter().filter(|(warns, _)| *warns);
-            warnings.map(|(_, message)| format!("container {}: {message}", found.container))
+        let history_warnings = self.usage_history.iter().flat_map(|history| {
+            let warnings = history.findings().into_iter().filter(|(is_warning, _)| *is_warning);
+            warnings.map(|(_, message)| format!("container {}: {message}", history.container))
         });
         steps.into_iter().chain(self.pod_warnings()).chain(cluster_warnings).chain(history_warnings).collect()
     }
@@ -362,10 +360,11 @@ impl PreflightReport {
     /// The side effects on pods, grouped by message.
     fn pod_warnings(&self) -> Vec<String> {
         let mut pods_by_message = BTreeMap::<String, Vec<&str>>::new();
-        for (pod, eligible) in self.plan.eligible().filter(|(pod, to)| pod.step.is_some() && !to.at_target) {
+        for (pod, eligible) in self.plan.eligible().filter(|(pod, eligible)| pod.step.is_some() && !eligible.at_target)
+        {
             let one_way = pod.one_way.iter().map(ToString::to_string);
-            let concerns = eligible.warnings.iter().map(ToString::to_string);
-            for message in eligible.restart_warning().into_iter().chain(one_way).chain(concerns) {
+            let warnings = eligible.warnings.iter().map(ToString::to_string);
+            for message in eligible.restart_warning().into_iter().chain(one_way).chain(warnings) {
                 pods_by_message.entry(message).or_default().push(&pod.name);
             }
         }
@@ -434,7 +433,7 @@ fn denied(denial: &Denial, workload: &WorkloadRef, revision: &Revision, target: 
     PreflightError::Denied { workload: workload.clone(), revision: revision.clone(), denial }
 }
 
-/// A plan that has no eligible pod or cannot be rolled back.
+/// The error if the plan has no eligible pod or cannot be rolled back.
 fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {
     if plan.eligible().next().is_none() {
         let mut reasons = BTreeMap::new();
@@ -447,7 +446,7 @@ fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {
     plan.one_way().pop_first().filter(|_| !spec.policy.allow_one_way).cloned().map(PreflightError::Irreversible)
 }
 
-/// Whether the workload supports persistence, and whether new pods would be admitted with the values.
+/// The error if the workload does not support persistence, or if admission would reject new pods with the values.
 fn persist_error(workload: &WorkloadRef, persist_preflight: &PersistPreflight) -> Option<PreflightError> {
     if let Some(reason) = persist::unsupported_reason(workload.kind, &persist_preflight.template) {
         return Some(PreflightError::NotPersistable { workload: workload.clone(), reason });

@@ -1,4 +1,5 @@
-//! Memory limits at or below one that was denied for an OOM kill. A denial only blocks its own revision, so these get a warning.
+//! Warnings for a memory limit at or below one that was denied for an OOM kill. The denial itself blocks only its own
+//! revision.
 
 use crate::core::analysis::evaluators::memory_headroom;
 use crate::core::journal::{Denial, Record};
@@ -70,11 +71,11 @@ mod tests {
     #[case::the_denied_revision_is_refused_instead(crashed("app", "OOMKilled"), "limits.memory=32Mi", false)]
     #[case::other_container(crashed("log", "OOMKilled"), "limits.memory=31Mi", false)]
     #[case::other_crash(crashed("app", "exited with code 1"), "limits.memory=31Mi", false)]
-    fn after_32mi_was_denied(#[case] cause: Cause, #[case] target: &str, #[case] warns: bool) {
+    fn limits_up_to_a_denied_32mi_get_a_warning(#[case] cause: Cause, #[case] target: &str, #[case] warns: bool) {
         let (mut record, denied) = (Record::default(), containers(&[("app", "limits.memory=32Mi")]));
         let denial = Denial { run: 4, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target: denied };
         record.compacted.denied.insert("revision".into(), denial);
-        let found = warnings(&record, &containers(&[("app", target)])).concat();
-        assert_eq!(found.contains("OOM-killed at limits.memory 32Mi in run 4"), warns, "{found}");
+        let messages = warnings(&record, &containers(&[("app", target)])).concat();
+        assert_eq!(messages.contains("OOM-killed at limits.memory 32Mi in run 4"), warns, "{messages}");
     }
 }

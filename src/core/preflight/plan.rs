@@ -77,10 +77,10 @@ pub fn plan<'a>(
 ) -> Plan {
     let context = eligibility::EligibilityContext::of(workload, policy, server_minor);
     let mut eligible = Vec::new();
-    let mut refused = Vec::new();
-    let mut blocks = ResourcesInterner::default();
+    let mut ineligible = Vec::new();
+    let mut interner = ResourcesInterner::default();
     for pod in pods {
-        let before = blocks.before(pod, target);
+        let before = interner.before(pod, target);
         let mut planned = PodPlan {
             name: pod.name.clone(),
             uid: pod.uid.clone(),
@@ -93,29 +93,30 @@ pub fn plan<'a>(
             one_way: Vec::new(),
             step: None,
         };
-        if let Ok(verdict) = &mut planned.eligibility {
-            verdict.changes = blocks.shared(Arc::clone(&verdict.changes));
-            (planned.effective, planned.pod_level) = counts(pod, &verdict.changes, &workload.pod_level);
+        if let Ok(checked) = &mut planned.eligibility {
+            checked.changes = interner.shared(Arc::clone(&checked.changes));
+            (planned.effective, planned.pod_level) = effective_resources(pod, &checked.changes, &workload.pod_level);
             planned.one_way = one_way(pod, &planned.before, target, server_minor);
             eligible.push(planned);
         } else {
-            refused.push(planned);
+            ineligible.push(planned);
         }
     }
     let steps = policy.steps.with_safe_first_step(eligible.len());
     let steps = steps.shares().iter();
     let steps = steps.map(|share| PlannedStep { share: *share, pods: share.of(eligible.len()) }).collect::<Vec<_>>();
     eligible.sort_by_cached_key(|pod| stable_hash::stable_hash_key(&workload.uid, &pod.uid));
-    for (at, pod) in eligible.iter_mut().enumerate() {
-        pod.step = steps.iter().position(|step| at < step.pods);
+    for (index, pod) in eligible.iter_mut().enumerate() {
+        pod.step = steps.iter().position(|step| index < step.pods);
     }
-    refused.sort_by(|a, b| a.name.cmp(&b.name));
+    ineligible.sort_by(|a, b| a.name.cmp(&b.name));
     let mut pods = eligible;
-    pods.extend(refused);
+    pods.extend(ineligible);
     Plan { pods, steps }
 }
 
-fn counts(
+/// The pod's effective resources, and its pod-level resources if it has any, before and after the changes.
+fn effective_resources(
     pod: &PodView,
     changes: &ContainerResources,
     template: &Resources,
@@ -125,9 +126,9 @@ fn counts(
         None => container.desired,
     };
     let before = pod_level::effective(pod, template, |_, container| container.desired);
-    let own = (!pod.pod_level.is_empty())
+    let pod_level_change = (!pod.pod_level.is_empty())
         .then(|| BeforeAfter { before: pod.pod_level, after: pod_level::after(pod, template, after) });
-    (BeforeAfter { before, after: pod_level::effective(pod, template, after) }, own.map(Box::new))
+    (BeforeAfter { before, after: pod_level::effective(pod, template, after) }, pod_level_change.map(Box::new))
 }
 
 /// Interner for container resources.
@@ -151,12 +152,12 @@ impl ResourcesInterner {
         before
     }
 
-    fn shared(&mut self, block: Arc<ContainerResources>) -> Arc<ContainerResources> {
-        if let Some(same) = self.all.get(&block) {
+    fn shared(&mut self, resources: Arc<ContainerResources>) -> Arc<ContainerResources> {
+        if let Some(same) = self.all.get(&resources) {
             return Arc::clone(same);
         }
-        self.all.insert(Arc::clone(&block));
-        block
+        self.all.insert(Arc::clone(&resources));
+        resources
     }
 }
 
@@ -185,7 +186,7 @@ impl Plan {
     }
 
     pub fn ineligible(&self) -> impl Iterator<Item = (&PodPlan, &IneligibleReason)> {
-        self.pods.iter().filter_map(|pod| pod.eligibility.as_ref().err().map(|refusal| (pod, refusal)))
+        self.pods.iter().filter_map(|pod| pod.eligibility.as_ref().err().map(|reason| (pod, reason)))
     }
 
     /// The resource changes of the selected pods.
@@ -228,26 +229,26 @@ impl Plan {
     }
 
     /// The nodes with the most pods to resize. One full node is enough to stall a run.
-    pub fn busiest_nodes(&self, most: usize) -> Vec<Arc<str>> {
+    pub fn busiest_nodes(&self, limit: usize) -> Vec<Arc<str>> {
         let mut nodes = BTreeMap::<_, usize>::new();
         for (pod, _) in self.eligible().filter(|(pod, eligible)| pod.step.is_some() && !eligible.at_target) {
             *nodes.entry(pod.node.clone()).or_default() += 1;
         }
         let mut nodes = nodes.into_iter().filter_map(|(name, pods)| Some((pods, name?))).collect::<Vec<_>>();
         nodes.sort_by(|a, b| b.cmp(a));
-        nodes.into_iter().take(most).map(|(_, name)| name).collect()
+        nodes.into_iter().take(limit).map(|(_, name)| name).collect()
     }
 
     /// The pods to resize, grouped by identical patches.
     pub fn shapes(&self) -> Vec<PodShape> {
         let mut shapes =
             BTreeMap::<(&ContainerResources, &ContainerResources, Option<&BeforeAfter>), Vec<usize>>::new();
-        for (at, pod) in self.pods.iter().enumerate() {
+        for (index, pod) in self.pods.iter().enumerate() {
             if let Ok(eligible) = &pod.eligibility
                 && pod.step.is_some()
                 && !eligible.at_target
             {
-                shapes.entry((&*pod.before, &*eligible.changes, pod.pod_level.as_deref())).or_default().push(at);
+                shapes.entry((&*pod.before, &*eligible.changes, pod.pod_level.as_deref())).or_default().push(index);
             }
         }
         shapes.into_values().map(|pods| PodShape { pods }).collect()
@@ -265,7 +266,7 @@ mod tests {
     #[case::pauses_alone("", 60, 140)]
     #[case::the_window_is_longer("cpu-throttling", 60, 680)]
     #[case::the_pause_is_longer("cpu-throttling", 600, 1220)]
-    fn the_least_time_of_two_steps(#[case] evaluator: &str, #[case] pause: u64, #[case] want: u64) {
+    fn the_minimum_duration_of_two_steps(#[case] evaluator: &str, #[case] pause: u64, #[case] want: u64) {
         let mut policy =
             Policy { steps: "1,100%".parse().unwrap(), pause: Duration::from_secs(pause).into(), ..Policy::default() };
         policy.analysis.evaluators.extend(evaluator.parse());

@@ -20,28 +20,31 @@ impl RecommenderOptions {
     /// The values for the containers that the template has.
     pub fn adapt(&self, recommended: &ContainerResources, template: &ContainerResources) -> ContainerResources {
         let present = recommended.iter().filter_map(|(name, values)| Some((name, values, template.get(name)?)));
-        let fitted = present.map(|(name, values, current)| {
-            let limits =
-                if self.proportional_limits.contains(name) { limits(values, current) } else { Resources::default() };
+        let adapted = present.map(|(name, values, current)| {
+            let limits = if self.proportional_limits.contains(name) {
+                scaled_limits(values, current)
+            } else {
+                Resources::default()
+            };
             (name.clone(), limits.overlaid(values))
         });
-        fitted.collect()
+        adapted.collect()
     }
 }
 
 /// The resources of containers that are in the pods but not in the template, such as an injected mesh sidecar.
 pub fn injected<'a>(template: &ContainerResources, pods: impl Iterator<Item = &'a PodView>) -> ContainerResources {
-    let mut adapted = ContainerResources::new();
+    let mut containers = ContainerResources::new();
     for (name, container) in pods.flat_map(|pod| pod.containers.iter()) {
         if container.role != ContainerRole::Init && !template.contains_key(&**name) {
-            adapted.entry(name.to_string()).or_insert(container.desired);
+            containers.entry(name.to_string()).or_insert(container.desired);
         }
     }
-    adapted
+    containers
 }
 
 /// The template's limits, scaled with the requests. No limit is added, and a missing request defaults to the limit.
-fn limits(values: &Resources, current: &Resources) -> Resources {
+fn scaled_limits(values: &Resources, current: &Resources) -> Resources {
     let mut out = Resources::default();
     for (request, limit) in ResourceKey::PAIRS {
         // A limit of 0 means no limit.
@@ -49,7 +52,7 @@ fn limits(values: &Resources, current: &Resources) -> Resources {
         let (Some(new), Some(old_limit)) = (values.get(request), old_limit) else { continue };
         let old = current.get(request).filter(|old| *old > 0).unwrap_or(old_limit).max(1);
         let scaled = u128::from(old_limit) * u128::from(new) / u128::from(old);
-        // A request above its limit is not valid anyway, and 2^63-1 is the largest quantity.
+        // Saturate at 2^63-1, the largest quantity.
         let max = u64::MAX >> 1;
         out.set(limit, Some(u64::try_from(scaled).unwrap_or(max).min(max)));
     }
@@ -64,7 +67,7 @@ mod tests {
     use crate::core::testing::{block, containers, pod};
 
     #[test]
-    fn a_container_that_only_the_pods_have_is_found_there() {
+    fn injected_containers_are_read_from_the_pods() {
         let mut pod = pod(&[("app", "requests.cpu=100m"), ("mesh", "requests.cpu=15m"), ("setup", "requests.cpu=1")]);
         pod.containers.get_mut("setup").unwrap().role = ContainerRole::Init;
         let template = containers(&[("app", "requests.cpu=100m")]);
@@ -81,9 +84,9 @@ mod tests {
     fn limits_keep_their_proportion(#[case] template: &str, #[case] want: &str) {
         let recommended = containers(&[("app", "requests.cpu=250m"), ("gone", "requests.cpu=1")]);
         let template = containers(&[("app", template), ("log", "")]);
-        let advice =
+        let options =
             RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
-        assert_eq!(advice.adapt(&recommended, &template), containers(&[("app", want)]));
+        assert_eq!(options.adapt(&recommended, &template), containers(&[("app", want)]));
         let requests_only = RecommenderOptions::default().adapt(&recommended, &template);
         assert_eq!(requests_only["app"], block("requests.cpu=250m"));
     }

@@ -72,7 +72,8 @@ fn irreversible_container_changes(
     let mut changes = Vec::new();
     let after = before.overlaid(desired).with_implied_requests();
     // A limit of 0 means no limit, and the kubelet ignores a resize back to it.
-    let is_set = |block: &Resources, key: ResourceKey| block.get(key).is_some_and(|value| value > 0 || !key.is_limit());
+    let is_set =
+        |resources: &Resources, key: ResourceKey| resources.get(key).is_some_and(|value| value > 0 || !key.is_limit());
     for (key, value) in after.present().filter(|(key, _)| is_set(&after, *key) && !is_set(before, *key)) {
         changes.push(if desired.get(key).is_some() {
             IrreversibleChange::AddsKey { container: container(), key, value }
@@ -135,7 +136,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_change_of_keys_that_are_there_can_be_undone(before in any_block(), change in any_block()) {
+        fn changing_existing_keys_is_reversible(before in any_block(), change in any_block()) {
             let before = before.with_implied_requests();
             let mut kept = change;
             for key in ResourceKey::ALL {
@@ -143,22 +144,22 @@ mod tests {
                     kept.set(key, None);
                 }
             }
-            let names = |block: Resources| ContainerResources::from([("app".to_owned(), block)]);
-            prop_assert_eq!(irreversible_changes(&names(before), &names(kept), &context(37)), vec![]);
+            let as_app = |resources: Resources| ContainerResources::from([("app".to_owned(), resources)]);
+            prop_assert_eq!(irreversible_changes(&as_app(before), &as_app(kept), &context(37)), vec![]);
         }
 
         #[test]
-        fn undoing_what_is_not_one_way_adds_nothing(before in any_block(), change in any_block()) {
-            let names = |block: Resources| ContainerResources::from([("app".to_owned(), block)]);
+        fn a_reversible_change_adds_no_key(before in any_block(), change in any_block()) {
+            let as_app = |resources: Resources| ContainerResources::from([("app".to_owned(), resources)]);
             let after = before.overlaid(&change).with_implied_requests();
-            if irreversible_changes(&names(before), &names(change), &context(37)).is_empty() {
+            if irreversible_changes(&as_app(before), &as_app(change), &context(37)).is_empty() {
                 prop_assert!(after.added_to(&before).iter().all(|key| key.is_limit() && after.get(*key) == Some(0)));
                 prop_assert!(before.present().all(|(key, value)| after.overlaid(&before).get(key) == Some(value)));
             }
         }
 
         #[test]
-        fn nothing_changes_nothing_is_one_way(before in any_block()) {
+        fn unchanged_values_are_reversible(before in any_block()) {
             let before = ContainerResources::from([("app".to_owned(), before.with_implied_requests())]);
             prop_assert_eq!(irreversible_changes(&before, &before, &context(33)), vec![]);
         }

@@ -9,7 +9,12 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::testing::{self, block, containers};
 
-fn known(kind: WorkloadKind, before: &str, target: &str, change: impl Fn(&mut RunSpec)) -> (PreflightReport, RunSpec) {
+fn fixture(
+    kind: WorkloadKind,
+    before: &str,
+    target: &str,
+    change: impl Fn(&mut RunSpec),
+) -> (PreflightReport, RunSpec) {
     let mut workload = testing::workload(before);
     workload.reference.kind = kind;
     let pods = ["a", "b"].map(|uid| PodView { uid: PodUid::new(uid), ..testing::pod(&[("app", before)]) });
@@ -18,41 +23,43 @@ fn known(kind: WorkloadKind, before: &str, target: &str, change: impl Fn(&mut Ru
     (testing::preflight_report(workload, &pods, &spec), spec)
 }
 
-fn first(preflight: &PreflightReport, spec: &RunSpec) -> String {
+fn first_error(preflight: &PreflightReport, spec: &RunSpec) -> String {
     preflight.errors(spec).first().map(ToString::to_string).unwrap_or_default()
 }
 
 #[test]
 fn daemonset_eviction_is_refused() {
     let evicts = |spec: &mut RunSpec| spec.policy.on_infeasible = OnInfeasible::Evict;
-    let (preflight, spec) = known(WorkloadKind::DaemonSet, "requests.cpu=50m", "requests.cpu=3", evicts);
+    let (preflight, spec) = fixture(WorkloadKind::DaemonSet, "requests.cpu=50m", "requests.cpu=3", evicts);
     let want = "an evicted pod of daemonset/api would be recreated on the same node, which still lacks capacity";
-    assert_eq!(first(&preflight, &spec), want);
+    assert_eq!(first_error(&preflight, &spec), want);
 }
 
 #[test]
 fn a_resize_that_admission_mutates_is_refused() {
-    let (mut preflight, spec) = known(WorkloadKind::Deployment, "requests.cpu=70m", "requests.cpu=30m", |_| {});
+    let (mut preflight, spec) = fixture(WorkloadKind::Deployment, "requests.cpu=70m", "requests.cpu=30m", |_| {});
     let message = "container app requests.cpu would become 50m, not 30m: the cluster's admission changes it".to_owned();
     preflight.dry_runs =
         vec![DryRunResult { pod: "web-0".into(), pods: vec![0, 1], response: ResizePatchResult::Mutated { message } }];
     let want = "pod web-0: container app requests.cpu would become 50m, not 30m: the cluster's admission changes it";
-    assert_eq!(first(&preflight, &spec), want);
+    assert_eq!(first_error(&preflight, &spec), want);
 }
 
 #[test]
 fn a_quota_must_fit_all_pods() {
-    let (mut preflight, spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
+    let (mut preflight, spec) = fixture(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     let (hard, used) = (block("requests.cpu=60m"), block("requests.cpu=40m"));
     preflight.quotas = vec![QuotaUsage { name: "team".into(), hard, used }];
-    assert!(first(&preflight, &spec).starts_with("deployment/api: ResourceQuota team has capacity for 1 of 2 pods"));
+    assert!(
+        first_error(&preflight, &spec).starts_with("deployment/api: ResourceQuota team has capacity for 1 of 2 pods")
+    );
 }
 
 #[rstest]
 #[case::deferred(Some("Deferred"), true)]
 #[case::nothing_pending(None, false)]
 fn a_pending_resize_needs_a_run(#[case] pending: Option<&str>, #[case] want: bool) {
-    let (_, spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=20m", |_| {});
+    let (_, spec) = fixture(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=20m", |_| {});
     let mut pod = testing::pod(&[("app", "requests.cpu=20m")]);
     pod.resize_pending = pending.map(|reason| ResizeCondition {
         reason: reason.into(),
@@ -65,12 +72,12 @@ fn a_pending_resize_needs_a_run(#[case] pending: Option<&str>, #[case] want: boo
 }
 
 #[rstest]
-#[case::to_be_adopted(Persist::Adopt, "requests.cpu=10m", true)]
+#[case::not_adopted_yet(Persist::Adopt, "requests.cpu=10m", true)]
 #[case::adopted(Persist::Adopt, "requests.cpu=20m", false)]
-#[case::not_kept(Persist::AdmissionOnNextPodTemplateChange, "requests.cpu=20m", true)]
-#[case::nothing_asked(Persist::None, "requests.cpu=10m", false)]
+#[case::no_admission_policy_yet(Persist::AdmissionOnNextPodTemplateChange, "requests.cpu=20m", true)]
+#[case::no_persistence(Persist::None, "requests.cpu=10m", false)]
 fn unpersisted_values_need_a_run(#[case] persist: Persist, #[case] template: &str, #[case] want: bool) {
-    let (_, mut spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=20m", |_| {});
+    let (_, mut spec) = fixture(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=20m", |_| {});
     spec.policy.persist = persist;
     let pod = testing::pod(&[("app", "requests.cpu=20m")]);
     let preflight = testing::preflight_report(testing::workload(template), &[pod], &spec);
@@ -83,7 +90,7 @@ fn unpersisted_values_need_a_run(#[case] persist: Persist, #[case] template: &st
 #[case::on_1_38(38, false, 1)]
 #[case::allowed(38, true, 0)]
 fn preemption_requires_the_flag(#[case] minor: u32, #[case] allowed: bool, #[case] errors: usize) {
-    let (_, mut spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
+    let (_, mut spec) = fixture(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     spec.policy.allow_preemption = allowed;
     let pod = PodView { preempts_below: Some(10), ..testing::pod(&[("app", "requests.cpu=20m")]) };
     let preflight =
@@ -94,7 +101,7 @@ fn preemption_requires_the_flag(#[case] minor: u32, #[case] allowed: bool, #[cas
 
 #[test]
 fn a_denied_revision_is_refused() {
-    let (mut preflight, spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
+    let (mut preflight, spec) = fixture(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     let target = spec.recommendation.containers().clone();
     let cause = Cause::Infeasible { pod: "web-0".into(), message: String::new() };
     let denial = Denial { run: 1, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target };
@@ -105,7 +112,7 @@ fn a_denied_revision_is_refused() {
 
 #[test]
 fn the_prompt_has_the_plans_warnings() {
-    let (_, mut spec) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
+    let (_, mut spec) = fixture(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     spec.policy.steps = "50".parse().unwrap();
     let pods = ["a", "b", "c"].map(|uid| {
         let mut pod = PodView { uid: PodUid::new(uid), ..testing::pod(&[("app", "requests.cpu=20m")]) };

@@ -1,7 +1,7 @@
-//! Recommendations from usage history: which workloads and containers get one, and what limits it.
+//! Recommendations from usage history: selection of the workloads and containers, and the constraints on their values.
 //!
-//! `sizing` has the rules for the values. They depend only on the history and never scale a current value, so applying
-//! a recommendation and asking again changes nothing.
+//! `sizing` has the rules for the values. They depend only on the history and never scale a current value, so
+//! `recommend` is idempotent.
 
 mod proposal;
 mod sizing;
@@ -61,7 +61,7 @@ pub struct WorkloadRecommendation {
     /// Why there is no recommendation. The containers may still have risks.
     pub skipped: Option<SkipReason>,
     pub containers: Vec<ContainerRecommendation>,
-    /// What was left alone or could not be checked.
+    /// Messages about values that stay unchanged or could not be checked.
     pub notes: Vec<String>,
     pub requests_delta: RequestsDelta,
 }
@@ -86,7 +86,7 @@ impl Candidate {
         Self { workload, pods }
     }
 
-    /// The queries that the rules need, and with `has_charts` those of [`WorkloadRecommendation::histories`].
+    /// The queries that the sizing rules need. `has_charts` adds those for [`WorkloadRecommendation::histories`].
     pub fn usage_target(&self, has_charts: bool) -> UsageTarget {
         let has = |key| self.current().values().any(|resources| resources.get(key).is_some());
         let queries = [
@@ -99,7 +99,7 @@ impl Candidate {
             (UsageQuery::CpuPeak, self.is_guaranteed()),
             (UsageQuery::CpuSamples, has_charts),
         ];
-        let queries = queries.into_iter().filter(|(_, is_needed)| *is_needed && self.refusal().is_none());
+        let queries = queries.into_iter().filter(|(_, is_needed)| *is_needed && self.skip_reason().is_none());
         UsageTarget {
             workload: self.workload.reference.clone(),
             pods: self.pods.len(),
@@ -107,8 +107,8 @@ impl Candidate {
         }
     }
 
-    /// Why no history could lead to a recommendation.
-    fn refusal(&self) -> Option<SkipReason> {
+    /// Why the workload gets no recommendation, whatever its usage history.
+    fn skip_reason(&self) -> Option<SkipReason> {
         // Which values are set, and whether each request equals its limit.
         let shape = |pod: &PodView| {
             let pairs = |view: &ContainerView| {
@@ -189,7 +189,8 @@ impl Candidate {
         span: Duration,
         constraints: &Constraints<'_>,
     ) -> WorkloadRecommendation {
-        let mut draft = WorkloadRecommendation::new(self.workload.reference.clone(), self.pods.len(), self.refusal());
+        let mut draft =
+            WorkloadRecommendation::new(self.workload.reference.clone(), self.pods.len(), self.skip_reason());
         if draft.skipped.is_some() {
             return draft;
         }
@@ -318,7 +319,8 @@ impl WorkloadRecommendation {
         })
     }
 
-    /// Withdraws the recommendation if preflight refuses it, and otherwise adds its effect.
+    /// Withdraws the recommendation if preflight refuses it, and otherwise adds the change in requests and preflight's
+    /// warnings.
     #[must_use]
     pub fn verified(mut self, report: &PreflightReport, spec: &RunSpec) -> Self {
         if let Some(error) = report.errors(spec).into_iter().next() {

@@ -15,7 +15,7 @@ impl Proposal {
         Self { value, reason: reason.into() }
     }
 
-    /// A readable value above `base`: `peak usage 100Mi + 25%`.
+    /// `base` plus `margin` percent, rounded up, with a reason such as `peak usage 100Mi + 25%`.
     pub(super) fn with_margin(key: ResourceKey, label: &str, base: u64, margin: u32) -> Self {
         let value = base.saturating_add(base.saturating_mul(margin.into()).div_ceil(100).max(1));
         // Measured memory is rarely a whole number of any unit.

@@ -10,10 +10,10 @@ use crate::core::preflight::runtime::safe_limit;
 use crate::core::usage::{UsageSummary, short_duration};
 
 /// A change below this percentage is not worth a rollout.
-const MIN_CHANGE: u64 = 10;
+const MIN_CHANGE_PERCENT: u64 = 10;
 
-/// A memory peak from this percentage of the limit is a risk.
-const NEAR_LIMIT: u64 = 90;
+/// A memory peak at or above this percentage of the limit is a risk.
+const NEAR_LIMIT_PERCENT: u64 = 90;
 
 /// With less data, a weekly peak may be missing, and a lower memory limit is much more likely to be exceeded.
 const MIN_HISTORY_TO_LOWER_LIMIT: Duration = Duration::from_hours(6 * 24);
@@ -60,14 +60,14 @@ struct Demand {
     /// The usage that the limit must cover.
     highest: u64,
     highest_label: &'static str,
-    /// Set if the limit cut usage short, so that usage understates demand.
+    /// Set if the container was throttled or OOM-killed, so that usage understates demand.
     starvation: Option<Starvation>,
 }
 
 #[derive(Clone, Copy)]
 struct Starvation {
     label: &'static str,
-    /// The limit at that time, if known.
+    /// The limit at which the container was throttled or OOM-killed, if known.
     limit: Option<u64>,
 }
 
@@ -82,7 +82,8 @@ impl Demand {
     }
 }
 
-/// Idle usage says little about what a process needs to start or to serve a request.
+/// The value below which nothing is lowered. Idle usage says little about what a process needs to start or to serve a
+/// request.
 fn floor(key: ResourceKey) -> Proposal {
     let value = match key {
         ResourceKey::RequestsCpu => 10,
@@ -95,11 +96,14 @@ fn floor(key: ResourceKey) -> Proposal {
 
 /// Keeps `current` instead of a small change, unless it is an increase and `current` is below `required`.
 fn drop_small_change(key: ResourceKey, proposal: Proposal, current: u64, required: u64) -> Proposal {
-    let is_small = proposal.value.abs_diff(current).saturating_mul(100) < current.saturating_mul(MIN_CHANGE);
+    let is_small = proposal.value.abs_diff(current).saturating_mul(100) < current.saturating_mul(MIN_CHANGE_PERCENT);
     if !is_small || proposal.value == current || (proposal.value > current && current < required) {
         return proposal;
     }
-    Proposal::new(current, format!("within {MIN_CHANGE}% of {} ({})", key.display(proposal.value), proposal.reason))
+    Proposal::new(
+        current,
+        format!("within {MIN_CHANGE_PERCENT}% of {} ({})", key.display(proposal.value), proposal.reason),
+    )
 }
 
 impl Sizing {
@@ -110,7 +114,8 @@ impl Sizing {
             let (request, limit) = (self.current.get(demand.request_key), self.current.get(demand.limit_key));
             let new_limit = limit.map(|limit| self.limit(&demand, limit));
             let new_request = request.map(|current| match &new_limit {
-                // Memory that equals its limit is never overcommitted, which is a choice to keep.
+                // Keep the request equal to the limit: for Guaranteed pods, and for memory, where this is a deliberate
+                // choice against overcommitment.
                 Some(new_limit) if request == limit && (self.is_guaranteed || !demand.limit_key.is_cpu()) => {
                     Proposal::new(new_limit.value, "stays equal to the limit")
                 }
@@ -235,8 +240,9 @@ impl Sizing {
             // A limit that was raised since is no longer a risk.
             let starvation =
                 demand.starvation.filter(|starvation| starvation.limit.is_none() || starvation.limit >= limit);
-            let is_near =
-                |limit: &u64| !limit_key.is_cpu() && highest.saturating_mul(100) >= limit.saturating_mul(NEAR_LIMIT);
+            let is_near = |limit: &u64| {
+                !limit_key.is_cpu() && highest.saturating_mul(100) >= limit.saturating_mul(NEAR_LIMIT_PERCENT)
+            };
             if let Some(Starvation { label, limit }) = starvation {
                 risks.push(limit.map_or(format!("was {label}"), |limit| {
                     format!("was {label} at {limit_key} {}", limit_key.display(limit))

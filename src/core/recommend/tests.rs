@@ -169,7 +169,7 @@ fn a_limit_that_sizes_the_heap_is_not_lowered() {
 }
 
 #[test]
-fn a_request_that_an_hpa_measures_is_left_alone_but_its_risk_is_reported() {
+fn an_autoscaled_request_is_unchanged_but_its_risk_is_reported() {
     let mut fixture = Fixture::new(&[("app", "requests.cpu=50m,requests.memory=1Gi")], usage());
     fixture.candidate.workload.conflicting_controllers = vec![testing::hpa_on("web", &[ResourceKey::RequestsCpu])];
     let draft = fixture.draft();
@@ -260,7 +260,7 @@ fn any_container(is_guaranteed: bool) -> impl Strategy<Value = (Resources, Usage
     })
 }
 
-/// The tightest `LimitRange` that admits these containers, with the kinds of bounds that `kinds` selects.
+/// The tightest `LimitRange` that admits these containers, with only the selected kinds of bounds.
 fn tight_range(containers: &[Resources], [has_min, has_max, has_ratio]: [bool; 3]) -> LimitRange {
     let (mut min, mut max, mut max_ratio) = (Resources::default(), Resources::default(), [None; 2]);
     for (index, (request, limit)) in ResourceKey::PAIRS.into_iter().enumerate() {
@@ -320,7 +320,7 @@ proptest! {
     #[test]
     fn the_output_passes_preflight_on_every_pod(fixture in any_fixture()) {
         let draft = fixture.draft();
-        prop_assert_eq!(&draft.skipped, &fixture.candidate.refusal());
+        prop_assert_eq!(&draft.skipped, &fixture.candidate.skip_reason());
         prop_assert_eq!(draft.target().is_empty(), draft.run_spec().is_none());
         if let Some(spec) = draft.run_spec() {
             let report = fixture.preflight(&spec);
@@ -331,7 +331,7 @@ proptest! {
     }
 
     #[test]
-    fn applying_it_and_asking_again_changes_nothing(mut fixture in any_fixture()) {
+    fn recommendations_are_idempotent(mut fixture in any_fixture()) {
         let first = fixture.draft();
         fixture.apply(&first.target());
         let second = fixture.draft();

@@ -122,7 +122,7 @@ impl UsageHistory {
         if !is_fully_covered(self.covered, self.span) && !self.is_too_short() {
             out.push((true, format!("no data for {} of {span}", short_duration(missing))));
         }
-        out.sort_by_key(|(warns, _)| !warns);
+        out.sort_by_key(|(is_warning, _)| !is_warning);
         out
     }
 
@@ -155,13 +155,15 @@ impl UsageHistory {
 
     fn cpu_finding(&self, key: ResourceKey, above: Option<u64>) -> Option<(bool, String)> {
         let wanted = key.display(self.new_value(key)?);
-        let word = if key.is_limit() { "limit" } else { "request" };
+        let kind = if key.is_limit() { "limit" } else { "request" };
         let (Some(samples), Some(above)) = (self.samples, above) else {
-            let is_said = !key.is_limit() && self.new_value(ResourceKey::LimitsCpu).is_some();
-            return (!is_said).then(|| (true, "its CPU was not measured".to_owned()));
+            let is_already_reported = !key.is_limit() && self.new_value(ResourceKey::LimitsCpu).is_some();
+            return (!is_already_reported).then(|| (true, "its CPU was not measured".to_owned()));
         };
-        let most = self.cpu.as_ref().map_or(String::new(), |peak| format!(", at most {}", key.display(peak.value)));
-        let message = format!("its CPU was above the new {word} of {wanted} in {above} of {samples} samples{most}");
+        let peak_text =
+            self.cpu.as_ref().map_or(String::new(), |peak| format!(", at most {}", key.display(peak.value)));
+        let message =
+            format!("its CPU was above the new {kind} of {wanted} in {above} of {samples} samples{peak_text}");
         Some((key.is_limit() && above > 0, message))
     }
 }
@@ -218,8 +220,8 @@ mod tests {
     #[case::unmeasured(UsageHistory { memory: None, ..week() }, true, "its memory was not measured")]
     #[case::nothing(UsageHistory { covered: Duration::ZERO, memory: None, ..week() }, true,
         "no data for the last 7d: usage is unknown")]
-    fn the_worst_comes_first(#[case] found: UsageHistory, #[case] warns: bool, #[case] message: &str) {
-        assert_eq!(found.findings()[0], (warns, message.to_owned()));
+    fn the_worst_finding_comes_first(#[case] history: UsageHistory, #[case] is_warning: bool, #[case] message: &str) {
+        assert_eq!(history.findings()[0], (is_warning, message.to_owned()));
     }
 
     #[rstest]

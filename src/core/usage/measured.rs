@@ -74,14 +74,14 @@ impl IntervalPeaks {
         self.highest.as_ref().map(|(peak, _)| peak)
     }
 
-    /// By nearest rank.
+    /// The `PERCENTILE`th percentile of the peaks, by the nearest-rank method.
     fn percentile(&self) -> Option<u64> {
         let mut sorted = self.values.iter().flatten().copied().collect::<Vec<_>>();
         sorted.sort_unstable();
         sorted.get((sorted.len() * PERCENTILE).div_ceil(100).checked_sub(1)?).copied()
     }
 
-    /// The first interval after a gap may have a single sample, so it does not count.
+    /// How much of the period has data. The first interval after a gap may have a single sample, so it does not count.
     fn covered(&self, period: &Period) -> Duration {
         let has_data = |index: usize| self.values[index].is_some();
         let full = (0..self.values.len()).filter(|index| has_data(*index) && has_data(index.saturating_sub(1)));
@@ -111,8 +111,8 @@ impl WorkloadUsage {
         Self { period, incomplete: None, containers: BTreeMap::new() }
     }
 
-    /// Adds one series of a result. If the period was split, counts add up and the highest other value is kept. For a
-    /// percentile, that is an upper bound.
+    /// Adds one series of a result. If the period was split, counts are summed and other figures keep their maximum.
+    /// For a percentile, the highest value of the parts is an upper bound.
     pub(super) fn add(&mut self, query: &UsageQuery, series: &Series, points: &[Point]) {
         let (period, pod) = (&self.period, &*series.labels.pod);
         let is_valid = |point: &Point| point.value.is_finite() && point.value >= 0.0;

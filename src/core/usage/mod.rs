@@ -23,7 +23,7 @@ pub const CPU_RATE_WINDOW: Duration = Duration::from_mins(5);
 /// The percentile that counts as steady usage.
 pub const PERCENTILE: usize = 95;
 
-/// From this share of throttled CFS periods, in percent, usage understates demand.
+/// At or above this share of throttled CFS periods, in percent, usage understates demand.
 pub const HEAVY_THROTTLING: u64 = 25;
 
 #[cfg(test)]

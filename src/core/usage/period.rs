@@ -10,7 +10,7 @@ use super::CPU_RATE_WINDOW;
 /// The width of a chart.
 const MAX_COLUMNS: u64 = 28;
 
-/// With 28 columns, an interval of 14 days' history is one hour.
+/// With 28 columns, a 14-day history has one-hour intervals.
 const MAX_INTERVALS_PER_COLUMN: u64 = 12;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,7 +60,8 @@ impl Period {
         (self.intervals - 1).checked_sub(usize::try_from(back).ok()?)
     }
 
-    /// Subqueries are evaluated at multiples of their step. This is the distance from the period's end to the next one.
+    /// Subqueries are evaluated at multiples of their step. This is the time from the period's end to the next
+    /// multiple.
     pub(super) fn alignment(&self) -> SignedDuration {
         SignedDuration::from_secs((-self.end.as_second()).rem_euclid(self.interval.as_secs().cast_signed()))
     }

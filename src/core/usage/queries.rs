@@ -24,7 +24,8 @@ const CREATED: &str = "kube_pod_created";
 /// The step at which restarts are matched with their termination reason.
 const RESTART_STEP: &str = "120s";
 
-/// What a query returns for each container of each workload. The busiest pod is the one with the highest usage at a time.
+/// What a query returns for each container of each workload. The busiest pod is the one with the highest usage at a
+/// time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum UsageQuery {
     /// The highest raw sample in each interval, with its pod.
@@ -74,7 +75,7 @@ pub(super) struct QueryWriter<'a> {
     /// Matches the batch's pods, and captures the stem of each name.
     pod_regex: String,
     pod_matchers: String,
-    /// Also excludes the pod-level cgroup, which sums its containers.
+    /// `pod_matchers`, plus a matcher that excludes the pod-level cgroup, which sums its containers.
     matchers: String,
 }
 
@@ -173,8 +174,9 @@ impl<'a> QueryWriter<'a> {
         }
     }
 
-    /// Containers that were just OOM-killed. cAdvisor's OOM counter disappears with the container, and the termination
-    /// reason outlasts the kill. So it needs a recent restart, or a new pod, which may restart before its first scrape.
+    /// Containers that were just OOM-killed. This uses the termination reason, because cAdvisor's OOM counter
+    /// disappears with the container. The reason stays set long after the kill, so it counts only with a recent
+    /// restart, or in a new pod, which may restart before its first scrape.
     fn oom_kill(&self, reason: &str) -> String {
         let Self { matchers, pod_matchers, names: LabelNames { namespace, pod, .. }, .. } = self;
         let (by, window) = (self.pod_labels(), CPU_RATE_WINDOW.as_secs());
@@ -183,7 +185,8 @@ impl<'a> QueryWriter<'a> {
         format!("max by ({by}) (({restarted}) or ({new}))")
     }
 
-    /// The highest limit at which `condition` held. If a resize falls into the same `window`, the lower limit is blamed.
+    /// The highest limit at which `condition` held. If a resize falls into the same `window`, the lower limit is
+    /// blamed.
     fn limit_during(&self, resource: &str, condition: &str, window: &str, subquery: &str) -> String {
         let limit = format!("min_over_time({LIMITS}{{{},resource=\"{resource}\"}}[{window}])", self.matchers);
         self.by_workload(

@@ -146,7 +146,7 @@ impl<'a> UsageReader<'a> {
             (UsageQuery::OomReason, _) => (UsageQuery::OomKills, 1),
             (UsageQuery::OomKills, _) => (UsageQuery::OomLimit, 1),
             (UsageQuery::Throttling, _) => (UsageQuery::ThrottledLimit, HEAVY_THROTTLING),
-            // This takes a query per container, so only a single workload gets it.
+            // Finding the peak's time takes one query per container, so it is done only when reading a single workload.
             (UsageQuery::Memory, [usage]) => {
                 let in_interval = |(query, index)| Batch { query, targets: vec![0], intervals: index..index + 1 };
                 return self.pending.extend(usage.peak_time_queries().map(in_interval));
@@ -164,8 +164,8 @@ impl<'a> UsageReader<'a> {
         }
     }
 
-    /// Retries a batch that was too expensive in two halves: of its workloads, or else of its period. A workload that
-    /// cannot be split further is marked as incomplete.
+    /// Retries a batch that was too expensive as two halves, split by workload or, for a single workload, by time. A
+    /// workload that cannot be split further is marked as incomplete.
     pub fn split(&mut self, batch: &Batch, reason: &str) {
         let (start, end) = (batch.intervals.start, batch.intervals.end);
         if batch.targets.len() > 1 {

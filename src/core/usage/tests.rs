@@ -1,4 +1,5 @@
-//! Batching, splitting and folding of usage queries. `tests/it/e2e/usage.rs` checks their `PromQL` on a real Prometheus.
+//! Batching, splitting and folding of usage queries. `tests/it/e2e/usage.rs` checks their `PromQL` on a real
+//! Prometheus.
 
 use std::time::Duration;
 
@@ -64,7 +65,7 @@ fn batches_are_bounded(#[case] count: usize, #[case] pods: usize, #[case] days: 
 fn an_expensive_batch_is_split_by_workload_and_then_by_time() {
     let (targets, source) = (targets(3, 2, &UsageQuery::CpuPercentile), PrometheusSource::default());
     let mut reader = UsageReader::new(&targets, &source, period(14));
-    let mut answered = Vec::new();
+    let mut evaluation_times = Vec::new();
     while let Some(batch) = reader.next_batch() {
         if batch.targets.len() > 1 || batch.intervals.len() > 168 {
             reader.split(&batch, "too many samples");
@@ -72,9 +73,9 @@ fn an_expensive_batch_is_split_by_workload_and_then_by_time() {
         }
         let cores = if batch.intervals.start == 0 { 0.3 } else { 0.1 };
         reader.record(&batch, &result(&[("shop", &format!("w{}", batch.targets[0]), "")], &[(NOW, cores)]));
-        answered.push(reader.query(&batch).1.as_second());
+        evaluation_times.push(reader.query(&batch).1.as_second());
     }
-    assert_eq!(answered, [NOW, NOW - 168 * HOUR].repeat(3));
+    assert_eq!(evaluation_times, [NOW, NOW - 168 * HOUR].repeat(3));
     for usage in reader.finish() {
         assert_eq!((usage.summary("app").cpu_p95, usage.incomplete), (Some(300), None));
     }
@@ -150,7 +151,7 @@ fn only_workloads_with_an_oom_reason_are_searched_for_oom_kills() {
 #[case::negative_memory(UsageQuery::Memory, -1.0)]
 #[case::negative_cpu(UsageQuery::CpuPercentile, -1.0)]
 #[case::no_child_was_killed(UsageQuery::ChildOomKills, 0.0)]
-fn these_results_measure_nothing(#[case] query: UsageQuery, #[case] value: f64) {
+fn invalid_or_zero_results_leave_usage_unmeasured(#[case] query: UsageQuery, #[case] value: f64) {
     assert_eq!(read_one(&query, value).summary("app"), UsageSummary::default());
 }
 

@@ -17,7 +17,7 @@ const PERIODS: &str = "container_cpu_cfs_periods_total";
 const THROTTLED: &str = "container_cpu_cfs_throttled_periods_total";
 const USAGE: &str = "container_cpu_usage_seconds_total";
 
-/// Ten seconds of work at 100 ms per period. With fewer, a single burst dominates the ratio.
+/// Ten seconds of work at 100 ms per period. With fewer active periods, a single burst dominates the ratio.
 const MIN_PERIODS: u64 = 100;
 
 /// Millicores. If usage is above this and the period counters do not advance, they are frozen rather than idle.
@@ -31,7 +31,8 @@ pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evalua
     let threshold = spec.threshold.unwrap_or(policy.threshold);
     let rules = EvaluatorRules {
         margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
-        // The default margin suits the noise around a ratio of 0.2. Near zero there is less, and it would mask a low threshold.
+        // The default margin suits the noise around a ratio of 0.2. Near zero there is less noise, and the full margin
+        // would mask a low threshold.
         min_margin: (policy.margin.is_none() && threshold < policy.margin()).then_some(threshold),
         lower_bound: Some(Decimal::ZERO),
         upper_bound: Some(Decimal::ONE),

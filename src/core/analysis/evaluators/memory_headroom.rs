@@ -84,15 +84,15 @@ impl Evaluator for MemoryHeadroom {
         })
     }
 
-    fn pod_sample(&self, pod: &ExpectedPod, indexed: &SeriesIndex<'_>, window: &Window) -> PodSample {
+    fn pod_sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
         let states = pod
             .containers
             .iter()
-            .map(|(name, container)| (name.clone(), self.sample(container, &indexed.of(pod, name), window)));
+            .map(|(name, container)| (name.clone(), self.sample(container, &index.of(pod, name), window)));
         let mut sample = PodSample::of_containers(pod.uid.clone(), pod.name.clone(), pod.group, states);
         if let SampleState::Measured(value) = &mut sample.state {
             let counters = pod.containers.keys().filter_map(|name| {
-                let trace = indexed.of(pod, name).metric(OOM_EVENTS, None)?.trace;
+                let trace = index.of(pod, name).metric(OOM_EVENTS, None)?.trace;
                 let counter = OomCounter { total: round_to_u64(trace.last.value), in_window: trace.count() };
                 (counter.total > 0).then(|| (name.clone(), counter))
             });
@@ -105,17 +105,17 @@ impl Evaluator for MemoryHeadroom {
         true
     }
 
-    fn remarks(&self, expected: &ExpectedPods, indexed: &SeriesIndex<'_>) -> Vec<String> {
+    fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<String> {
         // Before the run there are no canary pods, and every pod is about to get the request.
         let has_canaries = expected.in_group(AnalysisGroup::Canary).next().is_some();
         let pods = || expected.in_group(if has_canaries { AnalysisGroup::Canary } else { AnalysisGroup::Control });
         let has_metric = |metric| {
-            pods().any(|pod| pod.containers.keys().any(|name| indexed.of(pod, name).metric(metric, None).is_some()))
+            pods().any(|pod| pod.containers.keys().any(|name| index.of(pod, name).metric(metric, None).is_some()))
         };
         let unchecked = (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS))
             .then(|| format!("cannot check for OOM-killed child processes: Prometheus has no {OOM_EVENTS} series"));
         let above_request = expected.memory_requests.iter().filter_map(|(container, request)| {
-            let peaks = pods().filter_map(|pod| indexed.of(pod, container).metric(WORKING_SET, None));
+            let peaks = pods().filter_map(|pod| index.of(pod, container).metric(WORKING_SET, None));
             let peaks = peaks.map(|series| round_to_u64(series.trace.max)).filter(|peak| *peak > request.get());
             let peaks = peaks.collect::<Vec<_>>();
             let (peak, request) = ResourceKey::RequestsMemory.display_pair(*peaks.iter().max()?, request.get());

@@ -20,16 +20,17 @@ struct Promql {
 
 /// One evaluator per bound: a query with both `above` and `below` yields two.
 pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
-    let mut all: Vec<Box<dyn Evaluator>> = Vec::new();
+    let mut evaluators: Vec<Box<dyn Evaluator>> = Vec::new();
     for check in &policy.promql {
         let above = check.above.or(spec.threshold.filter(|_| check.below.is_none()));
-        let lines = above.map(|line| (line, false)).into_iter().chain(check.below.map(|line| (line, true)));
-        for (threshold, below) in lines {
+        let thresholds =
+            above.map(|threshold| (threshold, false)).into_iter().chain(check.below.map(|threshold| (threshold, true)));
+        for (threshold, below) in thresholds {
             let rules = EvaluatorRules { below, ..EvaluatorRules::absolute(threshold, policy) };
-            all.push(Box::new(Promql { check: check.clone(), rules }));
+            evaluators.push(Box::new(Promql { check: check.clone(), rules }));
         }
     }
-    all
+    evaluators
 }
 
 impl Evaluator for Promql {
@@ -51,8 +52,8 @@ impl Evaluator for Promql {
         SampleState::NoSeries
     }
 
-    fn pod_sample(&self, pod: &ExpectedPod, indexed: &SeriesIndex<'_>, _window: &Window) -> PodSample {
-        let state = match *indexed.values(&pod.name) {
+    fn pod_sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, _window: &Window) -> PodSample {
+        let state = match *index.values(&pod.name) {
             [] => SampleState::NoSeries,
             [value] => Decimal::from_f64(value)
                 .map_or(SampleState::NoSeries, |value| SampleState::Measured(SampleValue::plain(value, 1))),

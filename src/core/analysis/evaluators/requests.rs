@@ -20,16 +20,16 @@ pub const ERRORS: &str = "errors";
 
 const QUANTILE: f64 = 0.95;
 
-/// What preflight expects of a typical pod, so that most windows reach the minimum.
+/// The requests per window that preflight requires of the median pod, so that most windows reach `MIN_REQUESTS`.
 const MIN_TYPICAL_REQUESTS: u64 = MIN_REQUESTS * 5 / 4;
 
-/// A smaller increase of the p95 never fails: half of a CFS period.
+/// The smallest increase of the p95 that can fail: half of a CFS period.
 const LATENCY_MARGIN_MS: u64 = 50;
 
-/// A smaller increase of the error rate never fails.
+/// The smallest increase of the error rate that can fail.
 const ERRORS_MARGIN: Decimal = Decimal::percent(1);
 
-/// Nor does an increase of less than half.
+/// The smallest relative increase of either signal that can fail.
 const RELATIVE_MARGIN: Decimal = Decimal::percent(50);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -97,7 +97,8 @@ impl RequestEvaluator {
     }
 }
 
-/// `None` if the buckets or the sum are missing, or hold far fewer requests than the counter.
+/// The pod's p95 latency. `None` if the buckets or the sum are missing, or if the buckets hold less than half of the
+/// counter's requests.
 fn latency_ms(source: HttpSource, pod: &ExpectedPod, index: &SeriesIndex<'_>, requests: Requests) -> Option<Estimate> {
     let aggregated = || index.of_pod(&pod.name).filter(|series| series.labels.metric.is_empty());
     let sum = aggregated().find(|series| series.labels.le.is_empty())?.trace.last.value;
@@ -113,7 +114,7 @@ fn latency_ms(source: HttpSource, pod: &ExpectedPod, index: &SeriesIndex<'_>, re
     Some((quantile(QUANTILE)?, quantile(QUANTILE - Z_SCORE * deviation)?))
 }
 
-/// The bound is that of the Wilson score interval. A single failure is never significant.
+/// The error rate, and the lower bound of its Wilson score interval. A single failure is never significant.
 fn error_rate(failed: u64, total: u64) -> Estimate {
     let (failures, total) = (to_float(failed), to_float(total));
     let squared = Z_SCORE * Z_SCORE;

@@ -38,7 +38,7 @@ fn evaluators_follow_the_change_and_the_series(
 }
 
 #[test]
-fn what_cannot_be_checked_is_named() {
+fn unavailable_checks_are_reported() {
     assert_eq!(
         selection("auto", &[LimitsMemory], REQUESTS).unwrap().warnings,
         ["cannot check latency or errors: no series"]
@@ -46,8 +46,8 @@ fn what_cannot_be_checked_is_named() {
 }
 
 #[rstest]
-#[case::nothing(&[], &["memory-headroom", "latency", "errors"])]
-#[case::nothing_about_the_lowered_limit(&[LimitsCpu], &["cpu-throttling", "latency"])]
+#[case::no_metrics(&[], &["memory-headroom", "latency", "errors"])]
+#[case::no_metrics_for_the_lowered_limit(&[LimitsCpu], &["cpu-throttling", "latency"])]
 fn a_change_without_usable_metrics_is_refused(#[case] lowered: &[ResourceKey], #[case] missing: &[&str]) {
     let error = selection("auto", lowered, missing).unwrap_err();
     assert!(error.starts_with("--analyze auto found no usable metrics for this change; cannot check "), "{error}");
@@ -63,7 +63,7 @@ fn the_margin_of_a_low_throttling_threshold_grows_with_the_control_group(
     #[case] control: f64,
     #[case] fails: bool,
 ) {
-    let current = answer([counted("canary", canary, 1000.0), counted("control", control, 1000.0)]);
+    let current = query_result([cfs_counters("canary", canary, 1000.0), cfs_counters("control", control, 1000.0)]);
     let measurement = measure(&policy(&["cpu-throttling:0.04"]), &pair(), &current, None);
     assert_eq!(measurement.verdict(), Some(if fails { &Verdict::Fail } else { &Verdict::Pass }));
 }

@@ -8,49 +8,55 @@ const NAME: &str = "web-0";
 
 #[test]
 fn a_ratio_requires_enough_active_periods() {
-    let measured = state_of(&answer([counted(NAME, 300.0, 1000.0)]), |_| {});
+    let measured = state_of(&query_result([cfs_counters(NAME, 300.0, 1000.0)]), |_| {});
     let SampleState::Measured(measured) = measured else { panic!("{measured:?}") };
     assert_eq!((measured.value, measured.part, measured.whole), (Decimal::percent(30), 300, 1000));
     assert_eq!((measured.limit, measured.samples), (Some(100), 20));
     // Three active periods are too few for a ratio.
-    assert_eq!(state_of(&answer([counted(NAME, 0.0, 3.0)]), |_| {}), SampleState::Idle);
-    assert_eq!(state_of(&answer([counted(NAME, 1.0, 3.0)]), |_| {}), SampleState::TooFewPeriods { periods: 3 });
-    assert_eq!(state_of(&answer([counted(NAME, 0.0, 99.0)]), |_| {}), SampleState::Idle);
+    assert_eq!(state_of(&query_result([cfs_counters(NAME, 0.0, 3.0)]), |_| {}), SampleState::Idle);
+    assert_eq!(
+        state_of(&query_result([cfs_counters(NAME, 1.0, 3.0)]), |_| {}),
+        SampleState::TooFewPeriods { periods: 3 }
+    );
+    assert_eq!(state_of(&query_result([cfs_counters(NAME, 0.0, 99.0)]), |_| {}), SampleState::Idle);
 }
 
 #[test]
 fn throttling_applies_only_with_a_cpu_limit() {
-    let none = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::None;
-    assert_eq!(state_of(&QueryResult::default(), none), SampleState::NotApplicable);
+    let no_limit = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::None;
+    assert_eq!(state_of(&QueryResult::default(), no_limit), SampleState::NotApplicable);
     // A pod-level limit also throttles, and has series.
-    let of_pod = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::PodLevel;
-    assert!(matches!(state_of(&answer([counted(NAME, 0.0, 1000.0)]), of_pod), SampleState::Measured(_)));
+    let pod_level_limit = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::PodLevel;
+    assert!(matches!(
+        state_of(&query_result([cfs_counters(NAME, 0.0, 1000.0)]), pod_level_limit),
+        SampleState::Measured(_)
+    ));
 }
 
 #[test]
 fn missing_series_are_reported() {
     assert_eq!(state_of(&QueryResult::default(), |_| {}), SampleState::NoSeries);
-    assert_eq!(state_of(&answer([counted("web-1", 0.0, 1000.0)]), |_| {}), SampleState::NoSeries);
-    assert_eq!(state_of(&answer([vec![rising(PERIODS, NAME, 1000.0)]]), |_| {}), SampleState::NoNumerator);
-    assert_eq!(state_of(&answer([vec![rising(THROTTLED, NAME, 1000.0)]]), |_| {}), SampleState::NoSeries);
+    assert_eq!(state_of(&query_result([cfs_counters("web-1", 0.0, 1000.0)]), |_| {}), SampleState::NoSeries);
+    assert_eq!(state_of(&query_result([vec![rising(PERIODS, NAME, 1000.0)]]), |_| {}), SampleState::NoNumerator);
+    assert_eq!(state_of(&query_result([vec![rising(THROTTLED, NAME, 1000.0)]]), |_| {}), SampleState::NoSeries);
 }
 
 #[test]
 fn series_of_deleted_pods_are_ignored() {
-    let lingering = answer([counted(NAME, 900.0, 1000.0)]);
+    let lingering = query_result([cfs_counters(NAME, 900.0, 1000.0)]);
     assert_eq!(state_of(&lingering, |pod| pod.gone = true), SampleState::Gone);
     // The cgroup path shows that this is another pod of the same name.
-    let mut other = counted(NAME, 900.0, 1000.0);
+    let mut other = cfs_counters(NAME, 900.0, 1000.0);
     for series in &mut other {
         series.labels.id = "/kubepods/burstable/pod0b1d2c3e-1111-2222-3333-444455556666/aa".into();
     }
-    let mine = |pod: &mut ExpectedPod| pod.uid = PodUid::new("0b1d2c3e-1111-2222-3333-444455556667");
-    assert_eq!(state_of(&answer([other]), mine), SampleState::NoSeries);
+    let with_own_uid = |pod: &mut ExpectedPod| pod.uid = PodUid::new("0b1d2c3e-1111-2222-3333-444455556667");
+    assert_eq!(state_of(&query_result([other]), with_own_uid), SampleState::NoSeries);
 }
 
 #[test]
 fn restarts_are_detected_from_status_and_counters() {
-    let clean = || answer([counted(NAME, 0.0, 1000.0)]);
+    let clean = || query_result([cfs_counters(NAME, 0.0, 1000.0)]);
     // From pod status: the container started during or shortly before the window.
     let started =
         |second| move |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().started = Some(at(second));
@@ -60,18 +66,18 @@ fn restarts_are_detected_from_status_and_counters() {
     assert_eq!(state_of(&clean(), stopped), SampleState::Restarted);
     // From the counters: a reset, or two container instances.
     let points = || (END - 285..=END).step_by(15).map(|second| (second, float((second - END + 285) % 150)));
-    let reset = answer([vec![scraped(PERIODS, NAME, points()), scraped(THROTTLED, NAME, points())]]);
+    let reset = query_result([vec![scraped(PERIODS, NAME, points()), scraped(THROTTLED, NAME, points())]]);
     assert_eq!(state_of(&reset, |_| {}), SampleState::Restarted);
-    let mut twice = answer([counted(NAME, 0.0, 500.0), counted(NAME, 0.0, 500.0)]);
-    for (i, series) in twice.series.iter_mut().enumerate() {
+    let mut two_instances = query_result([cfs_counters(NAME, 0.0, 500.0), cfs_counters(NAME, 0.0, 500.0)]);
+    for (i, series) in two_instances.series.iter_mut().enumerate() {
         series.labels.id = format!("/container-{}", i / 2).into();
     }
-    assert_eq!(state_of(&twice, |_| {}), SampleState::Restarted);
+    assert_eq!(state_of(&two_instances, |_| {}), SampleState::Restarted);
 }
 
 #[test]
 fn duplicate_series_count_once_and_pair_by_scraper() {
-    let mut copies = answer([counted(NAME, 300.0, 1000.0), counted(NAME, 299.0, 998.0)]);
+    let mut copies = query_result([cfs_counters(NAME, 300.0, 1000.0), cfs_counters(NAME, 299.0, 998.0)]);
     for (i, series) in copies.series.iter_mut().enumerate() {
         series.labels.id = "/aa".into();
         series.labels.fingerprint = (i / 2) as u64;
@@ -82,7 +88,7 @@ fn duplicate_series_count_once_and_pair_by_scraper() {
 
 #[test]
 fn the_same_pod_in_two_clusters_is_ambiguous() {
-    let mut both = answer([counted(NAME, 300.0, 1000.0), counted(NAME, 0.0, 1000.0)]);
+    let mut both = query_result([cfs_counters(NAME, 300.0, 1000.0), cfs_counters(NAME, 0.0, 1000.0)]);
     for (i, series) in both.series.iter_mut().enumerate() {
         series.labels.cluster = ["prod-1", "prod-2"][i / 2].into();
     }
@@ -92,45 +98,45 @@ fn the_same_pod_in_two_clusters_is_ambiguous() {
 #[rstest]
 #[case::old_last_point(END - 345, END - 61, SampleState::Stale { seconds: 75 })]
 #[case::gap_at_the_start(END - 240, END, SampleState::TooFewSamples { samples: 17 })]
-fn gaps(#[case] from: i64, #[case] to: i64, #[case] want: SampleState) {
+fn gaps_in_the_window_invalidate_the_sample(#[case] from: i64, #[case] to: i64, #[case] want: SampleState) {
     let points = || (from..=to).step_by(15).map(|second| (second, float(second - from) * 10.0));
-    let gap = answer([vec![scraped(PERIODS, NAME, points()), scraped(THROTTLED, NAME, points())]]);
+    let gap = query_result([vec![scraped(PERIODS, NAME, points()), scraped(THROTTLED, NAME, points())]]);
     assert_eq!(state_of(&gap, |_| {}), want);
 }
 
 #[test]
 fn sparse_kubelet_timestamps_are_enough() {
     // With honor_timestamps: one point per kubelet refresh, 20 s apart, the newest 25 s old.
-    let points = |most: f64| move |i: i64| (END - 25 - i * 20, most - float(i) * most / 13.0);
-    let series = |metric: &str, most: f64| scraped(metric, NAME, (0..14).rev().map(points(most)));
-    let honoured = answer([vec![series(PERIODS, 1000.0), series(THROTTLED, 500.0)]]);
-    let SampleState::Measured(measured) = state_of(&honoured, |_| {}) else { panic!("not measured") };
+    let points = |increase: f64| move |i: i64| (END - 25 - i * 20, increase - float(i) * increase / 13.0);
+    let series = |metric: &str, increase: f64| scraped(metric, NAME, (0..14).rev().map(points(increase)));
+    let sparse = query_result([vec![series(PERIODS, 1000.0), series(THROTTLED, 500.0)]]);
+    let SampleState::Measured(measured) = state_of(&sparse, |_| {}) else { panic!("not measured") };
     assert_eq!(measured.samples, 14);
 }
 
 #[test]
 fn frozen_counters_with_cpu_usage_are_stale() {
-    let still = |metric: &str| scraped(metric, NAME, (END - 285..=END).step_by(15).map(|second| (second, 5.0)));
+    let constant = |metric: &str| scraped(metric, NAME, (END - 285..=END).step_by(15).map(|second| (second, 5.0)));
     let usage = |millicores: f64| rising("container_cpu_usage_seconds_total", NAME, (millicores * 0.285).round());
-    let idle = answer([vec![still(PERIODS), still(THROTTLED), usage(1.0)]]);
+    let idle = query_result([vec![constant(PERIODS), constant(THROTTLED), usage(1.0)]]);
     assert_eq!(state_of(&idle, |_| {}), SampleState::Idle);
-    let frozen = answer([vec![still(PERIODS), still(THROTTLED), usage(60.0)]]);
+    let frozen = query_result([vec![constant(PERIODS), constant(THROTTLED), usage(60.0)]]);
     assert!(matches!(state_of(&frozen, |_| {}), SampleState::Stale { .. }));
     // A single refresh leaves most of the window unknown.
-    let once = |metric: &str, most| {
+    let single_refresh = |metric: &str, increase| {
         scraped(
             metric,
             NAME,
-            (END - 285..=END).step_by(15).map(move |second| (second, if second < END - 30 { 0.0 } else { most })),
+            (END - 285..=END).step_by(15).map(move |second| (second, if second < END - 30 { 0.0 } else { increase })),
         )
     };
-    let jumped = answer([vec![once(PERIODS, 1000.0), once(THROTTLED, 10.0)]]);
+    let jumped = query_result([vec![single_refresh(PERIODS, 1000.0), single_refresh(THROTTLED, 10.0)]]);
     assert!(matches!(state_of(&jumped, |_| {}), SampleState::Stale { .. }));
 }
 
 #[test]
 fn the_ratio_is_capped_at_one() {
-    let SampleState::Measured(measured) = state_of(&answer([counted(NAME, 1020.0, 1000.0)]), |_| {}) else {
+    let SampleState::Measured(measured) = state_of(&query_result([cfs_counters(NAME, 1020.0, 1000.0)]), |_| {}) else {
         panic!("no value")
     };
     assert_eq!((measured.value, measured.part, measured.whole), (Decimal::ONE, 1020, 1000));
@@ -138,22 +144,25 @@ fn the_ratio_is_capped_at_one() {
 
 #[test]
 fn only_expected_pods_and_targeted_containers_are_read() {
-    let mut sidecar = counted(NAME, 900.0, 1000.0);
+    let mut sidecar = cfs_counters(NAME, 900.0, 1000.0);
     for series in &mut sidecar {
         series.labels.container = "proxy".into();
     }
-    let got = state_of(&answer([sidecar, counted(NAME, 0.0, 1000.0), counted("web-api-0", 900.0, 1000.0)]), |_| {});
+    let got = state_of(
+        &query_result([sidecar, cfs_counters(NAME, 0.0, 1000.0), cfs_counters("web-api-0", 900.0, 1000.0)]),
+        |_| {},
+    );
     assert_eq!(got.measured().unwrap().value, Decimal::ZERO);
 }
 
 #[test]
 fn usage_is_in_millicores() {
     // 28.5 s of CPU in 285 s: 100 millicores.
-    let mut series = counted(NAME, 0.0, 1000.0);
+    let mut series = cfs_counters(NAME, 0.0, 1000.0);
     let points = (END - 285..=END).step_by(15).map(|second| (second, float(second - END + 285) * 0.1));
     let trace = SeriesSummary::of(points.map(|(second, value)| Point { at: at(second), value })).unwrap();
     let metric = "container_cpu_usage_seconds_total";
     let labels = Labels { metric: metric.into(), pod: NAME.into(), container: "app".into(), ..Labels::default() };
     series.push(Series { labels, trace });
-    assert_eq!(state_of(&answer([series]), |_| {}).measured().unwrap().usage, Some(100));
+    assert_eq!(state_of(&query_result([series]), |_| {}).measured().unwrap().usage, Some(100));
 }

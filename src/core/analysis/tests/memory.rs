@@ -31,15 +31,15 @@ fn kills_that_begin_with_the_resize_fail(
     #[case] control: (f64, f64),
     #[case] expected: Verdict,
 ) {
-    let baseline = answer([with_kills("canary", before), with_kills("control", NONE)]);
-    let current = answer([with_kills("canary", canary), with_kills("control", control)]);
+    let baseline = query_result([with_kills("canary", before), with_kills("control", NONE)]);
+    let current = query_result([with_kills("canary", canary), with_kills("control", control)]);
     assert_eq!(measure(&policy(&["memory-headroom"]), &pair(), &current, Some(&baseline)).verdict(), Some(&expected));
 }
 
 #[test]
 fn one_kill_fails_the_step_at_once_under_any_threshold_and_aggregation() {
     let policy = AnalysisPolicy { aggregation: Aggregation::Average, ..policy(&["memory-headroom:1"]) };
-    let current = answer([with_kills("canary", (0.0, 1.0)), with_kills("control", NONE)]);
+    let current = query_result([with_kills("canary", (0.0, 1.0)), with_kills("control", NONE)]);
     let mut state = AnalysisState::new(at(0));
     state.apply_round(&policy, &evaluators(&policy), vec![measure(&policy, &pair(), &current, None)]);
     assert_eq!(state.progress["memory-headroom"].settled, Some(EvaluatorResult::Failed));
@@ -54,7 +54,7 @@ fn one_kill_fails_the_step_at_once_under_any_threshold_and_aggregation() {
 #[case("requests.cpu=1", None)]
 fn usage_above_the_new_request_is_a_warning(#[case] values: &str, #[case] warning: Option<&str>) {
     let pods = pair().with_memory_requests(&containers(&[("app", values)]));
-    let current = answer([with_kills("canary", NONE), with_kills("control", NONE)]);
+    let current = query_result([with_kills("canary", NONE), with_kills("control", NONE)]);
     let measurement = measure(&policy(&["memory-headroom"]), &pods, &current, None);
     assert_eq!(measurement.verdict(), Some(&Verdict::Pass));
     assert_eq!(measurement.remarks.first().and_then(|remark| remark.split(':').next()), warning);
@@ -68,15 +68,15 @@ fn a_kill_counter_that_stops_during_the_run_never_passes(#[case] last_scrape: Op
     series.truncate(1);
     let times = last_scrape.map(|last| (END - 285..=last).step_by(15).map(|second| (second, 0.0)));
     series.extend(times.map(|points| scraped("container_oom_events_total", "canary", points)));
-    let baseline = answer([with_kills("canary", NONE)]);
-    let measurement = measure(&policy(&["memory-headroom"]), &pair(), &answer([series]), Some(&baseline));
+    let baseline = query_result([with_kills("canary", NONE)]);
+    let measurement = measure(&policy(&["memory-headroom"]), &pair(), &query_result([series]), Some(&baseline));
     assert!(matches!(measurement.verdict(), Some(Verdict::Inconclusive { .. })), "{measurement:?}");
 }
 
 #[rstest]
 fn a_working_set_that_is_not_positive_never_passes(#[values(0.0, -1.0)] bytes: f64) {
     let points = (END - 285..=END).step_by(15).map(|second| (second, bytes));
-    let current = answer([vec![scraped("container_memory_working_set_bytes", "canary", points)]]);
+    let current = query_result([vec![scraped("container_memory_working_set_bytes", "canary", points)]]);
     let measurement = measure(&policy(&["memory-headroom"]), &pair(), &current, None);
     assert!(matches!(measurement.verdict(), Some(Verdict::Inconclusive { .. })), "{measurement:?}");
 }

@@ -46,7 +46,7 @@ fn throttling() -> Box<dyn Evaluator> {
     evaluators(&policy(&["cpu-throttling"])).remove(0)
 }
 
-/// W = 300 s, S = 15 s, H = 30 s.
+/// A 300 s window with a 15 s scrape interval and a 30 s collection lag.
 fn window() -> Window {
     Window {
         end: at(END),
@@ -98,12 +98,12 @@ fn scraped(metric: &str, pod: &str, points: impl Iterator<Item = (i64, f64)>) ->
 const PERIODS: &str = "container_cpu_cfs_periods_total";
 const THROTTLED: &str = "container_cpu_cfs_throttled_periods_total";
 
-/// The two counters of a pod.
-fn counted(pod: &str, throttled: f64, periods: f64) -> Vec<Series> {
+/// A pod's counters of total and throttled CFS periods.
+fn cfs_counters(pod: &str, throttled: f64, periods: f64) -> Vec<Series> {
     vec![rising(PERIODS, pod, periods), rising(THROTTLED, pod, throttled)]
 }
 
-fn answer(series: impl IntoIterator<Item = Vec<Series>>) -> QueryResult {
+fn query_result(series: impl IntoIterator<Item = Vec<Series>>) -> QueryResult {
     QueryResult { series: series.into_iter().flatten().collect(), ..QueryResult::default() }
 }
 

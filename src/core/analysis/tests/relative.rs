@@ -9,10 +9,10 @@ const ANY: AggregationRule = AggregationRule { aggregation: Aggregation::AnyPod,
 const AVERAGE: AggregationRule = AggregationRule { aggregation: Aggregation::Average, percent: 0 };
 
 /// Judges canary and control states, with an optional baseline.
-fn judge(rule: AggregationRule, now: [&[SampleState]; 2], past: Option<[&[SampleState]; 2]>) -> Verdict {
+fn judge(rule: AggregationRule, current: [&[SampleState]; 2], baseline: Option<[&[SampleState]; 2]>) -> Verdict {
     let both = |[a, b]: [&[SampleState]; 2]| [canary(a), control(b)].concat();
-    let (now, past) = (both(now), past.map(both).unwrap_or_default());
-    verdict(rule, &rules(), ComparisonSamples { current: &now, baseline: &past }, false)
+    let (current, baseline) = (both(current), baseline.map(both).unwrap_or_default());
+    verdict(rule, &rules(), ComparisonSamples { current: &current, baseline: &baseline }, false)
 }
 
 fn why(verdict: Verdict) -> InconclusiveReason {
@@ -47,27 +47,27 @@ fn an_already_throttled_workload_that_stays_the_same_passes() {
 #[test]
 fn the_baseline_is_corrected_for_control_drift() {
     // The control group rose by 0.20, the canary by 0.45.
-    let past: [&[SampleState]; 2] = [&[value(10)], &[value(0), value(0)]];
-    assert_eq!(judge(ANY, [&[value(55)], &[value(20), value(20)]], Some(past)), Verdict::Fail);
-    assert_eq!(judge(ANY, [&[value(45)], &[value(20), value(20)]], Some(past)), Verdict::Pass);
+    let baseline: [&[SampleState]; 2] = [&[value(10)], &[value(0), value(0)]];
+    assert_eq!(judge(ANY, [&[value(55)], &[value(20), value(20)]], Some(baseline)), Verdict::Fail);
+    assert_eq!(judge(ANY, [&[value(45)], &[value(20), value(20)]], Some(baseline)), Verdict::Pass);
 }
 
 #[test]
 fn a_load_spike_in_both_groups_is_inconclusive() {
-    let past: [&[SampleState]; 2] = [&[value(5)], &[value(5), value(5)]];
+    let baseline: [&[SampleState]; 2] = [&[value(5)], &[value(5), value(5)]];
     assert_eq!(
-        why(judge(ANY, [&[value(50)], &[value(50), value(52)]], Some(past))),
+        why(judge(ANY, [&[value(50)], &[value(50), value(52)]], Some(baseline))),
         InconclusiveReason::ControlAlsoRose
     );
 }
 
 #[test]
 fn without_a_control_group_a_rise_is_inconclusive() {
-    let past: [&[SampleState]; 2] = [&[value(5)], &[]];
-    assert_eq!(why(judge(ANY, [&[value(50)], &[]], Some(past))), InconclusiveReason::NoControl { pods: 1 });
-    assert_eq!(why(judge(AVERAGE, [&[value(50)], &[]], Some(past))), InconclusiveReason::NoControl { pods: 1 });
+    let baseline: [&[SampleState]; 2] = [&[value(5)], &[]];
+    assert_eq!(why(judge(ANY, [&[value(50)], &[]], Some(baseline))), InconclusiveReason::NoControl { pods: 1 });
+    assert_eq!(why(judge(AVERAGE, [&[value(50)], &[]], Some(baseline))), InconclusiveReason::NoControl { pods: 1 });
     // Without a control group, the margin over the baseline is 0.30.
-    assert_eq!(judge(ANY, [&[value(34)], &[]], Some(past)), Verdict::Pass);
+    assert_eq!(judge(ANY, [&[value(34)], &[]], Some(baseline)), Verdict::Pass);
     // Without a baseline either, a value above the threshold is inconclusive.
     assert_eq!(why(judge(ANY, [&[value(26)], &[]], None)), InconclusiveReason::NoControl { pods: 1 });
     assert_eq!(judge(ANY, [&[value(24)], &[]], None), Verdict::Pass);
@@ -85,8 +85,8 @@ fn a_mostly_unknown_control_group_is_not_used() {
 fn an_idle_control_group_counts_if_the_canary_was_idle_too() {
     let idle = [SampleState::Idle];
     assert_eq!(judge(ANY, [&[value(90)], &idle], Some([&idle, &idle])), Verdict::Fail);
-    for past in [None, Some([&[value(30)][..], &idle])] {
-        assert_eq!(why(judge(ANY, [&[value(90)], &idle], past)), InconclusiveReason::NoControl { pods: 1 });
+    for baseline in [None, Some([&[value(30)][..], &idle])] {
+        assert_eq!(why(judge(ANY, [&[value(90)], &idle], baseline)), InconclusiveReason::NoControl { pods: 1 });
     }
 }
 
@@ -94,60 +94,60 @@ fn an_idle_control_group_counts_if_the_canary_was_idle_too() {
 fn control_none_is_the_threshold_alone() {
     let policy = AnalysisPolicy { control: ControlMode::None, ..policy(&["cpu-throttling"]) };
     let rules = evaluators(&policy).remove(0).rules();
-    let now = [canary(&[value(26)]), control(&[value(90)])].concat();
-    assert_eq!(verdict(ANY, &rules, ComparisonSamples { current: &now, baseline: &[] }, false), Verdict::Fail);
+    let current = [canary(&[value(26)]), control(&[value(90)])].concat();
+    assert_eq!(verdict(ANY, &rules, ComparisonSamples { current: &current, baseline: &[] }, false), Verdict::Fail);
 }
 
 /// A busy loop cut from 60m to 30m: the ratio moved by -0.10, +0.18 and -0.07, while usage halved each time.
 #[test]
 fn a_saturated_pod_is_judged_by_cpu_usage() {
-    let past: [&[SampleState]; 2] = [&[used(87, 60, 60)], &[used(97, 60, 60), used(95, 58, 60)]];
+    let baseline: [&[SampleState]; 2] = [&[used(87, 60, 60)], &[used(97, 60, 60), used(95, 58, 60)]];
     let control = [used(90, 58, 60), used(92, 60, 60)];
-    assert_eq!(judge(ANY, [&[used(77, 30, 30)], &control], Some(past)), Verdict::Fail);
-    assert_eq!(judge(AVERAGE, [&[used(77, 30, 30)], &control], Some(past)), Verdict::Fail);
+    assert_eq!(judge(ANY, [&[used(77, 30, 30)], &control], Some(baseline)), Verdict::Fail);
+    assert_eq!(judge(AVERAGE, [&[used(77, 30, 30)], &control], Some(baseline)), Verdict::Fail);
     // A raised limit, and still busy.
-    assert_eq!(judge(ANY, [&[used(95, 119, 120)], &control], Some(past)), Verdict::Pass);
+    assert_eq!(judge(ANY, [&[used(95, 119, 120)], &control], Some(baseline)), Verdict::Pass);
     // Same usage, same limit.
-    assert_eq!(judge(ANY, [&[used(95, 59, 60)], &control], Some(past)), Verdict::Pass);
+    assert_eq!(judge(ANY, [&[used(95, 59, 60)], &control], Some(baseline)), Verdict::Pass);
     // The control group's usage halved too, so the limit is not the only cause.
     let halved = [used(90, 30, 60), used(92, 30, 60)];
-    assert!(matches!(judge(ANY, [&[used(77, 30, 30)], &halved], Some(past)), Verdict::Inconclusive { .. }));
+    assert!(matches!(judge(ANY, [&[used(77, 30, 30)], &halved], Some(baseline)), Verdict::Inconclusive { .. }));
     // No baseline usage.
     assert!(matches!(judge(ANY, [&[used(95, 30, 30)], &control], None), Verdict::Inconclusive { .. }));
 }
 
 #[test]
 fn node_contention_is_inconclusive() {
-    let past: [&[SampleState]; 2] = [&[used(10, 100, 200)], &[used(10, 100, 200)]];
+    let baseline: [&[SampleState]; 2] = [&[used(10, 100, 200)], &[used(10, 100, 200)]];
     assert_eq!(
-        why(judge(ANY, [&[used(0, 60, 100)], &[used(0, 55, 200)]], Some(past))),
+        why(judge(ANY, [&[used(0, 60, 100)], &[used(0, 55, 200)]], Some(baseline))),
         InconclusiveReason::NodeContended
     );
     // Only the canary uses less, which the resize explains, and it is not throttled.
-    assert_eq!(judge(ANY, [&[used(0, 60, 100)], &[used(0, 98, 200)]], Some(past)), Verdict::Pass);
-    assert_eq!(judge(ANY, [&[used(0, 71, 100)], &[used(0, 69, 200)]], Some(past)), Verdict::Pass);
+    assert_eq!(judge(ANY, [&[used(0, 60, 100)], &[used(0, 98, 200)]], Some(baseline)), Verdict::Pass);
+    assert_eq!(judge(ANY, [&[used(0, 71, 100)], &[used(0, 69, 200)]], Some(baseline)), Verdict::Pass);
 }
 
 #[test]
 fn a_new_limit_without_a_baseline_is_compared_with_the_control_group() {
-    let past: [&[SampleState]; 2] = [&[SampleState::NoSeries], &[value(0)]];
-    assert_eq!(judge(ANY, [&[value(40)], &[value(0)]], Some(past)), Verdict::Fail);
+    let baseline: [&[SampleState]; 2] = [&[SampleState::NoSeries], &[value(0)]];
+    assert_eq!(judge(ANY, [&[value(40)], &[value(0)]], Some(baseline)), Verdict::Fail);
 }
 
 #[test]
 fn the_cutoff_is_the_highest_of_threshold_control_and_baseline() {
-    let past = [canary(&[value(30)]), control(&[value(10), value(10)])].concat();
-    let now = [canary(&[value(30)]), control(&[value(20), value(20)])].concat();
+    let baseline = [canary(&[value(30)]), control(&[value(10), value(10)])].concat();
+    let current = [canary(&[value(30)]), control(&[value(20), value(20)])].concat();
     let rules = rules();
-    let comparison = Comparison::new(&rules, ComparisonSamples { current: &now, baseline: &past });
+    let comparison = Comparison::new(&rules, ComparisonSamples { current: &current, baseline: &baseline });
     // Threshold 0.25, control 0.20 + 0.15, baseline 0.30 + 0.10 + 0.15.
     assert_eq!(comparison.judged[0].cutoff, Decimal::percent(55));
 }
 
-/// False failures on unchanged pods with ratios near 0.20 and the measured spread (0.037 between pods at W = 60 s). The
-/// threshold alone fails them; the control group comparison does not.
+/// False failures on unchanged pods with ratios near 0.20 and the measured spread (0.037 between pods in a 60 s
+/// window). The threshold alone fails them; the control group comparison does not.
 #[test]
-fn unchanged_pods_do_not_fail_beside_a_control_group() {
+fn unchanged_pods_do_not_fail_with_a_control_group() {
     let mut state = 1u64;
     let mut noise = move || {
         // The sum of twelve uniform numbers approximates a normal distribution.
@@ -158,16 +158,16 @@ fn unchanged_pods_do_not_fail_beside_a_control_group() {
         }
         Decimal::from_f64((0.22 + 0.037 * sum).max(0.0)).unwrap()
     };
-    let (mut alone, mut beside) = (0, 0);
+    let (mut threshold_failures, mut control_failures) = (0, 0);
     for _ in 0..2000 {
         let mut pods =
             |n: usize| (0..n).map(|_| SampleState::Measured(SampleValue::plain(noise(), 20))).collect::<Vec<_>>();
         let (canaries, controls) = (pods(2), pods(8));
-        let now = [canary(&canaries), control(&controls)].concat();
-        let evidence = ComparisonSamples { current: &now, baseline: &[] };
-        alone += usize::from(verdict(ANY, &absolute(), evidence, false) == Verdict::Fail);
-        beside += usize::from(verdict(ANY, &rules(), evidence, false) == Verdict::Fail);
+        let current = [canary(&canaries), control(&controls)].concat();
+        let samples = ComparisonSamples { current: &current, baseline: &[] };
+        threshold_failures += usize::from(verdict(ANY, &absolute(), samples, false) == Verdict::Fail);
+        control_failures += usize::from(verdict(ANY, &rules(), samples, false) == Verdict::Fail);
     }
-    assert!(alone * 100 > 2000 * 25, "{alone} of 2000 alone");
-    assert!(beside * 1000 < 2000, "{beside} of 2000 beside a control group");
+    assert!(threshold_failures * 100 > 2000 * 25, "{threshold_failures} of 2000 alone");
+    assert!(control_failures * 1000 < 2000, "{control_failures} of 2000 beside a control group");
 }

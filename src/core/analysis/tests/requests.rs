@@ -22,7 +22,7 @@ fn with_status(mut series: Series, status: &str) -> Series {
 }
 
 /// The series of a pod that served `(milliseconds, count)` requests.
-fn served(pod: &str, requests: &[(f64, f64)]) -> Vec<Series> {
+fn latency_series(pod: &str, requests: &[(f64, f64)]) -> Vec<Series> {
     let aggregate = |le: String, value: f64| Series {
         labels: Labels { pod: pod.into(), le: le.into(), ..Labels::default() },
         trace: SeriesSummary::new(Point { at: at(END), value }),
@@ -33,12 +33,12 @@ fn served(pod: &str, requests: &[(f64, f64)]) -> Vec<Series> {
     [with_status(rising(COUNTER, pod, below(f64::INFINITY)), "200"), sum].into_iter().chain(buckets).collect()
 }
 
-fn answered(pod: &str, (failed, total): (f64, f64)) -> Vec<Series> {
+fn status_counters(pod: &str, (failed, total): (f64, f64)) -> Vec<Series> {
     vec![with_status(rising(COUNTER, pod, total - failed), "200"), with_status(rising(COUNTER, pod, failed), "503")]
 }
 
 fn verdict(evaluator: &str, canary: Vec<Series>, control: Vec<Series>) -> Verdict {
-    measure(&policy_for(evaluator), &pair(), &answer([canary, control]), None).verdict().unwrap().clone()
+    measure(&policy_for(evaluator), &pair(), &query_result([canary, control]), None).verdict().unwrap().clone()
 }
 
 const fn inconclusive(why: InconclusiveReason) -> Verdict {
@@ -64,7 +64,10 @@ fn latency_must_be_materially_and_significantly_higher(
     #[case] control_ms: f64,
     #[case] expected: Verdict,
 ) {
-    assert_eq!(verdict("latency", served("canary", canary), served("control", &[(control_ms, 1000.0)])), expected);
+    assert_eq!(
+        verdict("latency", latency_series("canary", canary), latency_series("control", &[(control_ms, 1000.0)])),
+        expected
+    );
 }
 
 #[rstest]
@@ -79,7 +82,10 @@ fn errors_must_be_materially_and_significantly_higher(
     #[case] control_errors: f64,
     #[case] expected: Verdict,
 ) {
-    assert_eq!(verdict("errors", answered("canary", canary), answered("control", (control_errors, 1000.0))), expected);
+    assert_eq!(
+        verdict("errors", status_counters("canary", canary), status_counters("control", (control_errors, 1000.0))),
+        expected
+    );
 }
 
 #[test]
@@ -87,7 +93,7 @@ fn a_burst_of_errors_counts_although_its_series_never_increases() {
     let burst =
         with_status(scraped(COUNTER, "canary", (END - 90..=END).step_by(15).map(|second| (second, 80.0))), "500");
     let canary = vec![with_status(rising(COUNTER, "canary", 1000.0), "200"), burst];
-    assert_eq!(verdict("errors", canary, answered("control", (0.0, 1000.0))), Verdict::Fail);
+    assert_eq!(verdict("errors", canary, status_counters("control", (0.0, 1000.0))), Verdict::Fail);
 }
 
 #[rstest]
@@ -96,14 +102,17 @@ fn a_burst_of_errors_counts_although_its_series_never_increases() {
 #[case::no_sum(|labels: &Labels| !labels.le.is_empty() || !labels.metric.is_empty())]
 #[case::no_top_bucket(|labels: &Labels| &*labels.le != "inf")]
 fn an_incomplete_histogram_never_passes(#[case] keep: fn(&Labels) -> bool) {
-    let mut canary = served("canary", &[(8.0, 1000.0)]);
+    let mut canary = latency_series("canary", &[(8.0, 1000.0)]);
     canary.retain(|series| keep(&series.labels));
-    assert_eq!(verdict("latency", canary, served("control", &[(8.0, 1000.0)])), NO_DATA);
+    assert_eq!(verdict("latency", canary, latency_series("control", &[(8.0, 1000.0)])), NO_DATA);
 }
 
 #[test]
 fn a_counter_without_a_status_never_passes() {
-    assert_eq!(verdict("errors", vec![rising(COUNTER, "canary", 1000.0)], answered("control", (0.0, 1000.0))), NO_DATA);
+    assert_eq!(
+        verdict("errors", vec![rising(COUNTER, "canary", 1000.0)], status_counters("control", (0.0, 1000.0))),
+        NO_DATA
+    );
 }
 
 #[rstest]
@@ -114,14 +123,14 @@ fn without_a_control_group_a_new_pod_is_compared_with_the_baseline_of_the_others
     #[case] verdict: Verdict,
 ) {
     let pods = expected(vec![pod("old", AnalysisGroup::Canary), pod("new", AnalysisGroup::Canary)]);
-    let baseline = answer([served("old", &[(300.0, 1000.0)])]);
-    let current = answer([served("old", &[(300.0, 1000.0)]), served("new", &[(ms, 1000.0)])]);
+    let baseline = query_result([latency_series("old", &[(300.0, 1000.0)])]);
+    let current = query_result([latency_series("old", &[(300.0, 1000.0)]), latency_series("new", &[(ms, 1000.0)])]);
     assert_eq!(measure(&policy_for("latency"), &pods, &current, Some(&baseline)).verdict(), Some(&verdict));
 }
 
 #[test]
 fn idle_canaries_next_to_busy_pods_get_advice() {
-    let current = answer([counted("canary", 0.0, 10.0), counted("control", 0.0, 2000.0)]);
+    let current = query_result([cfs_counters("canary", 0.0, 10.0), cfs_counters("control", 0.0, 2000.0)]);
     let measurement = measure(&policy(&["cpu-throttling"]), &pair(), &current, None);
     let Some(Verdict::Inconclusive { why }) = measurement.verdict() else { panic!("{measurement:?}") };
     assert_eq!(
@@ -149,7 +158,7 @@ fn status_labels_mark_server_errors(#[case] pairs: &[(&str, &str)], #[case] expe
 }
 
 #[test]
-fn a_mesh_is_asked_for_inbound_requests_under_either_pod_label() {
+fn mesh_queries_select_inbound_requests_with_either_pod_label() {
     let (workload, source) =
         (WorkloadRef { kind: WorkloadKind::StatefulSet, ..workload() }, PrometheusSource::default());
     let selector =

@@ -12,8 +12,8 @@ use crate::core::analysis::state::{
 };
 use crate::core::analysis::verdict::{InconclusiveReason, Verdict};
 
-const OPENS: i64 = 400;
-const W: i64 = 300;
+const GATE_OPENS: i64 = 400;
+const WINDOW: i64 = 300;
 
 struct AnalysisHarness {
     policy: AnalysisPolicy,
@@ -24,7 +24,7 @@ struct AnalysisHarness {
 
 impl AnalysisHarness {
     fn new(policy: AnalysisPolicy) -> Self {
-        let gate = SettleGate { opens: Some(at(OPENS)), last: Some(("web-0".into(), None)) };
+        let gate = SettleGate { opens: Some(at(GATE_OPENS)), last: Some(("web-0".into(), None)) };
         Self { evaluators: evaluators(&policy), policy, state: AnalysisState::new(at(0)), gate }
     }
 
@@ -35,8 +35,9 @@ impl AnalysisHarness {
 
     /// Runs one round at this second in which every queried evaluator has the same outcome.
     fn round(&mut self, second: i64, outcome: &MeasurementOutcome) {
-        let AnalysisAction::Query(asked) = self.next(second) else { panic!("{:?}", self.next(second)) };
-        let measurements = asked.iter().map(|index| measurement_at(&*self.evaluators[*index], second, outcome.clone()));
+        let AnalysisAction::Query(queried) = self.next(second) else { panic!("{:?}", self.next(second)) };
+        let measurements =
+            queried.iter().map(|index| measurement_at(&*self.evaluators[*index], second, outcome.clone()));
         self.state.apply_round(&self.policy, &self.evaluators, measurements.collect());
     }
 
@@ -72,7 +73,7 @@ fn judged(verdict: Verdict) -> MeasurementOutcome {
     MeasurementOutcome::Judged(verdict)
 }
 
-fn unsure() -> MeasurementOutcome {
+fn inconclusive() -> MeasurementOutcome {
     judged(Verdict::Inconclusive { why: InconclusiveReason::Unknown { unknown: 1, expected: 2 } })
 }
 
@@ -80,82 +81,82 @@ fn error() -> MeasurementOutcome {
     MeasurementOutcome::Error { message: "cannot be reached".into(), permanent: false }
 }
 
-fn stage() -> AnalysisHarness {
+fn harness() -> AnalysisHarness {
     AnalysisHarness::new(policy(&["cpu-throttling"]))
 }
 
 #[test]
 fn one_pass_after_the_gate_passes_the_step() {
-    let mut stage = stage();
-    let (until, why) = stage.waits_until(10);
-    assert_eq!((until, why), (OPENS, AnalysisWait::Gate { pod: Some("web-0".into()) }));
-    stage.round(OPENS, &judged(Verdict::Pass));
-    assert_eq!(stage.decides(OPENS), AnalysisDecision::Pass { skipped: Vec::new() });
+    let mut harness = harness();
+    let (until, why) = harness.waits_until(10);
+    assert_eq!((until, why), (GATE_OPENS, AnalysisWait::Gate { pod: Some("web-0".into()) }));
+    harness.round(GATE_OPENS, &judged(Verdict::Pass));
+    assert_eq!(harness.decides(GATE_OPENS), AnalysisDecision::Pass { skipped: Vec::new() });
 }
 
 #[test]
 fn a_failure_is_confirmed_one_window_later() {
-    let mut stage = stage();
-    stage.round(OPENS, &judged(Verdict::Fail));
-    let (until, why) = stage.waits_until(OPENS + 10);
-    assert_eq!((until, why), (OPENS + W, AnalysisWait::Confirmation { evaluator: "cpu-throttling".into() }));
-    stage.round(OPENS + W, &judged(Verdict::Fail));
-    assert_eq!(stage.decides(OPENS + W), AnalysisDecision::Fail { evaluator: "cpu-throttling".into() });
-    assert_eq!(stage.state.measurements.len(), 2);
+    let mut harness = harness();
+    harness.round(GATE_OPENS, &judged(Verdict::Fail));
+    let (until, why) = harness.waits_until(GATE_OPENS + 10);
+    assert_eq!((until, why), (GATE_OPENS + WINDOW, AnalysisWait::Confirmation { evaluator: "cpu-throttling".into() }));
+    harness.round(GATE_OPENS + WINDOW, &judged(Verdict::Fail));
+    assert_eq!(harness.decides(GATE_OPENS + WINDOW), AnalysisDecision::Fail { evaluator: "cpu-throttling".into() });
+    assert_eq!(harness.state.measurements.len(), 2);
 }
 
 #[test]
 fn an_unconfirmed_failure_passes() {
-    let mut stage = stage();
-    stage.round(OPENS, &judged(Verdict::Fail));
-    stage.round(OPENS + W, &judged(Verdict::Pass));
-    assert_eq!(stage.decides(OPENS + W), AnalysisDecision::Pass { skipped: Vec::new() });
+    let mut harness = harness();
+    harness.round(GATE_OPENS, &judged(Verdict::Fail));
+    harness.round(GATE_OPENS + WINDOW, &judged(Verdict::Pass));
+    assert_eq!(harness.decides(GATE_OPENS + WINDOW), AnalysisDecision::Pass { skipped: Vec::new() });
 }
 
 #[test]
 fn one_failure_is_enough_when_configured() {
-    let mut stage = AnalysisHarness::new(AnalysisPolicy { looks: 1, ..policy(&["cpu-throttling"]) });
-    stage.round(OPENS, &judged(Verdict::Fail));
-    assert_eq!(stage.decides(OPENS), AnalysisDecision::Fail { evaluator: "cpu-throttling".into() });
+    let mut harness = AnalysisHarness::new(AnalysisPolicy { looks: 1, ..policy(&["cpu-throttling"]) });
+    harness.round(GATE_OPENS, &judged(Verdict::Fail));
+    assert_eq!(harness.decides(GATE_OPENS), AnalysisDecision::Fail { evaluator: "cpu-throttling".into() });
 }
 
 #[test]
 fn errors_are_retried_with_backoff_then_inconclusive() {
-    let mut stage = stage();
-    let mut second = OPENS;
+    let mut harness = harness();
+    let mut second = GATE_OPENS;
     for wait in [5, 10, 20] {
-        stage.round(second, &error());
-        let (until, why) = stage.waits_until(second + 1);
+        harness.round(second, &error());
+        let (until, why) = harness.waits_until(second + 1);
         assert_eq!(until, second + wait);
         assert!(matches!(why, AnalysisWait::Retry { .. }));
         // A retry also waits for the scrape interval.
         second = (second + wait).max(second + 15);
     }
-    stage.round(second, &error());
-    assert_eq!(stage.state.errors, MAX_ERRORS);
-    let AnalysisDecision::Inconclusive { why, action, .. } = stage.decides(second) else { panic!("not held") };
+    harness.round(second, &error());
+    assert_eq!(harness.state.errors, MAX_ERRORS);
+    let AnalysisDecision::Inconclusive { why, action, .. } = harness.decides(second) else { panic!("not held") };
     assert_eq!((why.as_str(), action), ("query failed 4 times in a row: cannot be reached", OnInconclusive::Hold));
     // Only the first error is recorded.
-    assert_eq!(stage.state.measurements.len(), 1);
+    assert_eq!(harness.state.measurements.len(), 1);
 }
 
 #[test]
 fn a_permanent_error_is_inconclusive_at_once_and_retried_on_resume() {
-    let mut stage = stage();
-    stage.round(OPENS, &MeasurementOutcome::Error { message: "parse error".into(), permanent: true });
-    let AnalysisDecision::Inconclusive { why, .. } = stage.decides(OPENS) else { panic!("not held") };
+    let mut harness = harness();
+    harness.round(GATE_OPENS, &MeasurementOutcome::Error { message: "parse error".into(), permanent: true });
+    let AnalysisDecision::Inconclusive { why, .. } = harness.decides(GATE_OPENS) else { panic!("not held") };
     assert_eq!(why, "query failed: parse error");
-    stage.state.resumed(at(OPENS + 100));
-    assert_eq!(stage.next(OPENS + 100), AnalysisAction::Query(vec![0]));
+    harness.state.resumed(at(GATE_OPENS + 100));
+    assert_eq!(harness.next(GATE_OPENS + 100), AnalysisAction::Query(vec![0]));
 }
 
 #[test]
 fn a_successful_query_resets_the_error_count() {
-    let mut stage = stage();
-    stage.round(OPENS, &error());
-    stage.round(OPENS + 15, &error());
-    stage.round(OPENS + 30, &unsure());
-    assert_eq!(stage.state.errors, 0);
+    let mut harness = harness();
+    harness.round(GATE_OPENS, &error());
+    harness.round(GATE_OPENS + 15, &error());
+    harness.round(GATE_OPENS + 30, &inconclusive());
+    assert_eq!(harness.state.errors, 0);
 }
 
 #[rstest]
@@ -163,115 +164,121 @@ fn a_successful_query_resets_the_error_count() {
 #[case(OnInconclusive::Rollback)]
 #[case(OnInconclusive::Continue)]
 fn inconclusive_results_are_retried_until_the_timeout(#[case] action: OnInconclusive) {
-    let mut stage = AnalysisHarness::new(AnalysisPolicy { on_inconclusive: action, ..policy(&["cpu-throttling"]) });
-    let mut second = OPENS;
-    while let AnalysisAction::Query(_) = stage.next(second) {
-        stage.round(second, &unsure());
+    let mut harness = AnalysisHarness::new(AnalysisPolicy { on_inconclusive: action, ..policy(&["cpu-throttling"]) });
+    let mut second = GATE_OPENS;
+    while let AnalysisAction::Query(_) = harness.next(second) {
+        harness.round(second, &inconclusive());
         second += 15;
     }
-    assert_eq!(second, OPENS + 600);
+    assert_eq!(second, GATE_OPENS + 600);
     let why = "1 of 2 canary pods have no data, which could change the result".to_owned();
     assert_eq!(
-        stage.decides(second),
+        harness.decides(second),
         AnalysisDecision::Inconclusive { evaluator: "cpu-throttling".into(), why, action }
     );
-    assert_eq!(stage.state.measurements.len(), 1);
+    assert_eq!(harness.state.measurements.len(), 1);
 }
 
 #[test]
 fn a_gate_that_never_opens_is_inconclusive_in_the_end() {
-    let mut stage = stage();
-    stage.gate.opens = None;
-    let length = 300 + 30 + 15;
-    assert_eq!(stage.waits_until(10).0, length + 600);
-    assert!(matches!(stage.decides(length + 600), AnalysisDecision::Inconclusive { .. }));
+    let mut harness = harness();
+    harness.gate.opens = None;
+    let settle_seconds = 300 + 30 + 15;
+    assert_eq!(harness.waits_until(10).0, settle_seconds + 600);
+    assert!(matches!(harness.decides(settle_seconds + 600), AnalysisDecision::Inconclusive { .. }));
 }
 
 #[test]
 fn the_timeout_restarts_for_a_confirming_measurement() {
-    let mut stage = AnalysisHarness::new(AnalysisPolicy {
+    let mut harness = AnalysisHarness::new(AnalysisPolicy {
         analysis_timeout: Duration::from_mins(1),
         ..policy(&["cpu-throttling"])
     });
-    stage.round(OPENS, &judged(Verdict::Fail));
-    assert!(matches!(stage.next(OPENS + 100), AnalysisAction::Wait { .. }));
-    stage.round(OPENS + W, &unsure());
-    assert!(matches!(stage.next(OPENS + W + 20), AnalysisAction::Query(_)));
-    assert!(matches!(stage.decides(OPENS + W + 60), AnalysisDecision::Inconclusive { .. }));
+    harness.round(GATE_OPENS, &judged(Verdict::Fail));
+    assert!(matches!(harness.next(GATE_OPENS + 100), AnalysisAction::Wait { .. }));
+    harness.round(GATE_OPENS + WINDOW, &inconclusive());
+    assert!(matches!(harness.next(GATE_OPENS + WINDOW + 20), AnalysisAction::Query(_)));
+    assert!(matches!(harness.decides(GATE_OPENS + WINDOW + 60), AnalysisDecision::Inconclusive { .. }));
 }
 
 #[test]
 fn evaluators_are_settled_one_by_one() {
-    let mut stage = AnalysisHarness::new(policy(&["cpu-throttling", "memory-headroom", "restarts"]));
-    let AnalysisAction::Query(asked) = stage.next(OPENS) else { panic!("not asked") };
-    assert_eq!(asked, [0, 1, 2]);
+    let mut harness = AnalysisHarness::new(policy(&["cpu-throttling", "memory-headroom", "restarts"]));
+    let AnalysisAction::Query(queried) = harness.next(GATE_OPENS) else { panic!("not asked") };
+    assert_eq!(queried, [0, 1, 2]);
     let outcomes = [judged(Verdict::Fail), judged(Verdict::Skipped), judged(Verdict::Pass)];
-    let measurements =
-        stage.evaluators.iter().zip(outcomes).map(|(evaluator, outcome)| measurement_at(&**evaluator, OPENS, outcome));
+    let measurements = harness
+        .evaluators
+        .iter()
+        .zip(outcomes)
+        .map(|(evaluator, outcome)| measurement_at(&**evaluator, GATE_OPENS, outcome));
     let measurements = measurements.collect();
-    stage.state.apply_round(&stage.policy, &stage.evaluators, measurements);
-    assert_eq!(stage.waits_until(OPENS + 1).0, OPENS + W);
-    assert_eq!(stage.next(OPENS + W), AnalysisAction::Query(vec![0]));
-    stage.round(OPENS + W, &judged(Verdict::Pass));
-    assert_eq!(stage.decides(OPENS + W), AnalysisDecision::Pass { skipped: vec!["memory-headroom".into()] });
+    harness.state.apply_round(&harness.policy, &harness.evaluators, measurements);
+    assert_eq!(harness.waits_until(GATE_OPENS + 1).0, GATE_OPENS + WINDOW);
+    assert_eq!(harness.next(GATE_OPENS + WINDOW), AnalysisAction::Query(vec![0]));
+    harness.round(GATE_OPENS + WINDOW, &judged(Verdict::Pass));
+    assert_eq!(
+        harness.decides(GATE_OPENS + WINDOW),
+        AnalysisDecision::Pass { skipped: vec!["memory-headroom".into()] }
+    );
 }
 
 #[test]
 fn a_restart_fails_without_confirmation() {
-    let mut stage = AnalysisHarness::new(policy(&["restarts"]));
-    stage.round(OPENS, &judged(Verdict::Fail));
-    assert_eq!(stage.decides(OPENS), AnalysisDecision::Fail { evaluator: "restarts".into() });
+    let mut harness = AnalysisHarness::new(policy(&["restarts"]));
+    harness.round(GATE_OPENS, &judged(Verdict::Fail));
+    assert_eq!(harness.decides(GATE_OPENS), AnalysisDecision::Fail { evaluator: "restarts".into() });
 }
 
 #[test]
 fn resume_keeps_failures_and_resets_the_timeout() {
-    let mut stage = stage();
-    stage.round(OPENS, &judged(Verdict::Fail));
-    stage.state.resumed(at(OPENS + 5000));
+    let mut harness = harness();
+    harness.round(GATE_OPENS, &judged(Verdict::Fail));
+    harness.state.resumed(at(GATE_OPENS + 5000));
     // The first failure still counts, so the second measurement is overdue.
-    assert_eq!(stage.next(OPENS + 5000), AnalysisAction::Query(vec![0]));
-    stage.round(OPENS + 5000, &judged(Verdict::Fail));
-    assert!(matches!(stage.decides(OPENS + 5000), AnalysisDecision::Fail { .. }));
+    assert_eq!(harness.next(GATE_OPENS + 5000), AnalysisAction::Query(vec![0]));
+    harness.round(GATE_OPENS + 5000, &judged(Verdict::Fail));
+    assert!(matches!(harness.decides(GATE_OPENS + 5000), AnalysisDecision::Fail { .. }));
 }
 
 #[test]
 fn a_resumed_run_queries_again() {
-    let mut stage = stage();
-    let mut second = OPENS;
-    while let AnalysisAction::Query(_) = stage.next(second) {
-        stage.round(second, &unsure());
+    let mut harness = harness();
+    let mut second = GATE_OPENS;
+    while let AnalysisAction::Query(_) = harness.next(second) {
+        harness.round(second, &inconclusive());
         second += 15;
     }
-    stage.state.resumed(at(second + 1000));
-    assert!(matches!(stage.next(second + 1000), AnalysisAction::Query(_)));
-    stage.round(second + 1000, &judged(Verdict::Pass));
-    assert!(matches!(stage.decides(second + 1000), AnalysisDecision::Pass { .. }));
+    harness.state.resumed(at(second + 1000));
+    assert!(matches!(harness.next(second + 1000), AnalysisAction::Query(_)));
+    harness.round(second + 1000, &judged(Verdict::Pass));
+    assert!(matches!(harness.decides(second + 1000), AnalysisDecision::Pass { .. }));
 }
 
 #[test]
 fn the_state_round_trips_and_replays() {
-    let mut stage = stage();
-    stage.round(OPENS, &judged(Verdict::Fail));
-    stage.round(OPENS + W, &unsure());
-    let text = serde_json::to_string(&stage.state).unwrap();
-    assert_eq!(serde_json::from_str::<AnalysisState>(&text).unwrap(), stage.state);
-    let mut folded = AnalysisState::new(at(0));
-    for measurement in &stage.state.measurements {
-        folded.apply_round(&stage.policy, &stage.evaluators, vec![measurement.clone()]);
+    let mut harness = harness();
+    harness.round(GATE_OPENS, &judged(Verdict::Fail));
+    harness.round(GATE_OPENS + WINDOW, &inconclusive());
+    let text = serde_json::to_string(&harness.state).unwrap();
+    assert_eq!(serde_json::from_str::<AnalysisState>(&text).unwrap(), harness.state);
+    let mut replayed = AnalysisState::new(at(0));
+    for measurement in &harness.state.measurements {
+        replayed.apply_round(&harness.policy, &harness.evaluators, vec![measurement.clone()]);
     }
-    assert_eq!(folded, stage.state);
+    assert_eq!(replayed, harness.state);
 }
 
 #[test]
 fn the_baseline_is_queried_only_for_evaluators_that_use_it() {
-    let stage = AnalysisHarness::new(policy(&["cpu-throttling", "memory-headroom", "restarts"]));
+    let harness = AnalysisHarness::new(policy(&["cpu-throttling", "memory-headroom", "restarts"]));
     let workload = workload();
-    let source = &stage.policy.prometheus;
+    let source = &harness.policy.prometheus;
     let selector =
-        SeriesSelector { scope: SelectorScope::Workload(&workload), source, lookback: stage.policy.lookback };
-    let asked = build_queries(&stage.evaluators, &[0, 1, 2], &selector, at(1000), Some(at(100)));
+        SeriesSelector { scope: SelectorScope::Workload(&workload), source, lookback: harness.policy.lookback };
+    let queried = build_queries(&harness.evaluators, &[0, 1, 2], &selector, at(1000), Some(at(100)));
     let reported =
-        asked.iter().map(|q| (q.evaluator.as_str(), q.is_baseline, q.queries.is_empty())).collect::<Vec<_>>();
+        queried.iter().map(|q| (q.evaluator.as_str(), q.is_baseline, q.queries.is_empty())).collect::<Vec<_>>();
     assert_eq!(
         reported,
         [
@@ -282,18 +289,18 @@ fn the_baseline_is_queried_only_for_evaluators_that_use_it() {
             ("restarts", false, true)
         ]
     );
-    assert_eq!(asked[0].at, at(100));
+    assert_eq!(queried[0].at, at(100));
 }
 
 #[test]
 fn no_control_group_waits_a_full_window_before_retrying() {
-    let mut stage = stage();
-    stage.round(OPENS, &judged(Verdict::Inconclusive { why: InconclusiveReason::NoControl { pods: 1 } }));
-    let (until, why) = stage.waits_until(OPENS + 20);
-    assert_eq!(until, OPENS + W, "the next window does not overlap");
+    let mut harness = harness();
+    harness.round(GATE_OPENS, &judged(Verdict::Inconclusive { why: InconclusiveReason::NoControl { pods: 1 } }));
+    let (until, why) = harness.waits_until(GATE_OPENS + 20);
+    assert_eq!(until, GATE_OPENS + WINDOW, "the next window does not overlap");
     assert!(matches!(why, AnalysisWait::Remeasure { .. }), "{why:?}");
     // Missing data is retried sooner.
-    let mut stage = self::stage();
-    stage.round(OPENS, &unsure());
-    assert_eq!(stage.waits_until(OPENS + 1).0, OPENS + 15);
+    let mut harness = self::harness();
+    harness.round(GATE_OPENS, &inconclusive());
+    assert_eq!(harness.waits_until(GATE_OPENS + 1).0, GATE_OPENS + 15);
 }

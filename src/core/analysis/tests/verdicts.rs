@@ -19,7 +19,7 @@ const fn percentage(percent: u8) -> AggregationRule {
 }
 
 /// Reference implementation: whether fully known values fail.
-fn by_hand(rule: AggregationRule, threshold: Decimal, values: &[Decimal]) -> bool {
+fn reference_fails(rule: AggregationRule, threshold: Decimal, values: &[Decimal]) -> bool {
     let above = values.iter().filter(|value| **value > threshold).count();
     match rule.aggregation {
         Aggregation::AnyPod => above > 0,
@@ -47,11 +47,11 @@ proptest! {
         prop_assume!(!states.is_empty());
         let got = verdict_of(rule, &absolute(), &canary(&states));
         let threshold = Decimal::percent(25);
-        let mut worlds = guesses.iter().map(|guess| guess[..unknown].to_vec()).collect::<Vec<_>>();
-        worlds.extend([vec![0; unknown], vec![100; unknown]]);
-        let fails = worlds.iter().map(|world| {
-            let values = known.iter().chain(world).map(|v| Decimal::percent(*v)).collect::<Vec<_>>();
-            by_hand(rule, threshold, &values)
+        let mut assignments = guesses.iter().map(|guess| guess[..unknown].to_vec()).collect::<Vec<_>>();
+        assignments.extend([vec![0; unknown], vec![100; unknown]]);
+        let fails = assignments.iter().map(|assignment| {
+            let values = known.iter().chain(assignment).map(|v| Decimal::percent(*v)).collect::<Vec<_>>();
+            reference_fails(rule, threshold, &values)
         }).collect::<Vec<_>>();
         match got {
             Verdict::Pass => prop_assert!(fails.iter().all(|fails| !fails)),
@@ -137,12 +137,12 @@ fn idle_gone_and_inapplicable_pods_do_not_pass() {
         Verdict::Skipped
     );
     // `PercentageOfPods` requires load on half of the pods.
-    let lazy = canary(&[value(0), SampleState::Idle, SampleState::Idle]);
+    let mostly_idle = canary(&[value(0), SampleState::Idle, SampleState::Idle]);
     assert_eq!(
-        verdict_of(percentage(50), &absolute(), &lazy),
+        verdict_of(percentage(50), &absolute(), &mostly_idle),
         Verdict::Inconclusive { why: InconclusiveReason::NoLoad { idle: 2, expected: 3, busy_control: 0 } }
     );
-    assert_eq!(verdict_of(ANY, &absolute(), &lazy), Verdict::Pass);
+    assert_eq!(verdict_of(ANY, &absolute(), &mostly_idle), Verdict::Pass);
 }
 
 #[test]

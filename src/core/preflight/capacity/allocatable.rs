@@ -9,26 +9,27 @@ use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
 use crate::core::rollout::types::observation::ResizePatchResult;
 
 impl PreflightReport {
-    /// The plan indices of the pods that exceed allocatable. If a node cannot be read, the dry run of a pod with the same shape decides.
+    /// The plan indices of the pods that exceed allocatable. If a node cannot be read, the dry run of a pod with the
+    /// same shape decides.
     pub fn too_large(&self) -> BTreeSet<usize> {
         let nodes = self.nodes.iter().map(|node| (&node.name, node)).collect::<BTreeMap<_, _>>();
-        let refused = self.node_capacity_rejections().flat_map(|(dry_run, _)| &dry_run.pods).collect::<BTreeSet<_>>();
-        let is_larger = |(index, pod): &(usize, &PodPlan)| {
-            let changes = pod.step.is_some() && pod.eligibility.as_ref().is_ok_and(|eligible| !eligible.at_target);
+        let rejected = self.node_capacity_rejections().flat_map(|(dry_run, _)| &dry_run.pods).collect::<BTreeSet<_>>();
+        let is_too_large = |(index, pod): &(usize, &PodPlan)| {
+            let is_resized = pod.step.is_some() && pod.eligibility.as_ref().is_ok_and(|eligible| !eligible.at_target);
             let node = pod.node.as_ref().and_then(|name| nodes.get(name));
-            changes
+            is_resized
                 && node.map_or_else(
-                    || refused.contains(index),
+                    || rejected.contains(index),
                     |node| node.exceeds_allocatable(&pod.effective.after).is_some(),
                 )
         };
-        self.plan.pods.iter().enumerate().filter(is_larger).map(|(index, _)| index).collect()
+        self.plan.pods.iter().enumerate().filter(is_too_large).map(|(index, _)| index).collect()
     }
 
     /// The warning for pods that exceed allocatable.
     pub fn too_large_warning(&self, spec: &RunSpec) -> Option<String> {
-        let all = self.too_large();
-        let first = *all.first()?;
+        let too_large = self.too_large();
+        let first = *too_large.first()?;
         let pod = &self.plan.pods[first];
         let reported = || {
             self.node_capacity_rejections()
@@ -37,7 +38,7 @@ impl PreflightReport {
         };
         let node = self.nodes.iter().find(|node| pod.node.as_ref() == Some(&node.name));
         let reason = node.and_then(|node| node.exceeds_allocatable(&pod.effective.after)).or_else(reported)?;
-        let others = if all.len() > 1 { format!(" (and {} more)", all.len() - 1) } else { String::new() };
+        let others = if too_large.len() > 1 { format!(" (and {} more)", too_large.len() - 1) } else { String::new() };
         let consequence = match spec.policy.on_infeasible {
             OnInfeasible::Fail => "the run would fail and roll back",
             OnInfeasible::Evict => "it would be evicted",

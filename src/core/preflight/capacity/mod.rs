@@ -43,9 +43,10 @@ impl PodResize {
 pub enum NodeDetail {
     /// Its allocatable resources.
     Allocatable,
-    /// Also its pods.
+    /// Its allocatable resources and its pods.
     Pods,
-    /// Also their PDBs and nominated pods, for every node instead of only the busiest.
+    /// Its allocatable resources, its pods with their PDBs, and its nominated pods. Read for every node, not only the
+    /// busiest.
     Preemption,
 }
 
@@ -89,10 +90,11 @@ pub struct NodeCapacity {
 impl NodeCapacity {
     /// A message if the pod's requests exceed the node's allocatable resources.
     pub fn exceeds_allocatable(&self, pod: &Resources) -> Option<String> {
-        let all = Resources { requests: self.allocatable, limits: Amounts::default() };
+        let allocatable = Resources { requests: self.allocatable, limits: Amounts::default() };
         [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().find_map(|key| {
-            let (requested, all) = pod.get(key).zip(all.get(key)).filter(|(requested, all)| requested > all)?;
-            Some(format_shortfall(key, (all, "allocatable"), requested))
+            let (requested, allocatable) =
+                pod.get(key).zip(allocatable.get(key)).filter(|(requested, allocatable)| requested > allocatable)?;
+            Some(format_shortfall(key, (allocatable, "allocatable"), requested))
         })
     }
 }
@@ -174,7 +176,7 @@ fn in_one_unit(key: ResourceKey, requested: u64, left: u64) -> (String, String) 
         return key.display_pair(requested, left);
     }
     let is_whole = |unit: u64| requested.is_multiple_of(unit) && left.is_multiple_of(unit);
-    let (wanted_shown, left_shown) = match key {
+    let (requested_shown, left_shown) = match key {
         ResourceKey::RequestsCpu | ResourceKey::LimitsCpu if !is_whole(1000) => {
             (format!("{requested}m"), format!("{left}m"))
         }
@@ -187,7 +189,7 @@ fn in_one_unit(key: ResourceKey, requested: u64, left: u64) -> (String, String) 
             (key.display(requested), key.display(left))
         }
     };
-    (wanted_shown, if left == 0 { key.display(0) } else { left_shown })
+    (requested_shown, if left == 0 { key.display(0) } else { left_shown })
 }
 
 /// The scarcest resource of each node that lacks capacity.
@@ -216,25 +218,26 @@ pub fn quota_surge_warnings(
     quotas: &[QuotaUsage],
     template: &ContainerResources,
 ) -> Vec<String> {
-    let add = |sum: Resources, block: &Resources| sum.combine(&block.with_implied_requests(), u64::saturating_add);
-    let next = template.values().fold(Resources::default(), add);
+    let add =
+        |sum: Resources, resources: &Resources| sum.combine(&resources.with_implied_requests(), u64::saturating_add);
+    let surge_pod = template.values().fold(Resources::default(), add);
     let (mut before, mut after) = (Resources::default(), Resources::default());
     for PodResize { effective, .. } in changes {
         before = before.combine(&effective.before, u64::saturating_add);
         after = after.combine(&effective.after, u64::saturating_add);
     }
     let exceeded = |quota: &QuotaUsage| {
-        let full = |key: &ResourceKey| {
-            let (hard, next) = (quota.hard.get(*key)?, next.get(*key)?);
+        let shortfall = |key: &ResourceKey| {
+            let (hard, surge_pod) = (quota.hard.get(*key)?, surge_pod.get(*key)?);
             let (used, of) = (quota.used.get(*key).unwrap_or(0), |sum: &Resources| sum.get(*key).unwrap_or(0));
             let projected = used.saturating_add(of(&after)).saturating_sub(of(&before));
-            (used.saturating_add(next) <= hard && projected <= hard && projected.saturating_add(next) > hard)
-                .then(|| (hard - projected, next))
+            (used.saturating_add(surge_pod) <= hard && projected <= hard && projected.saturating_add(surge_pod) > hard)
+                .then(|| (hard - projected, surge_pod))
         };
-        let (key, (left, next)) = ResourceKey::ALL.into_iter().find_map(|key| Some((key, full(&key)?)))?;
-        let (next, left) = in_one_unit(key, next, left);
+        let (key, (left, surge_pod)) = ResourceKey::ALL.into_iter().find_map(|key| Some((key, shortfall(&key)?)))?;
+        let (surge_pod, left) = in_one_unit(key, surge_pod, left);
         Some(format!(
-            "ResourceQuota {} will have {left} of {key} left, but a new pod needs {next}: a rolling update would stall",
+            "ResourceQuota {} will have {left} of {key} left, but a new pod needs {surge_pod}: a rolling update would stall",
             quota.name
         ))
     };
@@ -244,7 +247,7 @@ pub fn quota_surge_warnings(
 /// A warning that decreased requests free capacity that a rollback needs again. `None` if no request decreases.
 pub fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool) -> Option<String> {
     let released = |pod: &PodResize, key: ResourceKey| {
-        let of = |block: &Resources| block.get(key).unwrap_or(0);
+        let of = |resources: &Resources| resources.get(key).unwrap_or(0);
         of(&pod.effective.before).saturating_sub(of(&pod.effective.after))
     };
     let total_released = |key: ResourceKey| changes.iter().map(|pod| released(pod, key)).fold(0, u64::saturating_add);
@@ -268,7 +271,7 @@ pub fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool) -> Op
 }
 
 fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: Resources) -> Option<Shortage> {
-    let of = |key: ResourceKey| {
+    let shortage_of = |key: ResourceKey| {
         let sums = pods
             .iter()
             .map(|pod| (pod.effective.before.get(key).unwrap_or(0), pod.effective.after.get(key).unwrap_or(0)));
@@ -289,7 +292,7 @@ fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: 
         let (fits, pods, scope) = (pods.len() - missing, pods.len(), scope.clone());
         (missing > 0).then_some(Shortage { scope, fits, pods, key, requested, left })
     };
-    ResourceKey::ALL.into_iter().filter_map(of).min_by_key(|shortage| shortage.fits)
+    ResourceKey::ALL.into_iter().filter_map(shortage_of).min_by_key(|shortage| shortage.fits)
 }
 
 #[cfg(test)]
@@ -366,7 +369,11 @@ mod tests {
 
     #[rstest]
     #[case::from_one_container_to_another("requests.cpu=50m", "requests.cpu=250m", None)]
-    #[case::more_in_all("requests.cpu=300m", "requests.cpu=150m", Some("none of 2 pods: together they need 300m more"))]
+    #[case::total_increases(
+        "requests.cpu=300m",
+        "requests.cpu=150m",
+        Some("none of 2 pods: together they need 300m more")
+    )]
     fn containers_of_a_pod_count_together(#[case] app: &str, #[case] sidecar: &str, #[case] want: Option<&str>) {
         let pods = pods([[("app", "requests.cpu=250m"), ("sidecar", "requests.cpu=50m")]; 2]);
         assert_shortage(&pods, &[("app", app), ("sidecar", sidecar)], "requests.cpu=600m", want);
@@ -375,7 +382,7 @@ mod tests {
     /// One pod goes from 400m to 200m, the others from 100m.
     #[rstest]
     #[case::enough_for_both(3, None)]
-    #[case::for_two_of_three(
+    #[case::enough_for_two_of_three(
         4,
         Some("at most 3 of 4 pods: together they need 300m more of requests.cpu, and it has 200m left")
     )]
@@ -433,18 +440,18 @@ mod tests {
     }
 
     #[rstest]
-    #[case::for_two_of_five(
+    #[case::capacity_for_two_of_five(
         "requests.cpu=40m",
         "requests.cpu=150m",
         "ResourceQuota team has capacity for 2 of 5 pods: together they need 100m more of requests.cpu, and it has 50m left"
     )]
-    #[case::for_all_and_no_new_one(
+    #[case::no_capacity_for_a_surge_pod(
         "requests.cpu=30m",
         "requests.cpu=160m",
         "ResourceQuota team will have 10m of requests.cpu left, but a new pod needs 20m: a rolling update would stall"
     )]
-    #[case::for_all("requests.cpu=30m", "requests.cpu=200m", "")]
-    #[case::of_something_else("requests.cpu=40m", "limits.memory=1Gi", "")]
+    #[case::enough_capacity("requests.cpu=30m", "requests.cpu=200m", "")]
+    #[case::quota_on_another_resource("requests.cpu=40m", "limits.memory=1Gi", "")]
     fn a_quota_counts_all_pods(#[case] target: &str, #[case] hard: &str, #[case] want: &str) {
         let plan = plan_of_five_pods(target);
         let quotas = [QuotaUsage { name: "team".into(), hard: block(hard), used: block("requests.cpu=100m") }];
@@ -454,10 +461,10 @@ mod tests {
     }
 
     #[rstest]
-    #[case::it_shrinks("requests.cpu=10m", Some(0), true, Some("is Deferred"))]
-    #[case::and_has_a_raised_priority("requests.cpu=10m", Some(9), true, Some("preempts them or is Deferred"))]
+    #[case::decrease("requests.cpu=10m", Some(0), true, Some("is Deferred"))]
+    #[case::decrease_with_high_priority("requests.cpu=10m", Some(9), true, Some("preempts them or is Deferred"))]
     #[case::before_1_38("requests.cpu=10m", Some(9), false, Some("is Deferred"))]
-    #[case::it_grows("requests.cpu=30m", Some(9), true, None)]
+    #[case::increase("requests.cpu=30m", Some(9), true, None)]
     fn a_decrease_warns_about_rollback_capacity(
         #[case] target: &str,
         #[case] preempts_below: Option<i32>,

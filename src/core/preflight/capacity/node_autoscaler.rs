@@ -66,9 +66,9 @@ mod tests {
 
     #[rstest]
     #[case::lost("250m", Persist::None, None, "--persist=adopt keeps them")]
-    #[case::kept("250m", Persist::Adopt, None, "")]
+    #[case::adopted("250m", Persist::Adopt, None, "")]
     #[case::in_the_template("100m", Persist::None, None, "")]
-    #[case::delivered(
+    #[case::managed_by_argo_cd(
         "250m",
         Persist::None,
         Some(ManagedBy::ArgoCd),

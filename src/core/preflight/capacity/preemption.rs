@@ -12,8 +12,8 @@ use crate::core::preflight::plan::BeforeAfter;
 /// The first minor version in which a resize preempts pods.
 pub const RESIZE_PREEMPTION_SINCE: u32 = 38;
 
-/// Pods named in a message.
-const NAMED: usize = 5;
+/// The maximum number of victims that a message names.
+const MAX_LISTED_VICTIMS: usize = 5;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Preemption {
@@ -30,8 +30,8 @@ impl Preemption {
         match self {
             Self::NoVictims => None,
             Self::Victims(pods) => {
-                let listed = pods.iter().take(NAMED).map(|pod| &**pod).collect::<Vec<_>>().join(", ");
-                let omitted = pods.len().saturating_sub(NAMED);
+                let listed = pods.iter().take(MAX_LISTED_VICTIMS).map(|pod| &**pod).collect::<Vec<_>>().join(", ");
+                let omitted = pods.len().saturating_sub(MAX_LISTED_VICTIMS);
                 let suffix = if omitted > 0 { format!(" and {omitted} more") } else { String::new() };
                 Some(format!("the scheduler would preempt other pods to resize {workload}: {listed}{suffix}"))
             }
@@ -49,7 +49,7 @@ pub fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) -> Pree
     if !victims.is_empty() {
         return Preemption::Victims(victims);
     }
-    // Pods below the default priority are meant to be preempted.
+    // On unreadable nodes, report only pods above the default priority: pods below it are meant to be preempted.
     let is_node_known =
         |pod: &PodResize| nodes.iter().any(|node| node.has_all_pods && pod.node.as_ref() == Some(&node.name));
     match changes.iter().filter(|pod| may_preempt(pod) && !is_node_known(pod)).count() {
@@ -67,12 +67,12 @@ pub fn may_preempt(pod: &PodResize) -> bool {
 pub fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources) -> Vec<PodResize> {
     let change = |pod: &PodView| {
         let intent = run.pods.get(&pod.uid).filter(|intent| intent.disposition != PodDisposition::Foreign)?;
-        let before = |name: &str, view: &ContainerView| {
+        let restored = |name: &str, view: &ContainerView| {
             intent.baseline.get(name).map_or(view.desired, |baseline| view.desired.overlaid(baseline))
         };
         let effective = BeforeAfter {
             before: pod_level::effective(pod, template, |_, view| view.desired),
-            after: pod_level::effective(pod, template, before),
+            after: pod_level::effective(pod, template, restored),
         };
         let preempts_below = pod.preempts_below;
         Some(PodResize { uid: pod.uid.clone(), node: pod.node.clone(), effective, preempts_below })
@@ -112,15 +112,15 @@ fn victims_on_node(changes: &[PodResize], node: &NodeCapacity) -> Vec<Box<str>> 
     let mut node_pods = node.pods.clone();
     let mut victims = Vec::new();
     for pod in changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)) {
-        let Some(at) = node_pods.iter().position(|node_pod| node_pod.uid == pod.uid) else { continue };
-        let mut resized = node_pods.remove(at);
-        let of = |block: &Resources| block.requests;
+        let Some(index) = node_pods.iter().position(|node_pod| node_pod.uid == pod.uid) else { continue };
+        let mut resized = node_pods.remove(index);
+        let of = |resources: &Resources| resources.requests;
         // The pod overhead is unchanged.
         let overhead = resized.requests.combine(of(&pod.effective.before), u64::saturating_sub);
         let requested = overhead.combine(of(&pod.effective.after), u64::saturating_add);
-        if let Some(left) = select_victims(node, &mut node_pods, pod.preempts_below, requested) {
+        if let Some(preempted) = select_victims(node, &mut node_pods, pod.preempts_below, requested) {
             resized.requests = requested;
-            victims.extend(left);
+            victims.extend(preempted);
         }
         node_pods.push(resized);
     }
@@ -167,9 +167,8 @@ fn select_victims(
             victims.push(node_pod);
         }
     }
-    // The scheduler's order is undefined for such ties.
-    let is_tied =
-        |left: &NodePod, other: &NodePod| (left.priority, left.started_at) == (other.priority, other.started_at);
+    // The scheduler's order is undefined for pods of equal priority and start time.
+    let is_tied = |one: &NodePod, other: &NodePod| (one.priority, one.started_at) == (other.priority, other.started_at);
     let names = victims.into_iter().map(|node_pod| {
         let is_ambiguous = reprieved.iter().any(|other| is_tied(other, &node_pod) && other.budgets == node_pod.budgets);
         if is_ambiguous { format!("{} (or another pod of the same age)", node_pod.name).into() } else { node_pod.name }
@@ -182,18 +181,18 @@ fn select_victims(
 /// The order of reprieve: pods whose PodDisruptionBudget would be violated first, each group by priority and then age.
 fn reprieve_order(node: &NodeCapacity, mut node_pods: Vec<NodePod>) -> Vec<NodePod> {
     node_pods.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.started_at.cmp(&b.started_at)));
-    let mut left = node.budgets.clone();
-    let (mut first, rest): (Vec<_>, Vec<_>) = node_pods.into_iter().partition(|node_pod| {
+    let mut disruptions_allowed = node.budgets.clone();
+    let (mut violating, others): (Vec<_>, Vec<_>) = node_pods.into_iter().partition(|node_pod| {
         let mut violates_pdb = false;
         for budget in &node_pod.budgets {
-            let Some(left) = left.get_mut(*budget) else { continue };
-            *left -= 1;
-            violates_pdb |= *left < 0;
+            let Some(disruptions_allowed) = disruptions_allowed.get_mut(*budget) else { continue };
+            *disruptions_allowed -= 1;
+            violates_pdb |= *disruptions_allowed < 0;
         }
         violates_pdb
     });
-    first.extend(rest);
-    first
+    violating.extend(others);
+    violating
 }
 
 #[cfg(test)]
@@ -247,26 +246,26 @@ mod tests {
     #[case::enough_capacity("200m", Some(10), &[0, 0], "")]
     #[case::one_victim_for_two_resizes("600m", Some(10), &[0, 0], "pay/low-1")]
     #[case::two_victims("950m", Some(10), &[0, 0], "pay/low-0 pay/low-1")]
-    #[case::the_less_important_one("600m", Some(10), &[1, 2], "pay/low-0")]
+    #[case::lowest_priority_first("600m", Some(10), &[1, 2], "pay/low-0")]
     #[case::equal_priority("600m", Some(0), &[0, 0], "")]
-    #[case::a_policy_of_never("600m", None, &[0, 0], "")]
+    #[case::preemption_policy_never("600m", None, &[0, 0], "")]
     #[case::larger_than_the_node("3", Some(10), &[0, 0], "")]
-    #[case::not_even_then("1900m", Some(10), &[20, 0], "")]
+    #[case::preemption_would_not_help("1900m", Some(10), &[20, 0], "")]
     fn victim_selection(#[case] cpu: &str, #[case] priority: Option<i32>, #[case] others: &[i32], #[case] want: &str) {
         let others = others.iter().zip(["low-0", "low-1"]).zip([9, 1]);
         let others = others.map(|((priority, name), age)| node_pod(name, *priority, "requests.cpu=700m", age));
-        let mut left = match predict(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
+        let mut predicted = match predict(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
             Preemption::NoVictims => Vec::new(),
             Preemption::Victims(names) => names,
             Preemption::Unknown(pods) => panic!("{pods} pods are on nodes that are known"),
         };
-        left.sort();
-        assert_eq!(left.join(" "), want);
+        predicted.sort();
+        assert_eq!(predicted.join(" "), want);
     }
 
     #[rstest]
-    #[case::the_usual_priority(Some(0), Preemption::NoVictims)]
-    #[case::a_raised_one(Some(10), Preemption::Unknown(2))]
+    #[case::default_priority(Some(0), Preemption::NoVictims)]
+    #[case::high_priority(Some(10), Preemption::Unknown(2))]
     #[case::preemption_policy_never(None, Preemption::NoVictims)]
     fn unreadable_nodes(#[case] priority: Option<i32>, #[case] want: Preemption) {
         assert_eq!(predict("600m", priority, &[], |node| node.has_all_pods = false), want);
@@ -285,8 +284,8 @@ mod tests {
     fn pods_with_a_disruption_budget_are_preempted_last(#[case] allowed: i64, #[case] want: &str) {
         let mut others = [("low-0", 9), ("low-1", 1)].map(|(name, age)| node_pod(name, 0, "requests.cpu=700m", age));
         others[1].budgets = vec![0];
-        let left = predict("600m", Some(10), &others, |node| node.budgets = vec![allowed]);
-        assert_eq!(left, Preemption::Victims(vec![want.into()]));
+        let predicted = predict("600m", Some(10), &others, |node| node.budgets = vec![allowed]);
+        assert_eq!(predicted, Preemption::Victims(vec![want.into()]));
     }
 
     #[test]
@@ -300,13 +299,16 @@ mod tests {
 
     /// A pod that is nominated for the node.
     #[rstest]
-    #[case::as_important(10, "pay/low")]
-    #[case::less_important(9, "")]
+    #[case::equal_priority(10, "pay/low")]
+    #[case::lower_priority(9, "")]
     fn nominated_pods_count(#[case] priority: i32, #[case] want: &str) {
         let nominated = NodePod { is_nominated: true, ..node_pod("next", priority, "requests.cpu=700m", 0) };
         let others = [node_pod("low", 0, "requests.cpu=700m", 0), nominated];
-        let left = predict("600m", Some(10), &others, |_| {});
-        assert_eq!(left, if want.is_empty() { Preemption::NoVictims } else { Preemption::Victims(vec![want.into()]) });
+        let predicted = predict("600m", Some(10), &others, |_| {});
+        assert_eq!(
+            predicted,
+            if want.is_empty() { Preemption::NoVictims } else { Preemption::Victims(vec![want.into()]) }
+        );
     }
 
     #[test]

@@ -47,7 +47,8 @@ pub fn warning(pod: &PodResize, changes: &[PodResize], nodes: &[NodeCapacity]) -
     })
 }
 
-/// Whether cordoning, `nodeSelector` and taints allow the pod on the node. Affinity is ignored, which can only hide a warning.
+/// Whether cordoning, `nodeSelector` and taints allow the pod on the node. Affinity is ignored, which can only hide a
+/// warning.
 pub fn is_schedulable(pod: &Value, node: &Value) -> bool {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

@@ -23,15 +23,15 @@ fn target(text: &str) -> ContainerResources {
 /// `code: message` for an ineligible pod; otherwise its changes and warnings.
 fn show(result: Result<Eligible, IneligibleReason>) -> String {
     match result {
-        Err(refusal) => format!("{}: {refusal}", refusal.code()),
+        Err(reason) => format!("{}: {reason}", reason.code()),
         Ok(eligible) => {
             let changes = eligible.changes.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
-            let concerns = eligible.warnings.iter().map(|c| format!("{}: {c}", c.code())).collect::<Vec<_>>();
+            let warnings = eligible.warnings.iter().map(|c| format!("{}: {c}", c.code())).collect::<Vec<_>>();
             format!(
                 "eligible changes={changes:?} restarts={:?} at_target={} {}",
                 eligible.restarts,
                 eligible.at_target,
-                concerns.join(" | ")
+                warnings.join(" | ")
             )
         }
     }
@@ -58,14 +58,14 @@ fn an_ordinary_pod_is_eligible() {
 
 /// The spec already has the values of a partial target.
 #[rstest]
-#[case::and_has_them("requests.cpu=100m", false)]
-#[case::and_has_others("requests.cpu=80m", true)]
-fn a_pod_with_the_target_in_its_spec(#[case] has: &str, #[case] waits: bool) {
+#[case::applied("requests.cpu=100m", false)]
+#[case::not_applied("requests.cpu=80m", true)]
+fn a_pod_with_the_target_in_its_spec(#[case] actual: &str, #[case] is_pending: bool) {
     let mut pod = pod(&WEB);
     let app = pod.containers.get_mut("app").unwrap();
-    app.actual = Some(app.desired.overlaid(&block(has)));
+    app.actual = Some(app.desired.overlaid(&block(actual)));
     let eligible = check_eligibility(&pod, &target("requests.cpu=100m"), &context()).unwrap();
-    assert_eq!((eligible.at_target, eligible.is_pending), (true, waits));
+    assert_eq!((eligible.at_target, eligible.is_pending), (true, is_pending));
 }
 
 #[test]
@@ -79,20 +79,20 @@ fn a_pod_that_cannot_be_resized_says_why() {
 
 /// The containers request 110m and 64Mi in total.
 #[rstest]
-#[case::within_them("requests.cpu=210m", "requests.cpu=200m", "eligible")]
-#[case::all_together(
+#[case::within_the_pod_level("requests.cpu=210m", "requests.cpu=200m", "eligible")]
+#[case::sum_exceeds_the_pod_level(
     "requests.cpu=200m",
     "requests.cpu=200m",
     "pod-holds-less: would need requests.cpu 210m for all of its \
     containers, but the pod-level value is requests.cpu 200m: lower it, or raise spec.resources.requests.cpu in its template"
 )]
-#[case::one_alone(
+#[case::one_container_exceeds_the_pod_level(
     "limits.memory=128Mi",
     "limits.memory=256Mi",
     "pod-holds-less: container \"app\" would have limits.memory \
     256Mi, but the pod-level value is limits.memory 128Mi: lower it, or raise spec.resources.limits.memory in its template"
 )]
-#[case::above_its_limit(
+#[case::sum_exceeds_the_pod_level_limit(
     "requests.cpu=110m,limits.cpu=150m",
     "requests.cpu=200m",
     "pod-holds-less: would need requests.cpu \
@@ -105,11 +105,11 @@ fn a_pod_that_cannot_be_resized_says_why() {
     "eligible changes=[\"app=requests.cpu=50m\"] \
     restarts=[] at_target=false pod-counts: the scheduler still counts the pod-level requests.cpu=200m (spec.resources), so the decrease frees no capacity"
 )]
-fn pod_level_resources(#[case] own: &str, #[case] desired: &str, #[case] want: &str) {
-    let named = block(own).combine(&block("requests.cpu=0"), u64::max);
-    let pod = PodView { pod_level: block(own), ..pod(&WEB) };
+fn pod_level_resources(#[case] pod_level_values: &str, #[case] desired: &str, #[case] want: &str) {
+    let named = block(pod_level_values).combine(&block("requests.cpu=0"), u64::max);
+    let pod = PodView { pod_level: block(pod_level_values), ..pod(&WEB) };
     // The template sets every value except a request that equals the containers' sum.
-    let template = if own.starts_with("requests.cpu=110m") { block("limits.cpu=150m") } else { named };
+    let template = if pod_level_values.starts_with("requests.cpu=110m") { block("limits.cpu=150m") } else { named };
     let output =
         show(check_eligibility(&pod, &target(desired), &EligibilityContext { pod_level: template, ..context() }));
     assert!(output.starts_with(want), "{output}");
@@ -134,7 +134,7 @@ fn pod_level_resources_determine_the_qos_class() {
 #[case(PodPhase::Succeeded, "not-running: is Succeeded, not Running")]
 #[case(PodPhase::Failed, "not-running: is Failed, not Running")]
 #[case(PodPhase::Unknown, "not-running: is Unknown, not Running")]
-fn phases(#[case] phase: PodPhase, #[case] want: &str) {
+fn a_pod_must_be_running(#[case] phase: PodPhase, #[case] want: &str) {
     assert_eq!(with_pod(|pod| pod.phase = phase), want);
 }
 
@@ -144,23 +144,23 @@ fn phases(#[case] phase: PodPhase, #[case] want: &str) {
 #[case(ContainerState::Terminated(ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at: None }), "terminated: OOMKilled")]
 #[case(ContainerState::Terminated(ContainerTermination { reason: "".into(), exit_code: 0, finished_at: None }), "terminated")]
 #[case(ContainerState::Unknown, "no status yet")]
-fn states(#[case] state: ContainerState, #[case] want: &str) {
+fn a_container_must_be_running(#[case] state: ContainerState, #[case] want: &str) {
     let got = with_pod(|pod| pod.containers.get_mut("app").unwrap().state = state);
     assert_eq!(got, format!("container-not-running: container \"app\" is not running ({want})"));
 }
 
 #[test]
-fn containers_are_found_or_named() {
-    let judge_named = |name: &str| {
+fn missing_and_init_containers_are_ineligible() {
+    let check_container = |name: &str| {
         let mut pod = pod(&WEB);
         let mut init = container(block("requests.cpu=1"));
         init.role = ContainerRole::Init;
         pod.containers.insert("migrate", init);
         show(check_eligibility(&pod, &containers(&[(name, "requests.cpu=200m")]), &context()))
     };
-    assert_snapshot!(judge_named("apq"), @r#"container-missing: has no container "apq"; did you mean "app"?"#);
-    assert_snapshot!(judge_named("nginx"), @r#"container-missing: has no container "nginx"; it has app, log"#);
-    assert_snapshot!(judge_named("migrate"), @r#"init-container: container "migrate" is an init container: only containers and sidecars are resized"#);
+    assert_snapshot!(check_container("apq"), @r#"container-missing: has no container "apq"; did you mean "app"?"#);
+    assert_snapshot!(check_container("nginx"), @r#"container-missing: has no container "nginx"; it has app, log"#);
+    assert_snapshot!(check_container("migrate"), @r#"init-container: container "migrate" is an init container: only containers and sidecars are resized"#);
 }
 
 #[test]
@@ -210,20 +210,20 @@ fn older_templates() {
 
 #[test]
 fn a_request_above_its_limit() {
-    let judged = |text: &str| show(check_eligibility(&pod(&WEB), &target(text), &context()));
-    assert_snapshot!(judged("requests.memory=256Mi"), @r#"request-above-limit: container "app" would have requests.memory 256Mi above limits.memory 128Mi: change both together"#);
-    assert_snapshot!(judged("limits.memory=32Mi"), @r#"request-above-limit: container "app" would have requests.memory 64Mi above limits.memory 32Mi: change both together"#);
-    assert_snapshot!(judged("limits.cpu=50m"), @r#"request-above-limit: container "app" would have requests.cpu 100m above limits.cpu 50m: change both together"#);
+    let check = |text: &str| show(check_eligibility(&pod(&WEB), &target(text), &context()));
+    assert_snapshot!(check("requests.memory=256Mi"), @r#"request-above-limit: container "app" would have requests.memory 256Mi above limits.memory 128Mi: change both together"#);
+    assert_snapshot!(check("limits.memory=32Mi"), @r#"request-above-limit: container "app" would have requests.memory 64Mi above limits.memory 32Mi: change both together"#);
+    assert_snapshot!(check("limits.cpu=50m"), @r#"request-above-limit: container "app" would have requests.cpu 100m above limits.cpu 50m: change both together"#);
 }
 
 #[test]
-fn the_qos_class_stays() {
-    let judged = |have: &str, want: &str| show(check_eligibility(&pod(&[("app", have)]), &target(want), &context()));
+fn the_qos_class_must_not_change() {
+    let check = |have: &str, want: &str| show(check_eligibility(&pod(&[("app", have)]), &target(want), &context()));
     let guaranteed = "requests.cpu=1,limits.cpu=1,requests.memory=1Gi,limits.memory=1Gi";
-    assert_snapshot!(judged("", "requests.cpu=200m"), @"qos-would-change: would change QoS class from BestEffort to Burstable, which a resize cannot do: its containers have no requests and limits at all");
-    assert_snapshot!(judged(guaranteed, "requests.cpu=500m"), @"qos-would-change: would change QoS class from Guaranteed to Burstable, which a resize cannot do: keep every request equal to its limit");
-    assert_snapshot!(judged(guaranteed, "requests.cpu=500m,limits.cpu=500m"), @r#"eligible changes=["app=requests.cpu=500m,limits.cpu=500m"] restarts=[] at_target=false"#);
-    assert_snapshot!(judged("requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=1Gi", "limits.cpu=1"), @"qos-would-change: would change QoS class from Burstable to Guaranteed, which a resize cannot do: keep one request below its limit, or one limit unset");
+    assert_snapshot!(check("", "requests.cpu=200m"), @"qos-would-change: would change QoS class from BestEffort to Burstable, which a resize cannot do: its containers have no requests and limits at all");
+    assert_snapshot!(check(guaranteed, "requests.cpu=500m"), @"qos-would-change: would change QoS class from Guaranteed to Burstable, which a resize cannot do: keep every request equal to its limit");
+    assert_snapshot!(check(guaranteed, "requests.cpu=500m,limits.cpu=500m"), @r#"eligible changes=["app=requests.cpu=500m,limits.cpu=500m"] restarts=[] at_target=false"#);
+    assert_snapshot!(check("requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=1Gi", "limits.cpu=1"), @"qos-would-change: would change QoS class from Burstable to Guaranteed, which a resize cannot do: keep one request below its limit, or one limit unset");
 }
 
 #[test]
@@ -237,9 +237,13 @@ fn an_init_container_counts_for_the_qos_class() {
 
 /// The init container `migrate` requests 200m.
 #[rstest]
-#[case::it_is_the_largest("requests.cpu=100m", "requests.cpu=20m", "so the decrease frees no capacity")]
-#[case::it_is_now("requests.cpu=300m", "requests.cpu=20m", "so the decrease frees less capacity than expected")]
-#[case::it_is_smaller("requests.cpu=400m", "requests.cpu=300m", "")]
+#[case::init_request_was_already_largest("requests.cpu=100m", "requests.cpu=20m", "so the decrease frees no capacity")]
+#[case::init_request_becomes_largest(
+    "requests.cpu=300m",
+    "requests.cpu=20m",
+    "so the decrease frees less capacity than expected"
+)]
+#[case::init_request_is_smaller("requests.cpu=400m", "requests.cpu=300m", "")]
 #[case::the_request_grows("requests.cpu=100m", "requests.cpu=120m", "")]
 fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] desired: &str, #[case] want: &str) {
     let mut pod = pod(&[("app", app), ("migrate", "requests.cpu=200m")]);
@@ -252,13 +256,13 @@ fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] desired: &st
 }
 
 #[rstest]
-#[case::all_are_named("requests.cpu=12m", Some("app=requests.memory=33554433,limits.memory=67108865"))]
-#[case::but_those_that_change("requests.memory=40Mi", Some("app=limits.memory=67108865"))]
-#[case::none_is_left("requests.memory=40Mi,limits.memory=80Mi", None)]
+#[case::all_values_are_fractional("requests.cpu=12m", Some("app=requests.memory=33554433,limits.memory=67108865"))]
+#[case::changed_values_are_excluded("requests.memory=40Mi", Some("app=limits.memory=67108865"))]
+#[case::all_values_change("requests.memory=40Mi,limits.memory=80Mi", None)]
 fn fractions_of_a_byte(#[case] desired: &str, #[case] want: Option<&str>) {
     let mut pod = pod(&[("app", "requests.cpu=10m,requests.memory=32Mi,limits.memory=64Mi"), ("log", "")]);
     pod.containers.get_mut("app").unwrap().fractions = FractionalBytes { requests: true, limits: true };
-    let output = check_eligibility(&pod, &target(desired), &context()).err().map(|refusal| refusal.to_string());
+    let output = check_eligibility(&pod, &target(desired), &context()).err().map(|reason| reason.to_string());
     let message = "has fractional bytes of memory, so no resize can complete: also set ";
     assert_eq!(output, want.map(|values| format!("{message}{values}")));
 }
@@ -303,7 +307,7 @@ fn infeasible_resizes() {
 }
 
 #[test]
-fn restarts_and_concerns() {
+fn restarts_and_warnings() {
     let got = with_pod(|pod| {
         pod.containers.get_mut("app").unwrap().restarts_on.cpu = true;
         pod.resize_pending = Some(ResizeCondition {
@@ -319,12 +323,12 @@ fn restarts_and_concerns() {
 }
 
 #[test]
-fn the_code_is_what_json_carries() {
-    let refusal =
+fn json_has_the_stable_code() {
+    let reason =
         IneligibleReason::ContainerMissing { container: "app".into(), nearest: None, known: vec!["web".into()] };
-    assert_eq!(serde_json::to_value(&refusal).unwrap()["code"], refusal.code());
-    let concern = PodWarning::OlderTemplate;
-    assert_eq!(serde_json::to_value(&concern).unwrap()["code"], concern.code());
+    assert_eq!(serde_json::to_value(&reason).unwrap()["code"], reason.code());
+    let warning = PodWarning::OlderTemplate;
+    assert_eq!(serde_json::to_value(&warning).unwrap()["code"], warning.code());
 }
 
 #[test]

@@ -1,5 +1,6 @@
-//! The commands that a container runs, as words. `shlex` handles quoting, escapes and comments. This module adds only what is
-//! needed to find a runtime's options: command separators and variables. Anything else becomes a [`UnknownSource::Unparsed`] marker.
+//! Parsing of a container's command and shell scripts into words. `shlex` handles quoting, escapes and comments. This
+//! module adds only what is needed to find a runtime's options: command separators and variables. Anything else becomes
+//! an [`UnknownSource::Unparsed`] marker.
 
 use std::collections::BTreeMap;
 
@@ -68,8 +69,8 @@ impl Command {
             return Some(self.words[1..].join(" "));
         }
         let shell = self.words.iter().position(|word| SHELLS.contains(&program(word)))?;
-        let is_c = |word: &String| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
-        let mut rest = self.words[shell..].iter().skip_while(|word| !is_c(word));
+        let is_script_flag = |word: &String| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
+        let mut rest = self.words[shell..].iter().skip_while(|word| !is_script_flag(word));
         rest.find(|word| !word.starts_with('-') && *word != "pipefail").cloned()
     }
 }
@@ -165,7 +166,8 @@ fn assignment(word: &str) -> Option<(&str, &str)> {
     word.split_once('=').filter(|(name, _)| is_name(name))
 }
 
-/// Expands `$NAME`, `${NAME}` and `${NAME:-DEFAULT}`. A variable that the pod does not set is unknown, because the image may set it.
+/// Expands `$NAME`, `${NAME}` and `${NAME:-DEFAULT}`. A variable that the pod does not set is unknown, because the
+/// image may set it.
 fn expand_word(word: &str, values: &Values) -> Vec<String> {
     let (mut expanded, mut rest, unknown) = (String::new(), word, unparsed());
     while let Some((before, tail)) = rest.split_once('$') {

@@ -17,7 +17,7 @@ use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::plan::Plan;
 
-/// Pods that appear to have started with the same settings. One is read for all.
+/// Pods that appear to have started with the same settings. Only one pod's manifest is read for the group.
 #[derive(Clone, Copy, Debug)]
 pub struct PodGroup<'a> {
     pub pod: &'a PodView,
@@ -27,20 +27,21 @@ pub struct PodGroup<'a> {
 
 /// Groups the pods whose memory limits change.
 pub fn pod_groups<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<PodGroup<'a>> {
-    let changes =
-        |eligible: &Eligible| eligible.changes.values().any(|block| block.get(ResourceKey::LimitsMemory).is_some());
-    let changing = plan.eligible().filter(|(pod, eligible)| pod.step.is_some() && changes(eligible));
+    let changes_memory_limit = |eligible: &Eligible| {
+        eligible.changes.values().any(|resources| resources.get(ResourceKey::LimitsMemory).is_some())
+    };
+    let changing = plan.eligible().filter(|(pod, eligible)| pod.step.is_some() && changes_memory_limit(eligible));
     let changing = changing.map(|(pod, eligible)| (&pod.uid, eligible)).collect::<BTreeMap<&PodUid, _>>();
-    let mut kinds = BTreeMap::<_, PodGroup<'a>>::new();
+    let mut groups = BTreeMap::<_, PodGroup<'a>>::new();
     for pod in pods {
         let Some(eligible) = changing.get(&pod.uid) else { continue };
         let restarted = pod.containers.iter().map(|(_, view)| view.restart_count > 0).collect::<Vec<_>>();
         let before = pod.desired_of(eligible.changes.keys());
         // A resize increments the generation, and a resized pod started with another limit.
         let key = (&*eligible.changes, before, &pod.owner_uid, &pod.template_hash, pod.generation, restarted);
-        kinds.entry(key).or_insert(PodGroup { pod, pods: 0, eligible }).pods += 1;
+        groups.entry(key).or_insert(PodGroup { pod, pods: 0, eligible }).pods += 1;
     }
-    kinds.into_values().collect()
+    groups.into_values().collect()
 }
 
 impl PodGroup<'_> {
@@ -57,29 +58,29 @@ impl PodGroup<'_> {
 
 /// The heap settings in the group's pods, with the new limits.
 pub fn detect_heaps(
-    kind: &PodGroup<'_>,
+    group: &PodGroup<'_>,
     manifest: &Value,
     maps: &ConfigMaps,
     workload: &WorkloadView,
     runs: &[RunSummary],
 ) -> Vec<HeapCheck> {
     let mut checks = Vec::new();
-    for (container, after) in kind.containers(manifest) {
+    for (container, after) in group.containers(manifest) {
         let name = text(&container["name"]);
-        let restarts = kind.eligible.restarts.iter().any(|restarts| restarts == name);
+        let restarts = group.eligible.restarts.iter().any(|restarts| restarts == name);
         // A restarted runtime reads the new limit.
-        let limit = if restarts { Some(after) } else { at_start(kind.pod, manifest, container, workload, runs) };
+        let limit = if restarts { Some(after) } else { at_start(group.pod, manifest, container, workload, runs) };
         let environment = Environment::of(container, maps, limit);
         let mut heaps = heaps(&commands(container, &environment.values), limit);
         let is_explicit = heaps.iter().any(|heap| heap.max.bytes().is_some() && !heap.is_default());
-        if let (false, Some(hidden)) = (is_explicit, environment.unreadable_source) {
+        if let (false, Some(source)) = (is_explicit, environment.unreadable_source) {
             let runtime = heaps.iter().find(|heap| heap.is_default()).and_then(|heap| heap.runtime);
             heaps.retain(|heap| !heap.is_default());
-            let max = MaxHeap::Unknown(hidden);
+            let max = MaxHeap::Unknown(source);
             heaps.push(Heap { runtime, setting: "envFrom", variable: None, max, may_be_larger: false });
         }
         let before = limit_of(container);
-        let check = |heap| HeapCheck { container: name.to_owned(), pods: kind.pods, before, after, restarts, heap };
+        let check = |heap| HeapCheck { container: name.to_owned(), pods: group.pods, before, after, restarts, heap };
         checks.extend(heaps.into_iter().map(check));
     }
     checks

@@ -47,25 +47,25 @@ impl Environment {
 
 /// Resolves `valueFrom`. `None` if an optional key is missing.
 fn resolve_value_from(from: &Value, container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Option<String> {
-    let hidden = |hidden: UnknownSource| Some(hidden.marker().to_string());
+    let unknown = |source: UnknownSource| Some(source.marker().to_string());
     let (key, resource) = (&from["configMapKeyRef"], &from["resourceFieldRef"]);
     if from["secretKeyRef"].is_object() {
-        return hidden(UnknownSource::Secret);
+        return unknown(UnknownSource::Secret);
     }
     if key.is_object() {
         let map = maps.get(text(&key["name"]));
         let value = map.and_then(|map| map.as_ref()?.get(text(&key["key"])).cloned());
-        let may_lack = key["optional"] == true && map.is_none_or(Option::is_some);
-        return value.or_else(|| if may_lack { None } else { hidden(UnknownSource::ConfigMap) });
+        let is_optional = key["optional"] == true && map.is_none_or(Option::is_some);
+        return value.or_else(|| if is_optional { None } else { unknown(UnknownSource::ConfigMap) });
     }
     if resource.is_object() {
         let is_own = [&Value::Null, &container["name"]].contains(&&resource["containerName"]);
         let limit = limit.filter(|_| is_own && resource["resource"] == "limits.memory");
         let divisor =
             crate::core::model::quantity::Bytes::parse(text(&resource["divisor"])).map_or(1, |unit| unit.get().max(1));
-        return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| hidden(UnknownSource::Start));
+        return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| unknown(UnknownSource::Start));
     }
-    if from.is_object() { hidden(UnknownSource::Start) } else { Some(String::new()) }
+    if from.is_object() { unknown(UnknownSource::Start) } else { Some(String::new()) }
 }
 
 /// Expands `$(NAME)` and `$$`. Unknown references are left as they are.
@@ -91,21 +91,21 @@ pub(super) fn expand(template: &str, values: &BTreeMap<String, String>) -> Strin
     out + rest
 }
 
-/// The `ConfigMap`s to read: those in `envFrom`, and those behind variables that a runtime reads or that are
-/// referenced.
+/// The `ConfigMap`s to read: those in `envFrom`, and those that supply a variable that a runtime reads or that another
+/// variable or the command references.
 pub fn config_maps(container: &Value) -> BTreeSet<String> {
     let texts = items(&container["env"]).map(|entry| &entry["value"]);
     let texts =
         texts.chain(items(&container["command"])).chain(items(&container["args"])).map(text).collect::<Vec<_>>();
-    let is_named = |name: &str| {
+    let is_relevant = |name: &str| {
         let references = [format!("$({name})"), format!("${{{name}"), format!("${name}")];
         VARIABLES.contains(&name)
             || texts.iter().any(|text| references.iter().any(|reference| text.contains(reference)))
     };
-    let single = items(&container["env"]).filter(|entry| is_named(text(&entry["name"])));
-    let single = single.map(|entry| &entry["valueFrom"]["configMapKeyRef"]["name"]);
+    let key_refs = items(&container["env"]).filter(|entry| is_relevant(text(&entry["name"])));
+    let key_refs = key_refs.map(|entry| &entry["valueFrom"]["configMapKeyRef"]["name"]);
     let env_from = items(&container["envFrom"]).map(|source| &source["configMapRef"]["name"]);
-    single.chain(env_from).filter_map(Value::as_str).map(str::to_owned).collect()
+    key_refs.chain(env_from).filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {

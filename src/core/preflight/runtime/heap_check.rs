@@ -35,12 +35,12 @@ pub enum HeapVerdict {
     Unknown,
 }
 
-/// A runtime also needs memory for threads, code and buffers. Below this limit, OOM kills are common.
+/// The heap plus 25% for the runtime's threads, code and buffers. Below this limit, OOM kills are common.
 pub const fn safe_limit(heap: u64) -> u64 {
     heap.saturating_add(heap / 4)
 }
 
-/// The same, rounded up to a whole Mi.
+/// Formats [`safe_limit`], rounded up to a whole Mi.
 pub fn format_safe_limit(heap: u64) -> String {
     ResourceKey::LimitsMemory.exact(safe_limit(heap).div_ceil(1 << 20) << 20)
 }
@@ -61,7 +61,7 @@ impl HeapCheck {
         matches!(self.heap.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
     }
 
-    /// `the heap of the JVM`.
+    /// The heap's name in messages, such as `the heap of the JVM`.
     pub fn heap(&self) -> String {
         match self.heap.runtime {
             Some(runtime) => format!("{} of {runtime}", runtime.limited_resource()),
@@ -69,7 +69,7 @@ impl HeapCheck {
         }
     }
 
-    /// `-Xmx in JAVA_TOOL_OPTIONS`.
+    /// The setting's name in messages, such as `-Xmx in JAVA_TOOL_OPTIONS`.
     pub fn setting(&self) -> String {
         let Heap { setting, variable, .. } = &self.heap;
         variable.map_or_else(|| (*setting).to_owned(), |variable| format!("{setting} in {variable}"))
@@ -89,22 +89,22 @@ impl HeapCheck {
     fn notes(&self) -> Vec<String> {
         let Self { container, after, .. } = self;
         let (heap, setting, limit) = (self.heap(), self.setting(), ResourceKey::LimitsMemory.display(*after));
-        let most = match self.heap.max {
+        let max_heap = match self.heap.max {
             MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.verdict() == HeapVerdict::Unknown => {
                 let reason = format!("options that cannot be resolved may override {setting}");
                 return vec![format!(
                     "container {container}: {reason}: it is unknown whether {heap} fits limits.memory {limit}"
                 )];
             }
-            MaxHeap::Bytes(most) | MaxHeap::OfLimit(most) => most,
+            MaxHeap::Bytes(max_heap) | MaxHeap::OfLimit(max_heap) => max_heap,
             // Most Secrets hold no heap settings, so only warn for a decrease.
             MaxHeap::Unknown(_)
                 if self.heap.setting == "envFrom" && self.before.is_some_and(|before| before <= *after) =>
             {
                 return Vec::new();
             }
-            MaxHeap::Unknown(hidden) => {
-                let why = match hidden {
+            MaxHeap::Unknown(source) => {
+                let why = match source {
                     UnknownSource::Secret => "comes from a Secret, which is never read",
                     UnknownSource::ConfigMap => "comes from a ConfigMap that cannot be read",
                     UnknownSource::Start => "depends on what the container was started with, which is not known",
@@ -114,25 +114,25 @@ impl HeapCheck {
                 return vec![format!("container {container}: {message}")];
             }
         };
-        let (shown, enough) = (ResourceKey::LimitsMemory.display(most), format_safe_limit(most));
-        let stands = match self.verdict() {
+        let (shown, enough) = (ResourceKey::LimitsMemory.display(max_heap), format_safe_limit(max_heap));
+        let relation = match self.verdict() {
             HeapVerdict::TooSmall => Some("is below"),
             HeapVerdict::Tight => Some("leaves little headroom above"),
             HeapVerdict::Fits | HeapVerdict::Unknown => None,
         };
-        let tight = stands.map(|stands| {
+        let tight = relation.map(|relation| {
             format!(
-                "container {container}: limits.memory {limit} {stands} {heap}, which may grow to {shown} ({setting}): with less than \
+                "container {container}: limits.memory {limit} {relation} {heap}, which may grow to {shown} ({setting}): with less than \
                  {enough} it may be OOM-killed"
             )
         });
-        let grows = self.before.is_some_and(|before| before < *after) && most < *after;
+        let grows = self.before.is_some_and(|before| before < *after) && max_heap < *after;
         // A restarted runtime computes its percentage from the new limit.
         let stays = grows && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
         let stays = self.heap.runtime.filter(|_| stays).map(|runtime| {
-            let grows = runtime.limited_resource();
+            let resource = runtime.limited_resource();
             format!(
-                "container {container}: {runtime} read its limit at startup and will not use the increase: {grows} stays at {shown} ({setting})"
+                "container {container}: {runtime} read its limit at startup and will not use the increase: {resource} stays at {shown} ({setting})"
             )
         });
         tight.into_iter().chain(stays).chain(self.untested_heap_warning()).collect()
@@ -152,8 +152,8 @@ impl HeapCheck {
 }
 
 /// Errors for limits below the heap.
-pub fn heap_errors(found: &[HeapCheck], workload: &WorkloadRef) -> Vec<PreflightError> {
-    let refused = found.iter().filter(|one| one.is_refused(found));
+pub fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<PreflightError> {
+    let refused = checks.iter().filter(|check| check.is_refused(checks));
     let mut refused = refused.cloned().collect::<Vec<_>>();
     refused.dedup_by(|a, b| (&a.container, a.after, &a.heap) == (&b.container, b.after, &b.heap));
     let error = |runtime| PreflightError::HeapExceedsLimit { workload: workload.clone(), runtime: Box::new(runtime) };
@@ -161,10 +161,10 @@ pub fn heap_errors(found: &[HeapCheck], workload: &WorkloadRef) -> Vec<Preflight
 }
 
 /// The distinct warnings.
-pub fn heap_warnings(found: &[HeapCheck]) -> Vec<String> {
-    found
+pub fn heap_warnings(checks: &[HeapCheck]) -> Vec<String> {
+    checks
         .iter()
-        .filter(|one| !one.is_refused(found))
+        .filter(|check| !check.is_refused(checks))
         .flat_map(HeapCheck::notes)
         .collect::<BTreeSet<_>>()
         .into_iter()

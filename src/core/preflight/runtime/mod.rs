@@ -119,6 +119,6 @@ impl UnknownSource {
 
     /// The source of an unknown value in `text`, if it has one.
     fn within(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|hidden| text.contains(hidden.marker()))
+        Self::ALL.into_iter().find(|source| text.contains(source.marker()))
     }
 }

@@ -1,7 +1,7 @@
 //! Heap settings, in each runtime's order of precedence.
 //!
-//! JVM: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, the command line, then `_JAVA_OPTIONS`. The last one wins, and a size overrides a
-//! percentage. Node.js: the command line overrides `NODE_OPTIONS`, and a percentage overrides a size.
+//! JVM: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, the command line, then `_JAVA_OPTIONS`. The last one wins, and a size
+//! overrides a percentage. Node.js: the command line overrides `NODE_OPTIONS`, and a percentage overrides a size.
 
 use super::commands::{Command, Values, program, split};
 use super::{Heap, MaxHeap, Runtime, UnknownSource};
@@ -48,7 +48,7 @@ const NODE_JS: Launcher = Launcher {
 };
 
 impl Launcher {
-    /// The runtime's arguments, if the command starts it for more than its version.
+    /// The runtime's arguments. `None` if the command does not start the runtime, or only prints its version.
     fn arguments<'a>(&self, command: &'a Command) -> Option<&'a [String]> {
         let start = command.words.iter().position(|word| self.programs.contains(&program(word)))?;
         let arguments = &command.words[start + 1..];
@@ -84,11 +84,11 @@ impl Launcher {
     fn largest(&self, commands: &[Command], heap: impl Fn(&Command, &Values) -> Option<Heap>) -> Option<Heap> {
         let is_started = commands.iter().any(|command| self.arguments(command).is_some());
         let empty = Values::new();
-        let of = |command: &Command| {
+        let heap_of = |command: &Command| {
             let is_other_program = is_started && self.arguments(command).is_none();
             heap(command, if is_other_program { &empty } else { &command.environment })
         };
-        let heaps = commands.iter().filter_map(of).collect::<Vec<_>>();
+        let heaps = commands.iter().filter_map(heap_of).collect::<Vec<_>>();
         let may_be_larger = heaps.iter().any(|heap| heap.may_be_larger || heap.max.bytes().is_none());
         let largest =
             heaps.into_iter().max_by_key(|heap| (heap.max.bytes().filter(|_| !heap.is_default()), heap.max.bytes()))?;
@@ -132,9 +132,9 @@ impl Setting {
     /// A word that may stand for any options: an unresolved variable or an options file.
     fn unresolved((option, variable): &RuntimeOption) -> Option<Self> {
         let is_file = ["@", "-XX:Flags=", "-XX:VMOptionsFile="].iter().any(|prefix| option.starts_with(prefix));
-        let hidden = UnknownSource::within(option).filter(|_| !option.starts_with('-'));
-        let hidden = hidden.or(is_file.then_some(UnknownSource::Unparsed))?;
-        Some(Self { name: variable.unwrap_or("an option"), variable: None, value: Err(hidden) })
+        let source = UnknownSource::within(option).filter(|_| !option.starts_with('-'));
+        let source = source.or(is_file.then_some(UnknownSource::Unparsed))?;
+        Some(Self { name: variable.unwrap_or("an option"), variable: None, value: Err(source) })
     }
 
     fn heap(self, runtime: Runtime, max: fn(u64) -> MaxHeap) -> Heap {
@@ -147,7 +147,7 @@ impl Setting {
 fn unless_overridden(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Setting>) -> Option<Heap> {
     let Some(unresolved) = unresolved else { return heap };
     match heap.filter(|heap| !heap.is_default() && unresolved.value == Err(UnknownSource::Unparsed)) {
-        // Usually an optional `$JAVA_OPTS`: the explicit setting still refuses a limit that is too small.
+        // Usually an optional `$JAVA_OPTS`. Keep the explicit setting, so that a limit below it is still refused.
         Some(heap) => Some(Heap { may_be_larger: true, ..heap }),
         None => Some(unresolved.heap(runtime, MaxHeap::Bytes)),
     }
@@ -180,7 +180,7 @@ fn jvm(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
     let computed = percentage.or(default).map(|setting| {
         // `-XX:MaxRAM` replaces the container's limit, even if it is larger.
         let memory = max_ram.map_or(memory.ok_or(UnknownSource::Start), |max_ram| max_ram.value);
-        let value = setting.value.and_then(|percentage| Ok(jvm_share(memory?, percentage, min_percentage)));
+        let value = setting.value.and_then(|percentage| Ok(jvm_max_heap(memory?, percentage, min_percentage)));
         let exceeds = |initial: &Setting| initial.value.is_ok_and(|initial| initial > value.unwrap_or(0));
         match (initial.filter(exceeds), max_ram) {
             // The maximum heap is never below the initial heap.
@@ -199,13 +199,13 @@ fn jvm(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
 const MIN_HEAP: u64 = 130_862_280;
 
 /// `set_heap_size` of `HotSpot`: with little memory, `-XX:MinRAMPercentage` applies instead.
-fn jvm_share(memory: u64, percentage: u64, min_percentage: u64) -> u64 {
-    let small = part(memory, min_percentage);
-    if small < MIN_HEAP { small } else { part(memory, percentage).max(MIN_HEAP) }
+fn jvm_max_heap(memory: u64, percentage: u64, min_percentage: u64) -> u64 {
+    let small = percent_of(memory, min_percentage);
+    if small < MIN_HEAP { small } else { percent_of(memory, percentage).max(MIN_HEAP) }
 }
 
 /// `percentage` is in thousandths of a percent.
-fn part(memory: u64, percentage: u64) -> u64 {
+fn percent_of(memory: u64, percentage: u64) -> u64 {
     u64::try_from(u128::from(memory) * u128::from(percentage) / 100_000).unwrap_or(u64::MAX)
 }
 
@@ -223,7 +223,7 @@ fn node(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> 
         }
     }
     let of_limit = percentage.map(|setting| {
-        let value = setting.value.and_then(|percentage| Ok(part(limit.ok_or(UnknownSource::Start)?, percentage)));
+        let value = setting.value.and_then(|percentage| Ok(percent_of(limit.ok_or(UnknownSource::Start)?, percentage)));
         Setting { value, ..setting }.heap(Runtime::Node, MaxHeap::OfLimit)
     });
     unless_overridden(Runtime::Node, of_limit.or(size.map(|size| size.heap(Runtime::Node, MaxHeap::Bytes))), unresolved)

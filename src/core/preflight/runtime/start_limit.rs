@@ -1,4 +1,5 @@
-//! The memory limit that a running container started with. A runtime sizes its heap from that limit, and no API field keeps it.
+//! The memory limit that a running container started with. A runtime sizes its heap from that limit, and no API field
+//! keeps it.
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -15,8 +16,8 @@ pub(super) fn limit_of(container: &Value) -> Option<u64> {
     Some(limit).filter(|limit| *limit > 0)
 }
 
-/// The current limit, unless the pod was resized after the container started. Then the limit comes from the record or the template,
-/// and is `None` if neither is reliable. `runs` is oldest first.
+/// The memory limit that the container started with. If the pod was resized since, the limit comes from the record or
+/// the template, and is `None` if neither is reliable. `runs` is oldest first.
 pub(super) fn at_start(
     pod: &PodView,
     manifest: &Value,
@@ -44,12 +45,13 @@ pub(super) fn at_start(
         let Some(first) = later_runs.clone().next() else { return current };
         let baseline = first.baselines.first().and_then(|(values, _)| limit(values));
         let is_uniform = first.baselines.iter().all(|(values, _)| limit(values) == baseline);
-        // Within the same second, a restart may be the run's own.
+        // A restart in the run's first second may have been caused by the run.
         if is_uniform && started + i64::from(!is_first_start) <= first.at.as_second() {
             return baseline;
         }
     }
-    // `adopt` changes the template without changing the pods' hash, so a limit that a run has set proves nothing.
+    // `adopt` changes the template without changing the pods' hash, so the template's limit is unreliable if a later
+    // run set it.
     let template = limit(&workload.template);
     let has_all_runs = runs.first().is_none_or(|run| run.started.run == 1 || run.at.as_second() < started);
     let is_original = workload.revision_annotation.is_none()

@@ -21,7 +21,7 @@ pub struct OversizedVolumes {
 }
 
 pub fn oversized_volumes(group: &PodGroup<'_>, manifest: &Value) -> Vec<OversizedVolumes> {
-    let of = |(container, limit): (&Value, u64)| {
+    let check_container = |(container, limit): (&Value, u64)| {
         let is_writable = |volume: &&Value| {
             items(&container["volumeMounts"]).any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)
         };
@@ -41,7 +41,7 @@ pub fn oversized_volumes(group: &PodGroup<'_>, manifest: &Value) -> Vec<Oversize
             limit,
         })
     };
-    group.containers(manifest).filter_map(of).collect()
+    group.containers(manifest).filter_map(check_container).collect()
 }
 
 impl fmt::Display for OversizedVolumes {

@@ -38,7 +38,7 @@ fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, rest
     errors.chain(heap_warnings(&heaps)).collect::<Vec<_>>().join("\n")
 }
 
-const SHARE: &str = "-XX:MaxRAMPercentage=50";
+const PERCENTAGE_OPTION: &str = "-XX:MaxRAMPercentage=50";
 
 #[test]
 fn a_size_is_compared_with_the_new_limit() {
@@ -55,22 +55,22 @@ fn a_size_is_compared_with_the_new_limit() {
 #[test]
 fn a_percentage_uses_the_limit_at_startup() {
     let with = |resized, restarts| {
-        let messages = messages(SHARE, "limits.memory=2Gi", "limits.memory=600Mi", resized, restarts);
+        let messages = messages(PERCENTAGE_OPTION, "limits.memory=2Gi", "limits.memory=600Mi", resized, restarts);
         messages.lines().next().unwrap_or_default().to_owned()
     };
-    // Never resized, or started after it: half of 1Gi.
+    // Never resized, or started after the resize: half of 1Gi.
     assert_snapshot!(with(None, false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
     assert_snapshot!(with(Some("2026-12-01T11:00:00Z"), false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
     // Resized after it started: half of the template's limit.
     assert_snapshot!(with(Some("2026-12-01T13:00:00Z"), false), @"refused: deployment/api: container app would have limits.memory 600Mi, but the heap of the JVM may grow to 1Gi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS)");
     // Restarted by the resize: half of the new limit.
     assert_snapshot!(with(None, true), @"");
-    assert_snapshot!(messages(SHARE, "limits.memory=1Gi", "limits.memory=2Gi", None, true), @"");
+    assert_snapshot!(messages(PERCENTAGE_OPTION, "limits.memory=1Gi", "limits.memory=2Gi", None, true), @"");
 }
 
 #[test]
 fn a_heap_that_shrinks_at_the_next_start_is_reported() {
-    let with = |restarts| messages(SHARE, "limits.memory=1Gi", "limits.memory=768Mi", None, restarts);
+    let with = |restarts| messages(PERCENTAGE_OPTION, "limits.memory=1Gi", "limits.memory=768Mi", None, restarts);
     assert_snapshot!(with(false), @"container app: the heap of the JVM (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS) will shrink at the next container start, which this run does not test under load; set a fixed heap size to keep it");
     assert_snapshot!(with(true), @"");
 }
@@ -78,11 +78,11 @@ fn a_heap_that_shrinks_at_the_next_start_is_reported() {
 #[test]
 fn an_unknown_startup_limit_is_reported() {
     let resized = Some("2026-12-01T13:00:00Z");
-    assert_snapshot!(messages(SHARE, "", "limits.memory=600Mi", resized, false), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on what the container was started with, which is not known: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
+    assert_snapshot!(messages(PERCENTAGE_OPTION, "", "limits.memory=600Mi", resized, false), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on what the container was started with, which is not known: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
 }
 
 #[test]
-fn pods_that_were_started_alike_are_read_once() {
+fn pods_with_the_same_settings_form_one_group() {
     let workload = testing::workload("");
     let spec = testing::run_spec(&workload.reference, &containers(&[("app", "limits.memory=2Gi")]));
     let pod = |uid: &str, generation| PodView {

@@ -23,7 +23,7 @@ fn detected(container: &Value) -> String {
         let max_heap = match heap.max {
             MaxHeap::Bytes(max_heap) => Bytes::new(max_heap).to_string(),
             MaxHeap::OfLimit(max_heap) => format!("{} of the limit", Bytes::new(max_heap)),
-            MaxHeap::Unknown(hidden) => format!("{hidden:?}"),
+            MaxHeap::Unknown(source) => format!("{source:?}"),
         };
         let qualifier = if heap.may_be_larger && heap.max.bytes().is_some() { " or more" } else { "" };
         let setting = if heap.is_default() { "default" } else { heap.setting };
@@ -47,20 +47,20 @@ fn with(variables: &[(&str, &str)], command: &[&str]) -> String {
 #[case::bytes("-Xmx536870912", "512Mi")]
 #[case::the_last_one("-Xmx1g -Xms64m -Xmx512m", "512Mi")]
 #[case::quoted("-Dname='a b' \"-Xmx512m\"", "512Mi")]
-fn sizes_of_the_jvm(#[case] options: &str, #[case] want: &str) {
+fn jvm_size_units(#[case] options: &str, #[case] want: &str) {
     assert_eq!(with(&[("JAVA_TOOL_OPTIONS", options)], &[]), format!("-Xmx in JAVA_TOOL_OPTIONS: {want}"));
 }
 
 #[rstest]
-#[case::share("-XX:MaxRAMPercentage=75.0", "-XX:MaxRAMPercentage: 768Mi of the limit")]
-#[case::half_percents("-XX:MaxRAMPercentage=12.5", "-XX:MaxRAMPercentage: 128Mi of the limit")]
-#[case::a_size_wins_over_a_share("-Xmx512m -XX:MaxRAMPercentage=75", "-Xmx: 512Mi")]
+#[case::percentage("-XX:MaxRAMPercentage=75.0", "-XX:MaxRAMPercentage: 768Mi of the limit")]
+#[case::fractional_percentage("-XX:MaxRAMPercentage=12.5", "-XX:MaxRAMPercentage: 128Mi of the limit")]
+#[case::a_size_overrides_a_percentage("-Xmx512m -XX:MaxRAMPercentage=75", "-Xmx: 512Mi")]
 #[case::max_ram_below_the_limit("-XX:MaxRAM=512m -XX:MaxRAMPercentage=50", "-XX:MaxRAMPercentage: 256Mi")]
-#[case::with_little_memory_another_share_counts(
+#[case::min_ram_percentage_applies_to_little_memory(
     "-XX:MaxRAM=128m -XX:MaxRAMPercentage=90",
     "-XX:MaxRAMPercentage: 64Mi"
 )]
-#[case::by_its_long_name("-XX:MaxHeapSize=1g", "-XX:MaxHeapSize: 1Gi")]
+#[case::max_heap_size("-XX:MaxHeapSize=1g", "-XX:MaxHeapSize: 1Gi")]
 #[case::default_heap("-server", "default: 256Mi of the limit")]
 #[case::initial_heap_below_the_default("-Xms64m", "default: 256Mi of the limit")]
 #[case::initial_heap_above_the_default("-Xms2g", "-Xms: 2Gi")]
@@ -80,7 +80,7 @@ fn jvm_heap_options(#[case] options: &str, #[case] want: &str) {
 
 #[rstest]
 #[case::command_over_both(&["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"], "-Xmx: 64Mi")]
-#[case::the_undocumented_one_is_last(&["_JAVA_OPTIONS", "JDK_JAVA_OPTIONS"], "-Xmx in _JAVA_OPTIONS: 512Mi")]
+#[case::underscore_java_options_is_last(&["_JAVA_OPTIONS", "JDK_JAVA_OPTIONS"], "-Xmx in _JAVA_OPTIONS: 512Mi")]
 fn which_variable_wins(#[case] variables: &[&str], #[case] want: &str) {
     let variables = variables.iter().map(|name| (*name, "-Xmx512m")).collect::<Vec<_>>();
     assert_eq!(with(&variables, &["java", "-cp", "lib/*", "-Xmx64m", "Main", "-Xmx1g"]), want);
@@ -92,8 +92,8 @@ fn which_variable_wins(#[case] variables: &[&str], #[case] want: &str) {
 #[case::node(&["node", "-r", "dotenv/config", "--max-old-space-size=512", "app.js"], "--max-old-space-size: 512Mi")]
 #[case::underscores(&["/usr/bin/node", "--max_old_space_size=512", "app.js"], "--max-old-space-size: 512Mi")]
 #[case::an_option_of_the_script(&["node", "app.js", "--max-old-space-size=512"], "--max-old-space-size in NODE_OPTIONS: 1Gi")]
-#[case::a_share_wins(&["node", "--max-old-space-size-percentage=50", "app.js"], "--max-old-space-size-percentage: 512Mi of the limit")]
-fn the_command_of_node_wins(#[case] command: &[&str], #[case] want: &str) {
+#[case::a_percentage_overrides_a_size(&["node", "--max-old-space-size-percentage=50", "app.js"], "--max-old-space-size-percentage: 512Mi of the limit")]
+fn the_node_command_line_overrides_node_options(#[case] command: &[&str], #[case] want: &str) {
     assert_eq!(with(&[("NODE_OPTIONS", "--enable-source-maps --max-old-space-size=1024")], command), want);
 }
 
@@ -104,7 +104,7 @@ fn the_command_of_node_wins(#[case] command: &[&str], #[case] want: &str) {
 #[case("1024B", "GOMEMLIMIT: 1Ki")]
 #[case("off", "")]
 #[case("1Gi", "GOMEMLIMIT: Unparsed")]
-fn limits_of_go(#[case] value: &str, #[case] want: &str) {
+fn gomemlimit_values(#[case] value: &str, #[case] want: &str) {
     assert_eq!(with(&[("GOMEMLIMIT", value)], &["/app"]), want);
     assert_eq!(with(&[], &["env", &format!("GOMEMLIMIT={value}"), "/app"]), want);
 }
@@ -112,12 +112,12 @@ fn limits_of_go(#[case] value: &str, #[case] want: &str) {
 #[rstest]
 #[case::variables("exec java $JAVA_OPTS -jar app.jar", "-Xmx: 512Mi")]
 #[case::braces_and_a_default("java -Xmx${HEAP:-256m} -jar app.jar", "-Xmx: 256Mi")]
-#[case::set_on_the_way("cd /srv && export HEAP=128m; java -Xmx$HEAP -jar app.jar", "-Xmx: 128Mi")]
+#[case::exported_in_the_script("cd /srv && export HEAP=128m; java -Xmx$HEAP -jar app.jar", "-Xmx: 128Mi")]
 #[case::for_one_command(
     "NODE_OPTIONS='--max-old-space-size=64 --inspect' npm start",
     "--max-old-space-size in NODE_OPTIONS: 64Mi"
 )]
-#[case::of_the_image("java $NOBODY_KNOWS -Xmx64m -jar app.jar", "-Xmx: 64Mi")]
+#[case::variable_from_the_image("java $NOBODY_KNOWS -Xmx64m -jar app.jar", "-Xmx: 64Mi")]
 #[case::unclosed_quote("java \"-Xmx64m", "an option: Unparsed")]
 #[case::unparsable_without_a_runtime("echo 'hello", "")]
 #[case::line_continuation("exec java \\\n  -Xmx2g \\\n  -jar app.jar\n", "-Xmx: 2Gi")]
@@ -135,7 +135,7 @@ fn limits_of_go(#[case] value: &str, #[case] want: &str) {
 #[case::version_and_echo("java -version; echo java -Xmx4g; java -Xmx64m A", "-Xmx: 64Mi")]
 #[case::nested_shell("su app -c 'java -Xmx2g A'", "-Xmx: 2Gi")]
 #[case::eval("eval \"java $JAVA_OPTS A\"", "-Xmx: 512Mi")]
-fn scripts_of_a_shell(#[case] script: &str, #[case] want: &str) {
+fn shell_scripts(#[case] script: &str, #[case] want: &str) {
     for flags in ["-ec", "-ce"] {
         assert_eq!(with(&[("JAVA_OPTS", "-Xss1m -Xmx512m")], &["/bin/sh", flags, script]), want);
     }
@@ -144,8 +144,8 @@ fn scripts_of_a_shell(#[case] script: &str, #[case] want: &str) {
 proptest::proptest! {
     #[test]
     fn no_script_panics(script in "(java|eval|sh -c|-Xmx|X=|\\$X|[ é1$(){}`'\"#;|\n\\\\:-]){0,24}") {
-        let found = with(&[("X", "sh -c $X$X")], &["sh", "-c", &script]);
-        proptest::prop_assert!(found.len() < 200, "{found}");
+        let heaps = with(&[("X", "sh -c $X$X")], &["sh", "-c", &script]);
+        proptest::prop_assert!(heaps.len() < 200, "{heaps}");
     }
 }
 
@@ -164,25 +164,25 @@ fn a_shared_environment(#[case] program: &str, #[case] want: &str) {
 
 #[rstest]
 #[case::a_reference(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$(MB)m"]}), "-Xmx: 512Mi")]
-#[case::one_that_comes_later(
+#[case::a_forward_reference(
     json!({"env": [{"name": "_JAVA_OPTIONS", "value": "-Xmx$(MB)m"}, {"name": "MB", "value": "512"}]}),
     "-Xmx in _JAVA_OPTIONS: Unparsed"
 )]
 #[case::escaped(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$$(MB)m"]}), "-Xmx: Unparsed")]
-#[case::a_map(json!({"envFrom": [{"configMapRef": {"name": "jvm"}}]}), "-Xmx in JAVA_TOOL_OPTIONS: 256Mi")]
-#[case::a_variable_over_a_map(
+#[case::a_config_map(json!({"envFrom": [{"configMapRef": {"name": "jvm"}}]}), "-Xmx in JAVA_TOOL_OPTIONS: 256Mi")]
+#[case::env_overrides_env_from(
     json!({"envFrom": [{"configMapRef": {"name": "jvm"}}], "env": [{"name": "JAVA_TOOL_OPTIONS", "value": "-Xmx1g"}]}),
     "-Xmx in JAVA_TOOL_OPTIONS: 1Gi"
 )]
-#[case::a_key_of_a_map(
+#[case::a_config_map_key(
     json!({"env": [{"name": "HEAP", "valueFrom": {"configMapKeyRef": {"name": "jvm", "key": "heap"}}}], "args": ["-Xmx$(HEAP)"]}),
     "-Xmx: 300Mi"
 )]
-#[case::a_map_that_may_not_be_read(
+#[case::an_unreadable_config_map(
     json!({"env": [{"name": "NODE_OPTIONS", "valueFrom": {"configMapKeyRef": {"name": "barred", "key": "o"}}}]}),
     "NODE_OPTIONS: ConfigMap"
 )]
-#[case::a_key_that_may_be_missing(
+#[case::a_missing_optional_key(
     json!({"env": [{"name": "NODE_OPTIONS", "valueFrom": {"configMapKeyRef": {"name": "jvm", "key": "o", "optional": true}}}]}), ""
 )]
 #[case::a_secret(
