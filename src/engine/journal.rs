@@ -20,7 +20,7 @@ pub struct Journal {
     pub version: Version,
     by: String,
     /// A pending warning that a write removed secrets from the record.
-    removed: Option<String>,
+    redaction_warning: Option<String>,
 }
 
 /// The result of an append.
@@ -42,7 +42,7 @@ impl Journal {
 
     /// Uses an earlier read. If that is stale, the next write detects it.
     pub fn from_stored(subject: RecordOwner, StoredRecord { record, version }: StoredRecord, by: &str) -> Self {
-        Self { subject, record, version, by: by.to_owned(), removed: None }
+        Self { subject, record, version, by: by.to_owned(), redaction_warning: None }
     }
 
     /// Writes entries exactly once. An unknown outcome is retried until it is known.
@@ -62,14 +62,14 @@ impl Journal {
         self.record.clone().append(append.clone()).map_err(|error| self.unreadable(error.to_string()))?;
         loop {
             // Recomputed on each attempt, so that a concurrently removed denial is not restored.
-            let fold = match starts_run {
+            let compacted = match starts_run {
                 Some((run, supersedes)) => self.compaction(run, supersedes, at),
                 None => self.should_redact(&append).then(|| self.record.snapshot()),
             };
-            let tried = match store.append(&self.subject, &self.version, &append, fold.as_ref()).await {
+            let resolved = match store.append(&self.subject, &self.version, &append, compacted.as_ref()).await {
                 Ok(version) => {
                     self.version = version;
-                    if fold.is_some() {
+                    if compacted.is_some() {
                         self.mark_redacted();
                     }
                     let next = std::mem::take(&mut self.record).append(append);
@@ -79,7 +79,7 @@ impl Journal {
                 Err(StoreError::Conflict { .. }) => self.resolve_conflict(store, &append).await,
                 Err(error) => Err(error),
             };
-            match tried {
+            match resolved {
                 Ok(Some(appended)) => return Ok(appended),
                 Ok(None) => {}
                 // If the write succeeded, the retry returns a conflict.
@@ -92,22 +92,22 @@ impl Journal {
         }
     }
 
-    /// Whether this write should rewrite the record to remove secrets. Not for bookkeeping during an active run,
-    /// because an older version would mistake the rewrite for a takeover. Not for incidental writes either, which
+    /// Whether this write should rewrite the record to remove secrets. Bookkeeping during an active run does not,
+    /// because an older version would mistake the rewrite for a takeover. Incidental writes do not either, because they
     /// cannot show the warning.
     fn should_redact(&self, append: &Append) -> bool {
         let is_bookkeeping = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
         let is_incidental = |entry: &Entry| matches!(entry, Entry::SupersedeRequested { .. } | Entry::Persisted { .. });
         let entries = &append.entries;
-        let can_skip = !entries.iter().any(is_incidental)
+        let may_rewrite = !entries.iter().any(is_incidental)
             && (self.record.active().is_none() || !entries.iter().all(is_bookkeeping));
-        self.record.had_secrets && can_skip
+        self.record.had_secrets && may_rewrite
     }
 
     fn mark_redacted(&mut self) {
         if std::mem::take(&mut self.record.had_secrets) {
             let workload = &self.subject.workload;
-            self.removed = Some(format!(
+            self.redaction_warning = Some(format!(
                 "the record of {workload} held a password or token for Prometheus, from an earlier version: it was removed; \
                  anyone who can read ConfigMaps in namespace {} could have read it, so rotate it",
                 workload.namespace
@@ -117,11 +117,11 @@ impl Journal {
 
     /// Takes the pending warning about removed secrets.
     pub fn removed(&mut self) -> Option<String> {
-        self.removed.take()
+        self.redaction_warning.take()
     }
 
     /// The compacted history that replaces the entries when a run starts. A finished run is summarized. A superseded
-    /// run holds the baselines and is stored whole, as one snapshot however many it superseded itself.
+    /// run is stored in full, because it has the baselines; a chain of superseded runs becomes one snapshot.
     fn compaction(&self, run: u32, supersedes: Option<u32>, at: Timestamp) -> Option<CompactedHistory> {
         if matches!(self.version, Version::Absent) {
             return None;
@@ -213,9 +213,9 @@ impl Journal {
     }
 }
 
-/// Whether `now` differs from `before` only by writes that need no lease: a supersede request, an allowed revision or a
-/// persistence update.
-fn only_lease_free_changes(before: &Record, now: &Record) -> bool {
+/// Whether `after` differs from `before` only by writes that need no lease: a supersede request, an allowed revision or
+/// a persistence update.
+fn only_lease_free_changes(before: &Record, after: &Record) -> bool {
     let run = |record: &Record| {
         let mut run = record.run.clone();
         if let Some(run) = &mut run {
@@ -234,8 +234,9 @@ fn only_lease_free_changes(before: &Record, now: &Record) -> bool {
         runs
     };
     let denied = &before.compacted.denied;
-    let fewer = now.compacted.denied.iter().all(|(revision, denial)| denied.get(revision) == Some(denial));
-    fewer && runs(now) == runs(before) && run(now) == run(before)
+    let has_no_new_denials =
+        after.compacted.denied.iter().all(|(revision, denial)| denied.get(revision) == Some(denial));
+    has_no_new_denials && runs(after) == runs(before) && run(after) == run(before)
 }
 
 /// The outcome without its persistence state, which any process may update.

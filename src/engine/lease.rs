@@ -28,7 +28,7 @@ impl ProcessIdentity {
     }
 }
 
-/// A lease held by this process. A clone is renewed in the background and then replaces it.
+/// A lease held by this process. To renew it in the background, renew a clone and replace the original with it.
 #[derive(Clone, Debug)]
 pub struct HeldLease {
     subject: RecordOwner,
@@ -63,26 +63,26 @@ pub enum AcquireWait<'a> {
     Server(&'a StoreError),
 }
 
-/// Acquires the lease. Waits for a held lease to go stale, and fails as soon as its holder renews it. `waiting` reports
-/// progress. `guess` is the lease's likely state, which saves the first read.
+/// Acquires the lease. Waits for a held lease to go stale, and fails as soon as its holder renews it. `on_wait` reports
+/// progress. `expected_claim` is the lease's likely state, which saves the first read.
 pub async fn acquire(
     store: &impl Store,
     subject: &RecordOwner,
     holder: &ProcessIdentity,
-    mut guess: Option<LeaseClaim<'static>>,
-    mut waiting: impl FnMut(AcquireWait<'_>),
+    mut expected_claim: Option<LeaseClaim<'static>>,
+    mut on_wait: impl FnMut(AcquireWait<'_>),
 ) -> Result<HeldLease, LeaseError> {
     let started = DualInstant::now();
     let start = started.instant;
     let mut watch = LeaseWatch::default();
     loop {
-        let guess = guess.take();
-        let lease = if guess.is_some() { None } else { store.read_lease(subject).await? };
+        let expected_claim = expected_claim.take();
+        let lease = if expected_claim.is_some() { None } else { store.read_lease(subject).await? };
         let claim = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
         match (watch.observe(lease.as_ref(), start.elapsed()), &lease) {
             (LeaseLiveness::Free | LeaseLiveness::Stale, _) => {
                 let sent_at = DualInstant::now();
-                match store.acquire_lease(subject, guess.unwrap_or(claim), &holder.identity).await {
+                match store.acquire_lease(subject, expected_claim.unwrap_or(claim), &holder.identity).await {
                     Ok(version) => {
                         let identity = holder.identity.clone();
                         return Ok(HeldLease { subject: subject.clone(), identity, version, renewed: sent_at });
@@ -91,7 +91,7 @@ pub async fn acquire(
                     Err(StoreError::Conflict { .. }) => watch = LeaseWatch::default(),
                     // The write may have succeeded; the next read will show it.
                     Err(error @ StoreError::Unknown { .. }) if start.elapsed() < ACQUIRE_RETRY_TIMEOUT => {
-                        waiting(AcquireWait::Server(&error));
+                        on_wait(AcquireWait::Server(&error));
                         watch = LeaseWatch::default();
                         tokio::time::sleep(LEASE_POLL_INTERVAL).await;
                     }
@@ -103,7 +103,7 @@ pub async fn acquire(
                 return Ok(HeldLease { subject, identity, version: lease.version.clone(), renewed: started });
             }
             (LeaseLiveness::Watching { left }, Some(lease)) => {
-                waiting(AcquireWait::Holder(lease, left));
+                on_wait(AcquireWait::Holder(lease, left));
                 tokio::time::sleep(LEASE_POLL_INTERVAL.min(left)).await;
             }
             (LeaseLiveness::Alive, Some(lease)) => {
@@ -157,7 +157,7 @@ impl HeldLease {
         let sent_at = DualInstant::now();
         let version = match store.acquire_lease(&self.subject, LeaseClaim::Renew(&self.version), &self.identity).await {
             Err(StoreError::Conflict { .. }) => self.resolve_conflict(store).await,
-            held => held.map_err(|error| RenewResult::failed(&error)),
+            result => result.map_err(|error| RenewResult::failed(&error)),
         };
         match version {
             Ok(version) => {
@@ -178,7 +178,7 @@ impl HeldLease {
             // its RBAC are being deleted.
             Ok(None) => match store.acquire_lease(&self.subject, LeaseClaim::New, &self.identity).await {
                 Err(error @ StoreError::Forbidden { .. }) => Err(RenewResult::Unknown(error.to_string())),
-                held => held.map_err(|error| RenewResult::failed(&error)),
+                result => result.map_err(|error| RenewResult::failed(&error)),
             },
             Err(error) => Err(RenewResult::failed(&error)),
         }
@@ -287,7 +287,7 @@ mod tests {
         }
     }
 
-    async fn held() -> (FakeLeaseStore, HeldLease, ProcessIdentity) {
+    async fn acquired_lease() -> (FakeLeaseStore, HeldLease, ProcessIdentity) {
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".to_owned(), name: "web".to_owned() };
         let (store, holder) = (FakeLeaseStore::default(), ProcessIdentity::new("ann", "desk"));
@@ -299,7 +299,7 @@ mod tests {
 
     #[tokio::test]
     async fn release_retries_after_an_abandoned_renewal() {
-        let (store, lease, holder) = held().await;
+        let (store, lease, holder) = acquired_lease().await;
         store.change(None, Some(&holder.identity)).unwrap();
         lease.release(&store).await;
         assert_eq!(store.holder(), None);
@@ -307,7 +307,7 @@ mod tests {
 
     #[tokio::test]
     async fn release_leaves_a_lease_held_by_another_process() {
-        let (store, lease, _) = held().await;
+        let (store, lease, _) = acquired_lease().await;
         store.change(None, Some("bob@laptop:1:2")).unwrap();
         lease.release(&store).await;
         assert_eq!(store.holder().as_deref(), Some("bob@laptop:1:2"));

@@ -30,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 pub async fn install_policies(policies: &dyn PolicyClient, request: &PersistRequest) -> PersistOutcome {
     let until = Instant::now() + ACTIVATION_TIMEOUT;
     loop {
-        match attempt(policies, request).await {
+        match try_install(policies, request).await {
             Ok(outcome) => return outcome,
             // Every write is idempotent.
             Err(ClusterError::Unknown { .. }) if Instant::now() < until => tokio::time::sleep(RETRY_DELAY).await,
@@ -39,7 +39,7 @@ pub async fn install_policies(policies: &dyn PolicyClient, request: &PersistRequ
     }
 }
 
-async fn attempt(policies: &dyn PolicyClient, request: &PersistRequest) -> Result<PersistOutcome, ClusterError> {
+async fn try_install(policies: &dyn PolicyClient, request: &PersistRequest) -> Result<PersistOutcome, ClusterError> {
     let workload = &request.workload;
     let (template, installed) = futures::try_join!(policies.template(workload), policies.installed(Some(workload)))?;
     let Some(template) = template.filter(|template| template.uid == request.uid) else {
@@ -52,23 +52,24 @@ async fn attempt(policies: &dyn PolicyClient, request: &PersistRequest) -> Resul
         },
         _ => None,
     };
-    let drafts = match persist::decide(request, &template, new_pod.as_ref(), &installed) {
+    let manifests = match persist::decide(request, &template, new_pod.as_ref(), &installed) {
         PersistDecision::InTemplate => return Ok(PersistOutcome::InTemplate),
         PersistDecision::Refused(message) => return Ok(fail(policies, request, message).await),
-        PersistDecision::Write { drafts } => drafts,
+        PersistDecision::Write { drafts: manifests } => manifests,
     };
-    for draft in &drafts {
-        if let Err(AdmissionRejection(message)) = policies.put(draft).await? {
+    for manifest in &manifests {
+        if let Err(AdmissionRejection(message)) = policies.put(manifest).await? {
             return Ok(fail(policies, request, message).await);
         }
     }
-    for draft in &drafts {
-        if let Err(AdmissionRejection(message)) = verify_active(policies, workload, draft).await? {
+    for manifest in &manifests {
+        if let Err(AdmissionRejection(message)) = verify_active(policies, workload, manifest).await? {
             return Ok(fail(policies, request, message).await);
         }
     }
-    let is_in_template =
-        drafts.iter().any(|draft| draft.form == PolicyType::Template && template.has_blocks(&draft.blocks.want));
+    let is_in_template = manifests
+        .iter()
+        .any(|manifest| manifest.form == PolicyType::Template && template.has_blocks(&manifest.blocks.want));
     Ok(if is_in_template { PersistOutcome::InTemplate } else { PersistOutcome::Pending })
 }
 
@@ -86,14 +87,14 @@ async fn fail(policies: &dyn PolicyClient, request: &PersistRequest, message: St
 async fn verify_active(
     policies: &dyn PolicyClient,
     workload: &WorkloadRef,
-    draft: &PolicyManifest,
+    manifest: &PolicyManifest,
 ) -> Result<Result<(), AdmissionRejection>, ClusterError> {
-    let want = &draft.blocks.want;
-    match (draft.form, draft.owners.first()) {
+    let want = &manifest.blocks.want;
+    match (manifest.form, manifest.owners.first()) {
         (PolicyType::Warning, _) | (PolicyType::Pods, None) => Ok(Ok(())),
         (PolicyType::Template, _) => {
-            let send_probe = || probe(policies, workload, &draft.blocks);
-            probe_until(send_probe, |response| persist::shows_want(response, want, &draft.revision)).await
+            let send_probe = || probe(policies, workload, &manifest.blocks);
+            probe_until(send_probe, |response| persist::shows_want(response, want, &manifest.revision)).await
         }
         (PolicyType::Pods, Some(owner)) => {
             probe_until(|| policies.dry_run_create_pod(workload, owner, None), |response| response.has_blocks(want))
@@ -113,16 +114,16 @@ fn probe<'a>(policies: &'a dyn PolicyClient, workload: &'a WorkloadRef, blocks: 
     })
 }
 
-/// Probes until the responses satisfy `shows`. Returns `AdmissionRejection` on timeout.
+/// Probes until the responses satisfy `is_expected`. Returns `AdmissionRejection` on timeout.
 async fn probe_until<'a>(
     send_probe: impl Fn() -> ProbeFuture<'a>,
-    shows: impl Fn(&TemplateResources) -> bool,
+    is_expected: impl Fn(&TemplateResources) -> bool,
 ) -> Result<Result<(), AdmissionRejection>, ClusterError> {
     let until = Instant::now() + ACTIVATION_TIMEOUT;
     let mut successes = 0;
     loop {
         match send_probe().await? {
-            Ok(response) if shows(&response) => successes += 1,
+            Ok(response) if is_expected(&response) => successes += 1,
             Ok(_) => successes = 0,
             Err(refused) => return Ok(Err(refused)),
         }
@@ -153,8 +154,8 @@ pub async fn read_policies(
     }
 }
 
-/// Removes the policy of a pending revision and returns that revision. Values already in the template stay held.
-/// `recorded` is the pending revision according to the record.
+/// Removes the policy of a pending revision and returns that revision. Values that are already in the template stay
+/// enforced. `recorded` is the pending revision according to the record.
 pub async fn remove_pending_policy(
     policies: &dyn PolicyClient,
     workload: &WorkloadRef,
@@ -172,19 +173,19 @@ pub async fn remove_pending_policy(
             PolicyRole::Waiting | PolicyRole::Serving | PolicyRole::OptedOut
         )
     };
-    let Some(waiting) = installed.iter().find(is_pending) else { return Ok(None) };
-    if waiting.form == PolicyType::Pods {
-        // The template policy sorts first, so if there is one, it only holds existing values and can stay.
-        policies.remove(PolicyType::Pods, &waiting.name).await?;
-        return Ok(Some(waiting.revision.clone()));
+    let Some(pending) = installed.iter().find(is_pending) else { return Ok(None) };
+    if pending.form == PolicyType::Pods {
+        // The template policy sorts first, so if there is one, it is not pending and can stay.
+        policies.remove(PolicyType::Pods, &pending.name).await?;
+        return Ok(Some(pending.revision.clone()));
     }
-    let held = template.as_ref().filter(|template| !template.opted_out);
-    let earlier = held.and_then(|template| persist::holding_policy(waiting, template));
+    let opted_in = template.as_ref().filter(|template| !template.opted_out);
+    let earlier = opted_in.and_then(|template| persist::holding_policy(pending, template));
     let Some(earlier) = earlier else {
         remove_policies(policies, workload).await?;
-        return Ok(Some(waiting.revision.clone()));
+        return Ok(Some(pending.revision.clone()));
     };
-    // Keep holding the earlier revision, or the old manifest would revert it.
+    // Keep enforcing the earlier revision, or the old manifest would revert it.
     for policy in installed.iter().filter(|policy| policy.form != PolicyType::Template) {
         policies.remove(policy.form, &policy.name).await?;
     }
@@ -193,7 +194,7 @@ pub async fn remove_pending_policy(
         refused => refused,
     };
     match written {
-        Ok(()) => Ok(Some(waiting.revision.clone())),
+        Ok(()) => Ok(Some(pending.revision.clone())),
         Err(AdmissionRejection(reason)) => {
             let operation = format!("cannot restore the previous admission policy of {workload}");
             Err(ClusterError::Unknown { operation, reason })
@@ -247,9 +248,9 @@ pub async fn remove_policies(
         && policies.template(workload).await?.is_some()
     {
         let base = blocks.base();
-        let is_active =
+        let verified =
             probe_until(|| probe(policies, workload, blocks), |response| persist::shows_base(response, &base)).await?;
-        if let Err(AdmissionRejection(reason)) = is_active {
+        if let Err(AdmissionRejection(reason)) = verified {
             let operation = format!("cannot verify removal of the admission policy of {workload}");
             return Err(ClusterError::Unknown { operation, reason });
         }

@@ -19,7 +19,7 @@ pub(super) struct PodCache {
     changed: Option<BTreeSet<PodUid>>,
     /// Pods that match the selector but have an unknown owner, such as a new ReplicaSet.
     unowned: BTreeMap<PodUid, PodView>,
-    /// Such a pod appeared since the workload was last read.
+    /// A pod was added to `unowned` since the workload was last read.
     pub has_new_unowned: bool,
     /// Ready pods that were deleted or became unready since this counter was last reset.
     pub disruptions: usize,
@@ -55,10 +55,10 @@ impl PodCache {
                 for pod in pods {
                     // A patch response may be newer than the list.
                     let known = before.remove(&pod.uid);
-                    let was_ours = known.is_some();
+                    let was_owned = known.is_some();
                     let pod = known.filter(|known| pod.is_older_than(known)).unwrap_or(pod);
                     // Ownership cannot be resolved once the workload is deleted, so keep the pods that were known.
-                    if was_ours && matches!(self.workload, ObservedWorkload::Gone(_)) {
+                    if was_owned && matches!(self.workload, ObservedWorkload::Gone(_)) {
                         self.pods.insert(pod.uid.clone(), pod);
                     } else {
                         self.upsert(pod);
@@ -133,7 +133,7 @@ impl PodCache {
         }
     }
 
-    /// Updates the workload, and adopts cached pods whose owners are now known.
+    /// Updates the workload, and moves pods whose owners are now known out of `unowned`.
     pub(super) fn update_workload(&mut self, observed: Option<WorkloadView>) {
         let gone = |reason: &str| ObservedWorkload::Gone(reason.to_owned());
         let observed = match observed {

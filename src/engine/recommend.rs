@@ -48,7 +48,8 @@ impl PreflightRunner<'_> {
         Ok(recommendation)
     }
 
-    /// Only preflight reads heap settings, so a draft that it finds a heap for is revised and checked again.
+    /// Drafts a recommendation and runs preflight on it. Only preflight reads heap settings, so the draft is then
+    /// revised with them and checked again if it changed.
     async fn verify(
         &self,
         candidate: &Candidate,

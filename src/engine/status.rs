@@ -76,9 +76,9 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
             return Ok(None);
         };
         let StoredRecord { record, version } = stored?;
-        let kept = RecordAndLease { record: Arc::new(record), version, holder: LeaseHolder::Vacant };
+        let stored = RecordAndLease { record: Arc::new(record), version, holder: LeaseHolder::Vacant };
         let observed = ObservedWorkload::Gone("the workload was deleted".to_owned());
-        Ok(Some(self.build_status(reference, kept, &BTreeMap::new(), &observed, None, &BTreeMap::new())))
+        Ok(Some(self.build_status(reference, stored, &BTreeMap::new(), &observed, None, &BTreeMap::new())))
     }
 
     /// Calls `show` with a new snapshot after every change, until it breaks.
@@ -128,10 +128,11 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
             if !cache.listed {
                 continue;
             }
-            let (pods, observed, blind) =
+            let (pods, observed, outage) =
                 (&cache.pods, &cache.workload, cache.outage.clone().or_else(|| record_outage.clone()));
-            let status = self.build_status(&reference, stored.clone(), pods, observed, blind, &ready_since);
-            ready_since = status.inspection.as_ref().map(|survey| survey.ready_since.clone()).unwrap_or_default();
+            let status = self.build_status(&reference, stored.clone(), pods, observed, outage, &ready_since);
+            ready_since =
+                status.inspection.as_ref().map(|inspection| inspection.ready_since.clone()).unwrap_or_default();
             let workload = cache.known_workload();
             if show(&status, self.clock.now(), workload.as_ref()).is_break() {
                 return Ok(());
@@ -167,9 +168,9 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
         let now = self.clock.now();
         let observation = Observation { outage, ..Observation::new(now, pods, workload) };
         let foreign_record = matches!(stored.version, Version::Foreign { .. });
-        let made =
+        let snapshot =
             status(reference.clone(), stored.record, stored.holder, self.server_minor, &observation, ready_since);
-        Status { foreign_record, ..made }
+        Status { foreign_record, ..snapshot }
     }
 }
 

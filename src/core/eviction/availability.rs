@@ -70,9 +70,9 @@ impl WorkloadPods {
 
     /// Whether every replacement pod exists and is scheduled or unschedulable.
     fn is_scheduled(&self) -> bool {
-        let staying = self.pods.values().filter(|pod| pod.is_active);
-        let placed = staying.filter(|pod| pod.has_node || pod.unschedulable.is_some());
-        placed.count() >= self.expected()
+        let active = self.pods.values().filter(|pod| pod.is_active);
+        let scheduled = active.filter(|pod| pod.has_node || pod.unschedulable.is_some());
+        scheduled.count() >= self.expected()
     }
 }
 
@@ -83,13 +83,14 @@ pub struct Availability {
 }
 
 impl Availability {
-    /// Replaces the state with a full list. Only workloads that own an `is_chosen` pod are tracked.
-    pub fn replace(&mut self, pods: &[TargetPod], is_chosen: impl Fn(&PodUid) -> bool) {
-        for controller in pods.iter().filter(|pod| is_chosen(&pod.target.uid)).filter_map(|pod| pod.controller.clone())
+    /// Replaces the state with a full pod list. Only workloads that own a selected pod are tracked.
+    pub fn replace(&mut self, pods: &[TargetPod], is_selected: impl Fn(&PodUid) -> bool) {
+        for controller in
+            pods.iter().filter(|pod| is_selected(&pod.target.uid)).filter_map(|pod| pod.controller.clone())
         {
             self.workloads.entry(controller).or_default();
         }
-        self.workloads.values_mut().for_each(|group| group.pods.clear());
+        self.workloads.values_mut().for_each(|workload| workload.pods.clear());
         for pod in pods {
             self.insert(pod);
         }
@@ -97,28 +98,28 @@ impl Availability {
     }
 
     pub fn update(&mut self, pod: &TargetPod) {
-        if let Some(group) = self.insert(pod) {
-            group.update_counts();
+        if let Some(workload) = self.insert(pod) {
+            workload.update_counts();
         }
     }
 
     fn insert(&mut self, pod: &TargetPod) -> Option<&mut WorkloadPods> {
-        let group = self.workloads.get_mut(pod.controller.as_ref()?)?;
+        let workload = self.workloads.get_mut(pod.controller.as_ref()?)?;
         let is_active = pod.deleting_at.is_none() && pod.terminated.is_none();
-        let member = TrackedPod {
+        let tracked = TrackedPod {
             name: pod.target.name.clone(),
             is_ready: pod.ready && is_active,
             is_active,
             has_node: pod.node.is_some(),
             unschedulable: pod.unschedulable.clone(),
         };
-        group.pods.insert(pod.target.uid.clone(), member);
-        Some(group)
+        workload.pods.insert(pod.target.uid.clone(), tracked);
+        Some(workload)
     }
 
     pub fn remove(&mut self, uid: &PodUid) {
-        for group in self.workloads.values_mut() {
-            group.pods.remove(uid);
+        for workload in self.workloads.values_mut() {
+            workload.pods.remove(uid);
         }
     }
 
@@ -129,19 +130,21 @@ impl Availability {
 
     /// Sets a workload's desired replicas; `None` if they cannot be read.
     pub fn set_desired(&mut self, controller: &ControllerRef, replicas: Option<usize>) {
-        if let Some(group) = self.workloads.get_mut(controller) {
-            group.desired = replicas;
+        if let Some(workload) = self.workloads.get_mut(controller) {
+            workload.desired = replicas;
         }
     }
 
     /// The ready and the expected pod count.
     pub fn ready_and_expected(&self) -> (usize, usize) {
-        self.workloads.values().fold((0, 0), |(ready, all), group| (ready + group.ready(), all + group.expected()))
+        self.workloads
+            .values()
+            .fold((0, 0), |(ready, all), workload| (ready + workload.ready(), all + workload.expected()))
     }
 
     /// Desired replicas that are not ready. A surplus in one workload does not offset a shortage in another.
     pub fn missing(&self) -> usize {
-        self.workloads.values().map(|group| group.expected().saturating_sub(group.ready())).sum()
+        self.workloads.values().map(|workload| workload.expected().saturating_sub(workload.ready())).sum()
     }
 
     /// Whether every replacement pod exists and is scheduled or unschedulable.
@@ -151,13 +154,13 @@ impl Availability {
 
     /// A message for each unschedulable pod, with the scheduler's reason.
     pub fn unschedulable(&self) -> impl Iterator<Item = String> {
-        let pods = self.workloads.values().flat_map(|group| group.pods.values()).filter(|pod| pod.is_active);
+        let pods = self.workloads.values().flat_map(|workload| workload.pods.values()).filter(|pod| pod.is_active);
         pods.filter_map(|pod| Some(format!("cannot schedule {}: {}", pod.name, pod.unschedulable.as_deref()?)))
     }
 
-    /// `None` if no tracked workload replaces the pod.
+    /// Whether the pod is ready; `None` if it belongs to no tracked workload.
     fn readiness(&self, uid: &PodUid) -> Option<bool> {
-        self.workloads.values().find_map(|group| group.pods.get(uid)).map(|pod| pod.is_ready)
+        self.workloads.values().find_map(|workload| workload.pods.get(uid)).map(|pod| pod.is_ready)
     }
 
     pub fn is_ready(&self, uid: &PodUid) -> bool {
@@ -170,9 +173,9 @@ impl Availability {
     }
 
     /// The unavailable counts while these pods are being evicted.
-    pub fn unavailable<'a>(&self, leaving: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
+    pub fn unavailable<'a>(&self, evicting: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
         let mut unavailable = UnavailablePods { missing: self.missing(), ..UnavailablePods::default() };
-        leaving.for_each(|uid| unavailable.add(self.reduces_availability(uid)));
+        evicting.for_each(|uid| unavailable.add(self.reduces_availability(uid)));
         unavailable
     }
 }

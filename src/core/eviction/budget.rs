@@ -28,7 +28,8 @@ pub struct BudgetView {
 }
 
 impl BudgetView {
-    /// The disruption controller needs the owner's scale unless `minAvailable` is an integer.
+    /// Whether the sync failed because the pods' owner has no scale subresource. The disruption controller needs one
+    /// unless `minAvailable` is an integer.
     pub fn lacks_scale_subresource(&self) -> bool {
         self.sync_error.ends_with("does not implement the scale subresource")
     }

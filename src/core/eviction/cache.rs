@@ -44,11 +44,11 @@ impl EvictionCache {
     pub fn update_pod(&mut self, pod: TargetPod, now: Timestamp) {
         let uid = pod.target.uid.clone();
         let known = self.pods.get(&uid);
-        let is_old = known.is_some_and(|known| match &known.presence {
+        let is_stale = known.is_some_and(|known| match &known.presence {
             PodPresence::Present(last) => is_older(&pod.version, &last.version),
             PodPresence::Gone => true,
         });
-        if is_old {
+        if is_stale {
             return;
         }
         let ended = pod.terminated.as_ref().map(|ended| ended_at(&pod, ended.at, now));
@@ -113,8 +113,8 @@ impl EvictionCache {
         self.deleted.contains(uid)
     }
 
-    /// Handles a cached object that a list lacks.
-    fn remove_unlisted(&mut self, uid: &str) {
+    /// Removes a cached object that is missing from a full list.
+    fn remove_missing_from_list(&mut self, uid: &str) {
         if self.unlisted.contains(uid) {
             // If it is newer than the list, the watch delivers it again.
             self.drop_object(uid);
@@ -138,7 +138,7 @@ impl EvictionCache {
         let known = self.requests.values().flatten().map(|request| request.uid.clone());
         let gone = known.filter(|uid| !listed.contains(uid)).collect::<Vec<_>>();
         for uid in &gone {
-            self.remove_unlisted(uid);
+            self.remove_missing_from_list(uid);
         }
         for request in requests {
             self.update_request(request);
@@ -151,7 +151,7 @@ impl EvictionCache {
         let known = self.evictions.values().flatten().map(|eviction| eviction.uid.clone());
         let gone = known.filter(|uid| !listed.contains(uid)).collect::<Vec<_>>();
         for uid in &gone {
-            self.remove_unlisted(uid);
+            self.remove_missing_from_list(uid);
         }
         for eviction in evictions {
             self.update_eviction(eviction);
@@ -203,7 +203,7 @@ fn is_older(version: &str, than: &str) -> bool {
 }
 
 /// The later of the last container's exit and the end of the grace period; `now` if that is unknown or in the future.
-fn ended_at(pod: &TargetPod, containers: Option<Timestamp>, now: Timestamp) -> Timestamp {
-    let latest = containers.into_iter().chain(pod.deleting_at).max();
+fn ended_at(pod: &TargetPod, last_exit: Option<Timestamp>, now: Timestamp) -> Timestamp {
+    let latest = last_exit.into_iter().chain(pod.deleting_at).max();
     latest.filter(|at| *at <= now).unwrap_or(now)
 }

@@ -31,7 +31,7 @@ const MAX_REQUESTERS: usize = 100;
 pub fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
     let is_wanted = observation.requests.iter().any(RequestView::wants_eviction);
     let relevant = relevant(observation.evictions);
-    let invalid = invalid(observation);
+    let invalid = invalid_verdict(observation);
     let is_open = relevant.is_some_and(|eviction| !eviction.conditions.has_failed());
     if is_wanted && !is_open && invalid.is_none() {
         return EvictionAction::write(Write::CreateEviction(new_metadata(target, observation)));
@@ -44,29 +44,29 @@ pub fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionA
     }
     let progress = observation.evictions.iter().filter(|eviction| !eviction.is_final()).map(|eviction| {
         if relevant.is_some_and(|relevant| relevant.uid == eviction.uid) {
-            progress(eviction, observation, is_wanted)
+            advance(eviction, observation, is_wanted)
         } else {
-            duplicate(eviction, observation)
+            fail_duplicate(eviction, observation)
         }
     });
     let progress = progress.fold(EvictionAction::nothing(), |all, action| all.or(|| action));
     progress.or(|| sync_request_status(relevant, invalid.as_ref(), observation))
 }
 
-/// Whether the controllers have pending work that they normally do at once, or only kapr has ever driven this eviction.
-/// If this persists, the cluster has no controllers.
+/// Whether no controller appears to be running: work that controllers do at once is pending, or only kapr has driven
+/// this eviction. If this persists, the cluster has no controllers.
 pub fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
     let unanswered = observation.requests.iter().any(|request| {
         !request.deleting && request.observed_generation.is_none_or(|observed| observed < request.generation)
     });
     let open = observation.evictions.iter().filter(|eviction| !eviction.is_final());
-    let should_wait = |active: &ResponderView| {
+    let awaits_controller = |active: &ResponderView| {
         let is_silent_evictor = &*active.name == EVICTOR && active.heartbeat_at.is_none();
         active.completed_at.is_some() || is_silent_evictor
     };
     let mut open = open.peekable();
-    let is_ours = open.peek().is_some() && other_drivers(observation).is_empty();
-    unanswered || is_ours || open.filter_map(EvictionView::active).any(should_wait)
+    let is_driven_only_by_kapr = open.peek().is_some() && other_drivers(observation).is_empty();
+    unanswered || is_driven_only_by_kapr || open.filter_map(EvictionView::active).any(awaits_controller)
 }
 
 /// The `Eviction` that represents the pod: a successful one, else the oldest in progress, else the latest failed one.
@@ -86,7 +86,7 @@ pub fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
 }
 
 /// The reason no `Eviction` can be created for this pod.
-fn invalid(observation: &EvictionObservation<'_>) -> Option<EvictionVerdict> {
+fn invalid_verdict(observation: &EvictionObservation<'_>) -> Option<EvictionVerdict> {
     let message = match observation.pod {
         PodPresence::Gone if observation.evictions.is_empty() => "Target pod not found.",
         PodPresence::Present(pod) if pod.has_scheduling_group => {
@@ -98,7 +98,7 @@ fn invalid(observation: &EvictionObservation<'_>) -> Option<EvictionVerdict> {
 }
 
 /// Fails a duplicate `Eviction` that has not started.
-fn duplicate(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> EvictionAction {
+fn fail_duplicate(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> EvictionAction {
     if !eviction.responders.is_empty() {
         // The API server rejects a final condition while a responder is active.
         return EvictionAction::nothing();
@@ -112,7 +112,7 @@ fn duplicate(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> 
 }
 
 /// The next status update of the relevant `Eviction`, or the time to requeue.
-fn progress(eviction: &EvictionView, observation: &EvictionObservation<'_>, is_wanted: bool) -> EvictionAction {
+fn advance(eviction: &EvictionView, observation: &EvictionObservation<'_>, is_wanted: bool) -> EvictionAction {
     let existing = eviction.responders.iter().map(|responder| TargetResponderPatch {
         name: responder.name.clone(),
         priority: responder.priority,
@@ -120,10 +120,10 @@ fn progress(eviction: &EvictionView, observation: &EvictionObservation<'_>, is_w
         started_at: responder.started_at,
     });
     let existing = existing.collect::<Vec<_>>();
-    let Transition { responders, verdict, wake_at } = match (observation.pod, invalid(observation)) {
-        (_, Some(verdict)) if existing.is_empty() => Transition { responders: Vec::new(), verdict, wake_at: None },
+    let Transition { responders, verdict, requeue_at } = match (observation.pod, invalid_verdict(observation)) {
+        (_, Some(verdict)) if existing.is_empty() => Transition { responders: Vec::new(), verdict, requeue_at: None },
         (PodPresence::Gone, _) if existing.is_empty() => {
-            Transition { responders: Vec::new(), verdict: EvictionVerdict::Deleted, wake_at: None }
+            Transition { responders: Vec::new(), verdict: EvictionVerdict::Deleted, requeue_at: None }
         }
         (PodPresence::Present(pod), _) if existing.is_empty() => {
             let all = in_order(&pod.responders).into_iter();
@@ -139,22 +139,22 @@ fn progress(eviction: &EvictionView, observation: &EvictionObservation<'_>, is_w
     };
     let conditions = eviction.conditions.with_verdict(&verdict, observation.now);
     let requesters = requesters(observation.requests, &eviction.requesters);
-    let is_new = responders != existing
+    let has_changed = responders != existing
         || conditions != eviction.conditions
         || requesters != eviction.requesters
         || eviction.observed_generation != Some(1);
-    if !is_new {
-        return EvictionAction { write: None, requeue_at: wake_at };
+    if !has_changed {
+        return EvictionAction { write: None, requeue_at };
     }
     let progress = EvictionStatusPatch { observed_generation: 1, conditions, requesters, responders };
-    EvictionAction { write: Some(Write::UpdateStatus { eviction: eviction.into(), progress }), requeue_at: wake_at }
+    EvictionAction { write: Some(Write::UpdateStatus { eviction: eviction.into(), progress }), requeue_at }
 }
 
 /// The new responder states and conditions, and when to requeue.
 struct Transition {
     responders: Vec<TargetResponderPatch>,
     verdict: EvictionVerdict,
-    wake_at: Option<Timestamp>,
+    requeue_at: Option<Timestamp>,
 }
 
 /// Computes one transition. Precedence: pod termination, then withdrawal, then responder progress.
@@ -176,41 +176,41 @@ fn next_transition(
                 return Transition {
                     responders,
                     verdict: EvictionVerdict::Awaiting { message: AWAITING_FINAL_REPORT },
-                    wake_at: Some(deadline),
+                    requeue_at: Some(deadline),
                 };
             }
             responders[active].state =
                 if is_complete { ResponderState::Completed } else { ResponderState::Interrupted };
         }
-        return Transition { responders, verdict, wake_at: None };
+        return Transition { responders, verdict, requeue_at: None };
     }
     if !is_wanted {
         if let Some(active) = active {
             responders[active].state = ResponderState::Canceled;
         }
-        return Transition { responders, verdict: EvictionVerdict::Canceled, wake_at: None };
+        return Transition { responders, verdict: EvictionVerdict::Canceled, requeue_at: None };
     }
-    let mut wake_at = None;
+    let mut requeue_at = None;
     if let Some(active) = active {
-        let last_sign = eviction.active().and_then(ResponderView::last_heartbeat).unwrap_or(now);
-        let is_silent = elapsed(last_sign, now) >= HEARTBEAT_DEADLINE;
+        let last_heartbeat = eviction.active().and_then(ResponderView::last_heartbeat).unwrap_or(now);
+        let is_silent = elapsed(last_heartbeat, now) >= HEARTBEAT_DEADLINE;
         if !is_complete && !is_silent {
-            let wake_at = Some(after(last_sign, HEARTBEAT_DEADLINE));
-            return Transition { responders, verdict: EvictionVerdict::Awaiting { message: "" }, wake_at };
+            let requeue_at = Some(after(last_heartbeat, HEARTBEAT_DEADLINE));
+            return Transition { responders, verdict: EvictionVerdict::Awaiting { message: "" }, requeue_at };
         }
         responders[active].state = if is_complete { ResponderState::Completed } else { ResponderState::Interrupted };
     }
     let verdict = match responders.iter_mut().find(|responder| responder.state == ResponderState::Inactive) {
         Some(next) => {
             (next.state, next.started_at) = (ResponderState::Active, Some(now));
-            wake_at = Some(after(now, HEARTBEAT_DEADLINE));
+            requeue_at = Some(after(now, HEARTBEAT_DEADLINE));
             EvictionVerdict::Awaiting { message: "" }
         }
         // Record the last responder's end now, and `NoFurtherResponder` in the next write.
         None if active.is_some() => EvictionVerdict::Awaiting { message: "" },
         None => EvictionVerdict::NoFurtherResponder,
     };
-    Transition { responders, verdict, wake_at }
+    Transition { responders, verdict, requeue_at }
 }
 
 /// `status.requesters`: current requesters by relevance, then past ones, deduplicated by name.
@@ -219,9 +219,9 @@ fn requesters(requests: &[RequestView], existing: &[Requester]) -> Vec<Requester
     live.sort_by_key(|request| (request.deleting, request.intent, request.created_at, request.name.clone()));
     let intent = |request: &RequestView| if request.wants_eviction() { Intent::Eviction } else { Intent::Withdrawn };
     let live = live.into_iter().map(|request| Requester { name: request.requester.clone(), intent: intent(request) });
-    let remembered = existing.iter().map(|old| Requester { name: old.name.clone(), intent: Intent::Withdrawn });
+    let past = existing.iter().map(|old| Requester { name: old.name.clone(), intent: Intent::Withdrawn });
     let mut all: Vec<Requester> = Vec::new();
-    for requester in live.chain(remembered) {
+    for requester in live.chain(past) {
         if !all.iter().any(|known| known.name == requester.name) {
             all.push(requester);
         }

@@ -63,8 +63,8 @@ impl Evictor {
             };
             EvictionAction::write(Write::Report { eviction: eviction.into(), report })
         };
-        let last_sign = entry.heartbeat_at;
-        let heartbeat_due = last_sign.map_or(observation.now, |last| after(last, HEARTBEAT));
+        let last_heartbeat = entry.heartbeat_at;
+        let heartbeat_due = last_heartbeat.map_or(observation.now, |last| after(last, HEARTBEAT));
         match observation.pod {
             pod if pod.is_terminated() => {
                 let now = entry.last_heartbeat().max(Some(observation.now));
@@ -86,10 +86,10 @@ impl Evictor {
                 if self.next_try.is_none_or(|at| at <= observation.now) {
                     return EvictionAction::write(Write::Evict(target.clone()));
                 }
-                if last_sign.is_some() && heartbeat_due <= observation.now {
+                if last_heartbeat.is_some() && heartbeat_due <= observation.now {
                     return report(entry.message.to_string(), None, None);
                 }
-                let requeue_at = self.next_try.into_iter().chain(last_sign.map(|_| heartbeat_due)).min();
+                let requeue_at = self.next_try.into_iter().chain(last_heartbeat.map(|_| heartbeat_due)).min();
                 EvictionAction { write: None, requeue_at }
             }
         }
@@ -107,7 +107,7 @@ impl Evictor {
     #[must_use]
     pub fn on_response(self, target: &Target, response: &EvictResponse, observation: &EvictionObservation<'_>) -> Self {
         let entry = observation.evictions.iter().find_map(active_entry);
-        let before =
+        let previous_attempts =
             self.pending_message.as_deref().or(entry.map(|entry| &*entry.message)).and_then(attempts).unwrap_or(0);
         let pod = &target.name;
         match response {
@@ -122,12 +122,12 @@ impl Evictor {
             EvictResponse::Denied { .. } => self,
             EvictResponse::Gone => Self { next_try: Some(after(observation.now, Duration::from_secs(1))), ..self },
             EvictResponse::Refused { message, retry_after } => {
-                let count = before.saturating_add(1);
-                let pause = backoff_after(count).max(retry_after.unwrap_or_default());
-                let output = format!(
+                let count = previous_attempts.saturating_add(1);
+                let delay = backoff_after(count).max(retry_after.unwrap_or_default());
+                let status_message = format!(
                     "\"{pod}\" pod deletion via the /eviction subresource failed (attempts={count}): {message}"
                 );
-                Self { next_try: Some(after(observation.now, pause)), pending_message: Some(output), ..self }
+                Self { next_try: Some(after(observation.now, delay)), pending_message: Some(status_message), ..self }
             }
         }
     }

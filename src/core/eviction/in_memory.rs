@@ -11,7 +11,7 @@ use super::objects::{EvictionView, Intent, RequestView, ResponderView};
 use super::order::Responder;
 use super::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, NewRequest, ResponderReport, Write};
 
-/// Applies the write to the cache. Returns `false` if it must go to the API server instead.
+/// Applies the write to the cache. Returns `false` for a write that must go to the API server instead.
 pub fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
     match write {
         Write::Evict(_) => return false,
@@ -27,9 +27,8 @@ pub fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
         }
         Write::DeleteRequest { request } => {
             cache.mark_deleted(&request.uid);
-            let is_there = |uid: &str| cache.requests().any(|request| &*request.uid == uid);
-            let orphans =
-                cache.evictions().filter(|eviction| !eviction.owners.iter().any(|owner| is_there(&owner.uid)));
+            let exists = |uid: &str| cache.requests().any(|request| &*request.uid == uid);
+            let orphans = cache.evictions().filter(|eviction| !eviction.owners.iter().any(|owner| exists(&owner.uid)));
             let orphans = orphans.map(|eviction| eviction.uid.clone()).collect::<Vec<_>>();
             for uid in &orphans {
                 cache.mark_deleted(uid);
@@ -80,15 +79,15 @@ fn request(new: &NewRequest, uid: Box<str>, now: Timestamp) -> RequestView {
     }
 }
 
-fn eviction(frame: &EvictionMetadata, uid: Box<str>, now: Timestamp) -> EvictionView {
+fn eviction(metadata: &EvictionMetadata, uid: Box<str>, now: Timestamp) -> EvictionView {
     EvictionView {
-        name: frame.name.clone(),
+        name: metadata.name.clone(),
         uid,
         version: "1".into(),
         created_at: now,
-        target: frame.target.clone(),
-        labels: frame.labels.clone(),
-        owners: frame.owners.clone(),
+        target: metadata.target.clone(),
+        labels: metadata.labels.clone(),
+        owners: metadata.owners.clone(),
         observed_generation: None,
         conditions: Conditions::default(),
         requesters: Vec::new(),
@@ -101,15 +100,15 @@ fn next_version(version: &str) -> Box<str> {
     (version.parse::<u64>().unwrap_or_default() + 1).to_string().into()
 }
 
-fn change_request(cache: &mut EvictionCache, handle: &EvictionObjectRef, change: impl FnOnce(&mut RequestView)) {
-    let Some(mut request) = cache.requests().find(|request| request.uid == handle.uid).cloned() else { return };
+fn change_request(cache: &mut EvictionCache, reference: &EvictionObjectRef, change: impl FnOnce(&mut RequestView)) {
+    let Some(mut request) = cache.requests().find(|request| request.uid == reference.uid).cloned() else { return };
     request.version = next_version(&request.version);
     change(&mut request);
     cache.update_request(request);
 }
 
-fn change_eviction(cache: &mut EvictionCache, handle: &EvictionObjectRef, change: impl FnOnce(&mut EvictionView)) {
-    let Some(mut eviction) = cache.evictions().find(|eviction| eviction.uid == handle.uid).cloned() else { return };
+fn change_eviction(cache: &mut EvictionCache, reference: &EvictionObjectRef, change: impl FnOnce(&mut EvictionView)) {
+    let Some(mut eviction) = cache.evictions().find(|eviction| eviction.uid == reference.uid).cloned() else { return };
     eviction.version = next_version(&eviction.version);
     change(&mut eviction);
     cache.update_eviction(eviction);
@@ -120,10 +119,10 @@ fn apply_status(known: &mut EvictionView, progress: &EvictionStatusPatch) {
     known.conditions.clone_from(&progress.conditions);
     known.requesters.clone_from(&progress.requesters);
     let existing = std::mem::take(&mut known.responders);
-    let entries = progress.responders.iter().map(|turn| {
-        let entry = existing.iter().find(|entry| entry.name == turn.name).cloned();
-        let new = || ResponderView::new(Responder { name: turn.name.clone(), priority: turn.priority });
-        ResponderView { state: turn.state, started_at: turn.started_at, ..entry.unwrap_or_else(new) }
+    let entries = progress.responders.iter().map(|responder| {
+        let entry = existing.iter().find(|entry| entry.name == responder.name).cloned();
+        let new = || ResponderView::new(Responder { name: responder.name.clone(), priority: responder.priority });
+        ResponderView { state: responder.state, started_at: responder.started_at, ..entry.unwrap_or_else(new) }
     });
     known.responders = entries.collect();
 }

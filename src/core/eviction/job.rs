@@ -30,8 +30,8 @@ mod tests {
     #[rstest]
     #[case::none_to_spare(0, 0, 1, true)]
     #[case::one_to_spare(1, 0, 1, false)]
-    #[case::two_of_it_leave(1, 0, 2, true)]
-    #[case::the_last_one_was_used(6, 6, 1, true)]
+    #[case::two_evictions_exceed_the_limit(1, 0, 2, true)]
+    #[case::limit_already_reached(6, 6, 1, true)]
     fn a_job_fails_when_it_exceeds_its_backoff_limit(
         #[case] backoff_limit: i64,
         #[case] failed: i64,

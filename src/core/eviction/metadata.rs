@@ -40,9 +40,9 @@ fn labels(observation: &EvictionObservation<'_>, eviction: Option<&EvictionView>
     let responders = match (observation.pod.pod(), eviction) {
         (Some(pod), _) => in_order(&pod.responders).into_iter().map(|responder| responder.name.into()).collect(),
         (None, Some(eviction)) => {
-            let are_responders =
+            let responder_labels =
                 eviction.labels.iter().filter(|(_, value)| [RESPONDER, BOTH].contains(&value.as_str()));
-            are_responders.map(|(name, _)| name.clone()).collect::<Vec<String>>()
+            responder_labels.map(|(name, _)| name.clone()).collect::<Vec<String>>()
         }
         (None, None) => Vec::new(),
     };
@@ -65,7 +65,7 @@ fn owners(requests: &[RequestView], existing: &[Owner]) -> Vec<Owner> {
     owners
 }
 
-/// `pod-N-POD`, with `N` above that of every `Eviction` of this name pattern in the namespace, whatever its target.
+/// The name `pod-N-POD`, where `N` is one more than the highest in use for this pod name in the namespace.
 fn next_name(pod: &str, cache: &EvictionCache) -> Box<str> {
     let name = |number: u64| {
         let full_name = format!("pod-{number}-{pod}");

@@ -55,16 +55,16 @@ mod tests {
         &[("fallback.rescue.com/last", 1000), ("operator.acme.io/db", 10_000), ("hooks.acme.io/pre", 10_001)],
         &["hooks.acme.io/pre", "operator.acme.io/db", "fallback.rescue.com/last"]
     )]
-    #[case::domains_from_the_top(
+    #[case::domains_compare_from_the_tld(
         &[("z.acme.com/a", 5000), ("acme.com/z", 5000), ("a.acme.com/z", 5000), ("a.acme.com/b", 5000),
           ("acme.io/a", 5000), ("acme.dev/a", 5000)],
         &["acme.com/z", "a.acme.com/b", "a.acme.com/z", "z.acme.com/a", "acme.dev/a", "acme.io/a"]
     )]
-    #[case::a_dash_is_no_dot(
+    #[case::a_dash_does_not_separate_labels(
         &[("b.foo.com/x", 5000), ("a-foo.com/x", 5000), ("foo.com/x", 5000), ("foo-a.com/x", 5000)],
         &["a-foo.com/x", "foo.com/x", "b.foo.com/x", "foo-a.com/x"]
     )]
-    fn orders(#[case] declared: &[(&str, i32)], #[case] expected: &[&str]) {
+    fn responders_are_sorted_into_activation_order(#[case] declared: &[(&str, i32)], #[case] expected: &[&str]) {
         assert_eq!(order(declared), [expected, &[EVICTOR]].concat());
     }
 }

@@ -100,9 +100,9 @@ pub struct PodResult {
 
 /// The overall outcome and exit code.
 pub fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) -> (Outcome, Exit) {
-    let left = pods.iter().filter(|pod| pod.outcome.is_evicted()).count();
-    let outcome = match left {
-        _ if left == pods.len() => Outcome::Evicted,
+    let evicted = pods.iter().filter(|pod| pod.outcome.is_evicted()).count();
+    let outcome = match evicted {
+        _ if evicted == pods.len() => Outcome::Evicted,
         0 if !pods.iter().any(|pod| pod.outcome.is_terminating()) => Outcome::NotEvicted,
         _ => Outcome::PartlyEvicted,
     };

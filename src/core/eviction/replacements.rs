@@ -27,7 +27,7 @@ pub fn replacement_differences(
 ) -> Option<String> {
     let mut new_pod = workload.template.clone();
     for (name, overrides) in record.new_pod_overrides().into_iter().flatten() {
-        new_pod.entry(name.clone()).and_modify(|block| *block = block.overlaid(overrides));
+        new_pod.entry(name.clone()).and_modify(|resources| *resources = resources.overlaid(overrides));
     }
     if contains_values(&new_pod, target) {
         return None;
@@ -37,8 +37,8 @@ pub fn replacement_differences(
         let current = new_pod.get(name).copied().unwrap_or_default();
         let changes = desired.changes_from(&current);
         if !changes.is_empty() {
-            let gap = if out.is_empty() { "" } else { "; " };
-            let _ = write!(out, "{gap}{name}: {}", describe_differences(&changes, &current));
+            let separator = if out.is_empty() { "" } else { "; " };
+            let _ = write!(out, "{separator}{name}: {}", describe_differences(&changes, &current));
         }
     }
     Some(out)
@@ -62,17 +62,17 @@ pub fn warnings(workload: &WorkloadView, record: &Record, lease_holder: &LeaseHo
     let reference = &workload.reference;
     let mut out = Vec::new();
     if let (Some(run), LeaseHolder::Held { identity, expired_age: None, .. }) = (record.active(), lease_holder) {
-        let who = operator_of(identity);
+        let operator = operator_of(identity);
         out.push(format!(
-            "Run {} by {who} is active on {reference} and must wait for the replacement pods.",
+            "Run {} by {operator} is active on {reference} and must wait for the replacement pods.",
             run.started.run
         ));
     }
-    // Pods that were replaced or changed since then have no values to lose.
+    // Pods that were replaced or changed since the run have no values to lose.
     let has_values = |started: &&RunStarted| pods.iter().any(|pod| is_at_target(pod, &started.target));
     let Some(started) = effective_run(record).filter(has_values) else { return out };
     let Some(new_pod) = replacement_differences(workload, record, &started.target) else { return out };
-    let lost = match (record.active(), lease_holder.is_alive()) {
+    let consequence = match (record.active(), lease_holder.is_alive()) {
         (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
         (Some(_), false) => {
             let resume = command("resume", reference);
@@ -86,7 +86,7 @@ pub fn warnings(workload: &WorkloadView, record: &Record, lease_holder: &LeaseHo
             format!("replacement pods lose the validated values of run {}. `{persist}` keeps them.", started.run)
         }
     };
-    out.push(format!("The template of {reference} has {new_pod}: {lost}"));
+    out.push(format!("The template of {reference} has {new_pod}: {consequence}"));
     out
 }
 

@@ -55,7 +55,7 @@ pub struct PodEviction {
     pub desired: DesiredEviction,
     pub attempts: Option<EvictionAttempts>,
     evictor: Evictor,
-    /// Set in drive mode: the other drivers' writes at the time we started.
+    /// `Some` in drive mode: the other drivers' writes from before we started. Any later one makes us yield.
     driving: Option<BTreeSet<Driver>>,
     /// UID of our request once observed. If that request disappears, the eviction was withdrawn externally.
     request_uid: Option<Box<str>>,
@@ -74,11 +74,11 @@ pub struct EvictionStep {
 
 impl PodEviction {
     pub fn new(target: Target, operator: &str) -> Self {
-        let request = request_name(&target, operator);
+        let name = request_name(&target, operator);
         let evictor = Evictor::default();
         Self {
             target,
-            request_name: request,
+            request_name: name,
             desired: DesiredEviction::Queued,
             attempts: None,
             evictor,
@@ -138,7 +138,7 @@ impl PodEviction {
         }
     }
 
-    /// Handles an admission denial of a write. A denied withdrawal is final.
+    /// Handles an admission denial of a write by withdrawing the eviction. A denied withdrawal is final.
     #[must_use]
     pub fn on_denied(self, message: &str, now: Timestamp) -> Self {
         if let DesiredEviction::Withdraw { reason, .. } = &self.desired {
@@ -232,14 +232,14 @@ impl PodEviction {
         request: Option<&RequestView>,
         observation: &EvictionObservation<'_>,
     ) -> EvictionAction {
-        let over_at = observation.terminated_at.unwrap_or(observation.now);
-        let since = elapsed(over_at, observation.now);
+        let terminated_at = observation.terminated_at.unwrap_or(observation.now);
+        let waited = elapsed(terminated_at, observation.now);
         let is_reported =
             controller::relevant(observation.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
-        if !is_reported && since < EVICTED_STATUS_TIMEOUT {
+        if !is_reported && waited < EVICTED_STATUS_TIMEOUT {
             return self
                 .next_driver_write(observation)
-                .or(|| EvictionAction::wait_until(after(over_at, EVICTED_STATUS_TIMEOUT)));
+                .or(|| EvictionAction::wait_until(after(terminated_at, EVICTED_STATUS_TIMEOUT)));
         }
         let outcome = match observation.pod {
             PodPresence::Gone => PodEvictionOutcome::Evicted,
@@ -247,15 +247,15 @@ impl PodEviction {
                 let phase = pod.terminated.as_ref().map_or("ended", |ended| ended.phase);
                 PodEvictionOutcome::Terminated { message: format!("it had already terminated ({phase})") }
             }
-            PodPresence::Present(_) if since < DELETION_TIMEOUT => {
+            PodPresence::Present(_) if waited < DELETION_TIMEOUT => {
                 return self
                     .next_driver_write(observation)
-                    .or(|| EvictionAction::wait_until(after(over_at, DELETION_TIMEOUT)));
+                    .or(|| EvictionAction::wait_until(after(terminated_at, DELETION_TIMEOUT)));
             }
             PodPresence::Present(pod) => {
-                let held = if pod.has_finalizers { "it has finalizers" } else { "it has not been deleted yet" };
+                let cause = if pod.has_finalizers { "it has finalizers" } else { "it has not been deleted yet" };
                 PodEvictionOutcome::Terminated {
-                    message: format!("its containers have terminated, but the pod still exists: {held}"),
+                    message: format!("its containers have terminated, but the pod still exists: {cause}"),
                 }
             }
         };
@@ -275,11 +275,13 @@ impl PodEviction {
         since: Timestamp,
         observation: &EvictionObservation<'_>,
     ) -> EvictionAction {
-        let is_leaving =
+        let is_terminating =
             self.evictor.was_accepted || observation.pod.pod().is_some_and(|pod| pod.deleting_at.is_some());
         let outcome = match observation.pod {
             PodPresence::Gone => PodEvictionOutcome::Evicted,
-            PodPresence::Present(pod) if is_leaving => PodEvictionOutcome::Terminating { deadline: pod.deleting_at },
+            PodPresence::Present(pod) if is_terminating => {
+                PodEvictionOutcome::Terminating { deadline: pod.deleting_at }
+            }
             PodPresence::Present(_) => PodEvictionOutcome::NotEvicted { message: reason.to_owned() },
         };
         let Some(request) = request.filter(|request| !request.deleting) else {

@@ -76,8 +76,8 @@ pub fn off_target(targets: Vec<Target>, pods: &[PodView], recommendation: &Conta
             pod.containers.get(name).is_some_and(|container| !desired.changes_from(&container.desired).is_empty())
         })
     };
-    let off = pods.iter().filter(|pod| is_off_target(pod)).map(|pod| &pod.uid).collect::<Vec<_>>();
-    targets.into_iter().filter(|target| off.contains(&&target.uid)).collect()
+    let off_target_uids = pods.iter().filter(|pod| is_off_target(pod)).map(|pod| &pod.uid).collect::<Vec<_>>();
+    targets.into_iter().filter(|target| off_target_uids.contains(&&target.uid)).collect()
 }
 
 #[cfg(test)]
@@ -94,16 +94,16 @@ mod tests {
         let requests = harness.cache.requests().cloned().collect::<Vec<_>>();
         let mut successor = pod(&[]);
         successor.target.uid = PodUid::new("successor");
-        let name = |pods: &[TargetPod], hours: u64| {
+        let resolve = |pods: &[TargetPod], hours: u64| {
             let now = after(harness.now, Duration::from_hours(hours));
             by_name(&["web".to_owned()], pods, &requests, "me@here", now)
         };
         let pods = [successor];
-        assert_eq!(name(&pods, 0), Ok(ResolvedPodNames { targets: Vec::new(), replaced: vec![target()] }));
+        assert_eq!(resolve(&pods, 0), Ok(ResolvedPodNames { targets: Vec::new(), replaced: vec![target()] }));
         assert_eq!(
-            name(&pods, 2),
+            resolve(&pods, 2),
             Ok(ResolvedPodNames { targets: vec![pods[0].target.clone()], replaced: Vec::new() })
         );
-        assert_eq!(name(&[], 2), Ok(ResolvedPodNames { targets: vec![target()], replaced: Vec::new() }));
+        assert_eq!(resolve(&[], 2), Ok(ResolvedPodNames { targets: vec![target()], replaced: Vec::new() }));
     }
 }

@@ -45,39 +45,40 @@ fn evictor<'a>(observation: &EvictionObservation<'a>) -> Option<&'a ResponderVie
 
 /// The pod's status event. `since` is carried over from `last` while the state is unchanged.
 pub fn pod_event(
-    case: &PodEviction,
+    pod_eviction: &PodEviction,
     observation: &EvictionObservation<'_>,
     budgets: &[BudgetView],
     last: Option<&PodEvent>,
 ) -> PodEvent {
-    let state = state(case, observation);
+    let state = state(pod_eviction, observation);
     let since = last.filter(|last| last.state == state).map_or(observation.now, |last| last.since);
     let eviction = controller::relevant(observation.evictions);
     // Keep the last responder status after the objects are garbage collected.
     let responders = match (eviction, last) {
-        (None, Some(last)) if case.is_finished() => last.responders.clone(),
+        (None, Some(last)) if pod_eviction.is_finished() => last.responders.clone(),
         (eviction, _) => eviction.map(|eviction| eviction.responders.clone()).unwrap_or_default(),
     };
-    let blocked = case.attempts.as_ref().filter(|_| state == PodState::Blocked).map(|tries| Blocked {
-        attempts: tries.count,
-        since: tries.since,
-        next_try: after(tries.last, backoff_after(tries.count)),
-        message: tries.message.split_once("): ").map_or(&*tries.message, |(_, detail)| detail).to_owned(),
+    let blocked = pod_eviction.attempts.as_ref().filter(|_| state == PodState::Blocked).map(|rejected| Blocked {
+        attempts: rejected.count,
+        since: rejected.since,
+        next_try: after(rejected.last, backoff_after(rejected.count)),
+        message: rejected.message.split_once("): ").map_or(&*rejected.message, |(_, detail)| detail).to_owned(),
         budgets: budgets.to_vec(),
         by_unhealthy_pod_policy: is_blocked_while_unhealthy(observation, budgets, last),
     });
     let node =
         observation.pod.pod().and_then(|pod| pod.node.clone()).or_else(|| last.and_then(|last| last.node.clone()));
-    let message = match &case.desired {
-        DesiredEviction::Finished(disposition) => disposition.message(),
+    let message = match &pod_eviction.desired {
+        DesiredEviction::Finished(outcome) => outcome.message(),
         DesiredEviction::Withdraw { reason, .. } if state == PodState::Withdrawing => reason.clone(),
         DesiredEviction::Queued | DesiredEviction::Evict | DesiredEviction::Withdraw { .. } => String::new(),
     };
-    let (name, uid) = (case.target.name.clone(), case.target.uid.clone());
+    let (name, uid) = (pod_eviction.target.name.clone(), pod_eviction.target.uid.clone());
     PodEvent { name, uid, node, state, since, responders, blocked, message }
 }
 
-/// Stays true while the pod is blocked, because a crash-looping pod is ready for moments.
+/// Whether the PDB blocks the eviction because the pod is unready. Stays true while the pod is blocked, because a
+/// crash-looping pod is briefly ready.
 fn is_blocked_while_unhealthy(
     observation: &EvictionObservation<'_>,
     budgets: &[BudgetView],
@@ -90,8 +91,8 @@ fn is_blocked_while_unhealthy(
     was_blocked && !budget.always_allows_unhealthy || is_unready && budget.blocks_unhealthy()
 }
 
-fn state(case: &PodEviction, observation: &EvictionObservation<'_>) -> PodState {
-    match &case.desired {
+fn state(pod_eviction: &PodEviction, observation: &EvictionObservation<'_>) -> PodState {
+    match &pod_eviction.desired {
         DesiredEviction::Queued => return PodState::Queued,
         // A deletion cannot be withdrawn.
         DesiredEviction::Withdraw { .. } if observation.pod.pod().is_some_and(|pod| pod.deleting_at.is_some()) => {
@@ -107,16 +108,16 @@ fn state(case: &PodEviction, observation: &EvictionObservation<'_>) -> PodState 
         }
         DesiredEviction::Evict => {}
     }
-    let is_ending = match observation.pod {
+    let is_terminating = match observation.pod {
         PodPresence::Gone => true,
         PodPresence::Present(pod) => pod.deleting_at.is_some() || pod.terminated.is_some(),
     };
     let active = observation.evictions.iter().filter(|eviction| !eviction.is_final()).find_map(EvictionView::active);
     match active {
-        _ if is_ending => PodState::Terminating,
+        _ if is_terminating => PodState::Terminating,
         None => PodState::Requested,
         Some(active) if &*active.name != EVICTOR => PodState::Responding,
-        Some(_) if case.attempts.is_some() => PodState::Blocked,
+        Some(_) if pod_eviction.attempts.is_some() => PodState::Blocked,
         Some(_) => PodState::Evicting,
     }
 }

@@ -30,7 +30,7 @@ pub enum Write {
     Report { eviction: EvictionObjectRef, report: ResponderReport },
 }
 
-/// A reference to an existing object. The UID protects another object with the same name.
+/// A reference to an existing object. The UID prevents a write to another object with the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EvictionObjectRef {
     pub name: Box<str>,
@@ -92,7 +92,7 @@ pub struct TargetResponderPatch {
 pub struct ResponderReport {
     /// The responder.
     pub name: Box<str>,
-    /// Owned by the controller. The imperative evictor repeats it; other responders omit it.
+    /// The controller owns this field. The imperative evictor repeats the controller's value; other responders omit it.
     pub started_at: Option<Timestamp>,
     pub heartbeat_at: Option<Timestamp>,
     pub expected_at: Option<Timestamp>,

@@ -32,14 +32,15 @@ fn matches_file(run: &Run, file: Option<&Recommendation>) -> bool {
     file.is_none_or(|file| run.started.revision == Revision::of(file))
 }
 
-/// `file` is the workload's recommendation, if it was selected with `-f`.
+/// Why `resume` cannot complete the workload's rollout; `None` if it can, or if it is complete. `file` is the
+/// workload's recommendation, if it was selected with `-f`.
 pub fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &[PodView]) -> Option<Incomplete> {
     let live = pods.iter().filter(|pod| !pod.terminating && matches!(pod.phase, PodPhase::Running | PodPhase::Pending));
-    let lacking = |values| live.clone().filter(|pod| !has_values(pod, values)).count();
+    let count_without_values = |values| live.clone().filter(|pod| !has_values(pod, values)).count();
     let Some(run) = record.run.as_ref().filter(|run| matches_file(run, file)) else {
         return match record.active() {
             Some(_) => Some(Incomplete::OtherValues),
-            None => (lacking(file?.containers()) > 0).then_some(Incomplete::NotStarted),
+            None => (count_without_values(file?.containers()) > 0).then_some(Incomplete::NotStarted),
         };
     };
     let Stage::Ended { outcome, .. } = &run.stage else {
@@ -47,9 +48,10 @@ pub fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &[PodVie
     };
     let policy = &run.started.policy;
     let is_persisted = policy.persist.is_none() || *outcome != RunOutcome::ValidatedWithoutPersistence;
-    let all = live.clone().count();
-    let beyond_last_step = all - policy.steps.shares().last().map_or(all, |share| share.of(all).min(all));
-    match lacking(&run.started.target) {
+    let pod_count = live.clone().count();
+    let beyond_last_step =
+        pod_count - policy.steps.shares().last().map_or(pod_count, |share| share.of(pod_count).min(pod_count));
+    match count_without_values(&run.started.target) {
         _ if !outcome.is_validated() => Some(Incomplete::NotValidated),
         _ if !is_persisted || run.startup.as_ref().is_some_and(|check| *check != StartupCheck::Passed) => {
             Some(Incomplete::NotKept)
@@ -58,7 +60,7 @@ pub fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &[PodVie
     }
 }
 
-/// By pod status, or by the spec for a container that has not started.
+/// Whether the pod has the values according to its status, or to its spec for a container that has not started.
 fn has_values(pod: &PodView, values: &ContainerResources) -> bool {
     values.iter().all(|(name, values)| {
         let container = pod.containers.get(name.as_str());
@@ -84,7 +86,7 @@ mod tests {
         Recommendation::new(workload("").reference, containers(&[("app", values)])).unwrap()
     }
 
-    /// A run of [`NEW`].
+    /// A record with an active run for [`NEW`], after applying `change`.
     fn run(change: impl FnOnce(&mut Run)) -> Record {
         let mut record = record(Vec::new());
         let run = record.run.as_mut().unwrap();
@@ -113,7 +115,12 @@ mod tests {
     #[case::later_wave(Record::default(), Some(NEW), OLD, Some(Incomplete::NotStarted))]
     #[case::no_run_and_no_file(Record::default(), None, OLD, None)]
     #[case::active(run(|_| {}), Some(NEW), OLD, None)]
-    #[case::key_added(run(|_| {}), Some("requests.cpu=250m,limits.cpu=1"), OLD, Some(Incomplete::OtherValues))]
+    #[case::file_has_another_key(
+        run(|_| {}),
+        Some("requests.cpu=250m,limits.cpu=1"),
+        OLD,
+        Some(Incomplete::OtherValues)
+    )]
     #[case::validated(validated(Persist::None), Some(NEW), NEW, None)]
     #[case::pods_replaced(validated(Persist::None), Some(NEW), OLD, Some(Incomplete::PodsLackValues(1)))]
     #[case::not_adopted(validated(Persist::Adopt), Some(NEW), NEW, Some(Incomplete::NotKept))]

@@ -101,7 +101,8 @@ impl FleetMember {
         }
     }
 
-    /// Lowest risk first: increases before decreases, and fewer pods first. An increase that lacks capacity waits for the decreases.
+    /// The sort key, lowest risk first: increases before decreases, then fewer pods. An increase that lacks capacity
+    /// comes after the decreases.
     pub fn order(&self) -> impl Ord {
         (self.lacks_capacity, self.requests_delta.shrinks(), self.pods, &self.workload)
     }
@@ -116,8 +117,8 @@ impl FleetMember {
     }
 
     fn history_warning(&self) -> Option<String> {
-        let worst = self.history.iter().max_by_key(|found| found.risk())?;
-        let (_, message) = worst.findings().into_iter().find(|(warns, _)| *warns)?;
+        let worst = self.history.iter().max_by_key(|history| history.risk())?;
+        let (_, message) = worst.findings().into_iter().find(|(is_warning, _)| *is_warning)?;
         Some(format!("container {}: {message}", worst.container))
     }
 }
@@ -133,18 +134,19 @@ pub struct RequestsDelta {
 impl RequestsDelta {
     pub fn of(plan: &Plan) -> Self {
         let changes = plan.eligible().filter(|(_, eligible)| !eligible.at_target).map(|(pod, _)| pod.effective);
-        changes.fold(Self::default(), |total, counts| {
-            let more = |key| amount(counts.after.get(key)).saturating_sub(amount(counts.before.get(key)));
-            total.plus(Self { millicores: more(ResourceKey::RequestsCpu), bytes: more(ResourceKey::RequestsMemory) })
+        changes.fold(Self::default(), |total, effective| {
+            let delta = |key| amount(effective.after.get(key)).saturating_sub(amount(effective.before.get(key)));
+            total.plus(Self { millicores: delta(ResourceKey::RequestsCpu), bytes: delta(ResourceKey::RequestsMemory) })
         })
     }
 
     /// The change in requests if the run is rolled back.
     pub fn for_rollback(run: &Run) -> Self {
-        Self::back_to(run, run.baselines())
+        Self::to_baselines(run, run.baselines())
     }
 
-    /// The change of a whole run, including the pods resized before it was interrupted. The others count with the most common baseline.
+    /// The change of a whole run, including the pods resized before it was interrupted. Pods that it has not selected
+    /// yet are assumed to have the most common baseline.
     pub fn resumed(run: &Run) -> Self {
         if run.is_rolling_back() {
             return Self::for_rollback(run);
@@ -153,22 +155,24 @@ impl RequestsDelta {
         if let Some((_, pods)) = baselines.first_mut() {
             *pods = pods.saturating_add(run.started.eligible.saturating_sub(run.pods.len()));
         }
-        let back = Self::back_to(run, baselines);
-        Self { millicores: back.millicores.saturating_neg(), bytes: back.bytes.saturating_neg() }
+        let rollback = Self::to_baselines(run, baselines);
+        Self { millicores: rollback.millicores.saturating_neg(), bytes: rollback.bytes.saturating_neg() }
     }
 
-    fn back_to(run: &Run, baselines: Vec<(ContainerResources, usize)>) -> Self {
+    fn to_baselines(run: &Run, baselines: Vec<(ContainerResources, usize)>) -> Self {
         let mut total = Self::default();
-        for (current, pods) in baselines {
-            for (name, has) in &run.started.target {
-                let more = |key| {
-                    let current = current.get(name).and_then(|block| block.get(key));
-                    if has.get(key).is_none() { 0 } else { amount(current).saturating_sub(amount(has.get(key))) }
+        for (baseline, pods) in baselines {
+            for (name, target) in &run.started.target {
+                let delta = |key| {
+                    let baseline = baseline.get(name).and_then(|resources| resources.get(key));
+                    if target.get(key).is_none() { 0 } else { amount(baseline).saturating_sub(amount(target.get(key))) }
                 };
                 let pods = i64::try_from(pods).unwrap_or(i64::MAX);
-                let of = |key| more(key).saturating_mul(pods);
-                total = total
-                    .plus(Self { millicores: of(ResourceKey::RequestsCpu), bytes: of(ResourceKey::RequestsMemory) });
+                let scaled = |key| delta(key).saturating_mul(pods);
+                total = total.plus(Self {
+                    millicores: scaled(ResourceKey::RequestsCpu),
+                    bytes: scaled(ResourceKey::RequestsMemory),
+                });
             }
         }
         total
@@ -239,11 +243,11 @@ impl WorkloadOutcome {
     }
 
     pub fn of(result: &RunResult) -> Self {
-        let left_out =
+        let excluded =
             result.pods.iter().filter(|pod| matches!(pod.state, PodState::Skipped | PodState::Foreign)).count();
-        let except = if left_out == 0 { String::new() } else { format!("except for {left_out} of its pods") };
+        let except = if excluded == 0 { String::new() } else { format!("except for {excluded} of its pods") };
         let (outcome, reason) = match &result.conclusion {
-            Conclusion::Ended(ending) => match ending {
+            Conclusion::Ended(outcome) => match outcome {
                 RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence => {
                     ("validated", except)
                 }

@@ -121,23 +121,23 @@ impl FleetScheduler {
         Self { members, parallel, max_failed, stopped: None }
     }
 
-    /// Starts the next workload, if one may start. A wave starts once the previous one has finished, which a
-    /// workload that awaits approval has not.
+    /// Starts the next workload, if one may start. A wave starts once the previous one has finished. A workload that
+    /// awaits approval counts as unfinished.
     pub fn start_next(&mut self) -> Option<usize> {
         if self.stopped.is_some() || self.is_budget_exceeded() {
             return None;
         }
-        let is_open = |(_, status): &&(ScheduleSlot, MemberState)| !matches!(status, MemberState::Finished(exit) if *exit != Exit::Paused);
-        let wave = self.members.iter().filter(is_open).map(|(slot, _)| slot.wave).min()?;
-        let mut at_work = BTreeMap::<usize, usize>::new();
-        for (slot, _) in self.members.iter().filter(|(_, status)| *status == MemberState::Running) {
-            *at_work.entry(slot.cluster).or_default() += 1;
+        let is_finished = |state: &MemberState| matches!(state, MemberState::Finished(exit) if *exit != Exit::Paused);
+        let wave = self.members.iter().filter(|(_, state)| !is_finished(state)).map(|(slot, _)| slot.wave).min()?;
+        let mut running = BTreeMap::<usize, usize>::new();
+        for (slot, _) in self.members.iter().filter(|(_, state)| *state == MemberState::Running) {
+            *running.entry(slot.cluster).or_default() += 1;
         }
-        let has_turn = |(slot, status): &(ScheduleSlot, MemberState)| {
-            let busy = at_work.get(&slot.cluster).copied().unwrap_or_default();
-            slot.wave == wave && *status == MemberState::Pending && busy < self.parallel
+        let may_start = |(slot, state): &(ScheduleSlot, MemberState)| {
+            let busy = running.get(&slot.cluster).copied().unwrap_or_default();
+            slot.wave == wave && *state == MemberState::Pending && busy < self.parallel
         };
-        let next = self.members.iter().position(has_turn)?;
+        let next = self.members.iter().position(may_start)?;
         self.members[next].1 = MemberState::Running;
         Some(next)
     }
@@ -159,20 +159,20 @@ impl FleetScheduler {
     /// The exit code once no workload is running.
     pub fn exit(&self) -> Exit {
         let has = |expected: Exit| self.exits().any(|exit| exit == expected);
-        let first = self.stopped.or_else(|| has(Exit::RollbackIncomplete).then_some(Exit::RollbackIncomplete));
-        let is_whole = self.members.iter().all(|(_, status)| *status == MemberState::Finished(Exit::Done));
-        match first {
+        let overriding = self.stopped.or_else(|| has(Exit::RollbackIncomplete).then_some(Exit::RollbackIncomplete));
+        let all_done = self.members.iter().all(|(_, state)| *state == MemberState::Finished(Exit::Done));
+        match overriding {
             Some(exit) => exit,
             None if self.is_budget_exceeded() => Exit::RolledBack,
             None if has(Exit::TimedOut) => Exit::TimedOut,
             None if has(Exit::Paused) => Exit::Paused,
-            None if is_whole => Exit::Done,
+            None if all_done => Exit::Done,
             None => Exit::PartiallyDone,
         }
     }
 
     fn exits(&self) -> impl Iterator<Item = Exit> {
-        self.members.iter().filter_map(|(_, status)| match status {
+        self.members.iter().filter_map(|(_, state)| match state {
             MemberState::Finished(exit) => Some(*exit),
             MemberState::Pending | MemberState::Running => None,
         })
@@ -252,12 +252,12 @@ mod tests {
     }
 
     #[rstest]
-    #[case::all_well(&[Exit::Done, Exit::Done], Exit::Done)]
+    #[case::all_done(&[Exit::Done, Exit::Done], Exit::Done)]
     #[case::within_the_budget(&[Exit::Done, Exit::RolledBack], Exit::PartiallyDone)]
-    #[case::spent(&[Exit::RolledBack, Exit::Inconclusive], Exit::RolledBack)]
-    #[case::needs_you(&[Exit::RollbackIncomplete, Exit::Done], Exit::RollbackIncomplete)]
-    #[case::out_of_time(&[Exit::Done, Exit::TimedOut], Exit::TimedOut)]
-    fn one_exit_code_for_all(#[case] exits: &[Exit], #[case] want: Exit) {
+    #[case::budget_exceeded(&[Exit::RolledBack, Exit::Inconclusive], Exit::RolledBack)]
+    #[case::rollback_incomplete(&[Exit::RollbackIncomplete, Exit::Done], Exit::RollbackIncomplete)]
+    #[case::timed_out(&[Exit::Done, Exit::TimedOut], Exit::TimedOut)]
+    fn exit_codes_are_aggregated(#[case] exits: &[Exit], #[case] want: Exit) {
         let mut fleet = FleetScheduler::new(vec![ScheduleSlot::default(); exits.len()], 9, 1);
         for (member, exit) in exits.iter().enumerate() {
             fleet.ended(member, *exit);
@@ -285,21 +285,23 @@ mod tests {
             max_failed in 0_usize..4,
             ends in prop::collection::vec((any::<prop::sample::Index>(), prop::bool::weighted(0.2)), 30),
         ) {
-            let (mut fleet, mut at_work, mut failed) = (FleetScheduler::new(waves.iter().map(|wave| ScheduleSlot { wave: *wave, cluster: 0 }), parallel, max_failed), Vec::new(), 0);
+            let slots = waves.iter().map(|wave| ScheduleSlot { wave: *wave, cluster: 0 });
+            let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
+            let (mut running, mut failed) = (Vec::new(), 0);
             let mut started = Vec::new();
             for (which, fails) in ends {
                 while let Some(member) = fleet.start_next() {
                     prop_assert!(failed <= max_failed);
                     prop_assert!(!started.contains(&member));
-                    at_work.push(member);
+                    running.push(member);
                     started.push(member);
                 }
-                prop_assert!(at_work.len() <= parallel);
-                prop_assert!(at_work.iter().all(|member| waves[*member] == waves[at_work[0]]));
-                if at_work.is_empty() {
+                prop_assert!(running.len() <= parallel);
+                prop_assert!(running.iter().all(|member| waves[*member] == waves[running[0]]));
+                if running.is_empty() {
                     break;
                 }
-                let member = at_work.swap_remove(which.index(at_work.len()));
+                let member = running.swap_remove(which.index(running.len()));
                 fleet.ended(member, if fails { Exit::RolledBack } else { Exit::Done });
                 failed += usize::from(fails);
             }

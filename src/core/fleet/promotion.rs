@@ -1,10 +1,12 @@
-//! The gate between waves of contexts: values that did not pass in one cluster do not reach the same workload in a later one.
+//! The gate between waves of contexts: values that did not pass in one cluster are not rolled out to the same workload
+//! in a later one.
 
 use super::{FleetMember, WorkloadOutcome, counts_as_failure};
 use crate::core::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 
-/// Why `later` must not start, given how `member` ended with `earlier` in an earlier wave. Namespaces may differ between contexts.
+/// The refusal for `later`, if the same values did not pass in an earlier wave. There, `member` rolled out `earlier`
+/// and ended with `exit`. Namespaces may differ between contexts.
 pub fn blocker(
     later: &Recommendation,
     earlier: &Recommendation,

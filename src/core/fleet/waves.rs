@@ -38,7 +38,7 @@ impl Waves {
             }
             Self::Shares(steps) => {
                 let wave_ends = steps.shares().iter().map(|share| share.of(contexts.len())).collect::<Vec<_>>();
-                (0..contexts.len()).map(|at| wave_ends.iter().take_while(|end| at >= **end).count()).collect()
+                (0..contexts.len()).map(|index| wave_ends.iter().take_while(|end| index >= **end).count()).collect()
             }
         }
     }

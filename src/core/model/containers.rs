@@ -11,20 +11,20 @@ pub struct Containers(Box<[(Arc<str>, ContainerView)]>);
 
 impl Containers {
     pub fn get(&self, name: &str) -> Option<&ContainerView> {
-        self.search(name).ok().map(|at| &self.0[at].1)
+        self.search(name).ok().map(|index| &self.0[index].1)
     }
 
     pub fn get_mut(&mut self, name: &str) -> Option<&mut ContainerView> {
-        self.search(name).ok().map(|at| &mut self.0[at].1)
+        self.search(name).ok().map(|index| &mut self.0[index].1)
     }
 
     /// Adds a container, or replaces the one of that name.
     pub fn insert(&mut self, name: &str, view: ContainerView) {
         match self.search(name) {
-            Ok(at) => self.0[at].1 = view,
-            Err(at) => {
+            Ok(index) => self.0[index].1 = view,
+            Err(index) => {
                 let mut all = std::mem::take(&mut self.0).into_vec();
-                all.insert(at, (name.into(), view));
+                all.insert(index, (name.into(), view));
                 self.0 = all.into_boxed_slice();
             }
         }

@@ -7,14 +7,14 @@ use super::resources::Resources;
 /// that start before it. Init containers and sidecars must be in spec order.
 pub fn effective_resources(containers: impl IntoIterator<Item = (ContainerRole, Resources)>) -> Resources {
     let (mut running, mut sidecars, mut peak) = (Resources::default(), Resources::default(), Resources::default());
-    for (role, block) in containers {
+    for (role, resources) in containers {
         match role {
-            ContainerRole::Regular => running = running.combine(&block, u64::saturating_add),
+            ContainerRole::Regular => running = running.combine(&resources, u64::saturating_add),
             ContainerRole::Sidecar => {
-                running = running.combine(&block, u64::saturating_add);
-                sidecars = sidecars.combine(&block, u64::saturating_add);
+                running = running.combine(&resources, u64::saturating_add);
+                sidecars = sidecars.combine(&resources, u64::saturating_add);
             }
-            ContainerRole::Init => peak = peak.combine(&sidecars.combine(&block, u64::saturating_add), u64::max),
+            ContainerRole::Init => peak = peak.combine(&sidecars.combine(&resources, u64::saturating_add), u64::max),
         }
     }
     running.combine(&peak, u64::max)
@@ -29,13 +29,16 @@ mod tests {
     use crate::core::testing::block;
 
     #[rstest]
-    #[case::together(&[(Regular, "requests.cpu=100m"), (Regular, "requests.cpu=50m")], "requests.cpu=150m")]
+    #[case::containers_are_summed(
+        &[(Regular, "requests.cpu=100m"), (Regular, "requests.cpu=50m")],
+        "requests.cpu=150m"
+    )]
     #[case::larger_init_container(&[(Init, "requests.cpu=200m"), (Regular, "requests.cpu=100m")], "requests.cpu=200m")]
-    #[case::a_sidecar_runs_beside_later_ones(
+    #[case::sidecar_before_init_container(
         &[(Sidecar, "requests.cpu=10m"), (Init, "requests.cpu=200m"), (Regular, "requests.cpu=100m")],
         "requests.cpu=210m"
     )]
-    #[case::and_not_beside_earlier_ones(
+    #[case::sidecar_after_init_container(
         &[(Init, "requests.cpu=200m"), (Sidecar, "requests.cpu=10m"), (Regular, "requests.cpu=100m")],
         "requests.cpu=200m"
     )]

@@ -47,7 +47,7 @@ pub enum QosClass {
 pub struct PodView {
     pub name: Box<str>,
     pub uid: PodUid,
-    /// Orders two views of a pod if both are numeric, which Kubernetes >= 1.35 guarantees.
+    /// Orders two views of a pod if both versions are numeric, which Kubernetes >= 1.35 guarantees.
     pub resource_version: Box<str>,
     /// `metadata.generation`: incremented by every spec change.
     pub generation: i64,
@@ -201,18 +201,20 @@ impl PodView {
         self.containers.iter().any(|(_, view)| view.role == ContainerRole::Init)
     }
 
-    /// The pod's aggregate resources, with each container's values supplied by `block`.
-    pub fn footprint(&self, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
+    /// The pod's aggregate resources, with each container's values supplied by `resources_of`.
+    pub fn footprint(&self, resources_of: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
         let entry = |(name, view): (&Arc<str>, &ContainerView)| {
-            (view.position, view.role, block(name, view).with_implied_requests())
+            (view.position, view.role, resources_of(name, view).with_implied_requests())
         };
         // Fast path for large plans: without init containers, the order does not matter.
         if !self.has_init_containers() {
-            return effective_resources(self.containers.iter().map(entry).map(|(_, role, block)| (role, block)));
+            return effective_resources(
+                self.containers.iter().map(entry).map(|(_, role, resources)| (role, resources)),
+            );
         }
         let mut ordered = self.containers.iter().map(entry).collect::<Vec<_>>();
         ordered.sort_by_key(|(position, ..)| *position);
-        effective_resources(ordered.into_iter().map(|(_, role, block)| (role, block)))
+        effective_resources(ordered.into_iter().map(|(_, role, resources)| (role, resources)))
     }
 
     /// Whether this view is older than `other`, a view of the same pod: a lower generation, or the same one with a

@@ -1,60 +1,70 @@
 //! Pod-level resources (`spec.resources`).
 //!
-//! The API server defaults the values that a template omits from the containers, but only at pod creation (observed on
-//! 1.37). A resize must update them too, or no container could grow and a decrease would free no capacity.
+//! The API server defaults pod-level values that a template omits to the totals of the containers, but only at pod
+//! creation (observed on 1.37). A resize must update those values too, or no container could grow and a decrease would
+//! free no capacity.
 
 use super::pod::{ContainerView, PodView};
 use super::resources::{ResourceKey, Resources};
 use crate::core::preflight::ineligible::IneligibleReason;
 
-/// The pod-level resources after the containers change to `block`. Values that `template` sets are kept.
-pub fn after(pod: &PodView, template: &Resources, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
+/// The pod-level resources after the containers change to the values from `resources_of`. Values that `template` sets
+/// are kept.
+pub fn after(
+    pod: &PodView,
+    template: &Resources,
+    resources_of: impl Fn(&str, &ContainerView) -> Resources,
+) -> Resources {
     let mut after = pod.pod_level;
     if after.is_empty() {
         return after;
     }
-    let (now, projected) = (container_totals(pod, |_, view| view.desired), container_totals(pod, block));
+    let (current, projected) = (container_totals(pod, |_, view| view.desired), container_totals(pod, resources_of));
     for (request, limit) in ResourceKey::PAIRS {
         let is_defaulted = |key: ResourceKey, default: Option<u64>| {
             default.is_some() && pod.pod_level.get(key) == default && template.get(key) != default
         };
-        if is_defaulted(request, now.get(request)) {
+        if is_defaulted(request, current.get(request)) {
             after.set(request, projected.get(request));
         }
         // The limit is never below the request.
         let default_limit =
             |sum: &Resources, pod_level: &Resources| Some(sum.get(limit)?.max(pod_level.get(request).unwrap_or(0)));
-        if is_defaulted(limit, default_limit(&now, &pod.pod_level)) {
+        if is_defaulted(limit, default_limit(&current, &pod.pod_level)) {
             after.set(limit, default_limit(&projected, &after));
         }
     }
     after
 }
 
-/// The pod's effective resources if its containers had `block`.
-pub fn effective(pod: &PodView, template: &Resources, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
-    pod.footprint(&block).overlaid(&after(pod, template, &block))
+/// The pod's effective resources if its containers had the values from `resources_of`.
+pub fn effective(
+    pod: &PodView,
+    template: &Resources,
+    resources_of: impl Fn(&str, &ContainerView) -> Resources,
+) -> Resources {
+    pod.footprint(&resources_of).overlaid(&after(pod, template, &resources_of))
 }
 
 /// Checks that the containers would stay within the pod-level resources `pod_level`.
 pub fn check_containers_fit(
     pod: &PodView,
     pod_level: &Resources,
-    block: impl Fn(&str, &ContainerView) -> Resources,
+    resources_of: impl Fn(&str, &ContainerView) -> Resources,
 ) -> Result<(), IneligibleReason> {
-    let sum = pod.footprint(&block);
+    let sum = pod.footprint(&resources_of);
     for (request, limit) in ResourceKey::PAIRS {
         for (name, view) in &pod.containers {
-            let requested = block(name, view).get(limit);
-            refuse(Some(name), (limit, requested), (limit, pod_level.get(limit)))?;
+            let requested = resources_of(name, view).get(limit);
+            check_within(Some(name), (limit, requested), (limit, pod_level.get(limit)))?;
         }
-        refuse(None, (request, sum.get(request)), (request, pod_level.get(request)))?;
-        refuse(None, (request, sum.get(request)), (limit, pod_level.get(limit)))?;
+        check_within(None, (request, sum.get(request)), (request, pod_level.get(request)))?;
+        check_within(None, (request, sum.get(request)), (limit, pod_level.get(limit)))?;
     }
     Ok(())
 }
 
-fn refuse(
+fn check_within(
     container: Option<&str>,
     requested: (ResourceKey, Option<u64>),
     pod_level: (ResourceKey, Option<u64>),
@@ -74,10 +84,10 @@ fn refuse(
 }
 
 /// The sum of the requests, and of each limit that every container sets.
-fn container_totals(pod: &PodView, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
-    let mut sum = pod.footprint(&block);
+fn container_totals(pod: &PodView, resources_of: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
+    let mut sum = pod.footprint(&resources_of);
     for (_, limit) in ResourceKey::PAIRS {
-        if pod.containers.iter().any(|(name, view)| block(name, view).get(limit).is_none()) {
+        if pod.containers.iter().any(|(name, view)| resources_of(name, view).get(limit).is_none()) {
             sum.set(limit, None);
         }
     }
@@ -94,23 +104,27 @@ mod tests {
     /// The values that a real API server defaulted and accepted in a resize.
     #[rstest]
     #[case::defaulted_from_the_containers("", "requests.cpu=25m", "requests.cpu=45m")]
-    #[case::named_in_the_template("requests.cpu=100m", "requests.cpu=100m", "requests.cpu=100m")]
-    #[case::named_and_the_same_by_chance("requests.cpu=25m", "requests.cpu=25m", "requests.cpu=25m")]
-    #[case::of_an_older_template("", "requests.cpu=100m", "requests.cpu=100m")]
-    #[case::the_limit_too("", "requests.cpu=25m,limits.cpu=150m", "requests.cpu=45m,limits.cpu=200m")]
-    #[case::which_is_no_less_than_the_request(
+    #[case::set_in_the_template("requests.cpu=100m", "requests.cpu=100m", "requests.cpu=100m")]
+    #[case::set_and_equal_to_the_default("requests.cpu=25m", "requests.cpu=25m", "requests.cpu=25m")]
+    #[case::set_by_an_older_template("", "requests.cpu=100m", "requests.cpu=100m")]
+    #[case::defaulted_limit("", "requests.cpu=25m,limits.cpu=150m", "requests.cpu=45m,limits.cpu=200m")]
+    #[case::limit_is_at_least_the_request(
         "requests.cpu=500m",
         "requests.cpu=500m,limits.cpu=500m",
         "requests.cpu=500m,limits.cpu=500m"
     )]
-    #[case::one_of_two("limits.cpu=300m", "requests.cpu=25m,limits.cpu=300m", "requests.cpu=45m,limits.cpu=300m")]
+    #[case::only_the_request_is_defaulted(
+        "limits.cpu=300m",
+        "requests.cpu=25m,limits.cpu=300m",
+        "requests.cpu=45m,limits.cpu=300m"
+    )]
     #[case::none("", "", "")]
     fn a_resize_updates_defaulted_values(#[case] template: &str, #[case] pod_level: &str, #[case] want: &str) {
         let block = testing::block;
         let mut pod =
             testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m,limits.cpu=50m")]);
         pod.pod_level = block(pod_level);
-        let small = |_: &str, view: &ContainerView| view.desired;
+        let unchanged = |_: &str, view: &ContainerView| view.desired;
         let large = |name: &str, view: &ContainerView| {
             if name == "app" { block("requests.cpu=40m,limits.cpu=150m") } else { view.desired }
         };
@@ -120,7 +134,7 @@ mod tests {
         let mut pod = PodView { pod_level: grown, ..pod };
         let before = pod.containers["app"].desired;
         pod.containers.get_mut("app").unwrap().desired = block("requests.cpu=40m,limits.cpu=150m");
-        let restored = |name: &str, view: &ContainerView| if name == "app" { before } else { small(name, view) };
+        let restored = |name: &str, view: &ContainerView| if name == "app" { before } else { unchanged(name, view) };
         assert_eq!(after(&pod, &block(template), restored), block(pod_level));
     }
 

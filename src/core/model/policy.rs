@@ -271,7 +271,7 @@ impl PolicyPatch {
             return Some(format!("{name}: must be at least 1"));
         }
         let analysis = self.analysis.as_ref();
-        let waits = [
+        let durations = [
             ("pause", self.pause.map(Pause::duration), false),
             ("minReady", self.min_ready, false),
             ("resizeTimeout", self.resize_timeout, true),
@@ -281,10 +281,10 @@ impl PolicyPatch {
             ("analysis.collectionLag", analysis.and_then(|analysis| analysis.collection_lag), false),
             ("analysis.analysisTimeout", analysis.and_then(|analysis| analysis.analysis_timeout), false),
         ];
-        waits.into_iter().find_map(|(name, wait, must_last)| {
-            let wait = within_a_year(wait?);
-            let wait = if must_last { wait.and_then(not_zero) } else { wait };
-            wait.err().map(|why| format!("{name}: {why}"))
+        durations.into_iter().find_map(|(name, duration, must_be_positive)| {
+            let duration = within_a_year(duration?);
+            let duration = if must_be_positive { duration.and_then(not_zero) } else { duration };
+            duration.err().map(|why| format!("{name}: {why}"))
         })
     }
 }
@@ -338,7 +338,7 @@ pub mod duration_text {
         })
     }
 
-    /// The same for an optional duration.
+    /// Serde adapter for an optional duration.
     pub mod option {
         use std::time::Duration;
 

@@ -10,10 +10,10 @@ use super::resources::{ResourceKey, Resources};
 pub fn qos_class<'a>(containers: impl IntoIterator<Item = &'a Resources>) -> QosClass {
     let mut any = false;
     let mut guaranteed = true;
-    for block in containers {
-        let block = block.with_implied_requests();
+    for resources in containers {
+        let resources = resources.with_implied_requests();
         for (request, limit) in ResourceKey::PAIRS {
-            let (request, limit) = (positive(&block, request), positive(&block, limit));
+            let (request, limit) = (positive(&resources, request), positive(&resources, limit));
             any |= request.is_some() || limit.is_some();
             guaranteed &= limit.is_some() && request == limit;
         }
@@ -25,8 +25,8 @@ pub fn qos_class<'a>(containers: impl IntoIterator<Item = &'a Resources>) -> Qos
     }
 }
 
-fn positive(block: &Resources, key: ResourceKey) -> Option<u64> {
-    block.get(key).filter(|value| *value > 0)
+fn positive(resources: &Resources, key: ResourceKey) -> Option<u64> {
+    resources.get(key).filter(|value| *value > 0)
 }
 
 #[cfg(test)]
@@ -48,8 +48,8 @@ mod tests {
     #[case(&["limits.cpu=1,limits.memory=1Gi", ""], QosClass::Burstable)]
     #[case(&["limits.cpu=1,limits.memory=1Gi", "limits.cpu=1"], QosClass::Burstable)]
     #[case(&["limits.cpu=1,limits.memory=1Gi", "limits.cpu=2,limits.memory=1Mi"], QosClass::Guaranteed)]
-    fn classes(#[case] containers: &[&str], #[case] want: QosClass) {
-        let blocks = containers.iter().map(|text| block(text)).collect::<Vec<_>>();
-        assert_eq!(qos_class(&blocks), want);
+    fn qos_class_follows_requests_and_limits(#[case] containers: &[&str], #[case] want: QosClass) {
+        let resources = containers.iter().map(|text| block(text)).collect::<Vec<_>>();
+        assert_eq!(qos_class(&resources), want);
     }
 }

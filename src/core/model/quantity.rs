@@ -94,11 +94,11 @@ impl fmt::Display for Bytes {
             (10_u64.pow(6), "M"),
             (1000, "k"),
         ];
-        let within = |units: &[(u64, &'static str)]| {
+        let in_largest_unit = |units: &[(u64, &'static str)]| {
             let fits = |(size, _): &&(u64, &str)| self.0 >= *size && self.0.is_multiple_of(*size);
             units.iter().find(fits).map_or((self.0, ""), |(size, unit)| (self.0 / size, *unit))
         };
-        let (binary, decimal) = (within(&BINARY), within(&DECIMAL));
+        let (binary, decimal) = (in_largest_unit(&BINARY), in_largest_unit(&DECIMAL));
         let digits = |value: u64| value.checked_ilog10();
         let (value, unit) = if digits(decimal.0) < digits(binary.0) { decimal } else { binary };
         write!(f, "{value}{unit}")
@@ -311,7 +311,7 @@ mod tests {
     #[case("5.", 5000)]
     #[case("+2", 2000)]
     #[case("-0", 0)]
-    fn cpu(#[case] text: &str, #[case] millicores: u64) {
+    fn cpu_is_parsed(#[case] text: &str, #[case] millicores: u64) {
         assert_eq!(Millicores::parse(text), Ok(Millicores::new(millicores)));
     }
 
@@ -326,7 +326,7 @@ mod tests {
     #[case("1E", 1_000_000_000_000_000_000)]
     #[case("0.5", 1)]
     #[case("1e-9999", 1)]
-    fn memory(#[case] text: &str, #[case] bytes: u64) {
+    fn memory_is_parsed(#[case] text: &str, #[case] bytes: u64) {
         assert_eq!(Bytes::parse(text), Ok(Bytes::new(bytes)));
     }
 
@@ -336,7 +336,7 @@ mod tests {
     #[case("0.5", 0, true)]
     #[case("1.5Gi", 1_610_612_736, false)]
     #[case("0", 0, false)]
-    fn a_fraction_of_a_byte_is_left_off(#[case] text: &str, #[case] bytes: u64, #[case] has_fraction: bool) {
+    fn parse_floor_drops_a_fraction_of_a_byte(#[case] text: &str, #[case] bytes: u64, #[case] has_fraction: bool) {
         assert_eq!(Bytes::parse_floor(text), Ok((Bytes::new(bytes), has_fraction)));
     }
 
@@ -356,7 +356,7 @@ mod tests {
     #[case("NaN")]
     #[case("--1")]
     #[case("1e99999")]
-    fn rejected(#[case] text: &str) {
+    fn malformed_quantities_are_rejected(#[case] text: &str) {
         assert!(Bytes::parse(text).is_err(), "{text:?} was accepted");
     }
 
@@ -366,7 +366,7 @@ mod tests {
     #[case("8Ei", QuantityError::TooLarge("8Ei".into()))]
     #[case("1e40", QuantityError::TooLarge("1e40".into()))]
     #[case("2Gb", QuantityError::UnknownUnit { text: "2Gb".into(), unit: "Gb".into() })]
-    fn refused_with_a_reason(#[case] text: &str, #[case] reason: QuantityError) {
+    fn errors_name_the_reason(#[case] text: &str, #[case] reason: QuantityError) {
         assert_eq!(Bytes::parse(text), Err(reason));
     }
 
@@ -378,7 +378,7 @@ mod tests {
     #[case(Bytes::new(48_000_000), "48M")]
     #[case(Bytes::new(1_024_000), "1000Ki")]
     #[case(Bytes::new(1_500_000_000), "1500M")]
-    fn memory_is_shown(#[case] bytes: Bytes, #[case] text: &str) {
+    fn memory_is_formatted(#[case] bytes: Bytes, #[case] text: &str) {
         assert_eq!(bytes.to_string(), text);
     }
 

@@ -89,12 +89,12 @@ fn check_container(name: &str, resources: &Resources) -> Result<(), Recommendati
 
 /// Whether this is a valid object name. Anything else must not reach a request path.
 pub fn is_valid_name(name: &str, max: usize) -> bool {
-    let edge = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     !name.is_empty()
         && name.len() <= max
-        && name.chars().all(|c| edge(c) || c == '-' || c == '.')
-        && name.starts_with(edge)
-        && name.ends_with(edge)
+        && name.chars().all(|c| is_alphanumeric(c) || c == '-' || c == '.')
+        && name.starts_with(is_alphanumeric)
+        && name.ends_with(is_alphanumeric)
 }
 
 /// Checks for a DNS-1123 subdomain. Container names also forbid dots, which is left to the API server.

@@ -45,8 +45,8 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
     if view.observed_generation.is_some_and(|observed| observed < view.generation) {
         return ResizeState::Pending;
     }
-    let current = |condition: &&ResizeCondition| condition.observed_generation.is_none_or(|g| g >= view.generation);
-    if let Some(pending) = view.resize_pending.as_ref().filter(current) {
+    let is_current = |condition: &&ResizeCondition| condition.observed_generation.is_none_or(|g| g >= view.generation);
+    if let Some(pending) = view.resize_pending.as_ref().filter(is_current) {
         // Any reason but Infeasible, even an unknown one, may still resolve.
         return if &*pending.reason == "Infeasible" {
             ResizeState::Infeasible(pending.message.clone())
@@ -55,7 +55,7 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
         };
     }
     if let Some(progress) = &view.resize_in_progress {
-        return if &*progress.reason == "Error" && current(&progress) {
+        return if &*progress.reason == "Error" && is_current(&progress) {
             ResizeState::Failed(progress.message.clone())
         } else {
             ResizeState::InProgress
@@ -69,12 +69,13 @@ pub fn runs_with(view: &PodView, want: &ContainerResources) -> bool {
     classify_by_values(view, want) == ResizeState::Applied
 }
 
-/// Whether the kubelet reports these values with no resize outstanding. A stopped container gets them at its next start.
+/// Whether the kubelet reports these values with no resize outstanding. A stopped container gets them at its next
+/// start.
 pub fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
-    let reports = |(name, block): (&String, &Resources)| {
+    let reports = |(name, resources): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
         container.is_some_and(|container| {
-            is_allocated(container, block) && actual_difference(name, container, block).is_none()
+            is_allocated(container, resources) && actual_difference(name, container, resources).is_none()
         })
     };
     classify(view, &ContainerResources::new()) == ResizeState::Applied && want.iter().all(reports)
@@ -110,20 +111,20 @@ pub fn is_accepted(view: &PodView) -> bool {
 pub fn applied_resources(container: &ContainerView) -> Resources {
     let mut applied = container.desired;
     for (key, desired) in container.desired.present() {
-        let granted = match key {
+        let allocated = match key {
             ResourceKey::RequestsCpu => container.allocated.and_then(|amounts| amounts.cpu).map(Millicores::get),
             ResourceKey::RequestsMemory => container.allocated.and_then(|amounts| amounts.memory).map(Bytes::get),
             ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => None,
         };
         let actual = container.actual.and_then(|actual| actual.get(key));
         // The kubelet rounds fractional bytes up.
-        let is_it = |value: &u64| {
+        let matches_desired = |value: &u64| {
             let rounded = container.fractions.of(key) && Some(*value) == desired.checked_add(1);
             rounded || equal_for_kernel(key, desired, Some(*value))
         };
-        let mut reported = granted.into_iter().chain(actual);
+        let mut reported = allocated.into_iter().chain(actual);
         let first = reported.clone().next();
-        if first.is_some() && !reported.any(|value| is_it(&value)) {
+        if first.is_some() && !reported.any(|value| matches_desired(&value)) {
             applied.set(key, first);
         }
     }
@@ -143,12 +144,12 @@ pub fn gone_reason(view: &PodView) -> Option<&'static str> {
 
 /// Describes the first spec value that differs from `want`.
 pub fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<String> {
-    for (name, block) in want {
+    for (name, resources) in want {
         let Some(container) = view.containers.get(name.as_str()) else {
             return Some(format!("container {name} is not in the pod"));
         };
         for key in ResourceKey::ALL {
-            let (current, desired) = (container.desired.get(key), block.get(key));
+            let (current, desired) = (container.desired.get(key), resources.get(key));
             if current != desired {
                 let show = |v: Option<u64>| v.map_or_else(|| "absent".to_owned(), |v| key.exact(v));
                 return Some(format!("container {name} {key} is {}, not {}", show(current), show(desired)));
@@ -160,21 +161,21 @@ pub fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<Stri
 
 /// Classifies by values alone, when no condition applies.
 fn classify_by_values(view: &PodView, want: &ContainerResources) -> ResizeState {
-    let mut granted = true;
+    let mut all_allocated = true;
     let mut difference = None;
-    for (name, block) in want {
+    for (name, resources) in want {
         let Some(container) = view.containers.get(name.as_str()) else { return ResizeState::Pending };
         // The status of a stopped container only echoes the allocation, which proves nothing.
         if !matches!(container.state, ContainerState::Running { .. }) {
             return ResizeState::InProgress;
         }
-        granted &= is_allocated(container, block);
-        difference = difference.or_else(|| actual_difference(name, container, block));
+        all_allocated &= is_allocated(container, resources);
+        difference = difference.or_else(|| actual_difference(name, container, resources));
     }
     match difference {
-        None if granted => ResizeState::Applied,
+        None if all_allocated => ResizeState::Applied,
         None => ResizeState::Pending,
-        Some(text) if granted => ResizeState::Unsettled(text),
+        Some(text) if all_allocated => ResizeState::Unsettled(text),
         Some(_) => ResizeState::InProgress,
     }
 }
@@ -186,7 +187,7 @@ fn is_allocated(container: &ContainerView, want: &Resources) -> bool {
         (ResourceKey::RequestsMemory, allocated.memory.map(Bytes::get)),
     ]
     .into_iter()
-    .all(|(key, granted)| want.get(key).is_none() || want.get(key) == granted)
+    .all(|(key, value)| want.get(key).is_none() || want.get(key) == value)
 }
 
 fn actual_difference(name: &str, container: &ContainerView, want: &Resources) -> Option<String> {
@@ -197,8 +198,8 @@ fn actual_difference(name: &str, container: &ContainerView, want: &Resources) ->
     })
 }
 
-/// Equality, except below the kernel's minimums, which the kubelet reports instead: 2 shares (2m) for a CPU request,
-/// and 1 ms per 100 ms period (10m) for a CPU limit.
+/// Whether the values are equal, or both at most the kernel's minimum, which the kubelet reports in place of a lower
+/// value: 2 shares (2m) for a CPU request, and 1 ms per 100 ms period (10m) for a CPU limit.
 fn equal_for_kernel(key: ResourceKey, desired: u64, actual: Option<u64>) -> bool {
     let Some(actual) = actual else { return false };
     let floor = match key {
@@ -219,7 +220,7 @@ mod tests {
     use crate::core::model::resources::Amounts;
     use crate::core::testing::{block, containers, pod};
 
-    const AT: &[(&str, &str)] = &[("app", "requests.cpu=200m,limits.memory=1Gi")];
+    const TARGET: &[(&str, &str)] = &[("app", "requests.cpu=200m,limits.memory=1Gi")];
 
     fn condition(reason: &str, generation: Option<i64>) -> ResizeCondition {
         ResizeCondition { reason: reason.into(), message: "words".into(), observed_generation: generation, since: None }
@@ -227,10 +228,10 @@ mod tests {
 
     /// Classifies a pod whose spec has the target at generation 5, after applying `change`.
     fn state_with(change: impl Fn(&mut PodView)) -> ResizeState {
-        let mut view = pod(AT);
+        let mut view = pod(TARGET);
         (view.generation, view.observed_generation) = (5, Some(5));
         change(&mut view);
-        classify(&view, &containers(AT))
+        classify(&view, &containers(TARGET))
     }
 
     #[test]
@@ -256,7 +257,11 @@ mod tests {
     #[case("OutOfcpu", Some(5), ResizeState::Deferred("words".into()))]
     // A condition from an older generation is ignored.
     #[case("Infeasible", Some(4), ResizeState::Applied)]
-    fn pending(#[case] reason: &str, #[case] generation: Option<i64>, #[case] want: ResizeState) {
+    fn a_pending_condition_is_classified_by_its_reason(
+        #[case] reason: &str,
+        #[case] generation: Option<i64>,
+        #[case] want: ResizeState,
+    ) {
         assert_eq!(state_with(|view| view.resize_pending = Some(condition(reason, generation))), want);
     }
 
@@ -265,7 +270,11 @@ mod tests {
     #[case("Error", Some(5), ResizeState::Failed("words".into()))]
     // An error message may be stale until the kubelet has processed the new generation.
     #[case("Error", Some(4), ResizeState::InProgress)]
-    fn in_progress(#[case] reason: &str, #[case] generation: Option<i64>, #[case] want: ResizeState) {
+    fn an_in_progress_condition_is_classified_by_its_reason(
+        #[case] reason: &str,
+        #[case] generation: Option<i64>,
+        #[case] want: ResizeState,
+    ) {
         assert_eq!(state_with(|view| view.resize_in_progress = Some(condition(reason, generation))), want);
     }
 

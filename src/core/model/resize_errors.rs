@@ -4,12 +4,13 @@ use super::resources::ResourceKey;
 
 /// Shortens a capacity error to `100m CPU left, 250m requested`. Other messages are unchanged.
 pub fn shorten_capacity_error(message: &str) -> String {
-    let begins = |needle: &str| message.find(needle);
-    let Some(start) = begins("cpu, requested: ").into_iter().chain(begins("memory, requested: ")).min() else {
+    let position_of = |needle: &str| message.find(needle);
+    let Some(start) = position_of("cpu, requested: ").into_iter().chain(position_of("memory, requested: ")).min()
+    else {
         return message.to_owned();
     };
     // Keep kapr's own prefix, but drop the API server's, which only names the pod.
-    let start_of_detail = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(begins);
+    let start_of_detail = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(position_of);
     let before = &message[..start_of_detail.map_or(start, |at| at.min(start))];
     let prefix = if before.ends_with(" is forbidden: ") { "" } else { before };
     let shortfalls = message[start..].split("; ").map(parse_shortfall).collect::<Option<Vec<_>>>();
@@ -34,15 +35,16 @@ pub fn resize_error(message: &str) -> String {
 fn parse_shortfall(part: &str) -> Option<String> {
     let key = if part.starts_with("cpu, ") { ResourceKey::RequestsCpu } else { ResourceKey::RequestsMemory };
     let number = |name: &str| part.split(", ").find_map(|field| field.strip_prefix(name)?.parse::<u64>().ok());
-    let all = number("capacity: ").or_else(|| number("allocatable: "))?;
-    let (left, label) = number("used: ").map_or((all, "allocatable"), |used| (all.saturating_sub(used), "left"));
-    Some(format_shortfall(key, (left, label), number("requested: ")?))
+    let total = number("capacity: ").or_else(|| number("allocatable: "))?;
+    let (available, label) =
+        number("used: ").map_or((total, "allocatable"), |used| (total.saturating_sub(used), "left"));
+    Some(format_shortfall(key, (available, label), number("requested: ")?))
 }
 
-/// `left` is the available amount and `label` its label.
-pub fn format_shortfall(key: ResourceKey, (left, label): (u64, &str), requested: u64) -> String {
-    let (left, requested) = key.display_pair(left, requested);
-    format!("{left} {} {label}, {requested} requested", if key.is_cpu() { "CPU" } else { "memory" })
+/// Formats a shortfall such as `100m CPU left, 250m requested`. `label` describes the available amount.
+pub fn format_shortfall(key: ResourceKey, (available, label): (u64, &str), requested: u64) -> String {
+    let (available, requested) = key.display_pair(available, requested);
+    format!("{available} {} {label}, {requested} requested", if key.is_cpu() { "CPU" } else { "memory" })
 }
 
 #[cfg(test)]

@@ -228,25 +228,25 @@ pub fn contains_values(template: &ContainerResources, target: &ContainerResource
 
 /// ` --set app=requests.cpu=250m`, one for each container.
 pub fn set_flags(values: &ContainerResources) -> String {
-    let format_container = |(name, block): (&String, &Resources)| format!(" --set {name}={block}");
+    let format_container = |(name, resources): (&String, &Resources)| format!(" --set {name}={resources}");
     values.iter().map(format_container).collect::<Vec<_>>().concat()
 }
 
 /// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
 pub fn format_values(values: &ContainerResources) -> String {
-    let format_container = |(name, block): (&String, &Resources)| {
-        let block = block.present().map(|(key, value)| format!("{key} {}", key.display(value)));
-        format!("{name}: {}", block.collect::<Vec<_>>().join(", "))
+    let format_container = |(name, resources): (&String, &Resources)| {
+        let resources = resources.present().map(|(key, value)| format!("{key} {}", key.display(value)));
+        format!("{name}: {}", resources.collect::<Vec<_>>().join(", "))
     };
     values.iter().map(format_container).collect::<Vec<_>>().join("; ")
 }
 
-/// The values of `of`, restricted to the keys of `keys`.
-pub fn restrict_to_keys(of: &ContainerResources, keys: &ContainerResources) -> ContainerResources {
+/// The entries of `values` whose container and key are also in `keys`.
+pub fn restrict_to_keys(values: &ContainerResources, keys: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
-    for (name, block) in keys {
-        let Some(current) = of.get(name) else { continue };
-        for (key, _) in block.present().filter(|(key, _)| current.get(*key).is_some()) {
+    for (name, resources) in keys {
+        let Some(current) = values.get(name) else { continue };
+        for (key, _) in resources.present().filter(|(key, _)| current.get(*key).is_some()) {
             out.entry(name.clone()).or_default().set(key, current.get(key));
         }
     }
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn shown_in_the_form_of_set() {
+    fn display_uses_the_set_flag_format() {
         assert_eq!(
             block("limits.memory=1.5Gi,requests.cpu=0.25").to_string(),
             "requests.cpu=250m,limits.memory=1536Mi"

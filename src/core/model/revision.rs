@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_of_four_digits_names_it() {
+    fn a_prefix_needs_at_least_four_digits() {
         let revision = Revision::of(&recommendation("250m"));
         assert!(revision.starts_with(&revision.full()[..4]));
         assert!(!revision.starts_with(&revision.full()[..3]));

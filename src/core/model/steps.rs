@@ -172,7 +172,7 @@ impl Steps {
     }
 }
 
-/// The same for a slice of steps.
+/// Describes the pods that the last of `steps` does not cover, if any.
 pub fn describe_uncovered(steps: &[Share], eligible: usize) -> Option<String> {
     let last = steps.last()?.of(eligible);
     let (rest, verb) = (eligible - last, if eligible - last == 1 { "is" } else { "are" });
@@ -242,7 +242,7 @@ mod tests {
     #[case("50%,25%")]
     #[case("4294967296")]
     #[case("5,3")]
-    fn bad_steps(#[case] text: &str) {
+    fn invalid_steps_are_rejected(#[case] text: &str) {
         assert!(text.parse::<Steps>().is_err(), "{text:?} was accepted");
     }
 
@@ -266,15 +266,15 @@ mod tests {
 
     #[rstest]
     #[case::probably_a_percentage("50", 8, "1,50")]
-    #[case::one_pod_is_all("50", 1, "50")]
-    #[case::a_step_comes_before_it("2,50", 8, "2,50")]
-    #[case::as_many_as_there_are("8", 8, "8")]
-    #[case::more_than_a_percentage_can_be("500", 8, "500")]
+    #[case::single_pod("50", 1, "50")]
+    #[case::not_the_first_step("2,50", 8, "2,50")]
+    #[case::count_equals_eligible("8", 8, "8")]
+    #[case::above_100("500", 8, "500")]
     #[case::all_at_once_on_purpose("100%", 8, "100%")]
     fn a_missing_percent_sign_adds_a_one_pod_step(#[case] steps: &str, #[case] eligible: usize, #[case] want: &str) {
-        let careful = steps.parse::<Steps>().unwrap().with_safe_first_step(eligible);
-        assert_eq!(careful.to_string(), want);
-        assert_eq!(careful.with_safe_first_step(eligible), careful, "must be idempotent for a repeated run");
+        let safe = steps.parse::<Steps>().unwrap().with_safe_first_step(eligible);
+        assert_eq!(safe.to_string(), want);
+        assert_eq!(safe.with_safe_first_step(eligible), safe, "must be idempotent for a repeated run");
     }
 
     proptest! {

@@ -107,7 +107,7 @@ impl WorkloadKind {
         }
     }
 
-    /// The field that keeps a template change from replacing pods. `None` if no template change does.
+    /// The field that keeps a template change from replacing pods. `None` if template changes never replace pods.
     pub const fn hold_field(self) -> Option<&'static str> {
         match self {
             Self::Deployment | Self::Rollout => Some("spec.paused"),

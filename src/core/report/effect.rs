@@ -51,8 +51,8 @@ pub enum UnknownEffect {
 }
 
 impl RunEffect {
-    /// What the scheduler reserves now for the pods that have the run's values, and what it would reserve with their
-    /// old ones. `run` has the baseline of each pod, and is known only for the last run.
+    /// The change that is still in effect: what the scheduler reserves for the pods that have the run's values,
+    /// compared with their baselines. `run` has the baseline of each pod, and is known only for the last run.
     pub fn current(history_entry: &HistoryEntry, run: Option<&Run>, live: &LiveWorkload) -> Self {
         let resized = match Self::at_end(history_entry) {
             Self::Changed(change) => change.pods,
@@ -68,7 +68,7 @@ impl RunEffect {
         let recorded = |pod: &PodView| run.and_then(|run| run.pods.get(&pod.uid));
         let mut pods = pods.values().filter(|pod| reserves_values(pod, target)).collect::<Vec<_>>();
         pods.sort_by_key(|pod| recorded(pod).is_none());
-        // A replacement takes the place of a resized pod, with the lowest baseline. Added replicas freed nothing.
+        // A replacement pod counts in place of a resized one, with the lowest baseline. Added replicas do not count.
         let changes = pods.into_iter().take(resized).filter_map(|pod| {
             let change = |baseline| RequestsChange::of_pod(pod, template, baseline, target);
             let lowest = || {
@@ -125,19 +125,23 @@ fn change_at_target(run: &RunSummary) -> RunEffect {
         return RunEffect::Unchanged;
     }
     let touched = run.baselines.iter().fold(0_usize, |all, (_, pods)| all.saturating_add(*pods));
-    let of = |block: &ContainerResources, pods| RequestsChange::of(block, &run.started.target, pods);
+    let change = |baseline: &ContainerResources, pods| RequestsChange::of(baseline, &run.started.target, pods);
     match &run.baselines[..] {
         // All pods had the same baseline, so it does not matter which ones remain.
-        [(block, _)] => RunEffect::Changed(of(block, at_target)),
-        blocks if at_target == touched => RunEffect::Changed(
-            blocks.iter().map(|(block, pods)| of(block, *pods)).fold(RequestsChange::default(), RequestsChange::plus),
+        [(baseline, _)] => RunEffect::Changed(change(baseline, at_target)),
+        baselines if at_target == touched => RunEffect::Changed(
+            baselines
+                .iter()
+                .map(|(baseline, pods)| change(baseline, *pods))
+                .fold(RequestsChange::default(), RequestsChange::plus),
         ),
         _ => RunEffect::Unknown(UnknownEffect::MixedBaselines { at_target, touched }),
     }
 }
 
 impl RequestsChange {
-    /// Effective pod requests, so that init containers and pod-level resources count as they do for the scheduler.
+    /// The change in one pod's effective requests, so that init containers and pod-level resources count as they do for
+    /// the scheduler.
     fn of_pod(pod: &PodView, template: &Resources, baseline: &ContainerResources, target: &ContainerResources) -> Self {
         // Until a resize is complete, the scheduler reserves the largest of the spec and status values.
         let current = |_: &str, container: &ContainerView| {
@@ -158,8 +162,8 @@ impl RequestsChange {
     }
 
     fn of(before: &ContainerResources, target: &ContainerResources, pods: usize) -> Self {
-        let after = before.iter().map(|(name, block)| {
-            let desired = target.get(name).map_or(*block, |desired| block.overlaid(desired));
+        let after = before.iter().map(|(name, resources)| {
+            let desired = target.get(name).map_or(*resources, |desired| resources.overlaid(desired));
             (name.clone(), desired)
         });
         Self { pods, before: total_requests(before, pods), after: total_requests(&after.collect(), pods) }
@@ -189,15 +193,15 @@ impl RequestsChange {
 fn difference(before: Option<u64>, after: Option<u64>) -> Option<i64> {
     before.or(after)?;
     let wide = |amount: Option<u64>| i128::from(amount.unwrap_or(0));
-    let beyond = wide(after) - wide(before);
-    Some(i64::try_from(beyond).unwrap_or(if beyond < 0 { i64::MIN } else { i64::MAX }))
+    let delta = wide(after) - wide(before);
+    Some(i64::try_from(delta).unwrap_or(if delta < 0 { i64::MIN } else { i64::MAX }))
 }
 
 /// The total requests of `pods` pods with these containers.
 fn total_requests(containers: &ContainerResources, pods: usize) -> Amounts {
-    let one = containers.values().fold(Amounts::default(), |all, block| {
-        all.combine(block.with_implied_requests().requests, u64::saturating_add)
+    let per_pod = containers.values().fold(Amounts::default(), |all, resources| {
+        all.combine(resources.with_implied_requests().requests, u64::saturating_add)
     });
     let pods = u64::try_from(pods).unwrap_or(u64::MAX);
-    one.combine(one, |amount, _| amount.saturating_mul(pods))
+    per_pod.combine(per_pod, |amount, _| amount.saturating_mul(pods))
 }

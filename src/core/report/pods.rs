@@ -56,13 +56,13 @@ pub enum CurrentPod {
 }
 
 pub(super) fn pod_rows(run: &Run, targets: &[TargetValue], live: &LiveWorkload) -> Vec<PodRow> {
-    let row = |(uid, intent): (&PodUid, &RecordedPod)| PodRow {
-        name: intent.name.clone(),
-        disposition: intent.disposition,
-        before: targets.iter().map(|one| intent.baseline.get(&one.container)?.get(one.key)).collect(),
+    let row = |(uid, recorded): (&PodUid, &RecordedPod)| PodRow {
+        name: recorded.name.clone(),
+        disposition: recorded.disposition,
+        before: targets.iter().map(|target| recorded.baseline.get(&target.container)?.get(target.key)).collect(),
         now: match live {
             LiveWorkload::Present { pods, .. } => {
-                pods.get(uid).map_or(CurrentPod::Gone, |pod| now(pod, &intent.restarts, targets))
+                pods.get(uid).map_or(CurrentPod::Gone, |pod| current_pod(pod, &recorded.restarts, targets))
             }
             LiveWorkload::Gone => CurrentPod::Gone,
             LiveWorkload::Unreadable(_) => CurrentPod::Unreadable,
@@ -83,18 +83,21 @@ const fn step(disposition: PodDisposition) -> usize {
     }
 }
 
-fn now(pod: &PodView, before: &Restarts, targets: &[TargetValue]) -> CurrentPod {
+fn current_pod(pod: &PodView, before: &Restarts, targets: &[TargetValue]) -> CurrentPod {
     let count = |restarts: &Restarts| restarts.values().fold(0_u32, |all, count| all.saturating_add(*count));
-    CurrentPod::Present { values: values(pod, targets), restarts: count(&restarts(pod)).saturating_sub(count(before)) }
+    CurrentPod::Present {
+        values: actual_values(pod, targets),
+        restarts: count(&restarts(pod)).saturating_sub(count(before)),
+    }
 }
 
-fn values(pod: &PodView, targets: &[TargetValue]) -> Vec<Option<u64>> {
-    let value = |one: &TargetValue| pod.containers.get(one.container.as_str())?.actual?.get(one.key);
+fn actual_values(pod: &PodView, targets: &[TargetValue]) -> Vec<Option<u64>> {
+    let value = |target: &TargetValue| pod.containers.get(target.container.as_str())?.actual?.get(target.key);
     targets.iter().map(value).collect()
 }
 
 /// The number of current pods, and of those without the target values.
 pub(super) fn count_off_target(pods: &BTreeMap<PodUid, PodView>, targets: &[TargetValue]) -> (usize, usize) {
-    let target = targets.iter().map(|one| Some(one.value)).collect::<Vec<_>>();
-    (pods.len(), pods.values().filter(|pod| values(pod, targets) != target).count())
+    let expected = targets.iter().map(|target| Some(target.value)).collect::<Vec<_>>();
+    (pods.len(), pods.values().filter(|pod| actual_values(pod, targets) != expected).count())
 }

@@ -18,8 +18,8 @@ const GIB: i128 = 1 << 30;
 impl Prices {
     /// The monthly saving, negative for an increase. `None` if no priced resource is requested.
     pub fn saved(&self, change: &RequestsChange) -> Option<Decimal> {
-        let saving = |price: Option<Decimal>, beyond: Option<i64>, unit: i128| {
-            let cost = i128::from(price?.get_millionths()) * i128::from(beyond?);
+        let saving = |price: Option<Decimal>, delta: Option<i64>, unit: i128| {
+            let cost = i128::from(price?.get_millionths()) * i128::from(delta?);
             // To the nearest millionth.
             Some(-(cost + cost.signum() * unit / 2) / unit)
         };

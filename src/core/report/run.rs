@@ -146,12 +146,13 @@ pub enum RollbackOption {
 impl RunReport {
     /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.
     pub fn of(source: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
-        let mut all = history_entries(source.record, source.operator, now);
+        let mut entries = history_entries(source.record, source.operator, now);
         let number = |history_entry: &HistoryEntry| history_entry.summary.started.run;
-        let at = run
-            .map_or(all.len().checked_sub(1), |run| all.iter().position(|history_entry| number(history_entry) == run));
-        let Some(at) = at else { return Err(all.iter().map(number).collect()) };
-        let history_entry = all.remove(at);
+        let index = run.map_or(entries.len().checked_sub(1), |run| {
+            entries.iter().position(|history_entry| number(history_entry) == run)
+        });
+        let Some(index) = index else { return Err(entries.iter().map(number).collect()) };
+        let history_entry = entries.remove(index);
         let last = source.record.run.as_ref().filter(|last| last.started.run == number(&history_entry));
         let targets = target_values(&history_entry);
         let status = ReportStatus::of(&history_entry, source.operator);
@@ -159,7 +160,7 @@ impl RunReport {
             Some(run) => ReportPods::Listed(pod_rows(run, &targets, source.live)),
             None => ReportPods::Counted(history_entry.pods()),
         };
-        let signals = signals(&history_entry.summary.steps);
+        let signals = measurements_by_evaluator(&history_entry.summary.steps);
         let later =
             source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number(&history_entry));
         let unhealthy = match source.live {
@@ -178,13 +179,13 @@ impl RunReport {
                 source,
             ),
             new_pods: last.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, status, source)),
-            undo: undo(status, later, source),
+            undo: rollback_option(status, later, source),
             until: history_entry
                 .first_ended()
                 .or(last.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
                 .unwrap_or(now),
             resume: (status == ReportStatus::Stopped).then(|| command("resume", source.workload)),
-            other_runs: all.into_iter().rev().map(|one| (one.clone(), RunEffect::at_end(&one))).collect(),
+            other_runs: entries.into_iter().rev().map(|entry| (entry.clone(), RunEffect::at_end(&entry))).collect(),
             history_entry,
             status,
             targets,
@@ -200,9 +201,9 @@ impl RunReport {
 }
 
 impl ReportStatus {
-    fn of(history_entry: &HistoryEntry, operator: &LeaseHolder) -> Self {
+    fn of(history_entry: &HistoryEntry, holder: &LeaseHolder) -> Self {
         if history_entry.ended.is_none() {
-            return if operator.may_be_alive() { Self::InProgress } else { Self::Stopped };
+            return if holder.may_be_alive() { Self::InProgress } else { Self::Stopped };
         }
         match &history_entry.summary.outcome {
             RunOutcome::ValidatedWithoutPersistence
@@ -218,10 +219,10 @@ impl ReportStatus {
 
 fn target_values(history_entry: &HistoryEntry) -> Vec<TargetValue> {
     let run = &history_entry.summary;
-    let one = |container: &String, key: ResourceKey, value: u64| {
+    let target_value = |container: &String, key: ResourceKey, value: u64| {
         let mut before = Vec::<(Option<u64>, usize)>::new();
-        for (block, pods) in &run.baselines {
-            let baseline = block.get(container).and_then(|block| block.get(key));
+        for (containers, pods) in &run.baselines {
+            let baseline = containers.get(container).and_then(|resources| resources.get(key));
             match before.iter_mut().find(|(known, _)| *known == baseline) {
                 Some((_, all)) => *all = all.saturating_add(*pods),
                 None => before.push((baseline, *pods)),
@@ -231,10 +232,12 @@ fn target_values(history_entry: &HistoryEntry) -> Vec<TargetValue> {
         TargetValue { container: container.clone(), key, value, before }
     };
     let target = run.started.target.iter();
-    target.flat_map(|(name, block)| block.present().map(move |(key, value)| one(name, key, value))).collect()
+    target
+        .flat_map(|(name, resources)| resources.present().map(move |(key, value)| target_value(name, key, value)))
+        .collect()
 }
 
-fn signals(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements> {
+fn measurements_by_evaluator(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements> {
     let mut signals = Vec::<EvaluatorMeasurements>::new();
     for (step, measurement) in
         steps.iter().flat_map(|step| step.measurements.iter().map(|measurement| (step.step, measurement.clone())))
@@ -354,7 +357,7 @@ fn new_pod_values(run: &Run, status: ReportStatus, source: ReportInputs<'_>) -> 
     }
 }
 
-fn undo(status: ReportStatus, later: Option<u32>, source: ReportInputs<'_>) -> RollbackOption {
+fn rollback_option(status: ReportStatus, later: Option<u32>, source: ReportInputs<'_>) -> RollbackOption {
     match (status, later, source.live) {
         (_, _, LiveWorkload::Gone) => RollbackOption::WorkloadGone,
         (ReportStatus::RolledBack, _, _) => RollbackOption::Nothing,

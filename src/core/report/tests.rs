@@ -32,14 +32,14 @@ fn started(target: &str) -> Entry {
     Entry::RunStarted(Box::new(RunStarted { target, ..testing::run_started() }))
 }
 
-/// One step that selects the given number of pods for each baseline block.
-fn taken(baselines: &[(&str, usize)]) -> Entry {
+/// One step that selects the given number of pods for each baseline.
+fn pods_selected(baselines: &[(&str, usize)]) -> Entry {
     let all = baselines.iter().enumerate().flat_map(|(baseline, (_, pods))| (0..*pods).map(move |_| baseline));
     let pods = all.enumerate().map(|(n, baseline)| {
         let (uid, name) = (PodUid::new(&format!("uid-{n}")), format!("web-{n}").into());
         SelectedPod { uid, name, baseline, restarts: BTreeMap::new() }
     });
-    let baselines = baselines.iter().map(|(block, _)| testing::containers(&[("app", block)])).collect();
+    let baselines = baselines.iter().map(|(resources, _)| testing::containers(&[("app", resources)])).collect();
     Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: pods.collect() }
 }
 
@@ -53,7 +53,7 @@ fn ended(ending: RunOutcome) -> Entry {
     Entry::Ended { ending, not_restored, preempted: Vec::new() }
 }
 
-fn asked() -> Cause {
+fn requested() -> Cause {
     Cause::Requested { by: "ana".into() }
 }
 
@@ -72,14 +72,14 @@ fn report_of(record: &Record, live: &LiveWorkload) -> RunReport {
     RunReport::of(source, None, at(100)).unwrap()
 }
 
-fn unread() -> LiveWorkload {
+fn unreadable() -> LiveWorkload {
     LiveWorkload::Unreadable("forbidden".into())
 }
 
 fn live_workload(template: &str, pods: &[&str]) -> LiveWorkload {
-    let pod = |(n, block): (usize, &&str)| {
+    let pod = |(n, resources): (usize, &&str)| {
         let uid = PodUid::new(&format!("uid-{n}"));
-        (uid.clone(), PodView { uid, ..testing::pod(&[("app", block)]) })
+        (uid.clone(), PodView { uid, ..testing::pod(&[("app", resources)]) })
     };
     let template = testing::containers(&[("app", template)]);
     LiveWorkload::Present {
@@ -101,42 +101,64 @@ fn sums(change: &RequestsChange) -> [Option<u64>; 4] {
 }
 
 #[rstest]
-#[case::alike(&[(OLD, 4)], 4, "requests.cpu=100m", [Some(1600), Some(400), Some(4 << 30), Some(4 << 30)])]
-#[case::of_two_kinds(&[(OLD, 2), (OTHER, 1)], 3, "requests.cpu=100m", [Some(1100), Some(300), Some(3 << 30), Some(3 << 30)])]
-#[case::one_went_and_was_replaced(&[(OLD, 5)], 4, "requests.cpu=100m", [Some(1600), Some(400), Some(4 << 30), Some(4 << 30)])]
-#[case::nothing_was_asked_for(&[("limits.memory=1Gi", 1)], 1, "requests.cpu=1", [None, Some(1000), Some(1 << 30), Some(1 << 30)])]
+#[case::same_baseline(&[(OLD, 4)], 4, "requests.cpu=100m", [Some(1600), Some(400), Some(4 << 30), Some(4 << 30)])]
+#[case::two_baselines(
+    &[(OLD, 2), (OTHER, 1)],
+    3,
+    "requests.cpu=100m",
+    [Some(1100), Some(300), Some(3 << 30), Some(3 << 30)]
+)]
+#[case::one_pod_replaced(&[(OLD, 5)], 4, "requests.cpu=100m", [Some(1600), Some(400), Some(4 << 30), Some(4 << 30)])]
+#[case::no_request_before(
+    &[("limits.memory=1Gi", 1)],
+    1,
+    "requests.cpu=1",
+    [None, Some(1000), Some(1 << 30), Some(1 << 30)]
+)]
 #[case::only_limits(&[(OLD, 1)], 1, "limits.cpu=1", [Some(400), Some(400), Some(1 << 30), Some(1 << 30)])]
 fn requests_are_summed_before_and_after(
-    #[case] blocks: &[(&str, usize)],
-    #[case] there: usize,
+    #[case] baselines: &[(&str, usize)],
+    #[case] pods_at_target: usize,
     #[case] target: &str,
     #[case] want: [Option<u64>; 4],
 ) {
     let ending = ended(RunOutcome::ValidatedWithoutPersistence);
-    let record = record(vec![started(target), taken(blocks), at_target(there), ending]);
-    let resized = testing::block(blocks[0].0).with_implied_requests().overlaid(&testing::block(target)).to_string();
-    let report = report_of(&record, &live_workload(OLD, &vec![resized.as_str(); there]));
+    let record = record(vec![started(target), pods_selected(baselines), at_target(pods_at_target), ending]);
+    let resized = testing::block(baselines[0].0).with_implied_requests().overlaid(&testing::block(target)).to_string();
+    let report = report_of(&record, &live_workload(OLD, &vec![resized.as_str(); pods_at_target]));
     let RunEffect::Changed(change) = report.effect else { panic!("it is known") };
-    assert_eq!((change.pods, sums(&change)), (there, want));
+    assert_eq!((change.pods, sums(&change)), (pods_at_target, want));
     assert_eq!(RunEffect::at_end(&report.history_entry), report.effect);
 }
 
 #[rstest]
-#[case::taken_back(Some(2), RunOutcome::RolledBack { cause: asked() }, RunEffect::Unchanged)]
-#[case::stuck(Some(2), RunOutcome::RollbackIncomplete { cause: asked() }, RunEffect::Unknown(UnknownEffect::NotRestored { pods: 1 }))]
-#[case::aborted_on_the_way(None, RunOutcome::Aborted { by: "ana".into() }, RunEffect::Unknown(UnknownEffect::AbortedInFlight))]
+#[case::rolled_back(Some(2), RunOutcome::RolledBack { cause: requested() }, RunEffect::Unchanged)]
+#[case::rollback_incomplete(
+    Some(2),
+    RunOutcome::RollbackIncomplete { cause: requested() },
+    RunEffect::Unknown(UnknownEffect::NotRestored { pods: 1 })
+)]
+#[case::aborted_in_flight(
+    None,
+    RunOutcome::Aborted { by: "ana".into() },
+    RunEffect::Unknown(UnknownEffect::AbortedInFlight)
+)]
 #[case::pods_unreadable(Some(2), RunOutcome::Persisted, RunEffect::Unknown(UnknownEffect::PodsNotRead))]
-fn an_unknown_change_has_no_total(#[case] there: Option<usize>, #[case] ending: RunOutcome, #[case] want: RunEffect) {
-    let mut entries = vec![started("requests.cpu=100m"), taken(&[(OLD, 2), (OTHER, 1)])];
-    entries.extend(there.map(at_target));
+fn an_unknown_change_has_no_total(
+    #[case] pods_at_target: Option<usize>,
+    #[case] ending: RunOutcome,
+    #[case] want: RunEffect,
+) {
+    let mut entries = vec![started("requests.cpu=100m"), pods_selected(&[(OLD, 2), (OTHER, 1)])];
+    entries.extend(pods_at_target.map(at_target));
     entries.push(ended(ending));
-    assert_eq!(report_of(&record(entries), &unread()).effect, want);
+    assert_eq!(report_of(&record(entries), &unreadable()).effect, want);
 }
 
 #[test]
 fn an_unfinished_run_is_excluded_from_totals() {
-    let record = record(vec![started("requests.cpu=100m"), taken(&[(OLD, 2)]), at_target(2)]);
-    let run_report = report_of(&record, &unread());
+    let record = record(vec![started("requests.cpu=100m"), pods_selected(&[(OLD, 2)]), at_target(2)]);
+    let run_report = report_of(&record, &unreadable());
     assert_eq!(
         (run_report.status, run_report.effect),
         (ReportStatus::Stopped, RunEffect::Unknown(UnknownEffect::Unfinished))
@@ -158,26 +180,31 @@ fn report(runs: Vec<RunReport>) -> Report {
 
 fn done() -> Record {
     let ending = ended(RunOutcome::ValidatedWithoutPersistence);
-    record(vec![started("requests.cpu=100m"), taken(&[(OLD, 2)]), at_target(2), ending])
+    record(vec![started("requests.cpu=100m"), pods_selected(&[(OLD, 2)]), at_target(2), ending])
 }
 
 #[rstest]
 #[case::both(Some("25"), Some("3"), "-550m", Some("13.75"))]
 #[case::one_has_no_price(None, Some("3"), "-550m", Some("0"))]
-#[case::dearer(Some("25"), None, "100m", Some("-2.5"))]
-fn money(#[case] cpu: Option<&str>, #[case] memory: Option<&str>, #[case] beyond: &str, #[case] want: Option<&str>) {
+#[case::cost_increase(Some("25"), None, "100m", Some("-2.5"))]
+fn savings_are_priced(
+    #[case] cpu: Option<&str>,
+    #[case] memory: Option<&str>,
+    #[case] delta: &str,
+    #[case] want: Option<&str>,
+) {
     let price = |text: Option<&str>| text.map(|text| text.parse::<Decimal>().unwrap());
     let prices = Prices { cpu: price(cpu), memory: price(memory), currency: "EUR".into() };
     let amounts = |cpu: u64| testing::block(&format!("requests.cpu={cpu}m,requests.memory=1Gi")).requests;
-    let beyond = beyond.trim_end_matches('m').parse::<i64>().unwrap();
+    let delta = delta.trim_end_matches('m').parse::<i64>().unwrap();
     let change =
-        RequestsChange { pods: 1, before: amounts(1000), after: amounts(1000_u64.saturating_add_signed(beyond)) };
+        RequestsChange { pods: 1, before: amounts(1000), after: amounts(1000_u64.saturating_add_signed(delta)) };
     assert_eq!(prices.saved(&change), want.map(|want| want.parse().unwrap()));
 }
 
 #[rstest]
-#[case::the_template_has_it("requests.cpu=100m", "InTemplate")]
-#[case::it_does_not(OLD, "kubectl kapr adopt deployment/web -n shop")]
+#[case::in_the_template("requests.cpu=100m", "InTemplate")]
+#[case::not_in_the_template(OLD, "kubectl kapr adopt deployment/web -n shop")]
 fn the_report_says_whether_new_pods_get_the_values(#[case] template: &str, #[case] want: &str) {
     let run_report = report_of(&done(), &live_workload(template, &["requests.cpu=100m", "requests.cpu=100m"]));
     assert!(format!("{:?}", run_report.new_pods).contains(want), "{:?}", run_report.new_pods);
@@ -187,19 +214,19 @@ fn the_report_says_whether_new_pods_get_the_values(#[case] template: &str, #[cas
 #[test]
 fn gaps_in_observation_are_listed() {
     let gaps = |record: &Record, live: &LiveWorkload| report_of(record, live).gaps;
-    let one_is_old = live_workload(OLD, &["requests.cpu=100m", OLD]);
+    let one_pod_off_target = live_workload(OLD, &["requests.cpu=100m", OLD]);
     let want = [
         ObservationGap::NothingMeasured,
         ObservationGap::WithoutValues { pods: 1, of: 2 },
         ObservationGap::AfterTheEnd,
     ];
-    assert_eq!(gaps(&done(), &one_is_old), want);
-    assert_eq!(gaps(&done(), &unread())[1], ObservationGap::PodsNotRead("forbidden".into()));
+    assert_eq!(gaps(&done(), &one_pod_off_target), want);
+    assert_eq!(gaps(&done(), &unreadable())[1], ObservationGap::PodsNotRead("forbidden".into()));
     assert_eq!(gaps(&done(), &LiveWorkload::Gone)[1], ObservationGap::WorkloadGone);
-    let left = Entry::PodsExcluded { why: ExclusionReason::Foreign, pods: vec![PodUid::new("uid-1")] };
+    let excluded = Entry::PodsExcluded { why: ExclusionReason::Foreign, pods: vec![PodUid::new("uid-1")] };
     let ending = ended(RunOutcome::ValidatedWithoutPersistence);
-    let record = record(vec![started("requests.cpu=100m"), taken(&[(OLD, 2)]), left, at_target(1), ending]);
-    assert_eq!(gaps(&record, &unread())[1], ObservationGap::Excluded(vec!["web-1".into()]));
+    let record = record(vec![started("requests.cpu=100m"), pods_selected(&[(OLD, 2)]), excluded, at_target(1), ending]);
+    assert_eq!(gaps(&record, &unreadable())[1], ObservationGap::Excluded(vec!["web-1".into()]));
 }
 
 #[test]
@@ -225,7 +252,7 @@ fn an_earlier_run_is_reported_from_its_summary() {
     let mut record = done();
     let append = |entry| Append { schema: SCHEMA, at: at(50), by: "bob@desk".into(), entries: vec![entry] };
     record = record.append(append(Entry::RunStarted(Box::new(second)))).unwrap();
-    let live = Arc::new(unread());
+    let live = Arc::new(unreadable());
     let source = ReportInputs { workload: &workload(), record: &record, operator: &LeaseHolder::Vacant, live: &live };
     let first = RunReport::of(source, Some(1), at(100)).unwrap();
     assert_eq!((&first.pods, &first.undo), (&ReportPods::Counted(2), &RollbackOption::LaterRun(2)));
@@ -268,9 +295,12 @@ fn added_replicas_and_deleted_workloads_save_nothing() {
 
 #[rstest]
 #[case::adopt(Entry::Adopt { until: None, allow_unhealthy: false }, RunOutcome::Persisted)]
-#[case::rollback(Entry::RollbackStarted { cause: asked(), is_abort: false }, RunOutcome::RolledBack { cause: asked() })]
+#[case::rollback(
+    Entry::RollbackStarted { cause: requested(), is_abort: false },
+    RunOutcome::RolledBack { cause: requested() }
+)]
 fn a_later_command_does_not_lengthen_the_run(#[case] reopening: Entry, #[case] outcome: RunOutcome) {
     let append = Append { schema: SCHEMA, at: at(90), by: "bob@desk".into(), entries: vec![reopening, ended(outcome)] };
-    let entry = report_of(&done().append(append).unwrap(), &unread()).history_entry;
+    let entry = report_of(&done().append(append).unwrap(), &unreadable()).history_entry;
     assert_eq!((entry.duration(at(100)).as_secs(), entry.ended), (3, Some(at(90))));
 }

@@ -95,7 +95,7 @@ fn active<'a>(eviction: &'a EvictionView, responder: &str) -> Option<&'a Respond
 }
 
 impl ResponderTask {
-    /// Creates the task. Work that an earlier process started is restarted.
+    /// Creates the task. If an earlier process had started the hook, it is run again.
     pub fn new(responder: &str, eviction: EvictionView) -> Self {
         let responder_status = eviction.responder(responder);
         let resumed = responder_status.is_some_and(|responder_status| responder_status.heartbeat_at.is_some());
@@ -130,7 +130,7 @@ impl ResponderTask {
             return ResponderAction::Wait { until: Some(until) };
         }
         let report = self.report(responder_status, now);
-        let Some(output) = &self.last_report else { return ResponderAction::Report(report) };
+        let Some(last_report) = &self.last_report else { return ResponderAction::Report(report) };
         match self.hook {
             HookState::Finished { .. } => return ResponderAction::Report(report),
             HookState::NotStarted => return ResponderAction::Start { attempt: self.attempt + 1 },
@@ -139,16 +139,16 @@ impl ResponderTask {
             }
             HookState::BackingOff { .. } | HookState::Running => {}
         }
-        let beat = after(self.reported_at.last().copied().unwrap_or(now), HEARTBEAT);
-        let has_changed = output.message != report.message || output.expected_at != report.expected_at;
-        let close =
+        let heartbeat_at = after(self.reported_at.last().copied().unwrap_or(now), HEARTBEAT);
+        let has_changed = last_report.message != report.message || last_report.expected_at != report.expected_at;
+        let rate_limit_ends =
             self.reported_at.len().checked_sub(REPORT_BURST).map(|first| after(self.reported_at[first], REPORT_WINDOW));
-        let report_at = if has_changed { close.map_or(now, |at| at.min(beat)) } else { beat };
+        let report_at = if has_changed { rate_limit_ends.map_or(now, |at| at.min(heartbeat_at)) } else { heartbeat_at };
         if report_at <= now {
             return ResponderAction::Report(report);
         }
-        let rest = if let HookState::BackingOff { until } = self.hook { Some(until) } else { None };
-        ResponderAction::Wait { until: rest.into_iter().chain([report_at]).min() }
+        let retry_at = if let HookState::BackingOff { until } = self.hook { Some(until) } else { None };
+        ResponderAction::Wait { until: retry_at.into_iter().chain([report_at]).min() }
     }
 
     /// Our status entry while we are active, otherwise the reason we are not.
@@ -203,11 +203,11 @@ impl ResponderTask {
 
     /// Whether the hook has finished but its completion has not been stored.
     pub fn has_unreported_completion(&self) -> bool {
-        let was_reported = self.last_report.as_ref().is_some_and(|output| output.completed_at.is_some());
+        let was_reported = self.last_report.as_ref().is_some_and(|last_report| last_report.completed_at.is_some());
         let responder_status = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
-        let is_started =
+        let is_stored =
             was_reported || responder_status.is_some_and(|responder_status| responder_status.completed_at.is_some());
-        matches!(self.hook, HookState::Finished { .. }) && !is_started
+        matches!(self.hook, HookState::Finished { .. }) && !is_stored
     }
 
     /// Updates the cached Eviction; `None` if it was deleted.
@@ -224,7 +224,7 @@ impl ResponderTask {
     /// line becomes the status message.
     pub fn on_output(&mut self, line: &str, now: Timestamp) {
         let line = line.trim();
-        match line.strip_prefix("expected:").map(str::trim).and_then(|text| expected(text, now)) {
+        match line.strip_prefix("expected:").map(str::trim).and_then(|text| parse_expected_time(text, now)) {
             Some(at) => self.expected_at = Some(at),
             None if line.is_empty() => {}
             None => line.clone_into(&mut self.message),
@@ -236,8 +236,8 @@ impl ResponderTask {
         self.hook = match outcome {
             HookOutcome::Done | HookOutcome::Declined => HookState::Finished { at: now },
             HookOutcome::Retry => {
-                let rest = HOOK_BACKOFF.delay(self.attempt.saturating_sub(1));
-                HookState::BackingOff { until: after(now, rest) }
+                let delay = HOOK_BACKOFF.delay(self.attempt.saturating_sub(1));
+                HookState::BackingOff { until: after(now, delay) }
             }
         };
         if outcome != HookOutcome::Done {
@@ -261,14 +261,14 @@ impl ResponderTask {
 
     /// Backs off after a failed report.
     pub fn on_report_failed(&mut self, now: Timestamp) {
-        let pause = REPORT_BACKOFF.delay(self.failures);
+        let delay = REPORT_BACKOFF.delay(self.failures);
         self.failures += 1;
-        self.backoff_until = Some(after(now, pause));
+        self.backoff_until = Some(after(now, delay));
     }
 }
 
 /// Parses a future timestamp, or a duration from now.
-fn expected(text: &str, now: Timestamp) -> Option<Timestamp> {
+fn parse_expected_time(text: &str, now: Timestamp) -> Option<Timestamp> {
     let span = || humantime::parse_duration(text).ok().map(|span| after(now, span));
     text.parse::<Timestamp>().ok().or_else(span).filter(|at| *at >= now)
 }

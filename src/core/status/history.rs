@@ -16,7 +16,7 @@ pub struct HistoryEntry {
 }
 
 /// Every run of the record, oldest first.
-pub fn history_entries(record: &Record, operator: &LeaseHolder, now: Timestamp) -> Vec<HistoryEntry> {
+pub fn history_entries(record: &Record, holder: &LeaseHolder, now: Timestamp) -> Vec<HistoryEntry> {
     let finished = record.compacted.runs.iter().map(|summary| HistoryEntry {
         ended: Some(summary.ended),
         state: outcome_name(&summary.outcome),
@@ -24,7 +24,7 @@ pub fn history_entries(record: &Record, operator: &LeaseHolder, now: Timestamp) 
     });
     let last = record.run.as_ref().map(|run: &Run| {
         let summary = run.summary(record.next_run_number(), now);
-        HistoryEntry { ended: run.is_ended().then_some(summary.ended), state: state_name(run, operator), summary }
+        HistoryEntry { ended: run.is_ended().then_some(summary.ended), state: state_name(run, holder), summary }
     });
     finished.chain(last).collect()
 }

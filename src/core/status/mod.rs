@@ -51,7 +51,8 @@ pub struct Status {
     pub pods: Vec<PodStatus>,
     /// The template values that differ from the recommendation.
     pub new_pod_values: ContainerResources,
-    /// Pods that have crashed at the values that were validated or await approval, replacements included. Sorted by name.
+    /// Pods that have crashed at the values that were validated or await approval, replacements included. Sorted by
+    /// name.
     pub unhealthy: Vec<UnhealthyPod>,
     /// See [`WorkloadView::stale_hash`](super::model::workload::WorkloadView::stale_hash).
     pub stale_hash: Option<i64>,
@@ -131,7 +132,7 @@ impl LeaseHolder {
         matches!(self, Self::Held { expired_age: None, .. })
     }
 
-    /// The same, but also true if the lease is unreadable.
+    /// Whether the holder appears to be alive, or the lease is unreadable.
     pub const fn may_be_alive(&self) -> bool {
         matches!(self, Self::Held { expired_age: None, .. } | Self::Unknown(_))
     }
@@ -144,7 +145,10 @@ impl Status {
 
     /// `OOMKilled` or `CrashLoopBackOff`.
     pub fn crash_reason(&self, pod: &PodStatus) -> Option<&'static str> {
-        self.unhealthy.binary_search_by(|one| one.pod.cmp(&pod.name)).ok().map(|at| self.unhealthy[at].reason)
+        self.unhealthy
+            .binary_search_by(|unhealthy| unhealthy.pod.cmp(&pod.name))
+            .ok()
+            .map(|index| self.unhealthy[index].reason)
     }
 
     /// Whether the last run was persisted, and a later manifest overwrote its values.
@@ -190,7 +194,7 @@ pub fn status(
     };
     let target = run.map(|run| run.started.target.clone()).unwrap_or_default();
     let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
-    let values = values(&target, &template, observation.pods);
+    let values = displayed_keys(&target, &template, observation.pods);
     let in_run = |uid: &PodUid| inspection.as_ref().and_then(|inspection| inspection.pods.get(uid).cloned());
     let mut pods =
         observation.pods.values().map(|pod| pod_status(pod, in_run(&pod.uid), &values, [&template, &overrides]));
@@ -200,10 +204,10 @@ pub fn status(
         let gone = inspection.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
         pods.extend(gone.map(|(uid, event)| gone_pod(uid, event, values.len())));
     }
-    pods.sort_by(|a, b| rank(a).cmp(&rank(b)));
-    let wanted = overrides.is_empty() && run.is_some_and(|run| expects_values(&run.stage));
+    pods.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
+    let uses_template = overrides.is_empty() && run.is_some_and(|run| expects_values(&run.stage));
     let new_pod_values =
-        if wanted { resources::template_differences(&target, &template) } else { ContainerResources::new() };
+        if uses_template { resources::template_differences(&target, &template) } else { ContainerResources::new() };
     let (managed_by, is_unpaused, parent) = match observation.workload {
         ObservedWorkload::Present(view) => {
             let parent = view.related.first().filter(|_| workload.kind == WorkloadKind::ReplicaSet);
@@ -248,27 +252,28 @@ const fn expects_values(stage: &Stage) -> bool {
     }
 }
 
-fn rank(pod: &PodStatus) -> (usize, &str) {
+fn sort_key(pod: &PodStatus) -> (usize, &str) {
     (pod.in_run.as_ref().map_or(usize::MAX, |event| event.step), &pod.name)
 }
 
 /// The recommendation's keys, plus any whose spec differs from the template or from the status.
-fn values(
+fn displayed_keys(
     target: &ContainerResources,
     template: &ContainerResources,
     pods: &BTreeMap<PodUid, PodView>,
 ) -> Vec<(String, ResourceKey)> {
-    let wanted = target.iter().flat_map(|(name, block)| block.present().map(|(key, _)| (name.clone(), key)));
-    let mut found = wanted.collect::<BTreeSet<_>>();
+    let recommended =
+        target.iter().flat_map(|(name, resources)| resources.present().map(|(key, _)| (name.clone(), key)));
+    let mut keys = recommended.collect::<BTreeSet<_>>();
     for pod in pods.values() {
         for (name, container) in &pod.containers {
             let differs = ResourceKey::ALL
                 .into_iter()
                 .filter(|key| drift(name, *key, container, [template, &ContainerResources::new()]).differs());
-            found.extend(differs.map(|key| (name.to_string(), key)));
+            keys.extend(differs.map(|key| (name.to_string(), key)));
         }
     }
-    found.into_iter().collect()
+    keys.into_iter().collect()
 }
 
 impl Drift {
@@ -289,11 +294,11 @@ fn drift(name: &str, key: ResourceKey, container: &ContainerView, new_pod_source
         ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => None,
     });
     Drift {
-        template: template.get(name).and_then(|block| block.with_implied_requests().get(key)),
-        policy: policy.get(name).and_then(|block| block.get(key)),
+        template: template.get(name).and_then(|resources| resources.with_implied_requests().get(key)),
+        policy: policy.get(name).and_then(|resources| resources.get(key)),
         spec: container.desired.get(key),
         allocated,
-        actual: container.actual.and_then(|block| block.get(key)),
+        actual: container.actual.and_then(|resources| resources.get(key)),
     }
 }
 
@@ -303,8 +308,10 @@ fn pod_status(
     values: &[(String, ResourceKey)],
     new_pod_sources: [&ContainerResources; 2],
 ) -> PodStatus {
-    let one = |(name, key): &(String, ResourceKey)| {
-        pod.containers.get(name.as_str()).map_or_else(Drift::default, |c| drift(name, *key, c, new_pod_sources))
+    let drift_of = |(name, key): &(String, ResourceKey)| {
+        pod.containers
+            .get(name.as_str())
+            .map_or_else(Drift::default, |container| drift(name, *key, container, new_pod_sources))
     };
     PodStatus {
         name: pod.name.clone(),
@@ -312,30 +319,30 @@ fn pod_status(
         node: pod.node.clone(),
         created_at: pod.created_at,
         in_run,
-        drift: values.iter().map(one).collect(),
+        drift: values.iter().map(drift_of).collect(),
         pod_level: pod.pod_level,
     }
 }
 
-fn gone_pod(uid: &PodUid, event: &PodEvent, values: usize) -> PodStatus {
+fn gone_pod(uid: &PodUid, event: &PodEvent, value_count: usize) -> PodStatus {
     PodStatus {
         name: event.name.clone(),
         uid: uid.clone(),
         node: None,
         created_at: None,
         in_run: Some(event.clone()),
-        drift: vec![Drift::default(); values],
+        drift: vec![Drift::default(); value_count],
         pod_level: Resources::default(),
     }
 }
 
 /// The run's state as one word: its stage, stop reason or outcome.
-pub fn state_name(run: &Run, operator: &LeaseHolder) -> &'static str {
+pub fn state_name(run: &Run, holder: &LeaseHolder) -> &'static str {
     match &run.stage {
         Stage::Ended { outcome, .. } => outcome_name(outcome),
         Stage::RollingBack { .. } => "RollingBack",
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
-            if !operator.is_alive() && run.stopped.is_some() =>
+            if !holder.is_alive() && run.stopped.is_some() =>
         {
             run.stopped.as_ref().map_or("Stopped", stop_reason_name)
         }
@@ -346,8 +353,8 @@ pub fn state_name(run: &Run, operator: &LeaseHolder) -> &'static str {
     }
 }
 
-pub const fn outcome_name(ending: &RunOutcome) -> &'static str {
-    match ending {
+pub const fn outcome_name(outcome: &RunOutcome) -> &'static str {
+    match outcome {
         RunOutcome::ValidatedWithoutPersistence => "ValidatedWithoutPersistence",
         RunOutcome::ValidatedAwaitingPersistence => "ValidatedAwaitingPersistence",
         RunOutcome::Persisted => "Persisted",
@@ -381,11 +388,11 @@ pub fn step_of(run: &Run) -> Option<usize> {
 }
 
 /// When the run entered the state that `state_name` reports.
-pub fn state_since(run: &Run, operator: &LeaseHolder) -> Timestamp {
+pub fn state_since(run: &Run, holder: &LeaseHolder) -> Timestamp {
     match &run.stage {
         // The stop is the process's last entry.
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
-            if !operator.is_alive() && run.stopped.is_some() =>
+            if !holder.is_alive() && run.stopped.is_some() =>
         {
             run.last_entry_at
         }
@@ -395,14 +402,14 @@ pub fn state_since(run: &Run, operator: &LeaseHolder) -> Timestamp {
         | Stage::RollingBack { since, .. } => *since,
         Stage::Ended { at, .. } => *at,
         Stage::Stepping { step } => {
-            let of = |step: usize| run.steps.iter().find(|record| record.step == step);
-            let passed = step.checked_sub(1).and_then(of).and_then(|record| record.passed);
-            of(*step).map(|record| record.started).or(passed).unwrap_or(run.at)
+            let record_of = |step: usize| run.steps.iter().find(|record| record.step == step);
+            let passed = step.checked_sub(1).and_then(record_of).and_then(|record| record.passed);
+            record_of(*step).map(|record| record.started).or(passed).unwrap_or(run.at)
         }
     }
 }
 
-/// The full command line for a verb, with its flags, on a workload.
+/// The command line that runs `verb` on a workload. `verb` may include flags.
 pub fn command(verb: &str, workload: &WorkloadRef) -> String {
     // A merge patch would replace the whole container list.
     let verb = if verb == "export" && !workload.kind.merges_containers() { "export --format json6902" } else { verb };
@@ -411,8 +418,8 @@ pub fn command(verb: &str, workload: &WorkloadRef) -> String {
 }
 
 /// The verb that persists values which exist only on the running pods.
-pub const fn persist_verb(workload: &WorkloadRef, delivery: Option<ManagedBy>) -> &'static str {
-    match (workload.kind, delivery) {
+pub const fn persist_verb(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
+    match (workload.kind, managed_by) {
         // A ReplicaSet does not roll out template changes, and a Job's template is immutable.
         (WorkloadKind::ReplicaSet, _) | (WorkloadKind::Job, None) => "export",
         (_, Some(_)) => "commit",
@@ -423,13 +430,13 @@ pub const fn persist_verb(workload: &WorkloadRef, delivery: Option<ManagedBy>) -
 /// The suggested next verbs, most likely first. `managed_by` is the tool that manages the manifest, if known.
 pub fn next_verbs(
     workload: &WorkloadRef,
-    delivery: Option<ManagedBy>,
+    managed_by: Option<ManagedBy>,
     run: &Run,
-    operator: &LeaseHolder,
+    holder: &LeaseHolder,
 ) -> Vec<&'static str> {
     let verbs: &[&str] = match &run.stage {
         Stage::Ended { outcome, .. } => match outcome {
-            RunOutcome::ValidatedWithoutPersistence => &[persist_verb(workload, delivery), "rollback"],
+            RunOutcome::ValidatedWithoutPersistence => &[persist_verb(workload, managed_by), "rollback"],
             RunOutcome::RollbackIncomplete { .. } => &["rollback"],
             RunOutcome::ValidatedAwaitingPersistence => &["persist status", "rollback"],
             RunOutcome::Persisted => match &run.adoption {
@@ -445,7 +452,7 @@ pub fn next_verbs(
         | Stage::Analyzing { .. }
         | Stage::Persisting { .. }
         | Stage::RollingBack { .. }
-            if operator.may_be_alive() =>
+            if holder.may_be_alive() =>
         {
             &["status -w"]
         }

@@ -42,13 +42,13 @@ fn without_a_run_only_what_differs_is_shown() {
 }
 
 #[test]
-fn a_request_that_the_server_adds_beside_a_limit_is_no_drift() {
+fn a_request_defaulted_from_its_limit_is_not_drift() {
     let pod = testing::pod(&[("app", "requests.cpu=25m,limits.cpu=25m")]);
     assert_eq!(deployment_status("limits.cpu=25m", vec![pod]).values, []);
 }
 
 #[test]
-fn a_holder_with_an_expired_lease_is_not_active() {
+fn a_holder_with_an_expired_lease_is_not_alive() {
     let lease = LeaseView {
         holder: Some("ana@laptop:1:x".into()),
         version: "1".into(),

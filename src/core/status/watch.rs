@@ -59,13 +59,13 @@ impl RunWatcher {
             let at = run.resumed.filter(|_| is_known).unwrap_or(run.at);
             events.push((at, Event::Started(Box::new(started(watched, run)))));
         }
-        let begins = events.len();
+        let first_to_sort = events.len();
         self.report_steps(run, now, &mut events);
         if let Stage::RollingBack { cause, since, .. } = &run.stage
             && !self.rolling_back
         {
             self.rolling_back = true;
-            let pods = run.pods.values().filter(|intent| intent.disposition != PodDisposition::Foreign).count();
+            let pods = run.pods.values().filter(|recorded| recorded.disposition != PodDisposition::Foreign).count();
             events.push((*since, Event::RollbackStarted { cause: cause.clone(), pods }));
         }
         let rollback_ahead = self.report_pods(inspection, now, &mut events);
@@ -87,7 +87,7 @@ impl RunWatcher {
             events.push((now, Event::Result(Box::new(result.clone()))));
         }
         // Keep timestamps monotonic, since the record may use another clock.
-        events[begins..].sort_by_key(|(at, _)| (*at).min(now));
+        events[first_to_sort..].sort_by_key(|(at, _)| (*at).min(now));
         let mut latest = Timestamp::MIN;
         for (at, _) in &mut events {
             latest = latest.max((*at).min(now));
@@ -96,8 +96,8 @@ impl RunWatcher {
         events
     }
 
-    /// Reports changed pods, dating a new one from when it entered its state. Returns `true` if pods are rolling back
-    /// but the record, which is polled less often, does not show it yet.
+    /// Reports changed pods. A pod's first event has the time at which it entered its state. Returns `true` if pods are
+    /// rolling back but the record, which is polled less often, does not show that yet.
     fn report_pods(
         &mut self,
         inspection: &RunInspection,
@@ -126,10 +126,10 @@ impl RunWatcher {
         for record in &run.steps {
             let reported = self.steps.iter().find(|reported| reported.step == record.step).cloned();
             let share = share(run, record.step);
-            let new = run.pods.iter().filter(|(uid, intent)| {
-                intent.disposition == PodDisposition::Selected { step: record.step } && !self.pods.contains_key(*uid)
+            let new = run.pods.iter().filter(|(uid, recorded)| {
+                recorded.disposition == PodDisposition::Selected { step: record.step } && !self.pods.contains_key(*uid)
             });
-            let pods = new.map(|(_, intent)| intent.name.clone()).collect::<Vec<_>>();
+            let pods = new.map(|(_, recorded)| recorded.name.clone()).collect::<Vec<_>>();
             if reported.is_none() || !pods.is_empty() {
                 let eligible = run.started.eligible;
                 let wanted = share.of(eligible);
@@ -253,10 +253,10 @@ mod tests {
         };
         let record = Record::replay(CompactedHistory::default(), []).unwrap();
         let record = write(record, 0, vec![Entry::RunStarted(Box::new(started))]);
-        write(record, 1, vec![taken(0)])
+        write(record, 1, vec![pods_selected(0)])
     }
 
-    fn taken(step: usize) -> Entry {
+    fn pods_selected(step: usize) -> Entry {
         let uid = PodUid::new(&format!("uid-{step}"));
         let pod = SelectedPod { uid, name: format!("web-{step}").into(), baseline: 0, restarts: BTreeMap::new() };
         let baselines = vec![testing::containers(&[("app", "requests.cpu=20m")])];
@@ -264,13 +264,13 @@ mod tests {
     }
 
     fn inspection_of(states: &[PodState]) -> RunInspection {
-        let one = |(step, state): (usize, &PodState)| {
+        let pod_event = |(step, state): (usize, &PodState)| {
             let (name, message) = (format!("web-{step}").into(), String::new());
             let event = PodEvent { name, node: None, step, state: *state, message, restoring: false };
             (PodUid::new(&format!("uid-{step}")), event)
         };
         RunInspection {
-            pods: states.iter().enumerate().map(one).collect(),
+            pods: states.iter().enumerate().map(pod_event).collect(),
             since: BTreeMap::new(),
             ready_since: BTreeMap::new(),
             waiting: None,
@@ -279,9 +279,9 @@ mod tests {
     }
 
     /// The events as text, each with its second and its step or pod.
-    fn reported(follow: &mut RunWatcher, record: &Record, inspection: &RunInspection, now: i64) -> Vec<String> {
-        let events = follow.events_since_last(&watched(), record.run.as_ref().unwrap(), inspection, at(now));
-        let word = |(at, event): (Timestamp, Event)| {
+    fn reported(watcher: &mut RunWatcher, record: &Record, inspection: &RunInspection, now: i64) -> Vec<String> {
+        let events = watcher.events_since_last(&watched(), record.run.as_ref().unwrap(), inspection, at(now));
+        let describe = |(at, event): (Timestamp, Event)| {
             let what = match event {
                 Event::Started(started) => format!("run {} by {}", started.run, started.operator),
                 Event::StepStarted { step, wanted, pods, .. } => format!("step {step} {wanted} {}", pods.join(",")),
@@ -296,24 +296,24 @@ mod tests {
             };
             format!("{}: {what}", at.as_second())
         };
-        events.into_iter().map(word).collect()
+        events.into_iter().map(describe).collect()
     }
 
     #[test]
     fn replays_the_run_and_then_reports_only_changes() {
-        let mut follow = RunWatcher::default();
+        let mut watcher = RunWatcher::default();
         let record = started_record();
-        let first = reported(&mut follow, &record, &inspection_of(&[PodState::InProgress]), 5);
+        let first = reported(&mut watcher, &record, &inspection_of(&[PodState::InProgress]), 5);
         assert_eq!(first, ["0: run 1 by ana@laptop", "1: step 0 1 web-0", "5: web-0 InProgress"]);
-        assert_eq!(reported(&mut follow, &record, &inspection_of(&[PodState::InProgress]), 6), [""; 0]);
+        assert_eq!(reported(&mut watcher, &record, &inspection_of(&[PodState::InProgress]), 6), [""; 0]);
 
         let record = write(record, 7, vec![Entry::AtTarget { step: 0, pods: 1, generations: Generations::default() }]);
         let record = write(record, 8, vec![Entry::Passed { step: 0 }]);
-        let record = write(record, 8, vec![taken(1)]);
-        let more = reported(&mut follow, &record, &inspection_of(&[PodState::Ready, PodState::Chosen]), 9);
+        let record = write(record, 8, vec![pods_selected(1)]);
+        let more = reported(&mut watcher, &record, &inspection_of(&[PodState::Ready, PodState::Chosen]), 9);
         let want = ["7: target 0", "8: passed 0", "8: step 1 2 web-1", "9: web-0 Ready", "9: web-1 Chosen"];
         assert_eq!(more, want);
-        assert!(!follow.is_over());
+        assert!(!watcher.is_over());
 
         let ending = RunOutcome::ValidatedWithoutPersistence;
         let ended = Entry::Ended { ending: ending.clone(), not_restored: Vec::new(), preempted: Vec::new() };
@@ -337,43 +337,43 @@ mod tests {
             next: Vec::new(),
         };
         let inspection = RunInspection { result: Some(result), ..inspection_of(&[PodState::Ready, PodState::Ready]) };
-        assert_eq!(reported(&mut follow, &record, &inspection, 11), ["11: web-1 Ready", "11: result"]);
-        assert!(follow.is_over());
+        assert_eq!(reported(&mut watcher, &record, &inspection, 11), ["11: web-1 Ready", "11: result"]);
+        assert!(watcher.is_over());
     }
 
     #[test]
     fn a_resumed_run_is_replayed_without_the_earlier_stop() {
-        let (mut follow, ready) = (RunWatcher::default(), inspection_of(&[PodState::InProgress]));
+        let (mut watcher, in_progress) = (RunWatcher::default(), inspection_of(&[PodState::InProgress]));
         let record = write(started_record(), 3, vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
-        let _ = reported(&mut follow, &started_record(), &ready, 2);
+        let _ = reported(&mut watcher, &started_record(), &in_progress, 2);
         let stopped = [
             "4: its process stopped by signal 2; the run can be resumed",
             "4: waits for the run to be resumed: no process is running it",
         ];
-        assert_eq!(reported(&mut follow, &record, &ready, 4), stopped);
+        assert_eq!(reported(&mut watcher, &record, &in_progress, 4), stopped);
         let record = write_as("mail@vm", record, 9, vec![Entry::Resumed]);
         let replayed = ["9: run 1 by mail@vm", "9: step 0 1 web-0", "10: web-0 InProgress"];
-        assert_eq!(reported(&mut follow, &record, &ready, 10), replayed);
+        assert_eq!(reported(&mut watcher, &record, &in_progress, 10), replayed);
     }
 
     #[test]
     fn a_rollback_ahead_of_the_record_is_not_reported_as_unpatched() {
-        let mut follow = RunWatcher::default();
+        let mut watcher = RunWatcher::default();
         let first = RunInspection {
             since: BTreeMap::from([(PodUid::new("uid-0"), at(2))]),
             ..inspection_of(&[PodState::Ready])
         };
         assert_eq!(
-            reported(&mut follow, &started_record(), &first, 5)[2],
+            reported(&mut watcher, &started_record(), &first, 5)[2],
             "2: web-0 Ready",
             "dated from the state change"
         );
-        assert_eq!(reported(&mut follow, &started_record(), &inspection_of(&[PodState::Chosen]), 6), [""; 0]);
+        assert_eq!(reported(&mut watcher, &started_record(), &inspection_of(&[PodState::Chosen]), 6), [""; 0]);
         let cause = crate::core::rollout::types::cause::Cause::Requested { by: "ana@laptop".into() };
         let record = write(started_record(), 6, vec![Entry::RollbackStarted { cause, is_abort: false }]);
-        let mut back = inspection_of(&[PodState::Restored]);
-        back.pods.values_mut().for_each(|pod| pod.restoring = true);
-        assert_eq!(reported(&mut follow, &record, &back, 7), ["6: rollback", "7: web-0 Restored"]);
+        let mut restored = inspection_of(&[PodState::Restored]);
+        restored.pods.values_mut().for_each(|pod| pod.restoring = true);
+        assert_eq!(reported(&mut watcher, &record, &restored, 7), ["6: rollback", "7: web-0 Restored"]);
     }
 
     #[test]

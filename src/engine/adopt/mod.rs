@@ -34,7 +34,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// How long failing reads are retried. After that, `resume` has to release the workload.
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// The same after a cancellation, when the user is waiting for the command to end.
+/// How long failing reads are retried after a cancellation, when the user is waiting for the command to end.
 const CANCELLED_OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum number of pod patches in flight.
@@ -64,7 +64,7 @@ impl DeployGate {
             && !self.is_cancelled()
     }
 
-    /// Only the first call has an effect.
+    /// Sets whether applying the manifest is safe. Only the first call has an effect.
     pub fn set_ready(&self, is_ready: bool) {
         self.readiness.send_if_modified(|ready| ready.is_none() && ready.replace(is_ready).is_none());
     }
@@ -92,28 +92,29 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
             AdoptionTask::Plan { until } => self.plan(request, *until).await,
             AdoptionTask::PlanUndo(earlier) => self.plan_undo(request, earlier).await,
             AdoptionTask::Perform(adoption) => {
-                let response = match self.perform(request, adoption).await {
+                let outcome = match self.perform(request, adoption).await {
                     AdoptionOutcome::Stuck(why) if adoption.is_undo => self.force_release(request, adoption, why).await,
-                    response => response,
+                    outcome => outcome,
                 };
                 if !adoption.strategy.is_null()
-                    && !matches!(response, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied)
+                    && !matches!(outcome, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied)
                 {
-                    // Best effort: the only consequence of a failure is a conflict that names its own remedy.
+                    // Best effort: after a failure, a later apply reports a field conflict whose message says how to
+                    // resolve it.
                     let _ = self
                         .write_until_done(request, |snapshot| {
                             disown_strategy(snapshot, self.cluster.workload_manager())
                         })
                         .await;
                 }
-                response
+                outcome
             }
         }
     }
 
     async fn plan(&self, request: &AdoptionRequest, until: Option<Timestamp>) -> AdoptionOutcome {
-        // A persistence policy would mutate the template too. For a user who cannot list policies, the dry run detects
-        // it.
+        // A persistence policy would also mutate the template. If the user cannot list policies, the dry run detects
+        // the mutation.
         if let Err(error @ ClusterError::Unknown { .. }) = remove_policies(self.cluster, &request.workload).await {
             return AdoptionOutcome::Refused(error.to_string());
         }
@@ -134,7 +135,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         loop {
             let snapshot = match self.snapshot(request, &mut until).await {
                 Ok(snapshot) => snapshot,
-                Err(response) => return response,
+                Err(outcome) => return outcome,
             };
             match plan(&snapshot) {
                 None => return AdoptionOutcome::NothingToUndo,
@@ -188,17 +189,17 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     }
 
     async fn perform(&self, request: &AdoptionRequest, adoption: &Adoption) -> AdoptionOutcome {
-        let (mut progress, mut rounds) = (Instant::now(), 0);
-        // The monotonic clock bounds the hold if the wall clock is set back, but it stops while the machine sleeps.
-        let deadline = adoption.manifest_deadline.map(|until| (until, progress + elapsed(self.clock.now(), until)));
+        let (mut progress_at, mut rounds) = (Instant::now(), 0);
+        // Both clocks bound the hold: the wall clock can be set back, and the monotonic one stops during system sleep.
+        let deadline = adoption.manifest_deadline.map(|until| (until, progress_at + elapsed(self.clock.now(), until)));
         let has_given_up = || {
             self.gate.is_cancelled()
                 || deadline.is_some_and(|(wall, monotonic)| self.clock.now() >= wall || Instant::now() >= monotonic)
         };
         loop {
-            let snapshot = match self.snapshot(request, &mut progress).await {
+            let snapshot = match self.snapshot(request, &mut progress_at).await {
                 Ok(snapshot) => snapshot,
-                Err(response) => return response,
+                Err(outcome) => return outcome,
             };
             if adoption.manifest_deadline.is_some() && snapshot.is_held() {
                 self.gate.set_ready(true);
@@ -217,9 +218,9 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                         return AdoptionOutcome::ManifestNotApplied;
                     }
                     self.wait_for_manifest(request, &snapshot, &has_given_up).await;
-                    progress = Instant::now();
+                    progress_at = Instant::now();
                 }
-                AdoptionStep::Wait(AdoptionWait::Controller) if progress.elapsed() >= CONTROLLER_TIMEOUT => {
+                AdoptionStep::Wait(AdoptionWait::Controller) if progress_at.elapsed() >= CONTROLLER_TIMEOUT => {
                     return AdoptionOutcome::Stuck(format!(
                         "the controller of {} does not report its pods as updated",
                         request.workload
@@ -233,8 +234,8 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                     ));
                 }
                 AdoptionStep::Write(writes) => match self.write(request, writes).await {
-                    Ok(true) => (progress, rounds) = (Instant::now(), rounds + 1),
-                    Ok(false) if progress.elapsed() < CONTROLLER_TIMEOUT => tokio::time::sleep(POLL_INTERVAL).await,
+                    Ok(true) => (progress_at, rounds) = (Instant::now(), rounds + 1),
+                    Ok(false) if progress_at.elapsed() < CONTROLLER_TIMEOUT => tokio::time::sleep(POLL_INTERVAL).await,
                     Ok(false) => {
                         return AdoptionOutcome::Stuck(format!("updates of {} keep failing", request.workload));
                     }
@@ -244,11 +245,12 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         }
     }
 
-    /// Releases a workload whose undo is stuck. A rollout is better than a workload that silently ignores every later deployment.
+    /// Releases a workload whose undo is stuck. A rollout is better than a workload that silently ignores every later
+    /// deployment.
     async fn force_release(&self, request: &AdoptionRequest, adoption: &Adoption, why: String) -> AdoptionOutcome {
         match self.write_until_done(request, |snapshot| end_hold(adoption, snapshot)).await {
             Ok(snapshot) => AdoptionOutcome::Released { why, has_values: adoption.is_in_template(&snapshot) },
-            Err(response) => response,
+            Err(outcome) => outcome,
         }
     }
 
@@ -268,7 +270,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         Err(AdoptionOutcome::Stuck(format!("cannot release {}: its updates keep failing", request.workload)))
     }
 
-    /// Returns when the workload's generation changes, or once `has_given_up`.
+    /// Waits until the workload's generation changes or `has_given_up` returns true.
     async fn wait_for_manifest(
         &self,
         request: &AdoptionRequest,
@@ -308,8 +310,8 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         if self.gate.is_cancelled() { CANCELLED_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT }
     }
 
-    /// Reads the state, retrying during an outage. Advances `since` by the time taken, which does not count against the
-    /// controller.
+    /// Reads the state, retrying during an outage. Advances `since` by the time taken, so that an outage does not count
+    /// toward the controller timeout.
     async fn snapshot(
         &self,
         request: &AdoptionRequest,

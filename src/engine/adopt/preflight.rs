@@ -65,7 +65,7 @@ impl PreflightRunner<'_> {
         }
         let refusal = self.adoption_refusal(reference, target, request.until).await?;
         match refusal.or(self.startup_refusal(&workload, target, request.verify_startup).await?) {
-            Some(objection) => Err(PreflightFailure::Refused(objection)),
+            Some(error) => Err(PreflightFailure::Refused(error)),
             None => Ok(Adoptable { workload, validated, new_pods, warnings }),
         }
     }
@@ -82,7 +82,7 @@ impl PreflightRunner<'_> {
     }
 
     pub(crate) async fn expect_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {
-        let needed = permissions_for(RbacFeature::Adopt).into_iter().filter(|right| match right.resource {
+        let needed = permissions_for(RbacFeature::Adopt).into_iter().filter(|permission| match permission.resource {
             "replicasets" => workload.kind.has_replica_sets(),
             "pods" => !workload.kind.has_replica_sets(),
             "controllerrevisions" => workload.kind == WorkloadKind::DaemonSet,

@@ -72,8 +72,8 @@ impl PodSlot {
 
     /// Whether to reconcile now.
     pub(super) fn is_due(&self, now: Timestamp) -> bool {
-        let rests = self.backoff_until.is_some_and(|until| now < until);
-        !self.busy && !rests && (self.dirty || self.requeue_at.is_some_and(|at| at <= now))
+        let is_backing_off = self.backoff_until.is_some_and(|until| now < until);
+        !self.busy && !is_backing_off && (self.dirty || self.requeue_at.is_some_and(|at| at <= now))
     }
 
     /// Whether no writes remain. Cleanup writes are retried a limited number of times.
@@ -105,9 +105,9 @@ impl PodSlot {
 
     /// Backs off exponentially.
     pub(super) fn back_off(&mut self, now: Timestamp) {
-        let pause = WRITE_BACKOFF.delay(self.failures);
+        let delay = WRITE_BACKOFF.delay(self.failures);
         self.failures += 1;
-        self.backoff_until = Some(after(now, pause));
+        self.backoff_until = Some(after(now, delay));
         self.dirty = true;
     }
 

@@ -37,7 +37,7 @@ pub struct EvictionTasks<L> {
 
 impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<L> {
     fn begin(&self, target: Target) {
-        let (send, mut stops) = mpsc::unbounded_channel();
+        let (stop_sender, mut stops) = mpsc::unbounded_channel();
         let (lifecycle, clock, report) = (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.on_event));
         let (namespace, operator) = (self.namespace.clone(), self.operator.clone());
         let task = tokio::spawn(async move {
@@ -50,7 +50,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
             };
             let spec = EvictionSpec {
                 targets: vec![target],
-                // Permission to drive is only tested if no controller responds.
+                // The permissions for drive mode are needed only if no controller responds.
                 mode: if is_served { Mode::Request } else { Mode::Api },
                 fallback: Ok(()),
                 max_unavailable: None,
@@ -60,7 +60,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
             let runner = EvictionRunner { lifecycle: &lifecycle, clock: &*clock, namespace, operator, context: None };
             runner.evict(spec, &mut |at, event| report(at, event)).await;
         });
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((send, task));
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((stop_sender, task));
     }
 
     fn delete_orphaned_requests(&self, pods: Vec<PodUid>) {

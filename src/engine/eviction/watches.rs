@@ -1,4 +1,4 @@
-//! The watches of an eviction.
+//! The watches that feed the eviction loop: pods, `EvictionRequest`s and `Eviction`s.
 
 use futures::stream::{BoxStream, StreamExt, pending};
 
@@ -19,17 +19,17 @@ pub(super) struct Watches {
 }
 
 impl Watches {
-    pub(super) fn open<L: Lifecycle>(by: &L, namespace: &str, spec: &EvictionSpec) -> Self {
+    pub(super) fn open<L: Lifecycle>(lifecycle: &L, namespace: &str, spec: &EvictionSpec) -> Self {
         let pod_name = match &*spec.targets {
             [target] if spec.max_unavailable.is_none() => Some(target.name.to_string()),
             _ => None,
         };
-        let has_objects = spec.mode != Mode::Api;
+        let uses_lifecycle_api = spec.mode != Mode::Api;
         Self {
-            pods: by.watch_targets(namespace, &TargetPodFilter { labels: String::new(), name: pod_name }),
-            requests: if has_objects { by.watch_requests(namespace) } else { pending().boxed() },
-            evictions: if has_objects { by.watch_evictions(namespace) } else { pending().boxed() },
-            unsynced: [true, has_objects, has_objects],
+            pods: lifecycle.watch_targets(namespace, &TargetPodFilter { labels: String::new(), name: pod_name }),
+            requests: if uses_lifecycle_api { lifecycle.watch_requests(namespace) } else { pending().boxed() },
+            evictions: if uses_lifecycle_api { lifecycle.watch_evictions(namespace) } else { pending().boxed() },
+            unsynced: [true, uses_lifecycle_api, uses_lifecycle_api],
         }
     }
 }

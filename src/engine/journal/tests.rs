@@ -34,14 +34,14 @@ impl Store for FakeRecordStore {
         _: &RecordOwner,
         version: &Version,
         append: &Append,
-        fold: Option<&CompactedHistory>,
+        compacted: Option<&CompactedHistory>,
     ) -> Result<Version, StoreError> {
         let mut stored = self.0.lock().unwrap();
         let (record, number) = stored.clone();
         if *version != (if number == 0 { Version::Absent } else { Self::version(number) }) {
             return Err(StoreError::Conflict { what: "the record".to_owned() });
         }
-        let base = fold.map_or(record, |folded| Record::replay(folded.clone(), []).unwrap());
+        let base = compacted.map_or(record, |history| Record::replay(history.clone(), []).unwrap());
         *stored = (base.append(append.clone()).unwrap(), number + 1);
         Ok(Self::version(number + 1))
     }
@@ -95,45 +95,45 @@ async fn write(journal: &mut Journal, store: &FakeRecordStore, entries: Vec<Entr
 
 /// A record with revision `a` denied, opened by the lease holder and by another process.
 async fn two_journals(store: &FakeRecordStore) -> (Journal, Journal) {
-    let mut working = Journal::open(store, subject(), "ana@laptop").await.unwrap();
-    assert_eq!(write(&mut working, store, vec![started(1, 'a')]).await, AppendResult::Done);
-    assert_eq!(write(&mut working, store, denied('a')).await, AppendResult::Done);
+    let mut holder = Journal::open(store, subject(), "ana@laptop").await.unwrap();
+    assert_eq!(write(&mut holder, store, vec![started(1, 'a')]).await, AppendResult::Done);
+    assert_eq!(write(&mut holder, store, denied('a')).await, AppendResult::Done);
     let other = Journal::open(store, subject(), "bo@desk").await.unwrap();
-    (working, other)
+    (holder, other)
 }
 
 #[tokio::test]
 async fn a_concurrent_allow_does_not_stop_a_run() {
     let store = FakeRecordStore::default();
-    let (mut working, _) = two_journals(&store).await;
-    assert_eq!(write(&mut working, &store, vec![started(2, 'b')]).await, AppendResult::Done);
+    let (mut holder, _) = two_journals(&store).await;
+    assert_eq!(write(&mut holder, &store, vec![started(2, 'b')]).await, AppendResult::Done);
     let mut other = Journal::open(&store, subject(), "bo@desk").await.unwrap();
     assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, AppendResult::Done);
 
     let stored = store.read(&subject()).await.unwrap();
-    assert_eq!(working.clone().merge_read(stored), AppendResult::Done);
-    assert_eq!(write(&mut working, &store, vec![Entry::Passed { step: 0 }]).await, AppendResult::Done);
-    assert!(working.record.denial(&revision('a')).is_none());
-    assert_eq!(working.record, store.read(&subject()).await.unwrap().record);
+    assert_eq!(holder.clone().merge_read(stored), AppendResult::Done);
+    assert_eq!(write(&mut holder, &store, vec![Entry::Passed { step: 0 }]).await, AppendResult::Done);
+    assert!(holder.record.denial(&revision('a')).is_none());
+    assert_eq!(holder.record, store.read(&subject()).await.unwrap().record);
 }
 
 #[tokio::test]
 async fn compaction_does_not_restore_a_concurrently_removed_denial() {
     let store = FakeRecordStore::default();
-    let (mut working, mut other) = two_journals(&store).await;
+    let (mut holder, mut other) = two_journals(&store).await;
     assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, AppendResult::Done);
-    assert_eq!(write(&mut working, &store, vec![started(2, 'a')]).await, AppendResult::Done);
+    assert_eq!(write(&mut holder, &store, vec![started(2, 'a')]).await, AppendResult::Done);
     assert!(store.read(&subject()).await.unwrap().record.denial(&revision('a')).is_none());
 }
 
 #[tokio::test]
 async fn a_concurrent_run_is_a_takeover() {
     let store = FakeRecordStore::default();
-    let (mut working, mut other) = two_journals(&store).await;
+    let (mut holder, mut other) = two_journals(&store).await;
     assert_eq!(write(&mut other, &store, vec![started(2, 'b')]).await, AppendResult::Done);
-    assert_eq!(write(&mut working, &store, vec![started(2, 'c')]).await, AppendResult::Lost);
+    assert_eq!(write(&mut holder, &store, vec![started(2, 'c')]).await, AppendResult::Lost);
     let stored = store.read(&subject()).await.unwrap();
-    assert_eq!(working.merge_read(stored), AppendResult::Lost);
+    assert_eq!(holder.merge_read(stored), AppendResult::Lost);
 }
 
 #[tokio::test]
@@ -153,8 +153,8 @@ async fn the_lease_holder_removes_old_secrets_and_warns_once() {
 
     let mut next = Journal::open(&store, subject(), "bo@desk").await.unwrap();
     assert_eq!(write(&mut next, &store, vec![Entry::Resumed]).await, AppendResult::Done);
-    let output = next.removed().unwrap();
-    assert!(output.starts_with("the record of deployment/web held a password or token for Prometheus"), "{output}");
+    let warning = next.removed().unwrap();
+    assert!(warning.starts_with("the record of deployment/web held a password or token for Prometheus"), "{warning}");
     assert_eq!((next.removed(), store.0.lock().unwrap().0.had_secrets), (None, false));
     assert_eq!(write(&mut next, &store, vec![Entry::Passed { step: 0 }]).await, AppendResult::Done);
     assert_eq!(next.removed(), None);

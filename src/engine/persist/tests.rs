@@ -11,7 +11,7 @@ use crate::core::model::workload::WorkloadKind;
 use crate::core::persist::Persist;
 use crate::core::testing::containers;
 
-/// The fake cluster's state. Blocks consist of only a CPU request.
+/// The fake cluster's state. Its only resource value is a CPU request.
 #[derive(Default)]
 struct FakePolicyState {
     cpu: String,
@@ -44,7 +44,7 @@ impl FakePolicyClient {
     }
 
     /// Applies a manifest that changes the template and has this CPU request.
-    fn change(&self, cpu: &str) {
+    fn apply_manifest(&self, cpu: &str) {
         let response = self.admit(cpu);
         let mut state = self.0.lock().unwrap();
         (state.cpu, state.revision) = (response.get("app").unwrap().requests["cpu"].clone(), response.revision);
@@ -58,8 +58,8 @@ impl FakePolicyClient {
         state.requests_until_active = state.requests_until_active.saturating_sub(1);
         let updated = template(cpu, state.revision.as_deref());
         match &state.active {
-            Some(draft) if draft.blocks.from["app"].contains(updated.get("app").unwrap()) => {
-                template(&draft.blocks.want["app"].requests["cpu"], Some(&draft.revision))
+            Some(manifest) if manifest.blocks.from["app"].contains(updated.get("app").unwrap()) => {
+                template(&manifest.blocks.want["app"].requests["cpu"], Some(&manifest.revision))
             }
             _ => updated,
         }
@@ -94,18 +94,18 @@ impl PolicyClient for FakePolicyClient {
         &'a self,
         _: Option<&'a WorkloadRef>,
     ) -> BoxFuture<'a, Result<Vec<InstalledPolicy>, ClusterError>> {
-        let policy = self.0.lock().unwrap().policy.clone().map(|draft| {
-            let text = draft.text.split("\n---\n").next().unwrap().to_owned();
+        let policy = self.0.lock().unwrap().policy.clone().map(|manifest| {
+            let text = manifest.text.split("\n---\n").next().unwrap().to_owned();
             InstalledPolicy::of(&serde_saphyr::from_str::<Value>(&text).unwrap(), true).unwrap()
         });
         async move { Ok(policy.into_iter().collect()) }.boxed()
     }
 
-    fn put<'a>(&'a self, draft: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
+    fn put<'a>(&'a self, manifest: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
         let mut state = self.0.lock().unwrap();
         let response = if state.refuses { Err(AdmissionRejection("not here".into())) } else { Ok(()) };
         if response.is_ok() {
-            (state.policy, state.requests_until_active) = (Some(draft.clone()), 4);
+            (state.policy, state.requests_until_active) = (Some(manifest.clone()), 4);
         }
         async move { Ok(response) }.boxed()
     }
@@ -138,43 +138,43 @@ fn persist_request(cpu: &str, revision: &str) -> PersistRequest {
 
 #[tokio::test(start_paused = true)]
 async fn installation_waits_until_the_policy_is_active() {
-    let memory = FakePolicyClient::with("100m", None);
-    assert_eq!(install_policies(&memory, &persist_request("250m", "aaaa")).await, PersistOutcome::Pending);
-    assert!(memory.0.lock().unwrap().active.is_some());
-    memory.change("100m");
-    assert_eq!(memory.0.lock().unwrap().cpu, "250m");
+    let client = FakePolicyClient::with("100m", None);
+    assert_eq!(install_policies(&client, &persist_request("250m", "aaaa")).await, PersistOutcome::Pending);
+    assert!(client.0.lock().unwrap().active.is_some());
+    client.apply_manifest("100m");
+    assert_eq!(client.0.lock().unwrap().cpu, "250m");
     // The template now has the values.
-    assert_eq!(install_policies(&memory, &persist_request("250m", "aaaa")).await, PersistOutcome::InTemplate);
+    assert_eq!(install_policies(&client, &persist_request("250m", "aaaa")).await, PersistOutcome::InTemplate);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_policy_leaves_nothing() {
-    let memory = FakePolicyClient::with("100m", None);
-    memory.0.lock().unwrap().refuses = true;
-    let outcome = install_policies(&memory, &persist_request("250m", "aaaa")).await;
+    let client = FakePolicyClient::with("100m", None);
+    client.0.lock().unwrap().refuses = true;
+    let outcome = install_policies(&client, &persist_request("250m", "aaaa")).await;
     assert_eq!(outcome, PersistOutcome::Failed { message: "not here".into(), leftovers: false });
-    assert!(memory.0.lock().unwrap().policy.is_none());
+    assert!(client.0.lock().unwrap().policy.is_none());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pending_policy_is_removed_and_verified_gone() {
-    let memory = FakePolicyClient::with("100m", None);
-    install_policies(&memory, &persist_request("250m", "aaaa")).await;
-    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), Some("aaaa".to_owned()));
-    assert!(memory.0.lock().unwrap().active.is_none());
-    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), None);
+    let client = FakePolicyClient::with("100m", None);
+    install_policies(&client, &persist_request("250m", "aaaa")).await;
+    assert_eq!(remove_pending_policy(&client, &web(), None).await.unwrap(), Some("aaaa".to_owned()));
+    assert!(client.0.lock().unwrap().active.is_none());
+    assert_eq!(remove_pending_policy(&client, &web(), None).await.unwrap(), None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn removing_a_pending_revision_keeps_the_persisted_one() {
-    let memory = FakePolicyClient::with("100m", None);
-    install_policies(&memory, &persist_request("250m", "aaaa")).await;
-    memory.change("100m");
+    let client = FakePolicyClient::with("100m", None);
+    install_policies(&client, &persist_request("250m", "aaaa")).await;
+    client.apply_manifest("100m");
     // The revision is in the template, so nothing is pending.
-    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), None);
-    assert_eq!(install_policies(&memory, &persist_request("300m", "bbbb")).await, PersistOutcome::Pending);
-    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), Some("bbbb".to_owned()));
-    memory.change("100m");
-    let state = memory.0.lock().unwrap();
+    assert_eq!(remove_pending_policy(&client, &web(), None).await.unwrap(), None);
+    assert_eq!(install_policies(&client, &persist_request("300m", "bbbb")).await, PersistOutcome::Pending);
+    assert_eq!(remove_pending_policy(&client, &web(), None).await.unwrap(), Some("bbbb".to_owned()));
+    client.apply_manifest("100m");
+    let state = client.0.lock().unwrap();
     assert_eq!((state.cpu.as_str(), state.revision.as_deref()), ("250m", Some("aaaa")));
 }

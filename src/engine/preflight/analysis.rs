@@ -31,7 +31,7 @@ impl PreflightRunner<'_> {
     }
 
     /// The Prometheus to use for these pods: the one that `source` names, or else the only discovered one that has
-    /// their series. In that case, a line for the user is added to `notices`.
+    /// their series. A discovered one is named in `notices`.
     pub async fn find_prometheus(
         &self,
         source: &PrometheusSource,
@@ -138,7 +138,7 @@ impl PreflightRunner<'_> {
     }
 }
 
-/// Every eligible pod will be a canary or a control, so all need metrics.
+/// The pods that need metrics: all eligible ones, since each will be a canary or a control.
 fn expected_pods(report: &PreflightReport, spec: &RunSpec, pods: Vec<PodView>) -> ExpectedPods {
     let eligible = report.plan.eligible().map(|(pod, _)| &pod.uid).collect::<BTreeSet<_>>();
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect::<BTreeMap<_, _>>();
@@ -188,7 +188,7 @@ impl SeriesProbe<'_> {
     }
 }
 
-/// The preferred HTTP metrics that exist for a pod that `is_expected` accepts.
+/// The first kind of HTTP metrics, in order of preference, that has series for an expected pod.
 pub async fn find_http_source(
     metrics: &dyn Metrics,
     selector: &SeriesSelector<'_>,

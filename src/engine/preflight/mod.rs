@@ -1,4 +1,4 @@
-//! Preflight reads, each made once. `core` evaluates the results.
+//! Preflight: reads what `core::preflight` needs to decide whether a run may start. Each object is read once.
 
 mod analysis;
 mod permissions;
@@ -101,7 +101,7 @@ impl PreflightRunner<'_> {
         Ok(self.check_with_version(spec, depth).await?.0)
     }
 
-    /// Also returns the record's version, for a later write.
+    /// Like [`Self::check`], but also returns the record's version for a later write.
     pub async fn check_with_version(
         &self,
         spec: &RunSpec,
@@ -132,9 +132,9 @@ impl PreflightRunner<'_> {
         let owned = pods.iter().filter(|pod| workload.owns(pod));
         let plan = plan(&workload, owned, spec.recommendation.containers(), &spec.policy, self.version.minor);
         let (read, namespace) = (&self.connection.read, &reference.namespace);
-        let is_thorough = matches!(depth, PreflightDepth::Plan | PreflightDepth::Run);
+        let is_plan_or_run = matches!(depth, PreflightDepth::Plan | PreflightDepth::Run);
         let dry_runs =
-            async { if is_thorough { self.dry_runs(&workload, &plan, &pods).await } else { Ok(Vec::new()) } };
+            async { if is_plan_or_run { self.dry_runs(&workload, &plan, &pods).await } else { Ok(Vec::new()) } };
         let (dry_runs, nodes, quotas, node_autoscaler, (runtimes, oversized_volumes)) = tokio::join!(
             dry_runs,
             self.nodes(namespace, &plan),
@@ -169,7 +169,7 @@ impl PreflightRunner<'_> {
             let histories = self.usage_histories(&[spec], span, &mut preflight.notices, &|_, _| {}).await;
             preflight.usage_history = histories.map_err(PreflightFailure::Refused)?.concat();
         }
-        if is_thorough && preflight.has_work(spec) && preflight.errors(spec).is_empty() {
+        if is_plan_or_run && preflight.has_work(spec) && preflight.errors(spec).is_empty() {
             self.check_requirements(&mut preflight, spec, pods, depth).await?;
         }
         Ok((preflight, version))
@@ -181,7 +181,8 @@ impl PreflightRunner<'_> {
         self.cluster.capacity.read(&self.connection.read, namespace, names, detail).await
     }
 
-    /// Best effort: `None` if the pod or any candidate node cannot be read.
+    /// A warning if no node has capacity for a surge pod. Best effort: `None` if the pod or any candidate node cannot
+    /// be read.
     async fn surge_warning(&self, preflight: &PreflightReport) -> Option<String> {
         let (read, namespace) = (&self.connection.read, &preflight.workload.reference.namespace);
         let pod = preflight.surge_candidate()?;
@@ -315,7 +316,7 @@ impl PreflightRunner<'_> {
         }
     }
 
-    /// The checks that only matter if the run can otherwise start. A plan only shows what `--analyze auto` selects.
+    /// The checks that only matter if the run can otherwise start. For a plan, only `--analyze auto` is resolved.
     async fn check_requirements(
         &self,
         preflight: &mut PreflightReport,
@@ -347,7 +348,7 @@ impl PreflightRunner<'_> {
                 .missing_permissions
                 .extend(self.check_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?);
             let drive_permissions = if is_served { permissions_to_evict(Mode::Drive) } else { Vec::new() };
-            // Whether the cluster has eviction controllers only shows at the first eviction.
+            // Only the first eviction reveals whether the cluster has eviction controllers.
             if let Some(first) = self.missing(namespace, &drive_permissions).await?.first() {
                 preflight
                     .warnings

@@ -29,8 +29,8 @@ impl PreflightRunner<'_> {
             persistence_uses(policy, workload.kind, permission.resource, permission.namespaced)
         };
         let needed = permissions_for(RbacFeature::Persist).into_iter().filter(is_needed);
-        let of = PermissionPurpose::Persist { mode: policy.persist, workload: workload.clone() };
-        self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), of).await
+        let purpose = PermissionPurpose::Persist { mode: policy.persist, workload: workload.clone() };
+        self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), purpose).await
     }
 
     /// Fails with every missing permission and the RBAC manifest that grants it.
@@ -38,9 +38,9 @@ impl PreflightRunner<'_> {
         &self,
         namespace: &str,
         permissions: &[Permission],
-        of: PermissionPurpose,
+        purpose: PermissionPurpose,
     ) -> Result<(), PreflightFailure> {
-        let missing = self.check_permissions(namespace, permissions, of).await?;
+        let missing = self.check_permissions(namespace, permissions, purpose).await?;
         missing.map_or(Ok(()), |missing| {
             Err(PreflightFailure::Refused(PreflightError::MissingPermissions(Box::new(missing))))
         })
@@ -50,10 +50,10 @@ impl PreflightRunner<'_> {
         &self,
         namespace: &str,
         permissions: &[Permission],
-        of: PermissionPurpose,
+        purpose: PermissionPurpose,
     ) -> Result<Option<MissingPermissions>, PreflightFailure> {
         let missing = self.missing(namespace, permissions).await?;
-        Ok(if missing.is_empty() { None } else { Some(self.describe_missing(namespace, &missing, of).await) })
+        Ok(if missing.is_empty() { None } else { Some(self.describe_missing(namespace, &missing, purpose).await) })
     }
 
     pub(super) async fn missing(

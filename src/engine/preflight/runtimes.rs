@@ -16,14 +16,14 @@ use crate::core::preflight::runtime::{
     ConfigMaps, HeapCheck, OversizedVolumes, config_maps, detect_heaps, oversized_volumes, pod_groups,
 };
 
-/// Concurrent requests.
+/// The maximum number of concurrent requests.
 const CONCURRENCY: usize = 8;
 
 /// The maximum number of pod groups to read.
 const MAX_GROUPS: usize = 32;
 
 impl PreflightRunner<'_> {
-    /// A failed read becomes a warning.
+    /// Reads the heap settings and memory-backed volumes. A failed read becomes a warning.
     pub(crate) async fn runtimes(
         &self,
         workload: &WorkloadView,
@@ -48,13 +48,13 @@ impl PreflightRunner<'_> {
         record: &Record,
     ) -> Result<(Vec<HeapCheck>, BTreeSet<OversizedVolumes>), ClusterError> {
         let (read, namespace) = (&self.connection.read, &workload.reference.namespace);
-        let kinds = pod_groups(plan, pods);
-        let names = kinds.iter().take(MAX_GROUPS).map(|kind| kind.pod.name.clone()).collect::<Vec<_>>();
+        let groups = pod_groups(plan, pods);
+        let names = groups.iter().take(MAX_GROUPS).map(|group| group.pod.name.clone()).collect::<Vec<_>>();
         let reads = iter(names).map(|name| async move { pod_config::pod(read, namespace, &name).await });
         let manifests = reads.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?;
-        let manifests = kinds.iter().zip(&manifests).filter_map(|(kind, manifest)| Some((kind, manifest.as_ref()?)));
+        let manifests = groups.iter().zip(&manifests).filter_map(|(group, manifest)| Some((group, manifest.as_ref()?)));
         let manifests = manifests.collect::<Vec<_>>();
-        let names = manifests.iter().flat_map(|(kind, manifest)| kind.containers(manifest));
+        let names = manifests.iter().flat_map(|(group, manifest)| group.containers(manifest));
         let names = names.flat_map(|(container, _)| config_maps(container)).collect::<BTreeSet<_>>();
         let reads = iter(names).map(|name| async move {
             let map = pod_config::config_map(read, namespace, &name).await;
@@ -64,8 +64,8 @@ impl PreflightRunner<'_> {
         let runs = record.summaries(self.clock.now());
         let detected = manifests
             .iter()
-            .flat_map(|(kind, manifest)| detect_heaps(kind, manifest, &maps, workload, &runs))
+            .flat_map(|(group, manifest)| detect_heaps(group, manifest, &maps, workload, &runs))
             .collect();
-        Ok((detected, manifests.iter().flat_map(|(kind, manifest)| oversized_volumes(kind, manifest)).collect()))
+        Ok((detected, manifests.iter().flat_map(|(group, manifest)| oversized_volumes(group, manifest)).collect()))
     }
 }

@@ -67,15 +67,16 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
         let mut changes = self.assignments.watch_assignments(self.namespace.as_deref(), self.name);
         let mut views: BTreeMap<Box<str>, watch::Sender<Option<Assignment>>> = BTreeMap::new();
         // Evictions already handled or skipped.
-        let mut passed: BTreeSet<Box<str>> = BTreeSet::new();
+        let mut handled: BTreeSet<Box<str>> = BTreeSet::new();
         let mut tasks = FuturesUnordered::new();
         let (mut totals, mut last_error) = (ResponderTotals::default(), None);
         while *shutdown.borrow() == ShutdownPhase::Running || !tasks.is_empty() {
             tokio::select! {
                 Some(change) = changes.next() => {
-                    let fresh = self.on_watch_event(change, &views, &mut passed, &mut last_error, on_event);
-                    let is_open = *shutdown.borrow() == ShutdownPhase::Running;
-                    for assignment in fresh.into_iter().filter(|one| is_open && is_active_responder(&one.eviction, self.name)) {
+                    let without_task = self.on_watch_event(change, &views, &mut handled, &mut last_error, on_event);
+                    let is_running = *shutdown.borrow() == ShutdownPhase::Running;
+                    let needs_task = |new: &Assignment| is_running && is_active_responder(&new.eviction, self.name);
+                    for assignment in without_task.into_iter().filter(needs_task) {
                         let (sender, view) = watch::channel(Some(assignment.clone()));
                         views.insert(assignment.eviction.uid.clone(), sender);
                         tasks.push(ResponderTaskRunner { responder: self, on_event, assignment }.run(view, shutdown.clone()));
@@ -83,8 +84,8 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
                 }
                 Some(ResponderTaskResult { uid, state, pod }) = tasks.next() => {
                     views.remove(&uid);
-                    passed.insert(uid);
-                    count(&mut totals, state, pod);
+                    handled.insert(uid);
+                    add_to_totals(&mut totals, state, pod);
                 }
                 Ok(()) = shutdown.changed() => {}
             }
@@ -97,33 +98,33 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
         &self,
         change: WatchEvent<Assignment>,
         views: &BTreeMap<Box<str>, watch::Sender<Option<Assignment>>>,
-        passed: &mut BTreeSet<Box<str>>,
+        handled: &mut BTreeSet<Box<str>>,
         last_error: &mut Option<String>,
-        report: ResponderEventSink<'_>,
+        on_event: ResponderEventSink<'_>,
     ) -> Vec<Assignment> {
-        let mut fresh = Vec::new();
-        let mut show = |assignment: Assignment, passed: &BTreeSet<Box<str>>| {
+        let mut without_task = Vec::new();
+        let mut dispatch = |assignment: Assignment, handled: &BTreeSet<Box<str>>| {
             if let Some(view) = views.get(&assignment.eviction.uid) {
                 view.send_replace(Some(assignment));
-            } else if !passed.contains(&assignment.eviction.uid) {
-                fresh.push(assignment);
+            } else if !handled.contains(&assignment.eviction.uid) {
+                without_task.push(assignment);
             }
         };
         match change {
             WatchEvent::Listed(all) => {
                 *last_error = None;
                 let listed: BTreeSet<Box<str>> = all.iter().map(|assignment| assignment.eviction.uid.clone()).collect();
-                passed.retain(|uid| listed.contains(uid));
+                handled.retain(|uid| listed.contains(uid));
                 for assignment in all {
-                    show(assignment, passed);
+                    dispatch(assignment, handled);
                 }
                 for (_, view) in views.iter().filter(|(uid, _)| !listed.contains(*uid)) {
                     view.send_replace(None);
                 }
             }
-            WatchEvent::Applied(assignment) => show(assignment, passed),
+            WatchEvent::Applied(assignment) => dispatch(assignment, handled),
             WatchEvent::Deleted(uid) => {
-                passed.remove(&*uid);
+                handled.remove(&*uid);
                 if let Some(view) = views.get(&*uid) {
                     view.send_replace(None);
                 }
@@ -133,22 +134,22 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
                 if last_error.as_ref() != Some(&reason) =>
             {
                 let message = format!("cannot watch Evictions: {reason}");
-                report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
+                on_event(self.clock.now(), &Event::Notice { level: Level::Warning, message });
                 *last_error = Some(reason);
             }
             WatchEvent::Connected | WatchEvent::Disconnected(_) | WatchEvent::Forbidden(_) => {}
         }
-        fresh
+        without_task
     }
 }
 
-fn count(totals: &mut ResponderTotals, state: Option<ResponderTaskState>, eviction: String) {
+fn add_to_totals(totals: &mut ResponderTotals, state: Option<ResponderTaskState>, pod: String) {
     match state {
         Some(ResponderTaskState::Done) => totals.done += 1,
         Some(ResponderTaskState::Declined) => totals.declined += 1,
         Some(ResponderTaskState::Stopped) => totals.stopped += 1,
         Some(ResponderTaskState::Started | ResponderTaskState::Working | ResponderTaskState::Retrying) => {
-            totals.unfinished.push(eviction);
+            totals.unfinished.push(pod);
         }
         None => {}
     }

@@ -38,7 +38,7 @@ pub(super) struct ResponderTaskResult {
 
 /// A running hook.
 struct RunningHook<F> {
-    work: std::pin::Pin<Box<F>>,
+    future: std::pin::Pin<Box<F>>,
     lines: mpsc::UnboundedReceiver<HookLine>,
     stop: Option<oneshot::Sender<()>>,
 }
@@ -63,10 +63,10 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     /// The target pod, if it still exists and matches the selector.
     async fn pod(&self, shutdown: &mut watch::Receiver<ShutdownPhase>) -> Option<TargetPod> {
         let Assignment { namespace, eviction } = &self.assignment;
-        let selection =
+        let filter =
             TargetPodFilter { labels: self.responder.selector.clone(), name: Some(eviction.target.name.to_string()) };
         while *shutdown.borrow() == ShutdownPhase::Running {
-            match self.responder.lifecycle.targets(namespace, &selection).await {
+            match self.responder.lifecycle.targets(namespace, &filter).await {
                 Ok(pods) => return pods.into_iter().find(|pod| pod.target.uid == eviction.target.uid),
                 Err(error) => self.warn(&format!("{error}; trying again")),
             }
@@ -83,29 +83,29 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     ) -> Option<ResponderTaskState> {
         let mut task = ResponderTask::new(self.responder.name, self.assignment.eviction.clone());
         let mut running = None;
-        let (mut state, mut has_begun) = (ResponderTaskState::Retrying, false);
+        let (mut state, mut has_started) = (ResponderTaskState::Retrying, false);
         loop {
             let phase = *shutdown.borrow();
-            let may_begin = phase == ShutdownPhase::Running;
+            let may_start = phase == ShutdownPhase::Running;
             match task.next(self.responder.clock.now()) {
                 ResponderAction::Report(report) => self.report(&mut task, report).await,
-                ResponderAction::Start { .. } if !may_begin => return Some(state),
+                ResponderAction::Start { .. } if !may_start => return Some(state),
                 ResponderAction::Start { attempt } => {
                     running = Some(self.start_hook(&pod, attempt));
                     task.on_hook_started();
-                    has_begun = true;
+                    has_started = true;
                     state = ResponderTaskState::Started;
                     self.emit(state, &if attempt == 1 { String::new() } else { format!("attempt {attempt}") });
                     continue;
                 }
                 ResponderAction::Exit { reason } => {
                     // Report a canceled retry. If the hook never started, there is nothing to report.
-                    let rests = state == ResponderTaskState::Retrying;
-                    if rests && has_begun {
+                    let is_retrying = state == ResponderTaskState::Retrying;
+                    if is_retrying && has_started {
                         self.emit(ResponderTaskState::Stopped, &reason);
                         return Some(ResponderTaskState::Stopped);
                     }
-                    return (!rests).then_some(state);
+                    return (!is_retrying).then_some(state);
                 }
                 ResponderAction::Stop { reason } => {
                     self.stop(running.take()).await;
@@ -114,8 +114,8 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                     self.emit(state, &reason);
                 }
                 ResponderAction::Wait { until } => {
-                    let is_quiet = running.is_none() && !task.has_unreported_completion();
-                    if phase == ShutdownPhase::Stopping || (phase == ShutdownPhase::Draining && is_quiet) {
+                    let is_idle = running.is_none() && !task.has_unreported_completion();
+                    if phase == ShutdownPhase::Stopping || (phase == ShutdownPhase::Draining && is_idle) {
                         if running.is_some() {
                             self.stop(running.take()).await;
                             self.emit(ResponderTaskState::Stopped, "shutting down; the responder is still active");
@@ -123,14 +123,14 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                         return Some(state);
                     }
                     match self.wait(running.as_mut(), view, shutdown, until).await {
-                        ResponderWakeup::Line(line) => self.line(&mut task, &line),
-                        ResponderWakeup::Ended(ended) => {
+                        ResponderWakeup::Line(line) => self.on_line(&mut task, &line),
+                        ResponderWakeup::Ended(result) => {
                             // Drain output that arrived with the exit.
                             while let Some(line) = running.as_mut().and_then(|running| running.lines.try_recv().ok()) {
-                                self.line(&mut task, &line);
+                                self.on_line(&mut task, &line);
                             }
                             running = None;
-                            state = self.ended(&mut task, &ended);
+                            state = self.on_hook_finished(&mut task, &result);
                         }
                         ResponderWakeup::Reconcile => {}
                     }
@@ -149,7 +149,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     ) -> RunningHook<impl Future<Output = HookResult> + use<'_, A, L, H>> {
         let (output, lines) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
-        let job = HookInput {
+        let input = HookInput {
             responder: self.responder.name.into(),
             namespace: self.assignment.namespace.clone(),
             pod: pod.clone(),
@@ -157,7 +157,11 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
             attempt,
         };
         let hook = self.responder.hook;
-        RunningHook { work: Box::pin(async move { hook.run(&job, output, stopped).await }), lines, stop: Some(stop) }
+        RunningHook {
+            future: Box::pin(async move { hook.run(&input, output, stopped).await }),
+            lines,
+            stop: Some(stop),
+        }
     }
 
     async fn wait<F: Future<Output = HookResult>>(
@@ -169,18 +173,18 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     ) -> ResponderWakeup {
         let wait = until.map_or(Duration::from_hours(1), |until| elapsed(self.responder.clock.now(), until));
         let wake = Instant::now() + wait;
-        let work = async {
+        let future = async {
             match running {
-                Some(RunningHook { work, lines, .. }) => tokio::select! {
+                Some(RunningHook { future, lines, .. }) => tokio::select! {
                     biased;
                     Some(line) = lines.recv() => ResponderWakeup::Line(line),
-                    ended = work => ResponderWakeup::Ended(ended),
+                    result = future => ResponderWakeup::Ended(result),
                 },
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
-            heard = work => heard,
+            wakeup = future => wakeup,
             _ = view.changed() => { view.mark_changed(); ResponderWakeup::Reconcile }
             _ = shutdown.changed() => ResponderWakeup::Reconcile,
             () = tokio::time::sleep_until(wake) => ResponderWakeup::Reconcile,
@@ -188,14 +192,14 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     }
 
     async fn stop<F: Future<Output = HookResult>>(&self, running: Option<RunningHook<F>>) {
-        let Some(RunningHook { mut work, stop, mut lines }) = running else { return };
+        let Some(RunningHook { mut future, stop, mut lines }) = running else { return };
         drop(stop);
         // Log the remaining output locally only: the status entry can no longer be updated.
         loop {
             tokio::select! {
                 biased;
                 Some(line) = lines.recv() => self.emit(ResponderTaskState::Working, &line.text),
-                _ = &mut work => break,
+                _ = &mut future => break,
             }
         }
         while let Ok(line) = lines.try_recv() {
@@ -203,16 +207,16 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
         }
     }
 
-    fn line(&self, task: &mut ResponderTask, line: &HookLine) {
+    fn on_line(&self, task: &mut ResponderTask, line: &HookLine) {
         if !line.local_only {
             task.on_output(&line.text, self.responder.clock.now());
         }
         self.emit(ResponderTaskState::Working, &line.text);
     }
 
-    fn ended(&self, task: &mut ResponderTask, ended: &HookResult) -> ResponderTaskState {
-        task.on_hook_finished(ended.outcome, &ended.message, self.responder.clock.now());
-        let state = match ended.outcome {
+    fn on_hook_finished(&self, task: &mut ResponderTask, result: &HookResult) -> ResponderTaskState {
+        task.on_hook_finished(result.outcome, &result.message, self.responder.clock.now());
+        let state = match result.outcome {
             HookOutcome::Done => ResponderTaskState::Done,
             HookOutcome::Retry => ResponderTaskState::Retrying,
             HookOutcome::Declined => ResponderTaskState::Declined,
@@ -224,9 +228,9 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     async fn report(&self, task: &mut ResponderTask, report: ResponderReport) {
         let Some(eviction) = task.eviction() else { return };
         // Without a version, the apply does not force conflicts.
-        let handle = EvictionObjectRef { name: eviction.name.clone(), uid: eviction.uid.clone(), version: None };
+        let reference = EvictionObjectRef { name: eviction.name.clone(), uid: eviction.uid.clone(), version: None };
         let manager: String = self.responder.name.chars().take(MAX_FIELD_MANAGER_LEN).collect();
-        let written = self.responder.lifecycle.report(&self.assignment.namespace, &handle, &report, &manager).await;
+        let written = self.responder.lifecycle.report(&self.assignment.namespace, &reference, &report, &manager).await;
         let now = self.responder.clock.now();
         let failure = match written {
             LifecycleWriteResult::Eviction(eviction) => {

@@ -20,8 +20,8 @@ impl ConnectedClock {
         Self { last: Instant::now(), elapsed: Duration::ZERO, overcounted: Duration::ZERO, disconnected: false }
     }
 
-    /// Advances the clock, once per reconcile. `disconnected` is set during an outage, which began at `last_contact`. A gap of
-    /// `longest_gap` or more means that the process was suspended, and does not count.
+    /// Advances the clock, once per reconcile. `is_disconnected` is set during an outage, which began at
+    /// `last_contact`. A gap of `longest_gap` or more means that the process was suspended, and does not count.
     pub(crate) fn advance(&mut self, is_disconnected: bool, last_contact: Instant, longest_gap: Duration) {
         let now = Instant::now();
         let gap = now.duration_since(std::mem::replace(&mut self.last, now));
@@ -29,9 +29,9 @@ impl ConnectedClock {
             self.overcounted += now.saturating_duration_since(last_contact).min(longest_gap);
         }
         if !is_disconnected && !self.disconnected && gap < longest_gap {
-            let paid = self.overcounted.min(gap);
-            self.overcounted -= paid;
-            self.elapsed += gap.saturating_sub(paid);
+            let deducted = self.overcounted.min(gap);
+            self.overcounted -= deducted;
+            self.elapsed += gap.saturating_sub(deducted);
         }
         self.disconnected = is_disconnected;
     }
@@ -47,24 +47,24 @@ mod tests {
 
     const GAP: Duration = Duration::from_secs(5);
 
-    async fn advance_by(time: &mut ConnectedClock, seconds: u64, is_disconnected: bool, last_contact: Instant) -> u64 {
+    async fn advance_by(clock: &mut ConnectedClock, seconds: u64, is_disconnected: bool, last_contact: Instant) -> u64 {
         tokio::time::advance(Duration::from_secs(seconds)).await;
-        time.advance(is_disconnected, last_contact, GAP);
-        time.now().since(ConnectedInstant::default()).as_secs()
+        clock.advance(is_disconnected, last_contact, GAP);
+        clock.now().since(ConnectedInstant::default()).as_secs()
     }
 
     #[tokio::test(start_paused = true)]
     async fn time_advances_only_while_connected() {
-        let (mut time, start) = (ConnectedClock::new(), Instant::now());
-        assert_eq!(advance_by(&mut time, 2, false, start).await, 2);
+        let (mut clock, start) = (ConnectedClock::new(), Instant::now());
+        assert_eq!(advance_by(&mut clock, 2, false, start).await, 2);
         let last_contact = Instant::now();
-        assert_eq!(advance_by(&mut time, 3, false, last_contact).await, 5);
+        assert_eq!(advance_by(&mut clock, 3, false, last_contact).await, 5);
         // The outage is detected 4 s after the last response, and 3 s of that were already counted.
-        assert_eq!(advance_by(&mut time, 1, true, last_contact).await, 5);
-        assert_eq!(advance_by(&mut time, 4, true, last_contact).await, 5);
-        assert_eq!(advance_by(&mut time, 1, false, last_contact).await, 5);
-        assert_eq!(advance_by(&mut time, 4, false, last_contact).await, 5);
-        assert_eq!(advance_by(&mut time, 1, false, last_contact).await, 6);
-        assert_eq!(advance_by(&mut time, 60, false, last_contact).await, 6, "the process was suspended");
+        assert_eq!(advance_by(&mut clock, 1, true, last_contact).await, 5);
+        assert_eq!(advance_by(&mut clock, 4, true, last_contact).await, 5);
+        assert_eq!(advance_by(&mut clock, 1, false, last_contact).await, 5);
+        assert_eq!(advance_by(&mut clock, 4, false, last_contact).await, 5);
+        assert_eq!(advance_by(&mut clock, 1, false, last_contact).await, 6);
+        assert_eq!(advance_by(&mut clock, 60, false, last_contact).await, 6, "the process was suspended");
     }
 }

@@ -19,7 +19,8 @@ impl Debounce {
         Self { until: now, last_duration: Duration::ZERO }
     }
 
-    /// Uses the shorter of the last two durations, because CPU contention inflates single samples.
+    /// Starts the delay. It is based on the shorter of the last two reconcile durations, because CPU contention
+    /// inflates single samples.
     pub fn begin(&mut self, now: Instant, reconcile_time: Duration) {
         let previous = std::mem::replace(&mut self.last_duration, reconcile_time);
         self.until = now + (reconcile_time.min(previous) * DELAY_FACTOR).min(MAX_DELAY);
@@ -40,10 +41,10 @@ mod tests {
     #[case::after_a_slow_reconcile(&[100, 9_000, 100], 4)]
     fn the_delay_scales_with_reconcile_time(#[case] reconcile_micros: &[u64], #[case] millis: u64) {
         let now = Instant::now();
-        let mut rest = Debounce::new(now);
+        let mut debounce = Debounce::new(now);
         for reconcile_time in reconcile_micros {
-            rest.begin(now, Duration::from_micros(*reconcile_time));
+            debounce.begin(now, Duration::from_micros(*reconcile_time));
         }
-        assert_eq!(rest.until - now, Duration::from_millis(millis));
+        assert_eq!(debounce.until - now, Duration::from_millis(millis));
     }
 }

@@ -15,7 +15,8 @@ use crate::store::{RecordOwner, Store, StoreError};
 /// The probe interval.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A probe that is pending for this long indicates an outage. With [`PROBE_INTERVAL`], that is reported within 5 s.
+/// A probe that is pending for this long indicates an outage. Together with [`PROBE_INTERVAL`], this reports an outage
+/// within 5 s.
 const OUTAGE_THRESHOLD: Duration = Duration::from_secs(2);
 
 const NO_RESPONSE: &str = "no response";

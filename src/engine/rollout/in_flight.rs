@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::model::workload::WorkloadRef;
 
-/// Pods by node.
+/// The number of resizes in flight, by node name.
 type ResizesPerNode = BTreeMap<Arc<str>, usize>;
 
 #[derive(Debug, Default)]
@@ -47,11 +47,11 @@ mod tests {
         let workload =
             |name: &str| WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: name.into() };
         let in_flight = |count| ResizesPerNode::from([(Arc::from("node-a"), count)]);
-        let traffic = InFlightByNode::default();
-        traffic.set(&workload("a"), in_flight(2));
-        traffic.set(&workload("b"), in_flight(3));
-        assert_eq!((traffic.others(&workload("a")), traffic.others(&workload("c"))), (in_flight(3), in_flight(5)));
-        traffic.set(&workload("b"), ResizesPerNode::new());
-        assert_eq!(traffic.others(&workload("a")), ResizesPerNode::new());
+        let by_node = InFlightByNode::default();
+        by_node.set(&workload("a"), in_flight(2));
+        by_node.set(&workload("b"), in_flight(3));
+        assert_eq!((by_node.others(&workload("a")), by_node.others(&workload("c"))), (in_flight(3), in_flight(5)));
+        by_node.set(&workload("b"), ResizesPerNode::new());
+        assert_eq!(by_node.others(&workload("a")), ResizesPerNode::new());
     }
 }

@@ -38,7 +38,7 @@ impl PdbCache {
 
     /// Records that these pods became unavailable, or are about to.
     pub(crate) fn record_disruptions(&mut self, pods: usize) {
-        self.disruptions.retain(|fall| fall.elapsed() < CONTROLLER_LAG + CACHE_TTL);
+        self.disruptions.retain(|at| at.elapsed() < CONTROLLER_LAG + CACHE_TTL);
         self.disruptions.extend(std::iter::repeat_n(Instant::now(), pods));
     }
 
@@ -66,8 +66,7 @@ impl PdbCache {
         match &self.cached {
             DisruptionBudget::Limited { name, allowed } => {
                 // The controller may not have counted these disruptions at the time of the read.
-                let uncounted =
-                    self.disruptions.iter().filter(|fall| **fall + CONTROLLER_LAG > self.requested_at).count();
+                let uncounted = self.disruptions.iter().filter(|at| **at + CONTROLLER_LAG > self.requested_at).count();
                 let allowed = if self.is_fresh() { allowed.saturating_sub(uncounted) } else { 0 };
                 DisruptionBudget::Limited { name: name.clone(), allowed }
             }
@@ -91,30 +90,30 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn disruptions_are_subtracted_until_the_controller_counts_them() {
-        let mut allowance = PdbCache::new();
-        assert!(allowance.try_start_read() && !allowance.try_start_read());
-        allowance.store(Instant::now(), Some(limited(2)));
-        assert_eq!((allowance.current(), allowance.try_start_read()), (limited(2), false));
-        allowance.record_disruptions(1);
-        assert_eq!(allowance.current(), limited(1));
+        let mut cache = PdbCache::new();
+        assert!(cache.try_start_read() && !cache.try_start_read());
+        cache.store(Instant::now(), Some(limited(2)));
+        assert_eq!((cache.current(), cache.try_start_read()), (limited(2), false));
+        cache.record_disruptions(1);
+        assert_eq!(cache.current(), limited(1));
         advance_by(1).await;
-        allowance.store(Instant::now(), Some(limited(2)));
-        assert_eq!(allowance.current(), limited(1), "read before the controller caught up");
+        cache.store(Instant::now(), Some(limited(2)));
+        assert_eq!(cache.current(), limited(1), "read before the controller caught up");
         advance_by(2).await;
-        assert_eq!((allowance.current(), allowance.try_start_read()), (limited(0), true));
-        allowance.store(Instant::now(), Some(limited(1)));
-        assert_eq!(allowance.current(), limited(1));
+        assert_eq!((cache.current(), cache.try_start_read()), (limited(0), true));
+        cache.store(Instant::now(), Some(limited(1)));
+        assert_eq!(cache.current(), limited(1));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_cached_value_expires() {
-        let mut allowance = PdbCache::new();
-        allowance.store(Instant::now(), Some(DisruptionBudget::Unlimited));
-        allowance.record_disruptions(1);
-        assert_eq!(allowance.current(), DisruptionBudget::Unlimited);
+        let mut cache = PdbCache::new();
+        cache.store(Instant::now(), Some(DisruptionBudget::Unlimited));
+        cache.record_disruptions(1);
+        assert_eq!(cache.current(), DisruptionBudget::Unlimited);
         advance_by(2).await;
-        assert_eq!((allowance.current(), allowance.try_start_read()), (DisruptionBudget::Unknown, true));
-        allowance.store(Instant::now(), None);
-        assert!(!allowance.try_start_read(), "a failed read is not retried immediately");
+        assert_eq!((cache.current(), cache.try_start_read()), (DisruptionBudget::Unknown, true));
+        cache.store(Instant::now(), None);
+        assert!(!cache.try_start_read(), "a failed read is not retried immediately");
     }
 }

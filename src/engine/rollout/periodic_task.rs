@@ -18,9 +18,9 @@ impl PeriodicTask {
 
     /// Whether to start now. If so, the task counts as running.
     pub(crate) fn try_start(&mut self, now: Instant) -> bool {
-        let begins = !self.running && now >= self.due;
-        self.running |= begins;
-        begins
+        let is_due = !self.running && now >= self.due;
+        self.running |= is_due;
+        is_due
     }
 
     pub(crate) fn finish(&mut self, again_after: Duration) {

@@ -24,12 +24,13 @@ pub(crate) struct PreemptionTracker {
 }
 
 impl PreemptionTracker {
-    /// If preemption is allowed, pods preempted for an earlier process of the same run are counted too.
-    pub(crate) async fn begin(cluster: &impl Cluster, rollout: &Rollout, all: &[PodUid]) -> Self {
+    /// Starts tracking. If preemption is allowed, pods preempted for an earlier process of the same run are counted
+    /// too.
+    pub(crate) async fn begin(cluster: &impl Cluster, rollout: &Rollout, workload_pods: &[PodUid]) -> Self {
         let resized = rollout.run.pods.keys().cloned().collect();
         let started = Timestamp::from_second(rollout.run.at.as_second()).unwrap_or(rollout.run.at);
         let (since, before) = if rollout.forbids_preemption() {
-            let before = cluster.preempted(&rollout.workload.namespace, all, Timestamp::MIN).await;
+            let before = cluster.preempted(&rollout.workload.namespace, workload_pods, Timestamp::MIN).await;
             (Timestamp::MIN, before.ok().map(|pods| pods.into_keys().collect()))
         } else {
             (started, Some(BTreeSet::new()))
@@ -42,7 +43,7 @@ impl PreemptionTracker {
         self.preempted.extend(preempted.into_iter().filter(|(uid, _)| !before.contains(uid)));
     }
 
-    /// As `namespace/name`.
+    /// The preempted pods, as `namespace/name`.
     pub(crate) fn pods(&self) -> Vec<String> {
         let mut pods = self.preempted.values().cloned().collect::<Vec<_>>();
         pods.sort();

@@ -40,7 +40,7 @@ pub struct Runner<'a, C, S> {
     pub clock: &'a dyn Clock,
     /// `None` without an analysis.
     pub metrics: Option<&'a dyn Metrics>,
-    /// Tells the deploy command when the workload is paused and applying is safe.
+    /// Tells the deploy command when the workload is held and applying is safe.
     pub deploy_gate: &'a DeployGate,
     /// Shared with the other runs of this process, if any.
     pub in_flight: Option<&'a InFlightByNode>,
@@ -139,10 +139,10 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             error = cancelled(&mut request.commands, request.deadline) => return Err(error),
             lease = self.acquire_lease(&subject, expected_claim, request.supersede.as_ref(), &request.decide, report) => lease?,
         };
-        let last = lease.clone();
+        let acquired = lease.clone();
         let (outcome, lease) = match self.run_with_lease(subject, request, lease, report).await {
             Ok((result, lease)) => (Ok(result), lease),
-            Err(error) => (Err(error), last),
+            Err(error) => (Err(error), acquired),
         };
         lease.release(self.store).await;
         outcome
@@ -214,12 +214,12 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let entries = decide(&journal.record, None).map_err(RunError::Declined)?;
         let changes_goal = |entry: &Entry| matches!(entry, Entry::RunStarted(_) | Entry::RollbackStarted { .. });
         let goal_changed = entries.iter().any(changes_goal);
-        let (mut guard, mut may_be_pending) = (None, false);
+        let (mut parent_lease, mut may_be_pending) = (None, false);
         if goal_changed {
             may_be_pending = self.may_have_pending_policy(&journal).await?;
-            guard = tokio::select! {
+            parent_lease = tokio::select! {
                 biased;
-                guard = self.ensure_no_related_run(workload) => guard?,
+                parent_lease = self.ensure_no_related_run(workload) => parent_lease?,
                 error = cancelled(commands, *deadline) => return Err(error),
             };
         }
@@ -240,8 +240,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 // The write's outcome is unknown, but no pod was patched.
                 error = cancelled(commands, *deadline) => Err(error),
             };
-            if let Some(guard) = guard {
-                guard.release(self.store).await;
+            if let Some(parent_lease) = parent_lease {
+                parent_lease.release(self.store).await;
             }
             if written? != AppendResult::Done {
                 return Ok(None);
@@ -279,11 +279,12 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     /// A Deployment and its ReplicaSet share pods, so only one may have an unfinished run. A ReplicaSet's run is
     /// recorded while also holding the Deployment's lease, which serializes concurrent starts.
     async fn ensure_no_related_run<E>(&self, workload: &WorkloadView) -> Result<Option<HeldLease>, RunError<E>> {
-        let mut guard = None;
+        let mut parent_lease = None;
         for related in &workload.related {
             let subject = RecordOwner { workload: related.reference.clone(), uid: related.uid.clone() };
             if workload.reference.kind == WorkloadKind::ReplicaSet {
-                guard = Some(acquire(self.store, &subject, self.holder, None, |_| {}).await.map_err(RunError::Lease)?);
+                parent_lease =
+                    Some(acquire(self.store, &subject, self.holder, None, |_| {}).await.map_err(RunError::Lease)?);
             }
             let conflict = match self.store.read(&subject).await {
                 Ok(stored) => stored.record.active().map(|run| RunError::RelatedRunActive {
@@ -294,14 +295,14 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 }),
                 Err(error) => Some(error.into()),
             };
-            if let Some(failed) = conflict {
-                if let Some(guard) = guard {
-                    guard.release(self.store).await;
+            if let Some(error) = conflict {
+                if let Some(parent_lease) = parent_lease {
+                    parent_lease.release(self.store).await;
                 }
-                return Err(failed);
+                return Err(error);
             }
         }
-        Ok(guard)
+        Ok(parent_lease)
     }
 
     /// Whether a persistence policy may be pending. Fails before any write if one is active and the user cannot read
@@ -311,7 +312,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             return Ok(false);
         }
         let (workload, recorded) = (&journal.subject.workload, pending_revision(&journal.record));
-        // A policy installed since that check would be in the record.
+        // A policy installed since the cached check would be in the record.
         if recorded.is_none() && self.cluster.cached_as_absent(workload).await {
             return Ok(false);
         }
@@ -346,10 +347,10 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     }
 
     fn started(&self, run: &Run, workload: &WorkloadView, plan: &Plan, resumed: bool, is_rollback: bool) -> Started {
-        let refused = plan.ineligible().map(|(pod, refusal)| IneligiblePod {
+        let ineligible = plan.ineligible().map(|(pod, reason)| IneligiblePod {
             name: pod.name.clone(),
-            code: refusal.code(),
-            message: refusal.to_string(),
+            code: reason.code(),
+            message: reason.to_string(),
         });
         Started {
             workload: workload.reference.clone(),
@@ -364,7 +365,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             min_step_duration: run.started.policy.min_step_duration(),
             resumed_steps: run.steps.iter().map(|step| resumed_step(run, step)).collect(),
             eligible: plan.eligible().count(),
-            ineligible: refused.collect(),
+            ineligible: ineligible.collect(),
             target: run.started.target.clone(),
             // A rollback affects only touched pods.
             baselines: if is_rollback && !run.pods.is_empty() {
@@ -385,7 +386,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         report: RunEventSink<'_>,
     ) -> Result<HeldLease, RunError<E>> {
         let mut requested_at = Instant::now();
-        // Request it up front: a live holder stops sooner, and a dead one is unaffected.
+        // Request the takeover before acquiring: a live holder stops sooner, and a dead one is unaffected.
         if let Some(revision) = supersede {
             self.request_supersede(subject, revision, decide, report).await?;
         }
@@ -449,7 +450,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             if journal.append(self.store, vec![entry], now, |_| {}).await? == AppendResult::Done {
                 let message = match lease.last_seen(now) {
                     None => "requested a takeover; waiting for the lease holder to stop".to_owned(),
-                    Some(last_heard) => format!("{} was {last_heard}: it may have died", format_holder(holder)),
+                    Some(last_seen) => format!("{} was {last_seen}: it may have died", format_holder(holder)),
                 };
                 report(now, &Event::Notice { level: Level::Info, message });
                 return Ok(());
@@ -471,7 +472,7 @@ fn api_server_wait(error: &StoreError, since: Timestamp) -> WaitingOn {
 
 fn resumed_step(run: &Run, step: &StepRecord) -> ResumedStep {
     // A step that lost pods after reaching its target is in progress again.
-    let is_restarted = matches!(run.stage, Stage::Stepping { step: now } if now == step.step);
+    let is_restarted = matches!(run.stage, Stage::Stepping { step: current } if current == step.step);
     let pods = if is_restarted { 0 } else { step.at_target.map_or(0, |_| step.pods) };
     ResumedStep { pods, passed: step.passed.is_some() }
 }
@@ -480,13 +481,13 @@ fn resumed_step(run: &Run, step: &StepRecord) -> ResumedStep {
 fn planned_baselines(run: &Run, plan: &Plan) -> Vec<ContainerResources> {
     let mut counts = BTreeMap::<ContainerResources, usize>::new();
     for (pod, _) in plan.eligible() {
-        let mut block = (*pod.before).clone();
-        if let Some(intent) = run.pods.get(&pod.uid) {
-            block.extend(intent.baseline.iter().map(|(name, baseline)| (name.clone(), *baseline)));
+        let mut baseline = (*pod.before).clone();
+        if let Some(recorded) = run.pods.get(&pod.uid) {
+            baseline.extend(recorded.baseline.iter().map(|(name, resources)| (name.clone(), *resources)));
         }
-        *counts.entry(block).or_default() += 1;
+        *counts.entry(baseline).or_default() += 1;
     }
-    let mut blocks = counts.into_iter().collect::<Vec<_>>();
-    blocks.sort_by_key(|(_, pods)| std::cmp::Reverse(*pods));
-    blocks.into_iter().map(|(block, _)| block).collect()
+    let mut baselines = counts.into_iter().collect::<Vec<_>>();
+    baselines.sort_by_key(|(_, pods)| std::cmp::Reverse(*pods));
+    baselines.into_iter().map(|(baseline, _)| baseline).collect()
 }

@@ -9,9 +9,9 @@ use crate::core::eviction::objects::Target;
 use crate::core::eviction::tests::harness;
 
 impl Availability {
-    /// Whether `uid` may be evicted while `leaving` are in flight.
-    fn may_leave(&self, uid: &PodUid, leaving: &BTreeSet<PodUid>, max_unavailable: usize) -> bool {
-        self.unavailable(leaving.iter()).allows(self.reduces_availability(uid), max_unavailable)
+    /// Whether `uid` may be evicted while `evicting` are in flight.
+    fn may_evict(&self, uid: &PodUid, evicting: &BTreeSet<PodUid>, max_unavailable: usize) -> bool {
+        self.unavailable(evicting.iter()).allows(self.reduces_availability(uid), max_unavailable)
     }
 }
 
@@ -29,7 +29,7 @@ fn uid(number: usize) -> PodUid {
     PodUid::new(&format!("web-{number}"))
 }
 
-fn leaving(numbers: &[usize]) -> BTreeSet<PodUid> {
+fn evicting(numbers: &[usize]) -> BTreeSet<PodUid> {
     numbers.iter().map(|number| uid(*number)).collect()
 }
 
@@ -39,9 +39,9 @@ fn a_pod_without_a_replacement_counts_until_it_is_gone() {
         let mut availability = Availability::default();
         let pods = [0, 1, 2].map(|number| TargetPod { controller: controller.clone(), ..pod(number, true) });
         availability.replace(&pods, |_| true);
-        assert!(!availability.may_leave(&uid(1), &leaving(&[0]), 1), "{controller:?}");
+        assert!(!availability.may_evict(&uid(1), &evicting(&[0]), 1), "{controller:?}");
         availability.remove(&uid(0));
-        assert_eq!(availability.may_leave(&uid(1), &leaving(&[]), 1), controller.is_none());
+        assert_eq!(availability.may_evict(&uid(1), &evicting(&[]), 1), controller.is_none());
     }
 }
 
@@ -49,13 +49,13 @@ fn a_pod_without_a_replacement_counts_until_it_is_gone() {
 fn desired_replicas_override_the_peak_ready_count() {
     let mut availability = Availability::default();
     availability.replace(&[pod(0, true), pod(1, true), pod(2, false)], |_| true);
-    assert!(availability.may_leave(&uid(0), &leaving(&[]), 1), "the peak ready count is two");
+    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "the peak ready count is two");
     availability.set_desired(&controller("web"), Some(4));
-    assert!(!availability.may_leave(&uid(0), &leaving(&[]), 2));
-    assert!(availability.may_leave(&uid(0), &leaving(&[]), 3));
-    assert!(availability.may_leave(&uid(2), &leaving(&[]), 1), "an unready pod is already unavailable");
+    assert!(!availability.may_evict(&uid(0), &evicting(&[]), 2));
+    assert!(availability.may_evict(&uid(0), &evicting(&[]), 3));
+    assert!(availability.may_evict(&uid(2), &evicting(&[]), 1), "an unready pod is already unavailable");
     availability.set_desired(&controller("web"), Some(2));
-    assert!(availability.may_leave(&uid(0), &leaving(&[]), 1), "it was scaled down");
+    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "it was scaled down");
 }
 
 #[test]
@@ -67,18 +67,19 @@ fn pods_of_other_workloads_are_ignored() {
     assert_eq!((availability.ready_and_expected(), availability.controllers().count()), ((1, 1), 1));
 }
 
-/// A workload has a surge pod during its rollout.
+/// The surplus is a surge pod of a rolling update.
 #[test]
 fn a_surplus_does_not_offset_another_workloads_shortage() {
     let mut availability = Availability::default();
-    let of = |name: &str, number, ready| TargetPod { controller: Some(controller(name)), ..pod(number, ready) };
-    availability.replace(&[of("a", 0, true), of("a", 1, true), of("b", 2, true), of("b", 3, false)], |_| true);
+    let pod_of = |name: &str, number, ready| TargetPod { controller: Some(controller(name)), ..pod(number, ready) };
+    availability
+        .replace(&[pod_of("a", 0, true), pod_of("a", 1, true), pod_of("b", 2, true), pod_of("b", 3, false)], |_| true);
     availability.set_desired(&controller("a"), Some(1));
     availability.set_desired(&controller("b"), Some(2));
     assert_eq!(availability.missing(), 1);
-    assert!(!availability.may_leave(&uid(2), &leaving(&[]), 1));
+    assert!(!availability.may_evict(&uid(2), &evicting(&[]), 1));
     availability.set_desired(&controller("b"), Some(0));
-    assert!(availability.may_leave(&uid(0), &leaving(&[]), 1), "the other one was deleted");
+    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "the other one was deleted");
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -107,14 +108,14 @@ fn any_event() -> impl Strategy<Value = AvailabilityEvent> {
 struct AvailabilityModel {
     availability: Availability,
     pods: Vec<TargetPod>,
-    leaving: BTreeSet<PodUid>,
+    evicting: BTreeSet<PodUid>,
     replicas: usize,
     created: usize,
 }
 
 impl AvailabilityModel {
     fn evicting_index(&self, index: usize) -> Option<usize> {
-        let uid = self.leaving.iter().nth(index % self.leaving.len().max(1))?;
+        let uid = self.evicting.iter().nth(index % self.evicting.len().max(1))?;
         self.pods.iter().position(|pod| pod.target.uid == *uid)
     }
 
@@ -123,8 +124,9 @@ impl AvailabilityModel {
             AvailabilityEvent::EvictionsStarted => {
                 for pod in &self.pods {
                     let uid = &pod.target.uid;
-                    if !self.leaving.contains(uid) && self.availability.may_leave(uid, &self.leaving, max_unavailable) {
-                        self.leaving.insert(uid.clone());
+                    if !self.evicting.contains(uid) && self.availability.may_evict(uid, &self.evicting, max_unavailable)
+                    {
+                        self.evicting.insert(uid.clone());
                     }
                 }
             }
@@ -140,7 +142,7 @@ impl AvailabilityModel {
                 {
                     let pod = self.pods.remove(position);
                     self.availability.remove(&pod.target.uid);
-                    self.leaving.remove(&pod.target.uid);
+                    self.evicting.remove(&pod.target.uid);
                 }
             }
             AvailabilityEvent::Created if self.pods.len() < self.replicas => {
@@ -160,7 +162,7 @@ impl AvailabilityModel {
 
     /// Ready pods that are not being evicted.
     fn available_pods(&self) -> usize {
-        let is_available = |pod: &&TargetPod| pod.ready && !self.leaving.contains(&pod.target.uid);
+        let is_available = |pod: &&TargetPod| pod.ready && !self.evicting.contains(&pod.target.uid);
         self.pods.iter().filter(is_available).count()
     }
 }
@@ -169,22 +171,24 @@ proptest! {
     /// From any initial state, evictions never push unavailability beyond the limit.
     #[test]
     fn max_unavailable_is_never_exceeded(
-        begin in proptest::collection::vec(any::<bool>(), 1..9),
-        most in 1..4usize,
-        story in proptest::collection::vec(any_event(), 0..80),
+        readiness in proptest::collection::vec(any::<bool>(), 1..9),
+        max_unavailable in 1..4usize,
+        events in proptest::collection::vec(any_event(), 0..80),
     ) {
-        let pods = begin.iter().enumerate().map(|(number, ready)| pod(number, *ready)).collect::<Vec<_>>();
-        let replicas = begin.len();
+        let pods = readiness.iter().enumerate().map(|(number, ready)| pod(number, *ready)).collect::<Vec<_>>();
+        let replicas = readiness.len();
         let mut availability = Availability::default();
         availability.replace(&pods, |_| true);
         availability.set_desired(&controller("web"), Some(replicas));
-        let mut story_of = AvailabilityModel { availability, pods, leaving: BTreeSet::new(), replicas, created: replicas };
-        for event in story {
-            let before = story_of.available_pods();
-            story_of.apply(event, most);
-            let after = story_of.available_pods();
-            prop_assert!(after >= before.min(replicas.saturating_sub(most)), "{before} -> {after} after {event:?}");
-            prop_assert!(story_of.leaving.len() <= most);
+        let evicting = BTreeSet::new();
+        let mut model = AvailabilityModel { availability, pods, evicting, replicas, created: replicas };
+        for event in events {
+            let before = model.available_pods();
+            model.apply(event, max_unavailable);
+            let after = model.available_pods();
+            let min_available = before.min(replicas.saturating_sub(max_unavailable));
+            prop_assert!(after >= min_available, "{before} -> {after} after {event:?}");
+            prop_assert!(model.evicting.len() <= max_unavailable);
         }
     }
 }

@@ -39,17 +39,25 @@ fn held(expired_age: Option<Duration>) -> LeaseHolder {
 
 const VALIDATED: RunOutcome = RunOutcome::ValidatedWithoutPersistence;
 
-fn undone() -> RunOutcome {
+fn rolled_back() -> RunOutcome {
     RunOutcome::RolledBack { cause: Cause::WorkloadGone { message: String::new() } }
 }
 
 #[rstest]
 #[case::no_run(vec![], None)]
 #[case::validated(vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED)], Some(1))]
-#[case::active(vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None)], Some(2))]
-#[case::undone(vec![started(1, "requests.cpu=1", Persist::None), ended(undone())], None)]
-#[case::the_one_before(
-    vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None), ended(undone())],
+#[case::active(
+    vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None)],
+    Some(2)
+)]
+#[case::rolled_back(vec![started(1, "requests.cpu=1", Persist::None), ended(rolled_back())], None)]
+#[case::earlier_validated_run(
+    vec![
+        started(1, "requests.cpu=1", Persist::None),
+        ended(VALIDATED),
+        started(2, "requests.cpu=2", Persist::None),
+        ended(rolled_back()),
+    ],
     Some(1)
 )]
 fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] expected: Option<u32>) {
@@ -65,8 +73,8 @@ fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] expec
     "The template of deployment/api has app: requests.memory 32Mi, no \
     limits.cpu: replacement pods lose the validated values of run 1. `kubectl kapr adopt deployment/api -n shop` keeps them."
 )]
-#[case::carried("requests.memory=64Mi,limits.cpu=1", Persist::None, true, LeaseHolder::Vacant, "")]
-#[case::given("requests.memory=32Mi", Persist::Pods, true, LeaseHolder::Vacant, "")]
+#[case::in_the_template("requests.memory=64Mi,limits.cpu=1", Persist::None, true, LeaseHolder::Vacant, "")]
+#[case::set_by_a_policy("requests.memory=32Mi", Persist::Pods, true, LeaseHolder::Vacant, "")]
 #[case::interrupted(
     "requests.memory=32Mi,limits.cpu=1",
     Persist::None,
@@ -88,14 +96,14 @@ fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] expec
 fn warning_text(
     #[case] template: &str,
     #[case] persist: Persist,
-    #[case] is_over: bool,
+    #[case] has_ended: bool,
     #[case] lease_holder: LeaseHolder,
     #[case] expected: &str,
 ) {
     let mut entries = vec![started(1, "requests.memory=64Mi,limits.cpu=1", persist)];
-    if is_over {
-        let waits = persist == Persist::Pods;
-        entries.push(ended(if waits { RunOutcome::ValidatedAwaitingPersistence } else { VALIDATED }));
+    if has_ended {
+        let awaits_persistence = persist == Persist::Pods;
+        entries.push(ended(if awaits_persistence { RunOutcome::ValidatedAwaitingPersistence } else { VALIDATED }));
     }
     let pods = [pod(&[("app", "requests.memory=64Mi,limits.cpu=1")])];
     assert_eq!(warnings(&workload(template), &record(entries), &lease_holder, &pods).join(" "), expected);
@@ -105,7 +113,10 @@ fn warning_text(
 fn pods_without_the_values_of_the_run_lose_nothing() {
     let record = record(vec![started(1, "requests.memory=80Mi", Persist::None), ended(VALIDATED)]);
     let [newer, validated] = ["requests.memory=96Mi", "requests.memory=80Mi"].map(|values| pod(&[("app", values)]));
-    let output =
+    let warning_count =
         |pods: &[PodView]| warnings(&workload("requests.memory=96Mi"), &record, &LeaseHolder::Vacant, pods).len();
-    assert_eq!([output(&[]), output(std::slice::from_ref(&newer)), output(&[newer, validated])], [0, 0, 1]);
+    assert_eq!(
+        [warning_count(&[]), warning_count(std::slice::from_ref(&newer)), warning_count(&[newer, validated])],
+        [0, 0, 1]
+    );
 }

@@ -81,24 +81,24 @@ impl EvictionHarness {
 
     /// Simulates a crash and restart.
     pub(super) fn restart(&mut self) {
-        let case = PodEviction::new(target(), "me@here").start();
-        self.pod_eviction = case.drive(&self.cache.observe(&target(), self.now));
+        let eviction = PodEviction::new(target(), "me@here").start();
+        self.pod_eviction = eviction.drive(&self.cache.observe(&target(), self.now));
     }
 
     /// Adds a second requester that also drives.
     pub(super) fn add_other_driver(&mut self) {
-        let case = PodEviction::new(target(), "you@there").start();
-        self.other_driver = Some(case.drive(&self.cache.observe(&target(), self.now)));
+        let eviction = PodEviction::new(target(), "you@there").start();
+        self.other_driver = Some(eviction.drive(&self.cache.observe(&target(), self.now)));
     }
 
     /// Runs one step. Returns `false` if nothing was written.
     pub(super) fn step(&mut self) -> bool {
-        let Some(controller) = self.other_driver.take() else { return self.step_one() };
+        let Some(other) = self.other_driver.take() else { return self.step_one() };
         let has_written = self.step_one();
-        let requester = std::mem::replace(&mut self.pod_eviction, controller);
-        let has_rival_written = self.step_one();
-        self.other_driver = Some(std::mem::replace(&mut self.pod_eviction, requester));
-        has_written || has_rival_written
+        let own = std::mem::replace(&mut self.pod_eviction, other);
+        let has_other_written = self.step_one();
+        self.other_driver = Some(std::mem::replace(&mut self.pod_eviction, own));
+        has_written || has_other_written
     }
 
     fn step_one(&mut self) -> bool {

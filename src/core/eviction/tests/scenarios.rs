@@ -10,7 +10,7 @@ use crate::core::eviction::outcome::PodEvictionOutcome;
 use crate::core::eviction::requester::{CONTROLLER_MANAGER, DesiredEviction};
 use crate::core::eviction::status::pod_event;
 
-const BOTH: &[(&str, i32)] = &[(B, 1000), (A, 1001)];
+const TWO_RESPONDERS: &[(&str, i32)] = &[(B, 1000), (A, 1001)];
 
 #[test]
 fn a_plain_pod_is_evicted_at_once() {
@@ -54,7 +54,7 @@ fn a_request_whose_deletion_failed_is_deleted_again() {
 
 #[test]
 fn responders_run_in_order_with_the_evictor_last() {
-    let mut harness = EvictionHarness::begin(BOTH);
+    let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
     assert_eq!(harness.shape(), "AII AwaitingEviction");
     harness.wait(10);
     harness.report(A, true);
@@ -69,7 +69,7 @@ fn responders_run_in_order_with_the_evictor_last() {
 
 #[test]
 fn a_responder_is_interrupted_after_twenty_silent_minutes() {
-    let mut harness = EvictionHarness::begin(BOTH);
+    let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
     harness.jump(19 * 60 + 59);
     assert_eq!(harness.shape(), "AII AwaitingEviction");
     harness.report(A, false);
@@ -83,7 +83,7 @@ fn a_responder_is_interrupted_after_twenty_silent_minutes() {
 #[test]
 fn the_final_report_has_five_seconds_after_pod_deletion() {
     for (completes, shape) in [(true, "DII PodDeleted"), (false, "XII PodDeleted")] {
-        let mut harness = EvictionHarness::begin(BOTH);
+        let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
         // A second requester keeps the Eviction from being garbage collected.
         let mut other = harness.cache.requests().next().unwrap().clone();
         (other.name, other.uid, other.requester) = ("r2".into(), "r2".into(), "other.example.com/x".into());
@@ -110,7 +110,7 @@ fn the_final_report_has_five_seconds_after_pod_deletion() {
 fn a_terminated_pod_gets_no_request() {
     let mut harness = EvictionHarness::begin(&[]);
     harness.cache = EvictionCache::default();
-    let mut ended = pod(BOTH);
+    let mut ended = pod(TWO_RESPONDERS);
     ended.terminated =
         Some(crate::core::eviction::objects::PodTermination { phase: "Succeeded", at: Some(harness.now) });
     harness.cache.update_pod(ended, harness.now);
@@ -127,7 +127,7 @@ fn a_terminated_pod_gets_no_request() {
 
 #[test]
 fn a_withdrawal_cancels_the_active_responder() {
-    let mut harness = EvictionHarness::begin(BOTH);
+    let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
     harness.report(A, true);
     harness.settle();
     harness.pod_eviction = harness.pod_eviction.clone().withdraw("no", harness.now);
@@ -149,7 +149,7 @@ fn a_withdrawal_cancels_the_active_responder() {
 
 #[test]
 fn another_requester_keeps_the_eviction_going() {
-    let mut harness = EvictionHarness::begin(BOTH);
+    let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
     let mut other = harness.cache.requests().next().unwrap().clone();
     (other.name, other.uid, other.requester) = ("r2".into(), "r2".into(), "other.example.com/x".into());
     harness.cache.update_request(other);
@@ -166,7 +166,7 @@ fn another_requester_keeps_the_eviction_going() {
 
 #[test]
 fn a_new_eviction_starts_after_all_responders_decline() {
-    let mut harness = EvictionHarness::begin(BOTH);
+    let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
     harness.blocked = true;
     for name in [A, B, EVICTOR] {
         harness.report(name, true);
@@ -180,22 +180,22 @@ fn a_new_eviction_starts_after_all_responders_decline() {
 #[test]
 fn a_blocked_evictor_backs_off_exponentially() {
     let mut harness = EvictionHarness::begin(&[]);
-    let began = harness.now;
+    let start = harness.now;
     harness.cache = EvictionCache::default();
     harness.cache.update_pod(pod(&[]), harness.now);
     (harness.blocked, harness.tries) = (true, Vec::new());
     harness.restart();
     harness.settle();
     harness.wait(2000);
-    let after = harness.tries.iter().map(|at| at.duration_since(began).as_secs()).collect::<Vec<_>>();
-    assert_eq!(after, [0, 5, 15, 35, 75, 155, 315, 635, 1235, 1835]);
+    let offsets = harness.tries.iter().map(|at| at.duration_since(start).as_secs()).collect::<Vec<_>>();
+    assert_eq!(offsets, [0, 5, 15, 35, 75, 155, 315, 635, 1235, 1835]);
     let entry = harness.eviction().unwrap().responder(EVICTOR).unwrap().clone();
     assert!(entry.message.contains("(attempts=10): Cannot evict pod"), "{}", entry.message);
     assert!(harness.now.duration_since(entry.heartbeat_at.unwrap()).as_secs() <= 180);
     let event = pod_event(&harness.pod_eviction, &harness.cache.observe(&target(), harness.now), &[], None);
     let blocked = event.blocked.unwrap();
     assert_eq!((event.state, blocked.attempts), (PodState::Blocked, 10));
-    assert_eq!(blocked.next_try.duration_since(began).as_secs(), 2435);
+    assert_eq!(blocked.next_try.duration_since(start).as_secs(), 2435);
     assert_eq!(blocked.message, "Cannot evict pod as it would violate the pod's disruption budget.");
     // A new process retries at once and continues the count.
     harness.restart();
@@ -205,7 +205,7 @@ fn a_blocked_evictor_backs_off_exponentially() {
 
 #[test]
 fn a_driver_yields_to_another_driver() {
-    let mut harness = EvictionHarness::begin(BOTH);
+    let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
     let mut eviction = harness.eviction().unwrap().clone();
     let driver =
         |manager: &str| Driver { eviction: eviction.uid.clone(), manager: manager.into(), wrote_at: Some(harness.now) };
@@ -242,7 +242,7 @@ fn a_pod_in_a_scheduling_group_is_refused() {
 #[test]
 fn an_externally_withdrawn_request_is_not_recreated() {
     for is_deleted in [true, false] {
-        let mut harness = EvictionHarness::begin(BOTH);
+        let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
         let mut request = harness.cache.requests().next().unwrap().clone();
         if is_deleted {
             harness.cache.mark_deleted(&request.uid);
@@ -261,7 +261,7 @@ fn an_externally_withdrawn_request_is_not_recreated() {
 
 #[test]
 fn a_list_that_is_older_than_a_request_does_not_hide_it() {
-    let request = EvictionHarness::begin(BOTH).cache.requests().next().unwrap().clone();
+    let request = EvictionHarness::begin(TWO_RESPONDERS).cache.requests().next().unwrap().clone();
     let mut cache = EvictionCache::default();
     cache.store_written_request(request.clone());
     cache.replace_requests(Vec::new());

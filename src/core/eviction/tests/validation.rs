@@ -15,10 +15,10 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(30);
 pub(super) fn check(cache: &EvictionCache, write: &Write, now: Timestamp) {
     let find = |uid: &str| cache.evictions().find(|eviction| &*eviction.uid == uid).expect("it is there");
     match write {
-        Write::UpdateStatus { eviction, progress } => progress_rules(find(&eviction.uid), progress, now),
+        Write::UpdateStatus { eviction, progress } => check_status(find(&eviction.uid), progress, now),
         Write::Report { eviction, report } => {
             let entry = find(&eviction.uid).responder(&report.name).expect("it is tracked");
-            report_rules(entry, report, now);
+            check_report(entry, report, now);
         }
         Write::CreateRequest(_)
         | Write::SetIntent { .. }
@@ -30,11 +30,11 @@ pub(super) fn check(cache: &EvictionCache, write: &Write, now: Timestamp) {
     }
 }
 
-fn is_present(at: Option<Timestamp>, now: Timestamp) -> bool {
+fn is_near_now(at: Option<Timestamp>, now: Timestamp) -> bool {
     at.is_some_and(|at| elapsed(at, now).max(elapsed(now, at)) < MAX_CLOCK_SKEW)
 }
 
-fn progress_rules(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp) {
+fn check_status(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp) {
     assert!(!old.is_final(), "condition status cannot be reverted");
     let is_final = new.conditions.is_final();
     let active =
@@ -60,7 +60,7 @@ fn progress_rules(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp)
         new.responders.iter().map(|responder| keys(&responder.name, responder.priority)).collect::<Vec<_>>()
     );
     for (entry, responder) in old.responders.iter().zip(&new.responders) {
-        turn_rules(entry, responder, is_final, now);
+        check_responder_transition(entry, responder, is_final, now);
     }
     let next = old.responders.iter().position(|entry| entry.state == ResponderState::Inactive);
     let is_handover = old.active().is_some()
@@ -73,11 +73,11 @@ fn progress_rules(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp)
     }
 }
 
-fn turn_rules(old: &ResponderView, new: &TargetResponderPatch, is_final: bool, now: Timestamp) {
+fn check_responder_transition(old: &ResponderView, new: &TargetResponderPatch, is_final: bool, now: Timestamp) {
     if old.started_at.is_some() {
         assert_eq!(new.started_at, old.started_at, "startTime cannot be modified once set");
     } else if new.started_at.is_some() {
-        assert!(is_present(new.started_at, now), "startTime must be set to the present time");
+        assert!(is_near_now(new.started_at, now), "startTime must be set to the present time");
     }
     match (old.state, new.state) {
         (ResponderState::Active, ResponderState::Completed) => {
@@ -92,13 +92,13 @@ fn turn_rules(old: &ResponderView, new: &TargetResponderPatch, is_final: bool, n
     }
 }
 
-fn report_rules(old: &ResponderView, new: &ResponderReport, now: Timestamp) {
+fn check_report(old: &ResponderView, new: &ResponderReport, now: Timestamp) {
     assert_eq!(old.state, ResponderState::Active, "field is immutable");
     assert!(old.completed_at.is_none() || new.completed_at == old.completed_at, "cannot be modified once set");
     assert_eq!(new.started_at, old.started_at);
     assert!(new.heartbeat_at >= old.heartbeat_at && new.heartbeat_at >= old.started_at, "cannot be decreased");
-    assert!(new.heartbeat_at == old.heartbeat_at || is_present(new.heartbeat_at, now), "must be the present time");
+    assert!(new.heartbeat_at == old.heartbeat_at || is_near_now(new.heartbeat_at, now), "must be the present time");
     let is_past = |at: Timestamp| elapsed(at, now) > MAX_CLOCK_SKEW;
     assert!(new.expected_at == old.expected_at || !new.expected_at.is_some_and(is_past), "must not be in the past");
-    assert!(new.completed_at.is_none() || is_present(new.completed_at, now), "must be set to the present time");
+    assert!(new.completed_at.is_none() || is_near_now(new.completed_at, now), "must be set to the present time");
 }

@@ -44,7 +44,7 @@ fn store_report(task: &mut ResponderTask, second: i64) -> Option<ResponderReport
 }
 
 /// A task whose hook has been running since second 0.
-fn working() -> ResponderTask {
+fn running_task() -> ResponderTask {
     let mut task = ResponderTask::new(ME, eviction(ResponderState::Active));
     assert_eq!(store_report(&mut task, 0).unwrap().message, "begun", "it reports before starting the hook");
     assert_eq!(task.next(at(0)), ResponderAction::Start { attempt: 1 });
@@ -54,17 +54,20 @@ fn working() -> ResponderTask {
 
 #[test]
 fn sends_a_heartbeat_every_three_minutes() {
-    let mut task = working();
+    let mut task = running_task();
     assert_eq!(task.next(at(0)), ResponderAction::Wait { until: Some(at(180)) });
     assert_eq!(store_report(&mut task, 179), None);
-    let beat = store_report(&mut task, 180).unwrap();
-    assert_eq!((beat.heartbeat_at, beat.completed_at, beat.message.as_str()), (Some(at(180)), None, "begun"));
-    assert_eq!(beat.started_at, None, "belongs to the controller");
+    let heartbeat = store_report(&mut task, 180).unwrap();
+    assert_eq!(
+        (heartbeat.heartbeat_at, heartbeat.completed_at, heartbeat.message.as_str()),
+        (Some(at(180)), None, "begun")
+    );
+    assert_eq!(heartbeat.started_at, None, "belongs to the controller");
 }
 
 #[test]
 fn output_lines_are_reported_with_a_rate_limit() {
-    let mut task = working();
+    let mut task = running_task();
     for second in [1, 2] {
         task.on_output(&format!("{second} of 9"), at(second));
         assert_eq!(store_report(&mut task, second).unwrap().message, format!("{second} of 9"));
@@ -77,7 +80,7 @@ fn output_lines_are_reported_with_a_rate_limit() {
 
 #[test]
 fn an_expected_line_sets_the_expected_completion_time() {
-    let mut task = working();
+    let mut task = running_task();
     task.on_output("expected: 10m", at(10));
     let report = store_report(&mut task, 10).unwrap();
     assert_eq!((report.expected_at, report.message.as_str()), (Some(at(610)), "begun"));
@@ -91,7 +94,7 @@ fn an_expected_line_sets_the_expected_completion_time() {
 #[test]
 fn completion_is_retried_until_it_is_stored() {
     for (outcome, message) in [(HookOutcome::Done, "done"), (HookOutcome::Declined, "declined: too big")] {
-        let mut task = working();
+        let mut task = running_task();
         task.on_hook_finished(outcome, "declined: too big", at(30));
         assert!(task.has_unreported_completion());
         task.on_report_failed(at(30));
@@ -105,20 +108,20 @@ fn completion_is_retried_until_it_is_stored() {
 
 #[test]
 fn a_delayed_completion_uses_the_current_time() {
-    let mut task = working();
+    let mut task = running_task();
     task.on_hook_finished(HookOutcome::Done, "", at(30));
     assert_eq!(store_report(&mut task, 100).unwrap().completed_at, Some(at(100)));
 }
 
 #[test]
 fn temporary_failures_back_off_exponentially() {
-    let mut task = working();
+    let mut task = running_task();
     let mut now = 0;
-    for (attempt, rest) in [(2, 5), (3, 10), (4, 20)] {
+    for (attempt, delay) in [(2, 5), (3, 10), (4, 20)] {
         task.on_hook_finished(HookOutcome::Retry, "temporary failure", at(now));
         while store_report(&mut task, now).is_some() {}
-        assert!(matches!(task.next(at(now + rest - 1)), ResponderAction::Wait { .. }));
-        now += rest;
+        assert!(matches!(task.next(at(now + delay - 1)), ResponderAction::Wait { .. }));
+        now += delay;
         assert_eq!(task.next(at(now)), ResponderAction::Start { attempt });
         task.on_hook_started();
     }
@@ -138,7 +141,7 @@ fn the_hook_stops_when_the_responder_is_no_longer_active() {
         (Some(evicted()), "was evicted"),
         (None, "was deleted"),
     ] {
-        let mut task = working();
+        let mut task = running_task();
         task.set_eviction(observed);
         let ResponderAction::Stop { reason } = task.next(at(5)) else { panic!("the hook was not stopped: {expected}") };
         assert!(reason.contains(expected), "{reason}");

@@ -33,7 +33,7 @@ use crate::core::rollout::types::event::Level;
 use crate::core::time::{after, elapsed};
 use crate::engine::until;
 
-/// How long a 403 must persist to count. A freshly started API server rejects every request.
+/// How long 403 responses must persist before the command stops. A freshly started API server rejects every request.
 const FORBIDDEN_GRACE: Duration = Duration::from_secs(5);
 
 /// Overall timeout for a withdrawal.
@@ -72,7 +72,7 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             max_unavailable: max_unavailable.unwrap_or(targets.len()),
         };
         report(self.clock.now(), &Event::Started(started));
-        let mut work = EvictionLoop {
+        let mut state = EvictionLoop {
             runner: self,
             report,
             spec,
@@ -86,9 +86,9 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             is_disconnected: false,
             stopped: None,
         };
-        work.run(&mut watches).await;
-        work.await_replacements(&mut watches).await;
-        work.conclude()
+        state.run(&mut watches).await;
+        state.await_replacements(&mut watches).await;
+        state.conclude()
     }
 }
 
@@ -96,7 +96,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     async fn run(&mut self, watches: &mut Watches) {
         loop {
             let now = self.runner.clock.now();
-            let synced = watches.unsynced.iter().all(|missing| !missing);
+            let synced = watches.unsynced.iter().all(|is_unsynced| !is_unsynced);
             if synced {
                 self.reconcile(now);
             }
@@ -135,11 +135,11 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn is_done(&self, now: Timestamp, synced: bool) -> bool {
-        let all_over = self.pods.values().all(PodSlot::is_finished);
+        let all_finished = self.pods.values().all(PodSlot::is_finished);
         // Nothing is written before the caches sync, so there is nothing to withdraw.
         let not_started = self.stopped.is_some() && !synced;
         let gave_up = self.stopped.as_ref().is_some_and(|(_, since)| elapsed(*since, now) >= WITHDRAWAL_TIMEOUT);
-        (synced && all_over) || not_started || gave_up
+        (synced && all_finished) || not_started || gave_up
     }
 
     /// The delay until the next timer fires.
@@ -187,7 +187,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         self.check_controllers(now);
         self.start_evictions();
         self.reconcile_due(now);
-        // A pod that finished without a write frees a slot, and no event would start the next one.
+        // A pod that finished without a write lets the next eviction start, and no event would trigger that.
         while self.start_evictions() {
             self.reconcile_due(now);
         }
@@ -216,32 +216,35 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let is_unavailable = |uid: &PodUid, slot: &PodSlot| {
             slot.eviction.is_in_flight() || slot.is_evicted() && self.availability.is_ready(uid)
         };
-        let leaving = self.pods.iter().filter(|(uid, slot)| is_unavailable(uid, slot)).map(|(uid, _)| uid);
-        let (mut unavailable, mut has_begun, now) =
-            (self.availability.unavailable(leaving), false, self.runner.clock.now());
+        let evicting = self.pods.iter().filter(|(uid, slot)| is_unavailable(uid, slot)).map(|(uid, _)| uid);
+        let (mut unavailable, mut has_started, now) =
+            (self.availability.unavailable(evicting), false, self.runner.clock.now());
         let is_queued =
             |uid: &&PodUid| self.pods.get(uid).is_some_and(|slot| slot.eviction.desired == DesiredEviction::Queued);
         let queued = self.order().filter(is_queued).map(|uid| (self.has_request(uid, now), uid.clone()));
         let mut queued = queued.collect::<Vec<_>>();
         // Resume the evictions of an earlier process first.
-        queued.sort_by_key(|(was_asked, _)| !was_asked);
-        for (was_asked, uid) in queued {
+        queued.sort_by_key(|(has_request, _)| !has_request);
+        for (has_request, uid) in queued {
             let Some(slot) = self.pods.get_mut(&uid) else { continue };
             let observation = self.cache.observe(&slot.eviction.target, now);
-            // A terminated pod needs no slot, nor does one that the controllers are already evicting.
-            let is_placed = observation.pod.is_terminated() || was_asked && self.spec.mode == Mode::Request;
-            let takes_place = self.availability.reduces_availability(&uid);
-            if !is_placed && !self.spec.max_unavailable.is_none_or(|limit| unavailable.allows(takes_place, limit)) {
+            // `--max-unavailable` does not apply to a terminated pod, or to one that the controllers are already
+            // evicting.
+            let is_exempt = observation.pod.is_terminated() || has_request && self.spec.mode == Mode::Request;
+            let reduces_availability = self.availability.reduces_availability(&uid);
+            if !is_exempt
+                && !self.spec.max_unavailable.is_none_or(|limit| unavailable.allows(reduces_availability, limit))
+            {
                 continue;
             }
-            unavailable.add(takes_place);
-            let mut case = slot.eviction.clone().start();
+            unavailable.add(reduces_availability);
+            let mut eviction = slot.eviction.clone().start();
             if self.spec.mode != Mode::Request {
-                case = case.drive(&observation);
+                eviction = eviction.drive(&observation);
             }
-            (slot.eviction, slot.dirty, has_begun) = (case, true, true);
+            (slot.eviction, slot.dirty, has_started) = (eviction, true, true);
         }
-        has_begun
+        has_started
     }
 
     /// Whether our request for this pod already exists.
@@ -284,9 +287,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if let Some(slot) = self.pods.get_mut(uid) {
             slot.busy = true;
         }
-        let (by, uid) = (self.runner, uid.clone());
+        let (runner, uid) = (self.runner, uid.clone());
         self.in_flight.push(Box::pin(async move {
-            let written = by.lifecycle.write(&by.namespace, &write).await;
+            let written = runner.lifecycle.write(&runner.namespace, &write).await;
             EvictionResponse::Written(uid, Box::new((write, written)))
         }));
     }
@@ -440,7 +443,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         {
             return;
         }
-        let silence = "no eviction controller responds";
+        let problem = "no eviction controller responds";
         match self.spec.fallback.clone() {
             Ok(()) => {
                 self.spec.mode = Mode::Drive;
@@ -450,11 +453,11 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                     slot.eviction = slot.eviction.clone().requeue(&observation).drive(&observation);
                     (slot.dirty, slot.stalled_since) = (true, None);
                 }
-                let message = format!("{silence}: switching to drive mode");
+                let message = format!("{problem}: switching to drive mode");
                 self.emit(&Event::Mode { mode: Mode::Drive, message });
             }
             Err(reason) if self.stopped.is_none() => {
-                self.stop(EvictStopReason::Refused { message: format!("{silence}, and {reason}") });
+                self.stop(EvictStopReason::Refused { message: format!("{problem}, and {reason}") });
             }
             Err(_) => {}
         }

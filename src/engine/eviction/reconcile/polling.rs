@@ -88,13 +88,13 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     /// Checks read permission with a list, because a watch that recovers from a 403 emits no event.
     pub(super) fn check_read_permission(&mut self, now: Timestamp) {
         self.forbidden_since = Some(after(now, POLL_INTERVAL * 10));
-        let (by, has_objects) = (self.runner, self.spec.mode != Mode::Api);
+        let (runner, uses_lifecycle_api) = (self.runner, self.spec.mode != Mode::Api);
         let name = self.spec.targets.first().map(|target| target.name.to_string());
         self.in_flight.push(Box::pin(async move {
-            let selection = TargetPodFilter { labels: String::new(), name };
-            let mut read = by.lifecycle.targets(&by.namespace, &selection).await.map(drop);
-            if has_objects && read.is_ok() {
-                read = by.lifecycle.requests(&by.namespace).await.map(drop);
+            let filter = TargetPodFilter { labels: String::new(), name };
+            let mut read = runner.lifecycle.targets(&runner.namespace, &filter).await.map(drop);
+            if uses_lifecycle_api && read.is_ok() {
+                read = runner.lifecycle.requests(&runner.namespace).await.map(drop);
             }
             EvictionResponse::Read(read)
         }));
@@ -116,9 +116,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         slot.budgets_polled_at = Some(now);
         // Reset when the response arrives.
         self.budgets_due = Some(after(now, POLL_INTERVAL * 10));
-        let (by, uid) = (self.runner, slot.eviction.target.uid.clone());
+        let (runner, uid) = (self.runner, slot.eviction.target.uid.clone());
         self.in_flight.push(Box::pin(async move {
-            let budgets = by.lifecycle.budgets(&by.namespace, &labels).await;
+            let budgets = runner.lifecycle.budgets(&runner.namespace, &labels).await;
             EvictionResponse::Budgets(uid, budgets)
         }));
     }
@@ -146,12 +146,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
         // Reset when the response arrives.
         self.workloads.due = Some(after(now, SLOW_POLL_INTERVAL * 2));
-        let (by, controllers) = (self.runner, self.availability.controllers().cloned().collect::<Vec<_>>());
+        let (runner, controllers) = (self.runner, self.availability.controllers().cloned().collect::<Vec<_>>());
         self.in_flight.push(Box::pin(async move {
             let mut all = Vec::new();
             for controller in controllers {
                 let replicas = match &controller {
-                    ControllerRef::Workload(workload) => by.lifecycle.desired_replicas(workload).await.map(Some),
+                    ControllerRef::Workload(workload) => runner.lifecycle.desired_replicas(workload).await.map(Some),
                     ControllerRef::Other(_) => Ok(None),
                 };
                 match replicas {
@@ -169,8 +169,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         now: Timestamp,
         response: Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>,
     ) {
-        let is_short = self.workloads.notify_at.is_some();
-        let mut interval = if is_short { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
+        let has_shortage = self.workloads.notify_at.is_some();
+        let mut interval = if has_shortage { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
         match response {
             Ok(replicas) => {
                 for (controller, replicas) in replicas {
@@ -192,8 +192,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Reports once that evictions are waiting only for unready pods.
     fn report_shortage(&mut self, now: Timestamp) {
-        let is_leaving = self.pods.values().any(|slot| slot.eviction.is_in_flight());
-        if is_leaving || self.availability.missing() == 0 {
+        let is_evicting = self.pods.values().any(|slot| slot.eviction.is_in_flight());
+        if is_evicting || self.availability.missing() == 0 {
             (self.workloads.notify_at, self.workloads.is_notified) = (None, false);
             return;
         }
@@ -202,20 +202,20 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             self.workloads.due = self.workloads.due.map(|due| due.min(after(now, POLL_INTERVAL)));
         }
         // If nothing was evicted yet, the unready pods are not replacements: report at once.
-        let timeout = match self.availability.unschedulable().next() {
+        let delay = match self.availability.unschedulable().next() {
             _ if !self.pods.values().any(PodSlot::is_evicted) => Duration::ZERO,
             Some(_) => POLL_INTERVAL,
             None => REPLACEMENT_NOTICE_DELAY,
         };
-        let tell_at = after(now, timeout);
-        let tell_at = self.workloads.notify_at.map_or(tell_at, |at| at.min(tell_at));
-        self.workloads.notify_at = Some(tell_at);
-        if !self.workloads.is_notified && tell_at <= now {
+        let notify_at = after(now, delay);
+        let notify_at = self.workloads.notify_at.map_or(notify_at, |at| at.min(notify_at));
+        self.workloads.notify_at = Some(notify_at);
+        if !self.workloads.is_notified && notify_at <= now {
             self.workloads.is_notified = true;
             let (ready, expected) = self.availability.ready_and_expected();
-            let short = format!("waiting for ready pods before the next eviction: {ready} of {expected} ready");
+            let shortage = format!("waiting for ready pods before the next eviction: {ready} of {expected} ready");
             let message =
-                std::iter::once(short).chain(self.availability.unschedulable()).collect::<Vec<_>>().join("; ");
+                std::iter::once(shortage).chain(self.availability.unschedulable()).collect::<Vec<_>>().join("; ");
             self.notice(Level::Info, message);
         }
     }

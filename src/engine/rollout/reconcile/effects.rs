@@ -102,7 +102,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             // The earlier entries are intact, so the run can be resumed.
             Some(Err(error)) => self.stop = Some(StopReason::Refused { message: error.to_string() }),
         }
-        self.record.due = Instant::now() + RECORD_POLL_INTERVAL;
+        self.record_poll.due = Instant::now() + RECORD_POLL_INTERVAL;
         Ok(self.stop.is_none())
     }
 
@@ -119,7 +119,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             report(now, &Event::Waiting { on: Some(on.clone()) });
             reported = Some(on);
         };
-        let (mut others, mut requested) = (Vec::new(), None::<(Instant, Command)>);
+        let (mut deferred, mut requested) = (Vec::new(), None::<(Instant, Command)>);
         let written = {
             let append = append_reporting_outage(journal, store, entries, now, report_wait);
             tokio::pin!(append);
@@ -133,15 +133,15 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     }
                     Some(input) = self.inputs.next(), if !self.inputs.is_empty() => match input {
                         Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
-                        other => others.push(other),
+                        other => deferred.push(other),
                     },
                     () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
                 }
                 if let Some(passed) = self.deadline.take_if(|deadline| Instant::now() >= *deadline) {
                     requested.get_or_insert((passed, Command::TimedOut));
                 }
-                let late = requested.as_ref().filter(|(at, _)| at.elapsed() >= FINAL_WRITE_GRACE);
-                self.stop = self.stop.take().or_else(|| late.and_then(|(_, command)| stop_of(command)));
+                let overdue = requested.as_ref().filter(|(at, _)| at.elapsed() >= FINAL_WRITE_GRACE);
+                self.stop = self.stop.take().or_else(|| overdue.and_then(|(_, command)| stop_reason_for(command)));
                 if self.stop.is_some() {
                     break None;
                 }
@@ -153,7 +153,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         if let Some((_, command)) = requested {
             self.command = Some(command);
         }
-        for input in others {
+        for input in deferred {
             self.handle_input(input, journal);
         }
         written
@@ -266,7 +266,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
 }
 
 /// The stop reason for a command that cannot be recorded.
-fn stop_of(command: &Command) -> Option<StopReason> {
+fn stop_reason_for(command: &Command) -> Option<StopReason> {
     match command {
         Command::Interrupt { signal } => Some(StopReason::Interrupted { signal: *signal }),
         Command::TimedOut => Some(StopReason::TimedOut),

@@ -38,10 +38,10 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             Input::Startup(response) => self.startup = Some(response),
             Input::Probe(result) => self.probe.handle_result(&result, self.runner.clock.now()),
             Input::Budget(requested_at, budget) => self.pdb_cache.store(requested_at, budget),
-            Input::Workload(workload, displaced) => {
+            Input::Workload(workload, preempted) => {
                 self.workload_poll.finish(WORKLOAD_POLL_INTERVAL);
-                if let (Some(known), Some(preempted)) = (&mut self.preemptions, displaced) {
-                    known.update(preempted);
+                if let (Some(tracker), Some(preempted)) = (&mut self.preemptions, preempted) {
+                    tracker.update(preempted);
                 }
                 if let Err(error @ ClusterError::Forbidden { .. }) = &*workload {
                     self.handle_forbidden(error.to_string());
@@ -57,7 +57,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 }
             }
             Input::Record(version, read) => {
-                self.record.finish(RECORD_POLL_INTERVAL);
+                self.record_poll.finish(RECORD_POLL_INTERVAL);
                 match *read {
                     Err(error @ StoreError::Forbidden { .. }) => self.handle_forbidden(error.to_string()),
                     // Ignore a read that predates this process's last write.
@@ -97,21 +97,21 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
     pub(super) fn detect_outage(&mut self) {
         let now = self.runner.clock.now();
         self.probe.check_overdue(now);
-        let unsafe_hold = !self.lease.is_valid();
-        let known = self.lease_expired.take().filter(|_| unsafe_hold);
+        let may_have_expired = !self.lease.is_valid();
+        let known = self.lease_expired.take().filter(|_| may_have_expired);
         let outage = || (now, "the lease was not renewed in time".to_owned());
-        self.lease_expired = known.or_else(|| unsafe_hold.then(outage));
+        self.lease_expired = known.or_else(|| may_have_expired.then(outage));
         self.connected_clock.advance(self.outage().is_some(), self.probe.last_response, SUSPENSION_THRESHOLD);
     }
 
-    /// The record was deleted, either with its workload or by a user.
+    /// Stops writing after the record was deleted, either with its workload or by a user.
     pub(super) fn handle_record_deleted(&mut self) {
         self.record_gone = true;
         self.workload_poll.due = Instant::now();
     }
 
-    /// A permission was revoked. Drain pending requests and record the stop if possible. Without a pod list or a valid
-    /// lease, stop immediately.
+    /// Handles a revoked permission: drains pending requests and records the stop if possible. Without a pod list or a
+    /// valid lease, stops immediately.
     pub(super) fn handle_forbidden(&mut self, message: String) {
         if self.cache.listed && self.lease.is_valid() {
             self.command = Some(Command::Refused { message });

@@ -49,7 +49,7 @@ use crate::store::{Store, StoreError, StoredRecord, Version};
 /// Maximum interval between reconciles, which is where timeouts are evaluated.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// This many responses, or the last pending one, end the debounce early, to keep a fast server busy.
+/// The debounce ends early after this many responses, or after the last pending one, to keep a fast server busy.
 const RESPONSE_BATCH: usize = 25;
 
 /// A longer gap between reconciles means that the process was suspended (SIGSTOP, system sleep) or blocked on a write.
@@ -125,10 +125,10 @@ struct ReconcileLoop<'a, C, S> {
     probe: ApiHealthProbe,
     /// The start of the last reconcile, in local and in cluster time.
     last_reconcile: (DualInstant, Timestamp),
-    /// Until then, a relist in progress is not reported.
+    /// Until this time, a relist in progress is not reported as a wait.
     listing_until: Option<Instant>,
     workload_poll: PeriodicTask,
-    record: PeriodicTask,
+    record_poll: PeriodicTask,
     deadline: Option<Instant>,
     wake_at: Option<Instant>,
     debounce: Debounce,
@@ -244,7 +244,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             listing_until: None,
             lease,
             workload_poll: PeriodicTask::at(read_at.map_or(now, |at| at + WORKLOAD_POLL_INTERVAL)),
-            record: PeriodicTask::at(now + RECORD_POLL_INTERVAL),
+            record_poll: PeriodicTask::at(now + RECORD_POLL_INTERVAL),
             deadline,
             wake_at: None,
             debounce: Debounce::new(now),
@@ -319,8 +319,8 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             let reference = self.reference.clone();
             // The shared cache may lag behind what this run has already observed.
             let bypass_cache = self.cache.has_new_unowned || self.record_gone;
-            let resized = self.preemptions.as_ref().filter(|preempted| !preempted.resized.is_empty());
-            let resized = resized.map(|preempted| (preempted.resized.clone(), preempted.since));
+            let resized = self.preemptions.as_ref().filter(|tracker| !tracker.resized.is_empty());
+            let resized = resized.map(|tracker| (tracker.resized.clone(), tracker.since));
             self.inputs.push(
                 async move {
                     let workload = if bypass_cache {
@@ -329,7 +329,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
                         cluster.get_cached(&reference).await
                     };
                     let preempted = match resized {
-                        Some((by, since)) => cluster.preempted(&reference.namespace, &by, since).await.ok(),
+                        Some((resized, since)) => cluster.preempted(&reference.namespace, &resized, since).await.ok(),
                         None => None,
                     };
                     Input::Workload(Box::new(workload), preempted)
@@ -337,7 +337,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
                 .boxed(),
             );
         }
-        if !self.record_gone && self.record.try_start(now) {
+        if !self.record_gone && self.record_poll.try_start(now) {
             let (subject, version) = (journal.subject.clone(), journal.version.clone());
             let read = async move {
                 let changed = store.read_changed(&subject, &version).await;
@@ -394,7 +394,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
     }
 }
 
-/// The new holder is in the record, which this process may be unable to read.
+/// The stop reason for a lost lease whose new holder has not been read.
 fn lost_to_unknown_holder() -> StopReason {
     StopReason::LostLease { holder: "another operator".to_owned(), takeover: None }
 }

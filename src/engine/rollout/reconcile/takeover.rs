@@ -10,17 +10,19 @@ use crate::store::Store;
 /// Timeout for the final read.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Adds the current lease holder and the run's fate to a lost-lease stop, as far as they can be read.
+/// Adds the current lease holder and the state of the run to a lost-lease stop, as far as they can be read.
 pub(super) async fn with_takeover_details(stop: StopReason, store: &impl Store, journal: &Journal) -> StopReason {
     let StopReason::LostLease { mut holder, .. } = stop else { return stop };
     let read = async { tokio::join!(store.read(&journal.subject), store.read_lease(&journal.subject)) };
     let Ok((stored, lease)) = tokio::time::timeout(FINAL_READ_TIMEOUT, read).await else {
         return StopReason::LostLease { holder, takeover: None };
     };
-    if let Ok(Some(now)) = lease.map(|lease| lease.and_then(|lease| lease.holder)) {
-        holder = format_holder(&now);
+    if let Ok(Some(current)) = lease.map(|lease| lease.and_then(|lease| lease.holder)) {
+        holder = format_holder(&current);
     }
-    let takeover =
-        stored.ok().zip(journal.record.run.as_ref()).and_then(|(now, known)| now.record.describe_takeover(known));
+    let takeover = stored
+        .ok()
+        .zip(journal.record.run.as_ref())
+        .and_then(|(current, known)| current.record.describe_takeover(known));
     StopReason::LostLease { holder, takeover }
 }
