@@ -1,18 +1,18 @@
-//! The API calls of an adoption.
+//! The API calls that put validated values into a pod template without replacing pods (adoption).
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::header::{CONTENT_TYPE, HeaderValue};
-use k8s_openapi::api::apps::v1::ReplicaSet as Set;
+use k8s_openapi::api::apps::v1::ReplicaSet as KubeReplicaSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, Preconditions};
-use kube::core::{Request as Calls, Resource as _};
+use kube::core::{Request as RequestBuilder, Resource as _};
 use serde_json::Value;
 
 use super::cache::pod_watch::list_pods;
 use super::error_class::ApiErrorClass;
-use super::persist::{get, send_json, workloads as calls};
+use super::persist::{get, send_json, workloads as workload_requests};
 use super::resources::workloads;
 use super::wire::convert::pod_view;
 use super::wire::pods_api::PodsApi;
@@ -65,13 +65,13 @@ impl AdoptionApi for KubeCluster {
     ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>> {
         async move {
             let operation = format!("cannot read {workload}");
-            let object = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
+            let object = get(&self.read, workload_requests(workload).get(&workload.name, &GetParams::default())).await;
             let Some(object) = object.map_err(|error| ClusterError::of(&operation, &error))? else { return Ok(None) };
-            // Read second, so that the revision hash is at least as new as the object.
+            // Read after `object`, so that the revision hash is at least as new.
             let Some(view) = workloads::read(&self.read, workload).await? else { return Ok(None) };
             let has_sets = workload.kind.has_replica_sets();
             let sets = if has_sets { replica_sets(&self.read, workload, &view.selector).await? } else { Vec::new() };
-            let owned = |set: &Value| {
+            let is_owned = |set: &Value| {
                 let mut owners = set["metadata"]["ownerReferences"].as_array().into_iter().flatten();
                 owners.any(|owner| owner["controller"] == true && owner["uid"] == view.uid.as_str())
             };
@@ -83,7 +83,7 @@ impl AdoptionApi for KubeCluster {
             };
             Ok(Some(WorkloadSnapshot {
                 kind: workload.kind,
-                replica_sets: sets.into_iter().filter(owned).map(ReplicaSet).collect(),
+                replica_sets: sets.into_iter().filter(is_owned).map(ReplicaSet).collect(),
                 update_revision: view.template_hash.clone(),
                 pods: pods.into_iter().filter(|pod| view.owns(pod) && !pod.terminating).collect(),
                 workload: object,
@@ -94,7 +94,7 @@ impl AdoptionApi for KubeCluster {
 
     fn generation<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Option<i64>> {
         async move {
-            let object = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
+            let object = get(&self.read, workload_requests(workload).get(&workload.name, &GetParams::default())).await;
             object.ok()??["metadata"]["generation"].as_i64()
         }
         .boxed()
@@ -107,12 +107,14 @@ impl AdoptionApi for KubeCluster {
         dry_run: bool,
     ) -> BoxFuture<'a, Result<WriteOutcome, ClusterError>> {
         async move {
-            let (calls, name) = match write {
-                AdoptionWrite::Workload(_) | AdoptionWrite::Status(_) => (calls(workload), &workload.name),
+            let (requests, name) = match write {
+                AdoptionWrite::Workload(_) | AdoptionWrite::Status(_) => (workload_requests(workload), &workload.name),
                 AdoptionWrite::ReplicaSet { name, .. } | AdoptionWrite::DeleteReplicaSet { name, .. } => {
-                    (Calls::new(Set::url_path(&(), Some(&workload.namespace))), name)
+                    (RequestBuilder::new(KubeReplicaSet::url_path(&(), Some(&workload.namespace))), name)
                 }
-                AdoptionWrite::Pod { name, .. } => (Calls::new(Pod::url_path(&(), Some(&workload.namespace))), name),
+                AdoptionWrite::Pod { name, .. } => {
+                    (RequestBuilder::new(Pod::url_path(&(), Some(&workload.namespace))), name)
+                }
             };
             let request = match write {
                 AdoptionWrite::Workload(patch)
@@ -122,12 +124,12 @@ impl AdoptionApi for KubeCluster {
                     let manager = Some(self.workload_manager.clone());
                     let params = PatchParams { dry_run, field_manager: manager, ..PatchParams::default() };
                     let mut request = if matches!(write, AdoptionWrite::Status(_)) {
-                        calls.patch_subresource("status", name, &params, &Patch::Merge(patch))
+                        requests.patch_subresource("status", name, &params, &Patch::Merge(patch))
                     } else {
-                        calls.patch(name, &params, &Patch::Merge(patch))
+                        requests.patch(name, &params, &Patch::Merge(patch))
                     };
                     if let Ok(request) = &mut request {
-                        // `Patch::Json` takes only kube's own types; the request differs in nothing but this header.
+                        // `Patch::Json` needs kube's own types, so build a merge patch and change the content type.
                         request
                             .headers_mut()
                             .insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
@@ -136,11 +138,9 @@ impl AdoptionApi for KubeCluster {
                 }
                 AdoptionWrite::DeleteReplicaSet { uid, version, .. } => {
                     let preconditions =
-                        Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) };
-                    calls.delete(
-                        name,
-                        &DeleteParams { dry_run, preconditions: Some(preconditions), ..DeleteParams::default() },
-                    )
+                        Some(Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) });
+                    let params = DeleteParams { dry_run, preconditions, ..DeleteParams::default() };
+                    requests.delete(name, &params)
                 }
             };
             let operation = format!("cannot write {} of {workload}", target_name(write));
@@ -180,8 +180,8 @@ const fn target_name(write: &AdoptionWrite) -> &'static str {
 }
 
 async fn replica_sets(client: &Client, workload: &WorkloadRef, selector: &str) -> Result<Vec<Value>, ClusterError> {
-    let calls = Calls::new(Set::url_path(&(), Some(&workload.namespace)));
-    let list = get(client, calls.list(&ListParams::default().labels(selector))).await;
+    let requests = RequestBuilder::new(KubeReplicaSet::url_path(&(), Some(&workload.namespace)));
+    let list = get(client, requests.list(&ListParams::default().labels(selector))).await;
     let list = list.map_err(|error| ClusterError::of(format!("cannot list the ReplicaSets of {workload}"), &error))?;
     Ok(list.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default())
 }

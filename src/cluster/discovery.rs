@@ -27,8 +27,8 @@ impl ServerVersion {
             digits.parse().ok()
         };
         // The text is displayed, so keep only characters that occur in versions.
-        let plain = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+' | '~' | '_');
-        let git = git.chars().take_while(plain).take(MAX_VERSION_LEN).collect();
+        let is_version_char = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+' | '~' | '_');
+        let git = git.chars().take_while(is_version_char).take(MAX_VERSION_LEN).collect();
         Some(Self { major: number(major)?, minor: number(minor)?, git })
     }
 

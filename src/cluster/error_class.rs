@@ -103,7 +103,7 @@ mod tests {
         json!({"name": "x", "kind": "configmaps"}), ApiErrorClass::Denied
     )]
     #[case::another_plugin(403, "pods \"x\" is forbidden: node \"a\" not found", json!({}), ApiErrorClass::Denied)]
-    #[case::webhook_without_answer(
+    #[case::webhook_unavailable(
         500, "Internal error occurred: failed calling webhook \"team.example.com\": failed to call webhook: the server is currently unable to handle the request",
         json!({"causes": [{"message": "failed calling webhook"}]}), ApiErrorClass::WebhookUnavailable
     )]
@@ -122,10 +122,10 @@ mod tests {
         422, "ConfigMap \"x\" is invalid: []: Too long: may not be more than 1048576 bytes",
         json!({"kind": "ConfigMap", "causes": [{"reason": "FieldValueTooLong"}]}), ApiErrorClass::TooLarge
     )]
-    #[case::much_too_large(413, "Request entity too large: limit is 3145728", json!({}), ApiErrorClass::TooLarge)]
+    #[case::request_too_large(413, "Request entity too large: limit is 3145728", json!({}), ApiErrorClass::TooLarge)]
     #[case::invalid(422, "ConfigMap \"x\" is invalid: data: Invalid value", json!({"kind": "ConfigMap"}), ApiErrorClass::Invalid)]
     #[case::already_exists(409, "configmaps \"x\" already exists", json!({"kind": "configmaps"}), ApiErrorClass::Conflict)]
-    #[case::changed(
+    #[case::modified(
         409, "Operation cannot be fulfilled on configmaps \"x\": the object has been modified; please apply your changes to the latest version and try again",
         json!({"kind": "configmaps"}), ApiErrorClass::Conflict
     )]
@@ -133,8 +133,8 @@ mod tests {
         409, "Operation cannot be fulfilled on resourcequotas \"q\": the object has been modified; please apply your changes to the latest version and try again",
         json!({"kind": "resourcequotas"}), ApiErrorClass::Retryable
     )]
-    #[case::gone(404, "configmaps \"x\" not found", json!({"kind": "configmaps"}), ApiErrorClass::NotFound)]
-    #[case::too_many(429, "The server has received too many requests and has asked us to try again later", json!({}), ApiErrorClass::Retryable)]
+    #[case::not_found(404, "configmaps \"x\" not found", json!({"kind": "configmaps"}), ApiErrorClass::NotFound)]
+    #[case::throttled(429, "The server has received too many requests and has asked us to try again later", json!({}), ApiErrorClass::Retryable)]
     #[case::no_leader(500, "etcdserver: leader changed", json!({}), ApiErrorClass::UnknownOutcome)]
     #[case::overloaded(503, "apiserver not ready", json!({}), ApiErrorClass::UnknownOutcome)]
     fn classifies_api_errors(

@@ -1,5 +1,5 @@
-//! One-line messages for client errors. With its source chain, `kube::Error` repeats the same text three times, and it
-//! presents a proxy's page as the server's response. Hints belong to the commands, not here.
+//! One-line messages for client errors. `kube::Error` repeats the same text three times in its source chain, and
+//! presents a proxy's error page as the server's response. The commands add hints.
 
 use std::error::Error;
 use std::time::Duration;
@@ -15,10 +15,10 @@ pub enum RequestError {
     /// A 401 or 403 right after an API server restart. The request had no effect.
     #[error("the API server {server} has just restarted and is not authorizing requests yet")]
     Restarting { server: String },
-    /// The request may have been applied.
+    /// No response in time: the request may have been applied.
     #[error("the API server {server} did not answer {method} {path} within {}", humantime::format_duration(*after))]
     Timeout { server: String, method: String, path: String, after: Duration },
-    /// The request may have been applied.
+    /// The connection broke: the request may have been applied.
     #[error("the connection to the API server {server} broke during {method} {path}: {reason}")]
     ConnectionLost { server: String, method: String, path: String, reason: String },
     /// An intermediary responded instead of the API server.
@@ -31,7 +31,7 @@ pub enum RequestError {
         "{server} answered {method} {path} with a redirect (HTTP {status}): a login page intercepted the request, or this is not an API server"
     )]
     Redirect { server: String, method: String, path: String, status: u16 },
-    /// The request was not sent.
+    /// The credential refresh failed: the request was not sent.
     #[error("cannot refresh credentials: {reason}")]
     Credentials { reason: String },
 }
@@ -138,12 +138,12 @@ pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
         last = cause;
     }
     match last.downcast_ref::<std::io::Error>().and_then(std::io::Error::raw_os_error) {
-        Some(_) => lower(last.to_string().split(" (os error").next().unwrap_or_default()),
+        Some(_) => lowercase_first(last.to_string().split(" (os error").next().unwrap_or_default()),
         None => one_line(&last.to_string()),
     }
 }
 
-fn lower(text: &str) -> String {
+fn lowercase_first(text: &str) -> String {
     let mut characters = text.chars();
     characters.next().map_or_else(String::new, |first| first.to_lowercase().chain(characters).collect())
 }
@@ -185,9 +185,9 @@ mod tests {
     }
 
     #[rstest]
-    #[case::the_servers_sentence_once(api("pods \"web-0\" not found", "NotFound", 404), "pods \"web-0\" not found")]
+    #[case::server_message(api("pods \"web-0\" not found", "NotFound", 404), "pods \"web-0\" not found")]
     #[case::no_message(api("", "Forbidden", 403), "Forbidden (HTTP 403)")]
-    #[case::nothing(api("", "", 500), "HTTP 500")]
+    #[case::only_a_code(api("", "", 500), "HTTP 500")]
     #[case::control_characters(api("a\u{1b}[2J\r\nb", "x", 400), "a [2J b")]
     fn formats_api_errors(#[case] error: kube::Error, #[case] expected: &str) {
         assert_eq!(explain(&error), expected);

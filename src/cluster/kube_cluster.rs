@@ -144,7 +144,7 @@ impl KubeCluster {
         Ok(try_join_all(kinds.map(|kind| workloads::list(&self.read, kind, namespace, selector))).await?.concat())
     }
 
-    /// The same for Argo Rollouts. Empty if they are not installed or cannot be listed.
+    /// The Argo Rollouts that match a label selector. Empty if the CRD is not installed or they cannot be listed.
     pub async fn list_rollouts(&self, namespace: Option<&str>, selector: &str) -> Vec<WorkloadRef> {
         workloads::list(&self.read, WorkloadKind::Rollout, namespace, selector).await.unwrap_or_default()
     }
@@ -164,9 +164,9 @@ impl Cluster for KubeCluster {
         if reference.kind == WorkloadKind::Deployment
             && let Some(informers) = self.informers(&reference.namespace)
         {
-            let shared = informers.workloads.get_or_init(|| WorkloadInformer::new(&self.watch, &reference.namespace));
-            if let Some(found) = shared.deployment(&reference.name).await {
-                return Ok(Some(found));
+            let informer = informers.workloads.get_or_init(|| WorkloadInformer::new(&self.watch, &reference.namespace));
+            if let Some(workload) = informer.deployment(&reference.name).await {
+                return Ok(Some(workload));
             }
         }
         self.workload(reference).await
@@ -211,14 +211,14 @@ impl Cluster for KubeCluster {
             Ok(pod) => {
                 let pod = pod_view(&pod, &self.names);
                 let result = match pod.as_ref().and_then(|pod| find_mutation(pod, resize)) {
-                    Some(found) => {
+                    Some(mutation) => {
                         let range = limit_ranges::read(&self.read, namespace).await.unwrap_or_default().container;
-                        let mutator = if found.is_default_of(&range) {
+                        let mutator = if mutation.is_default_of(&range) {
                             "a LimitRange".to_owned()
                         } else {
                             resize_mutators(&self.read).await
                         };
-                        ResizePatchResult::Mutated { message: found.message(mode, &mutator) }
+                        ResizePatchResult::Mutated { message: mutation.message(mode, &mutator) }
                     }
                     None => ResizePatchResult::Accepted,
                 };
@@ -235,9 +235,9 @@ impl Cluster for KubeCluster {
         by: &[PodUid],
         since: Timestamp,
     ) -> Result<BTreeMap<PodUid, String>, ClusterError> {
-        let watched =
+        let cache =
             self.capacity.informer.get().map(|_| self.preemptions.get_or_init(|| preemptions::watch(&self.watch)));
-        preemptions::preempted(&self.read, watched, namespace, by, since).await
+        preemptions::preempted(&self.read, cache, namespace, by, since).await
     }
 
     async fn budget(&self, workload: &WorkloadView) -> Result<DisruptionBudget, ClusterError> {
@@ -257,7 +257,9 @@ impl Cluster for KubeCluster {
             let name = budget.metadata.name.unwrap_or_default();
             let status = budget.status.unwrap_or_default();
             let mut messages = status.conditions.into_iter().flatten().map(|condition| condition.message);
-            if let Some(message) = messages.find(|words| words.ends_with("does not implement the scale subresource")) {
+            if let Some(message) =
+                messages.find(|message| message.ends_with("does not implement the scale subresource"))
+            {
                 return (0, DisruptionBudget::NeverAllows { name, message });
             }
             // A PDB without a status allows no disruption.
@@ -304,7 +306,7 @@ fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
 fn classify_request_error(error: &kube::Error) -> ResizePatchResult {
     let message = errors::explain(error);
     match errors::request_error(error) {
-        Some(call) if !call.may_have_applied() => ResizePatchResult::Retryable { message },
+        Some(request_error) if !request_error.may_have_applied() => ResizePatchResult::Retryable { message },
         _ => ResizePatchResult::Lost { message },
     }
 }

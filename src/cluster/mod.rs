@@ -64,7 +64,7 @@ pub trait Cluster: persist::PolicyClient + adopt::AdoptionApi + startup::Startup
     /// Every pod that the workload's selector matches, listed in pages.
     fn pods(&self, workload: &WorkloadView) -> impl Future<Output = Result<PodListing, ClusterError>> + Send;
 
-    /// Watches the same pods, starting from the recent list `from` or from a new list. Ends only if access is denied.
+    /// Watches the workload's pods, starting from the list `from` or from a new list. Ends only if access is denied.
     fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, WatchEvent>;
 
     /// One pod, read from the server (never from a cache).
@@ -73,8 +73,8 @@ pub trait Cluster: persist::PolicyClient + adopt::AdoptionApi + startup::Startup
     /// Patches `pods/resize` with the changed keys and the pod's UID. Does not retry.
     fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> impl Future<Output = ResizeResponse> + Send;
 
-    /// The pods preempted by these pods since `since`, as `namespace/name`. Based on events, which are retained for an
-    /// hour. Limited to the namespace if the user cannot list events cluster-wide.
+    /// The pods that the pods in `by` have preempted after `since`, as `namespace/name`. Based on events, which are
+    /// retained for an hour. Limited to the namespace if the user cannot list events cluster-wide.
     fn preempted(
         &self,
         namespace: &str,

@@ -1,5 +1,5 @@
 //! Best-effort reads that locate a workload's source: Argo CD and Flux objects, and Helm's release Secret. A missing
-//! permission or kind is not an error, because the repository can usually stand in for them.
+//! permission or kind is not an error, because the repository usually has the same information.
 
 use std::io::Read as _;
 

@@ -8,7 +8,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube::api::{GetParams, ListParams, Patch, PatchParams, PostParams, ValidationDirective};
-use kube::core::{Request as Calls, Resource as _};
+use kube::core::{Request as RequestBuilder, Resource as _};
 use serde_json::{Value, json};
 
 use super::error_class::ApiErrorClass;
@@ -35,7 +35,7 @@ pub trait PolicyClient: Send + Sync {
     fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources>;
 
     /// Dry-runs the creation of a pod from the template and returns it after admission. `owner` is the UID of its
-    /// controller; `overrides` overrides the template's resource blocks.
+    /// controller; `overrides` replaces the template's resources.
     fn dry_run_create_pod<'a>(
         &'a self,
         workload: &'a WorkloadRef,
@@ -49,13 +49,13 @@ pub trait PolicyClient: Send + Sync {
         workload: Option<&'a WorkloadRef>,
     ) -> BoxFuture<'a, Result<Vec<InstalledPolicy>, ClusterError>>;
 
-    /// Whether a recent shared list showed no policies for this workload.
+    /// Whether the fleet's cached list of policies has none for this workload.
     fn cached_as_absent<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, bool> {
         std::future::ready(false).boxed()
     }
 
     /// Creates or updates a policy and its binding.
-    fn put<'a>(&'a self, draft: &'a PolicyManifest) -> AdmissionFuture<'a, ()>;
+    fn put<'a>(&'a self, manifest: &'a PolicyManifest) -> AdmissionFuture<'a, ()>;
 
     /// Deletes a binding, then its policy. Missing objects are ignored.
     fn remove<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>>;
@@ -65,18 +65,18 @@ const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by=kubectl-kapr";
 
 /// The request builder for policies of this type, or for their bindings.
-fn policy_requests(policy_type: PolicyType, bindings: bool) -> Calls {
+fn policy_requests(policy_type: PolicyType, bindings: bool) -> RequestBuilder {
     let kind = match policy_type {
         PolicyType::Template | PolicyType::Pods => "mutatingadmissionpolic",
         PolicyType::Warning => "validatingadmissionpolic",
     };
-    Calls::new(format!("{GROUP}/{kind}{}", if bindings { "ybindings" } else { "ies" }))
+    RequestBuilder::new(format!("{GROUP}/{kind}{}", if bindings { "ybindings" } else { "ies" }))
 }
 
 /// The request builder for a workload's kind and namespace.
-pub(super) fn workloads(workload: &WorkloadRef) -> Calls {
+pub(super) fn workloads(workload: &WorkloadRef) -> RequestBuilder {
     let (namespace, plural) = (&workload.namespace, workload.kind.plural());
-    Calls::new(format!("/apis/{}/namespaces/{namespace}/{plural}", workload.kind.api_version()))
+    RequestBuilder::new(format!("/apis/{}/namespaces/{namespace}/{plural}", workload.kind.api_version()))
 }
 
 pub(super) type BuiltRequest = Result<Request<Vec<u8>>, kube::core::request::Error>;
@@ -85,7 +85,7 @@ pub(super) async fn send_json(client: &Client, request: BuiltRequest) -> kube::R
     client.request(request.map_err(kube::Error::BuildRequest)?).await
 }
 
-/// `None` on 404, including when the server does not serve the resource.
+/// Sends a request of any method. `None` on 404, including when the server does not serve the resource.
 pub(super) async fn get(client: &Client, request: BuiltRequest) -> kube::Result<Option<Value>> {
     match send_json(client, request).await {
         Ok(object) => Ok(Some(object)),
@@ -157,9 +157,10 @@ impl PolicyClient for KubeCluster {
             let object = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
             let object = object.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
             let Some(object) = object else { return Ok(Err(AdmissionRejection(format!("{workload} is gone")))) };
-            let body = serde_json::to_vec(&pod(&object, workload, owner, overrides)).expect("JSON values serialize");
-            let calls = Calls::new(Pod::url_path(&(), Some(&workload.namespace)));
-            let request = calls.create(&PostParams { dry_run: true, ..PostParams::default() }, body);
+            let body = serde_json::to_vec(&pod_from_template(&object, workload, owner, overrides))
+                .expect("JSON values serialize");
+            let requests = RequestBuilder::new(Pod::url_path(&(), Some(&workload.namespace)));
+            let request = requests.create(&PostParams { dry_run: true, ..PostParams::default() }, body);
             let response = split_rejection(&operation, send_json(&self.read, request).await)?;
             Ok(response.and_then(|pod| template_of(&json!({"metadata": {"uid": ""}, "spec": {"template": pod}}))))
         }
@@ -200,7 +201,7 @@ impl PolicyClient for KubeCluster {
         .boxed()
     }
 
-    fn put<'a>(&'a self, draft: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
+    fn put<'a>(&'a self, manifest: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
         async move {
             let params = PatchParams {
                 force: true,
@@ -208,12 +209,13 @@ impl PolicyClient for KubeCluster {
                 field_validation: Some(ValidationDirective::Strict),
                 ..PatchParams::default()
             };
-            for (at, document) in draft.text.split("\n---\n").enumerate() {
+            for (index, document) in manifest.text.split("\n---\n").enumerate() {
                 let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
-                let request = policy_requests(draft.form, at > 0).patch(&draft.name, &params, &Patch::Apply(object));
-                let operation = format!("cannot write {} {}", draft.form.kind(), draft.name);
-                if let Err(refused) = split_rejection(&operation, send_json(&self.write, request).await)? {
-                    return Ok(Err(refused));
+                let request =
+                    policy_requests(manifest.form, index > 0).patch(&manifest.name, &params, &Patch::Apply(object));
+                let operation = format!("cannot write {} {}", manifest.form.kind(), manifest.name);
+                if let Err(rejection) = split_rejection(&operation, send_json(&self.write, request).await)? {
+                    return Ok(Err(rejection));
                 }
             }
             Ok(Ok(()))
@@ -235,7 +237,12 @@ impl PolicyClient for KubeCluster {
 }
 
 /// The pod that the workload's controller would create.
-fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, overrides: Option<&TemplateResources>) -> Value {
+fn pod_from_template(
+    workload: &Value,
+    reference: &WorkloadRef,
+    owner: &str,
+    overrides: Option<&TemplateResources>,
+) -> Value {
     let template = &workload["spec"]["template"];
     let kind = reference.kind.pod_owner();
     let mut spec = template["spec"].clone();
@@ -268,7 +275,7 @@ fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, overrides: Option
     })
 }
 
-/// A warning policy never exists alone, so it is only fetched if a mutating policy exists.
+/// A workload's policies. The warning policy never exists alone, so it is read only if a mutating policy exists.
 async fn workload_policies(client: &Client, workload: &WorkloadRef) -> kube::Result<Vec<Vec<InstalledPolicy>>> {
     let mut policies = try_join_all(
         [PolicyType::Template, PolicyType::Pods].map(|policy_type| get_policy(client, policy_type, workload)),
@@ -287,9 +294,9 @@ async fn get_policy(
 ) -> kube::Result<Vec<InstalledPolicy>> {
     let name = policy_name(policy_type, workload);
     let policy = match get(client, policy_requests(policy_type, false).get(&name, &GetParams::default())).await {
-        // Only `--persist-warn` needs permission to read these.
+        // Only `--persist-warn` needs permission to read warning policies.
         Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => None,
-        objects => objects?,
+        response => response?,
     };
     let Some(policy) = policy else { return Ok(Vec::new()) };
     let bound = match get(client, policy_requests(policy_type, true).get(&name, &GetParams::default())).await {
@@ -313,12 +320,12 @@ async fn list_policies(client: &Client, policy_type: PolicyType) -> kube::Result
         .iter()
         .filter_map(|binding| binding["spec"]["policyName"].as_str().map(str::to_owned))
         .collect::<Vec<_>>();
-    let read = |mut policy: Value| {
+    let parse = |mut policy: Value| {
         // List items omit their kind.
         policy["kind"] = policy_type.kind().into();
         let is_bound =
             policy["metadata"]["name"].as_str().is_some_and(|name| bound.iter().any(|bound_name| bound_name == name));
         InstalledPolicy::of(&policy, is_bound)
     };
-    Ok(items(policies).into_iter().filter_map(read).collect())
+    Ok(items(policies).into_iter().filter_map(parse).collect())
 }

@@ -75,18 +75,19 @@ impl ServiceClient {
         let stream = forward.take_stream(port).ok_or_else(|| ServiceError::Unreachable("no stream".to_owned()))?;
         let host = http::HeaderValue::from_str(&format!("localhost:{port}"));
         request.headers_mut().extend(host.ok().map(|host| (http::header::HOST, host)));
-        let broken = |error: hyper::Error| ServiceError::Unreachable(format!("pod {pod}, port {port}: {error}"));
+        let unreachable_error =
+            |error: hyper::Error| ServiceError::Unreachable(format!("pod {pod}, port {port}: {error}"));
         let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-        let driving = tokio::spawn(async move {
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(unreachable_error)?;
+        let connection_task = tokio::spawn(async move {
             // Connection errors surface when the body is read.
             let _ = connection.await;
             drop(forward);
         });
         let response = sender.send_request(request.map(|body| Full::new(Bytes::from(body)))).await;
         let response = response.map_err(|error| {
-            driving.abort();
-            broken(error)
+            connection_task.abort();
+            unreachable_error(error)
         })?;
         Ok(service_response(response))
     }
@@ -108,9 +109,9 @@ impl ServiceClient {
     ) -> Result<(String, u16), ServiceError> {
         let api = Api::<Service>::namespaced(self.client.clone(), namespace);
         let service = api.get_opt(name).await.map_err(|error| service_error(&error))?;
-        let not_there = |message: String| ServiceError::NotFound(message);
+        let not_found = |message: String| ServiceError::NotFound(message);
         let spec = service.and_then(|service| service.spec);
-        let spec = spec.ok_or_else(|| not_there(format!("there is no service {namespace}/{name}")))?;
+        let spec = spec.ok_or_else(|| not_found(format!("there is no service {namespace}/{name}")))?;
         let ports = spec.ports.unwrap_or_default();
         let is_requested_port = |candidate: &&ServicePort| match port {
             None => ports.len() == 1,
@@ -118,11 +119,11 @@ impl ServiceClient {
         };
         let matching_port = ports.iter().find(is_requested_port);
         let matching_port =
-            matching_port.ok_or_else(|| not_there(format!("service {namespace}/{name} has no such port")))?;
+            matching_port.ok_or_else(|| not_found(format!("service {namespace}/{name} has no such port")))?;
         let selector = spec.selector.unwrap_or_default();
         let labels = selector.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
         if labels.is_empty() {
-            return Err(not_there(format!("service {namespace}/{name} selects no pods")));
+            return Err(not_found(format!("service {namespace}/{name} selects no pods")));
         }
         let pods = ApiResource::erase::<Pod>(&());
         let pods = Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &pods);
@@ -131,9 +132,9 @@ impl ServiceClient {
             .items
             .into_iter()
             .find(|pod| pod.metadata.deletion_timestamp.is_none() && pod.data["status"]["phase"] == "Running");
-        let pod = running.ok_or_else(|| not_there(format!("no running pod behind service {namespace}/{name}")))?;
+        let pod = running.ok_or_else(|| not_found(format!("no running pod behind service {namespace}/{name}")))?;
         let number = target_port(&pod, matching_port);
-        let number = number.ok_or_else(|| not_there(format!("no pod port for service {namespace}/{name}")))?;
+        let number = number.ok_or_else(|| not_found(format!("no pod port for service {namespace}/{name}")))?;
         Ok((pod.metadata.name.unwrap_or_default(), number))
     }
 }

@@ -1,11 +1,11 @@
-//! The API calls of the startup check.
+//! The API calls of `--verify-startup`: they create, read and delete the trial pod, and delete failed replacements.
 
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use kube::api::{DeleteParams, GetParams, ListParams, PostParams, Preconditions};
-use kube::core::Request as Calls;
+use kube::core::Request as RequestBuilder;
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -31,8 +31,8 @@ impl StartupPods for KubeCluster {
     }
 }
 
-fn core_api(workload: &WorkloadRef, resource: &str) -> Calls {
-    Calls::new(format!("/api/v1/namespaces/{}/{resource}", workload.namespace))
+fn core_api(workload: &WorkloadRef, resource: &str) -> RequestBuilder {
+    RequestBuilder::new(format!("/api/v1/namespaces/{}/{resource}", workload.namespace))
 }
 
 impl KubeCluster {
@@ -128,7 +128,7 @@ impl KubeCluster {
     }
 }
 
-/// `unknown` builds the response for a request that may have taken effect.
+/// Classifies an error. `unknown` builds the response for a request that may have taken effect.
 fn error_response(error: &kube::Error, unknown: fn(String) -> Response) -> Response {
     let message = errors::explain(error);
     let kube::Error::Api(status) = error else { return unknown(message) };

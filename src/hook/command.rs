@@ -17,7 +17,7 @@ use crate::core::respond::task::HookOutcome;
 const EX_TEMPFAIL: i32 = 75;
 
 /// Grace period between SIGTERM and SIGKILL.
-const GRACE: Duration = Duration::from_secs(10);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// How long to keep reading output that child processes hold open after the command exits.
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,11 +29,11 @@ pub struct Command(pub String);
 impl Hook for Command {
     async fn run(
         &self,
-        job: &HookInput,
+        input: &HookInput,
         output: mpsc::UnboundedSender<HookLine>,
         stop: oneshot::Receiver<()>,
     ) -> HookResult {
-        let mut child = match self.start(job) {
+        let mut child = match self.start(input) {
             Ok(child) => child,
             Err(error) => {
                 return HookResult {
@@ -43,47 +43,49 @@ impl Hook for Command {
             }
         };
         let group = ProcessGroup::of(&child);
-        let (out, err) = (child.stdout.take(), child.stderr.take());
-        let mut reading = Box::pin(async { tokio::join!(read(out, false, &output), read(err, true, &output)) });
+        let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+        let mut reading = Box::pin(async {
+            tokio::join!(forward_lines(stdout, false, &output), forward_lines(stderr, true, &output))
+        });
         let stopped_at = OnceLock::new();
         let mut stopping = Box::pin(async {
             let _ = stop.await;
             let _ = stopped_at.set(Instant::now());
             group.signal(false);
-            tokio::time::sleep(GRACE).await;
+            tokio::time::sleep(GRACE_PERIOD).await;
             group.signal(true);
             std::future::pending::<()>().await;
         });
-        let mut last = None;
+        let mut last_stderr = None;
         let status = loop {
             tokio::select! {
                 status = child.wait() => break status,
-                (_, aside) = &mut reading, if last.is_none() => last = Some(aside),
+                (_, line) = &mut reading, if last_stderr.is_none() => last_stderr = Some(line),
                 () = &mut stopping => {}
             }
         };
         // The shell exits before its children, which may still be cleaning up.
-        let rest = stopped_at.get().map_or(Duration::ZERO, |at| GRACE.saturating_sub(at.elapsed()));
-        let gone = tokio::time::timeout(rest, group.wait_empty());
+        let remaining_grace = stopped_at.get().map_or(Duration::ZERO, |at| GRACE_PERIOD.saturating_sub(at.elapsed()));
+        let group_exited = tokio::time::timeout(remaining_grace, group.wait_empty());
         let read_output = async {
-            match last {
-                Some(last) => last,
-                None => tokio::time::timeout(rest.max(OUTPUT_DRAIN_TIMEOUT), reading)
+            match last_stderr {
+                Some(last_stderr) => last_stderr,
+                None => tokio::time::timeout(remaining_grace.max(OUTPUT_DRAIN_TIMEOUT), reading)
                     .await
                     .ok()
                     .and_then(|(_, last_stderr)| last_stderr),
             }
         };
-        let (_, last) = tokio::join!(gone, read_output);
-        ended(status, last)
+        let (_, last_stderr) = tokio::join!(group_exited, read_output);
+        hook_result(status, last_stderr)
     }
 }
 
 impl Command {
-    fn start(&self, job: &HookInput) -> std::io::Result<Child> {
+    fn start(&self, input: &HookInput) -> std::io::Result<Child> {
         let (shell, flag) = if cfg!(windows) { ("cmd", "/C") } else { ("sh", "-c") };
         let mut command = tokio::process::Command::new(shell);
-        command.arg(flag).arg(&self.0).envs(job.variables());
+        command.arg(flag).arg(&self.0).envs(input.variables());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         // Keep the terminal's Ctrl-C from reaching the command; kapr decides when to stop it.
         #[cfg(unix)]
@@ -93,7 +95,7 @@ impl Command {
 }
 
 /// Maps the exit status to a result. `last_stderr` is the last line on stderr.
-fn ended(status: std::io::Result<ExitStatus>, last_stderr: Option<String>) -> HookResult {
+fn hook_result(status: std::io::Result<ExitStatus>, last_stderr: Option<String>) -> HookResult {
     let (outcome, summary) = match status {
         Ok(status) if status.success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
         Ok(status) if status.code() == Some(EX_TEMPFAIL) => (HookOutcome::Retry, "temporary failure".to_owned()),
@@ -106,7 +108,7 @@ fn ended(status: std::io::Result<ExitStatus>, last_stderr: Option<String>) -> Ho
 }
 
 /// Forwards a stream's lines and returns the last one.
-async fn read(
+async fn forward_lines(
     stream: Option<impl AsyncRead + Unpin>,
     local_only: bool,
     output: &mpsc::UnboundedSender<HookLine>,

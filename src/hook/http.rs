@@ -35,41 +35,41 @@ impl Endpoint {
         Ok(Self { url, client: client.map_err(EndpointError::Client)? })
     }
 
-    async fn post(&self, job: &HookInput, output: &mpsc::UnboundedSender<HookLine>) -> HookResult {
-        let later = |message: String| HookResult { outcome: HookOutcome::Retry, message };
-        let mut response = match self.client.post(self.url.clone()).json(&job.json()).send().await {
+    async fn post(&self, input: &HookInput, output: &mpsc::UnboundedSender<HookLine>) -> HookResult {
+        let retry = |message: String| HookResult { outcome: HookOutcome::Retry, message };
+        let mut response = match self.client.post(self.url.clone()).json(&input.json()).send().await {
             Ok(response) => response,
-            Err(error) => return later(format!("request failed: {}", error.without_url())),
+            Err(error) => return retry(format!("request failed: {}", error.without_url())),
         };
         let status = response.status();
-        let (mut lines, mut last) = (Lines::default(), None);
+        let (mut lines, mut last_line) = (Lines::default(), None);
         loop {
             let (complete_lines, is_end) = match response.chunk().await {
                 Ok(Some(bytes)) => (lines.push(&bytes), false),
                 Ok(None) => (lines.flush().into_iter().collect(), true),
-                Err(error) => return later(format!("the response was interrupted: {}", error.without_url())),
+                Err(error) => return retry(format!("the response was interrupted: {}", error.without_url())),
             };
             for text in complete_lines {
-                last = Some(text.clone());
+                last_line = Some(text.clone());
                 let _ = output.send(HookLine { text, local_only: !status.is_success() });
             }
             if is_end {
                 break;
             }
         }
-        ended(status, last)
+        hook_result(status, last_line)
     }
 }
 
 impl Hook for Endpoint {
     async fn run(
         &self,
-        job: &HookInput,
+        input: &HookInput,
         output: mpsc::UnboundedSender<HookLine>,
         stop: oneshot::Receiver<()>,
     ) -> HookResult {
         tokio::select! {
-            ended = self.post(job, &output) => ended,
+            result = self.post(input, &output) => result,
             // Closing the connection tells the server to stop.
             _ = stop => HookResult { outcome: HookOutcome::Retry, message: "stopped".to_owned() },
         }
@@ -77,7 +77,7 @@ impl Hook for Endpoint {
 }
 
 /// Maps the response status to a result.
-fn ended(status: StatusCode, last: Option<String>) -> HookResult {
+fn hook_result(status: StatusCode, last_line: Option<String>) -> HookResult {
     let (outcome, summary) = match status {
         status if status.is_success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
         StatusCode::TOO_MANY_REQUESTS | StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => {
@@ -85,5 +85,5 @@ fn ended(status: StatusCode, last: Option<String>) -> HookResult {
         }
         status => (HookOutcome::Declined, format!("declined with {status}")),
     };
-    HookResult { outcome, message: last.map_or(summary.clone(), |last| format!("{summary}: {last}")) }
+    HookResult { outcome, message: last_line.map_or(summary.clone(), |last_line| format!("{summary}: {last_line}")) }
 }

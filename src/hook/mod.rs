@@ -19,7 +19,7 @@ pub trait Hook: Send + Sync {
     /// Runs the hook once, sending its lines to `output`. Returns soon after `stop` is signaled or dropped.
     fn run(
         &self,
-        job: &HookInput,
+        input: &HookInput,
         output: mpsc::UnboundedSender<HookLine>,
         stop: oneshot::Receiver<()>,
     ) -> impl Future<Output = HookResult> + Send;

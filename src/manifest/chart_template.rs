@@ -1,5 +1,5 @@
-//! The `resources` blocks that a Helm template spells out. A template is not YAML, so each block without template actions
-//! is treated as a document of its own.
+//! Reads and edits of the literal `resources` blocks in a Helm template. A template is not YAML, so each block without
+//! template actions is treated as a separate document.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use crate::core::model::resources::Resources;
 use crate::source::diagnostic::InputError;
 
 /// The byte ranges of the blocks, as whole lines.
-fn ranges(text: &str) -> Vec<Range<usize>> {
+fn block_ranges(text: &str) -> Vec<Range<usize>> {
     let indent = |line: &str| line.len() - line.trim_start().len();
     let (mut ranges, mut start) = (Vec::new(), 0);
     for line in text.split_inclusive('\n') {
@@ -28,14 +28,14 @@ fn ranges(text: &str) -> Vec<Range<usize>> {
 
 /// Each block as a map with the key `resources`, indexed like [`Segment::Document`].
 pub fn blocks(text: &str) -> Vec<Value> {
-    ranges(text).into_iter().map(|range| json_documents(&text[range]).pop().unwrap_or_default()).collect()
+    block_ranges(text).into_iter().map(|range| json_documents(&text[range]).pop().unwrap_or_default()).collect()
 }
 
 /// Like [`path::set`], for a path that starts with the index of a block.
 pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
     let missing = || InputError { place: None, text: format!("{} does not exist", dotted(path)) };
     let [Segment::Document(index), rest @ ..] = path else { return Err(missing()) };
-    let range = ranges(text).into_iter().nth(*index).ok_or_else(missing)?;
+    let range = block_ranges(text).into_iter().nth(*index).ok_or_else(missing)?;
     // Positions in the block do not apply to the file.
     let block = path::set(&text[range.clone()], &[&[Segment::Document(0)], rest].concat(), shape, values)
         .map_err(|error| InputError { place: None, ..error })?;

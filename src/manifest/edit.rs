@@ -17,7 +17,7 @@ pub struct Edit {
 }
 
 /// `requests` and `limits`, each with its keys.
-const PARTS: [(&str, [ResourceKey; 2]); 2] = [
+const SECTIONS: [(&str, [ResourceKey; 2]); 2] = [
     ("requests", [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]),
     ("limits", [ResourceKey::LimitsCpu, ResourceKey::LimitsMemory]),
 ];
@@ -33,10 +33,10 @@ pub fn read(container: &Node) -> Result<Resources, InputError> {
 /// Reads a map of `requests` and `limits`.
 pub fn read_block(block: &Node) -> Result<Resources, InputError> {
     let mut current = Resources::default();
-    for (part, keys) in PARTS {
-        let Some(amounts) = field(block, part)? else { continue };
+    for (section, keys) in SECTIONS {
+        let Some(amounts) = field(block, section)? else { continue };
         for key in keys {
-            let text = field(amounts, name(key))?.and_then(Node::text);
+            let text = field(amounts, resource_name(key))?.and_then(Node::text);
             current.set(key, text.and_then(|text| parse(key, text)));
         }
     }
@@ -51,7 +51,7 @@ fn parse(key: ResourceKey, text: &str) -> Option<u64> {
     }
 }
 
-const fn name(key: ResourceKey) -> &'static str {
+const fn resource_name(key: ResourceKey) -> &'static str {
     if key.is_cpu() { "cpu" } else { "memory" }
 }
 
@@ -67,7 +67,7 @@ impl Writer<'_> {
         self.reject_anchor(container)?;
         match container.entry("resources") {
             None => Ok(vec![self.insert_resources(container, changes)?]),
-            Some(block) => self.block(block, changes, uses_json_style(container)),
+            Some(block) => self.edit_resources(block, changes, uses_json_style(container)),
         }
     }
 
@@ -77,50 +77,50 @@ impl Writer<'_> {
         let Some((first, rest)) = path.split_first() else { return Ok(Vec::new()) };
         let json = uses_json_style(map);
         let is_flow = matches!(map.value, Value::Map { flow: true, .. });
-        let in_one_line = |keys: &[&str]| {
+        let as_flow_map = |keys: &[&str]| {
             keys.iter()
                 .rev()
-                .fold(flow(changes, json), |inner, key| format!("{{{}: {inner}}}", quote_if_json(key, json)))
+                .fold(flow_resources(changes, json), |inner, key| format!("{{{}: {inner}}}", quote_if_json(key, json)))
         };
         match map.entry(first) {
-            Some(entry) if rest.is_empty() => self.block(entry, changes, json),
+            Some(entry) if rest.is_empty() => self.edit_resources(entry, changes, json),
             Some(entry) if !entry.value.entries().is_empty() => self.edits_below(&entry.value, rest, changes),
             Some(entry) if entry.value.value == Value::Null || entry.value.is_empty_map() => {
-                Ok(vec![self.replace_empty(entry, &in_one_line(rest))])
+                Ok(vec![self.replace_empty(entry, &as_flow_map(rest))])
             }
             Some(entry) => Err(InputError::at(entry.value.place, format!("{first} is not a map"))),
             None if is_flow => {
-                Ok(vec![self.append(map, &format!("{}: {}", quote_if_json(first, json), in_one_line(rest)))])
+                Ok(vec![self.append(map, &format!("{}: {}", quote_if_json(first, json), as_flow_map(rest)))])
             }
             None => Ok(vec![self.append(map, &block_below(path, changes, column(map), self.newline()))]),
         }
     }
 
-    fn block(&self, block: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, InputError> {
+    fn edit_resources(&self, block: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, InputError> {
         self.reject_anchor(&block.value)?;
         if block.value.entries().is_empty() {
             if block.value.text().is_some() || !block.value.items().is_empty() {
                 return Err(InputError::at(block.value.place, format!("{} is not a map", block.name())));
             }
-            return Ok(vec![self.replace_empty(block, &flow(changes, json))]);
+            return Ok(vec![self.replace_empty(block, &flow_resources(changes, json))]);
         }
         let mut edits = Vec::new();
-        let mut new = Vec::new();
-        for (part, keys) in PARTS {
+        let mut additions = Vec::new();
+        for (section, keys) in SECTIONS {
             let values = keys.into_iter().filter_map(|key| changes.get(key).map(|value| (key, value)));
             let values = values.collect::<Vec<_>>();
             if values.is_empty() {
                 continue;
             }
-            match block.value.entry(part) {
-                None => new.push(self.insert_part(&block.value, part, &values, json)),
+            match block.value.entry(section) {
+                None => additions.push(self.insert_section(&block.value, section, &values, json)),
                 Some(entry) => {
                     self.reject_anchor(&entry.value)?;
-                    edits.extend(self.amounts(entry, &values, json)?);
+                    edits.extend(self.edit_amounts(entry, &values, json)?);
                 }
             }
         }
-        edits.extend(new);
+        edits.extend(additions);
         Ok(edits)
     }
 
@@ -136,17 +136,22 @@ impl Writer<'_> {
     }
 
     /// Updates and adds quantities in an existing `requests` or `limits`.
-    fn amounts(&self, part: &Entry, values: &[(ResourceKey, u64)], json: bool) -> Result<Vec<Edit>, InputError> {
-        if part.value.entries().is_empty() {
-            return Ok(vec![self.replace_empty(part, &flow_amounts(values, json))]);
+    fn edit_amounts(
+        &self,
+        section: &Entry,
+        values: &[(ResourceKey, u64)],
+        json: bool,
+    ) -> Result<Vec<Edit>, InputError> {
+        if section.value.entries().is_empty() {
+            return Ok(vec![self.replace_empty(section, &flow_amounts(values, json))]);
         }
         // Additions go last, because after an empty value both edits start at the same offset.
-        let (mut edits, mut new) = (Vec::new(), Vec::new());
+        let (mut edits, mut additions) = (Vec::new(), Vec::new());
         for &(key, value) in values {
             let text = key.exact(value);
-            let Some(entry) = part.value.entry(name(key)) else {
-                let entry = format!("{}: {}", quote_if_json(name(key), json), quote_if_json(&text, json));
-                new.push(self.append(&part.value, &entry));
+            let Some(entry) = section.value.entry(resource_name(key)) else {
+                let entry = format!("{}: {}", quote_if_json(resource_name(key), json), quote_if_json(&text, json));
+                additions.push(self.append(&section.value, &entry));
                 continue;
             };
             self.reject_anchor(&entry.value)?;
@@ -165,7 +170,7 @@ impl Writer<'_> {
                 }
             }
         }
-        edits.extend(new);
+        edits.extend(additions);
         Ok(edits)
     }
 
@@ -180,28 +185,29 @@ impl Writer<'_> {
         Edit { bytes: entry.value.bytes.clone(), text: value.to_owned() }
     }
 
-    fn insert_part(&self, block: &Node, part: &str, values: &[(ResourceKey, u64)], json: bool) -> Edit {
+    fn insert_section(&self, block: &Node, section: &str, values: &[(ResourceKey, u64)], json: bool) -> Edit {
         if matches!(block.value, Value::Map { flow: true, .. }) {
-            return self.append(block, &format!("{}: {}", quote_if_json(part, json), flow_amounts(values, json)));
+            return self.append(block, &format!("{}: {}", quote_if_json(section, json), flow_amounts(values, json)));
         }
         let indent = column(block) + INDENT;
-        self.append(block, &block_part(part, values, indent, self.newline()))
+        self.append(block, &block_section(section, values, indent, self.newline()))
     }
 
     /// Inserts `resources` after `image`, or else after `name`.
     fn insert_resources(&self, container: &Node, changes: &Resources) -> Result<Edit, InputError> {
         let Value::Map { entries, flow: false } = &container.value else {
             let json = uses_json_style(container);
-            let entry = format!("{}: {}", quote_if_json("resources", json), flow(changes, json));
+            let entry = format!("{}: {}", quote_if_json("resources", json), flow_resources(changes, json));
             return Ok(self.append(container, &entry));
         };
-        let one_line = |entry: &&Entry| matches!(&entry.value.value, Value::Scalar { style, text } if *style != Quotes::Block && !text.contains('\n'));
-        let anchor =
-            ["image", "name"].iter().find_map(|name| entries.iter().find(|e| e.name() == *name).filter(one_line));
-        let anchor = anchor.ok_or_else(|| InputError::at(container.place, "this container has no single-line name"))?;
+        let is_single_line = |entry: &&Entry| matches!(&entry.value.value, Value::Scalar { style, text } if *style != Quotes::Block && !text.contains('\n'));
+        let preceding =
+            ["image", "name"].iter().find_map(|name| entries.iter().find(|e| e.name() == *name).filter(is_single_line));
+        let preceding =
+            preceding.ok_or_else(|| InputError::at(container.place, "this container has no single-line name"))?;
         let indent = column(container);
         let text = block_below(&["resources"], changes, indent, self.newline());
-        Ok(self.new_line(anchor.value.bytes.end, indent, &text))
+        Ok(self.new_line(preceding.value.bytes.end, indent, &text))
     }
 
     /// Appends an entry to a non-empty map.
@@ -254,19 +260,19 @@ pub fn quote_if_json(text: &str, json: bool) -> String {
     if json { format!("\"{text}\"") } else { text.to_owned() }
 }
 
-fn flow(changes: &Resources, json: bool) -> String {
-    let parts = PARTS.into_iter().filter_map(|(part, keys)| {
+fn flow_resources(changes: &Resources, json: bool) -> String {
+    let parts = SECTIONS.into_iter().filter_map(|(section, keys)| {
         let values = keys.into_iter().filter_map(|key| changes.get(key).map(|value| (key, value)));
         let values = values.collect::<Vec<_>>();
-        (!values.is_empty()).then(|| format!("{}: {}", quote_if_json(part, json), flow_amounts(&values, json)))
+        (!values.is_empty()).then(|| format!("{}: {}", quote_if_json(section, json), flow_amounts(&values, json)))
     });
     format!("{{{}}}", parts.collect::<Vec<_>>().join(", "))
 }
 
 fn flow_amounts(values: &[(ResourceKey, u64)], json: bool) -> String {
-    let values = values
-        .iter()
-        .map(|&(key, value)| format!("{}: {}", quote_if_json(name(key), json), quote_if_json(&key.exact(value), json)));
+    let values = values.iter().map(|&(key, value)| {
+        format!("{}: {}", quote_if_json(resource_name(key), json), quote_if_json(&key.exact(value), json))
+    });
     format!("{{{}}}", values.collect::<Vec<_>>().join(", "))
 }
 
@@ -278,11 +284,11 @@ pub fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &
         let _ = write!(text, "{gap}{key}:");
     }
     let indent = indent + path.len() * INDENT;
-    for (part, keys) in PARTS {
+    for (section, keys) in SECTIONS {
         let values = keys.into_iter().filter_map(|key| changes.get(key).map(|value| (key, value)));
         let values = values.collect::<Vec<_>>();
         if !values.is_empty() {
-            let inner = block_part(part, &values, indent + INDENT, newline);
+            let inner = block_section(section, &values, indent + INDENT, newline);
             let _ = write!(text, "{newline}{}{inner}", " ".repeat(indent));
         }
     }
@@ -290,8 +296,9 @@ pub fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &
 }
 
 /// `requests:` or `limits:` with its quantities. The caller indents the first line.
-fn block_part(part: &str, values: &[(ResourceKey, u64)], indent: usize, newline: &str) -> String {
+fn block_section(section: &str, values: &[(ResourceKey, u64)], indent: usize, newline: &str) -> String {
     let indent = " ".repeat(indent);
-    let lines = values.iter().map(|&(key, value)| format!("{newline}{indent}{}: {}", name(key), key.exact(value)));
-    format!("{part}:{}", lines.collect::<String>())
+    let lines =
+        values.iter().map(|&(key, value)| format!("{newline}{indent}{}: {}", resource_name(key), key.exact(value)));
+    format!("{section}:{}", lines.collect::<String>())
 }

@@ -19,10 +19,10 @@ impl EmbeddedYaml {
         let (mut inner, mut lines, mut at) = (String::new(), Vec::new(), node.bytes.start);
         for line in text.get(node.bytes.clone())?.split_inclusive('\n') {
             // The node starts after the indentation of the first line.
-            let blanks = if lines.is_empty() { 0 } else { line.len() - line.trim_start_matches(' ').len() };
-            let cut = blanks.min(indent);
-            lines.push((inner.len(), at + cut));
-            inner.push_str(&line[cut..]);
+            let leading_spaces = if lines.is_empty() { 0 } else { line.len() - line.trim_start_matches(' ').len() };
+            let stripped = leading_spaces.min(indent);
+            lines.push((inner.len(), at + stripped));
+            inner.push_str(&line[stripped..]);
             at += line.len();
         }
         Some(Self { text: inner, lines, indent })
@@ -30,11 +30,11 @@ impl EmbeddedYaml {
 
     /// Maps an edit of the inner text to the outer text.
     pub fn to_outer(&self, edit: &Edit) -> Edit {
-        let out = |byte: usize| {
-            let line = self.lines.partition_point(|(inside, _)| *inside <= byte).saturating_sub(1);
-            self.lines.get(line).map_or(byte, |(inside, outside)| outside + byte - inside)
+        let outer_offset = |byte: usize| {
+            let line = self.lines.partition_point(|(inner_start, _)| *inner_start <= byte).saturating_sub(1);
+            self.lines.get(line).map_or(byte, |(inner_start, outer_start)| outer_start + byte - inner_start)
         };
         let text = edit.text.replace('\n', &format!("\n{}", " ".repeat(self.indent)));
-        Edit { bytes: out(edit.bytes.start)..out(edit.bytes.end), text }
+        Edit { bytes: outer_offset(edit.bytes.start)..outer_offset(edit.bytes.end), text }
     }
 }

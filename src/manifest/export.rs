@@ -15,20 +15,19 @@ use crate::source::diagnostic::InputError;
 
 /// A container's position in the pod template, and which of its resource fields exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Slot {
+struct ContainerLayout {
     /// `containers`, or `initContainers` for a sidecar.
     list: &'static str,
     index: usize,
-    resources: bool,
-    requests: bool,
-    limits: bool,
+    has_resources: bool,
+    has_requests: bool,
+    has_limits: bool,
 }
 
 /// The layout of the pod template that a patch targets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TemplateLayout {
-    /// The recommended containers.
-    slots: BTreeMap<String, Slot>,
+    recommended: BTreeMap<String, ContainerLayout>,
     /// All container names, by list.
     order: BTreeMap<&'static str, Vec<String>>,
 }
@@ -47,20 +46,20 @@ impl TemplateLayout {
 
     fn of(workload: &WorkloadNode<'_>, recommendation: &Recommendation) -> Result<Self, InputError> {
         let present = containers(workload)?;
-        let mut slots = BTreeMap::new();
+        let mut recommended = BTreeMap::new();
         for (name, values) in recommendation.containers() {
             let container = container_named(workload, &present, name)?;
             checked_resources(container, values)?;
             let block = field(container.node, "resources")?;
-            let has_section = |part| block.and_then(|block| block.get(part)).is_some_and(is_map);
-            let slot = Slot {
+            let has_section = |section| block.and_then(|block| block.get(section)).is_some_and(is_map);
+            let layout = ContainerLayout {
                 list: container.list,
                 index: container.index,
-                resources: block.is_some_and(is_map),
-                requests: has_section("requests"),
-                limits: has_section("limits"),
+                has_resources: block.is_some_and(is_map),
+                has_requests: has_section("requests"),
+                has_limits: has_section("limits"),
             };
-            slots.insert(name.clone(), slot);
+            recommended.insert(name.clone(), layout);
         }
         let spec = workload.node.get("spec").and_then(|spec| spec.get("template")?.get("spec"));
         let names = |list| {
@@ -68,7 +67,7 @@ impl TemplateLayout {
             let names = items.iter().map(|item| item.get("name").and_then(Node::text).unwrap_or_default().to_owned());
             (list, names.collect())
         };
-        Ok(Self { slots, order: LISTS.map(names).into() })
+        Ok(Self { recommended, order: LISTS.map(names).into() })
     }
 }
 
@@ -83,7 +82,7 @@ fn is_map(node: &Node) -> bool {
 pub enum UnchangedContainers {
     /// Omit them: the API server keeps the template's order.
     Omitted,
-    /// Name those before a changed one, because kustomize moves patched containers to the front.
+    /// List by name those that precede a changed container, because kustomize moves patched containers to the front.
     Named,
 }
 
@@ -91,7 +90,7 @@ pub enum UnchangedContainers {
 #[derive(Clone, Copy, Debug)]
 pub struct Export<'a> {
     pub recommendation: &'a Recommendation,
-    /// Without it, no container is treated as a sidecar.
+    /// Without a layout, no container is treated as a sidecar.
     pub template: Option<&'a TemplateLayout>,
     /// Header lines that state the origin of the values.
     pub header_lines: &'a [String],
@@ -99,14 +98,14 @@ pub struct Export<'a> {
 
 impl Export<'_> {
     /// A strategic merge patch, which is also a partial manifest for server-side apply.
-    pub fn object(&self, others: UnchangedContainers) -> Json {
+    pub fn object(&self, unchanged: UnchangedContainers) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
         // A base often has no namespace; kustomize matches by the patch's target.
-        let metadata = match others {
+        let metadata = match unchanged {
             UnchangedContainers::Omitted => json!({"name": name, "namespace": namespace}),
             UnchangedContainers::Named => json!({"name": name}),
         };
-        partial_manifest(*kind, &metadata, LISTS.map(|list| (list, self.list(list, others))))
+        partial_manifest(*kind, &metadata, LISTS.map(|list| (list, self.list(list, unchanged))))
     }
 
     /// The recommendation file itself (docs/reference/recommendation.md).
@@ -114,7 +113,7 @@ impl Export<'_> {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
         let entry = |(name, values): (&String, &Resources)| {
             let mut entry = json!({"name": name});
-            if let (Json::Object(entry), Json::Object(values)) = (&mut entry, block(values)) {
+            if let (Json::Object(entry), Json::Object(values)) = (&mut entry, resources_json(values)) {
                 entry.extend(values);
             }
             entry
@@ -132,55 +131,59 @@ impl Export<'_> {
     }
 
     /// The entries of one container list, in the template's order if it is known.
-    fn list(&self, list: &'static str, others: UnchangedContainers) -> Vec<Json> {
+    fn list(&self, list: &'static str, unchanged: UnchangedContainers) -> Vec<Json> {
         let target = self.recommendation.containers();
         let entry = |name: &String| entry(name, target.get(name));
         let Some(template) = self.template else {
             return if list == "containers" { target.keys().map(entry).collect() } else { Vec::new() };
         };
         let order = template.order.get(list).map(Vec::as_slice).unwrap_or_default();
-        let is_here = |name: &String| template.slots.get(name).is_some_and(|slot| slot.list == list);
-        let last = order.iter().rposition(is_here).map_or(0, |at| at + 1);
-        order[..last].iter().filter(|name| others == UnchangedContainers::Named || is_here(name)).map(entry).collect()
+        let is_recommended = |name: &String| template.recommended.get(name).is_some_and(|layout| layout.list == list);
+        let last = order.iter().rposition(is_recommended).map_or(0, |at| at + 1);
+        order[..last]
+            .iter()
+            .filter(|name| unchanged == UnchangedContainers::Named || is_recommended(name))
+            .map(entry)
+            .collect()
     }
 
     /// A JSON patch (RFC 6902). It tests each container's name first, so it fails as a whole if the order has changed.
     pub fn operations(&self, template: &TemplateLayout) -> Json {
         let mut operations = Vec::new();
         for (name, values) in self.recommendation.containers() {
-            let Some(slot) = template.slots.get(name) else { continue };
-            let at = format!("/spec/template/spec/{}/{}", slot.list, slot.index);
+            let Some(layout) = template.recommended.get(name) else { continue };
+            let at = format!("/spec/template/spec/{}/{}", layout.list, layout.index);
             operations.push(json!({"op": "test", "path": format!("{at}/name"), "value": name}));
             let mut add = |path: &str, value: Json| {
                 operations.push(json!({"op": "add", "path": format!("{at}/resources{path}"), "value": value}));
             };
-            let all = block(values);
-            if !slot.resources {
+            let all = resources_json(values);
+            if !layout.has_resources {
                 add("", all);
                 continue;
             }
-            for (part, is_present) in [("requests", slot.requests), ("limits", slot.limits)] {
-                match all.get(part).and_then(Json::as_object) {
+            for (section, is_present) in [("requests", layout.has_requests), ("limits", layout.has_limits)] {
+                match all.get(section).and_then(Json::as_object) {
                     None => {}
                     Some(amounts) if is_present => {
-                        amounts.iter().for_each(|(key, value)| add(&format!("/{part}/{key}"), value.clone()));
+                        amounts.iter().for_each(|(key, value)| add(&format!("/{section}/{key}"), value.clone()));
                     }
-                    Some(amounts) => add(&format!("/{part}"), json!(amounts)),
+                    Some(amounts) => add(&format!("/{section}"), json!(amounts)),
                 }
             }
         }
         json!(operations)
     }
 
-    /// Helm values. `paths` gives each container's key; the default is `resources`, or `CONTAINER.resources` for
-    /// several.
+    /// Helm values. `paths` gives each container's key; the default is `resources`, or `CONTAINER.resources` if
+    /// there are several containers.
     pub fn values(&self, paths: &BTreeMap<String, String>) -> Json {
         let containers = self.recommendation.containers();
         let mut root = json!({});
         for (name, values) in containers {
             let default_path = if containers.len() == 1 { "resources".to_owned() } else { format!("{name}.resources") };
             let path = paths.get(name).unwrap_or(&default_path);
-            let inner = path.rsplit('.').fold(block(values), |value, key| json!({key: value}));
+            let inner = path.rsplit('.').fold(resources_json(values), |value, key| json!({key: value}));
             merge(&mut root, inner);
         }
         root
@@ -227,20 +230,20 @@ fn partial_manifest(kind: WorkloadKind, metadata: &Json, lists: [(&str, Vec<Json
 /// A container entry, with or without resources.
 fn entry(name: &str, values: Option<&Resources>) -> Json {
     match values {
-        Some(values) => json!({"name": name, "resources": block(values)}),
+        Some(values) => json!({"name": name, "resources": resources_json(values)}),
         None => json!({"name": name}),
     }
 }
 
 /// The `requests` and `limits` maps, with quantities as strings.
-fn block(values: &Resources) -> Json {
-    let mut block = json!({});
+fn resources_json(values: &Resources) -> Json {
+    let mut resources = json!({});
     for (key, value) in values.present() {
-        if let Some((part, resource)) = key.path().split_once('.') {
-            block[part][resource] = json!(key.exact(value));
+        if let Some((section, resource)) = key.path().split_once('.') {
+            resources[section][resource] = json!(key.exact(value));
         }
     }
-    block
+    resources
 }
 
 fn merge(into: &mut Json, from: Json) {

@@ -13,7 +13,7 @@ pub const PLACEHOLDER: &str = "zzzz";
 
 /// The text without its template actions, and the byte ranges that depend on them.
 fn mask(text: &str) -> (String, Vec<Range<usize>>) {
-    let (mut masked, mut templated, mut blocks) = (String::with_capacity(text.len()), Vec::new(), Vec::new());
+    let (mut masked, mut templated, mut open_blocks) = (String::with_capacity(text.len()), Vec::new(), Vec::new());
     while let Some(start) = text[masked.len()..].find("{{").map(|at| at + masked.len()) {
         let end = text[start..].find("}}").map_or(text.len(), |at| start + at + 2);
         masked.push_str(&text[masked.len()..start]);
@@ -22,8 +22,8 @@ fn mask(text: &str) -> (String, Vec<Range<usize>>) {
         let filler = if starts_line && ends_line { " " } else { "z" };
         masked.push_str(&filler.repeat(end - start));
         match text[start..end].trim_matches(['{', '}', '-', ' ']).split_whitespace().next() {
-            Some("if" | "range" | "with" | "define") => blocks.push(start),
-            Some("end") => templated.extend(blocks.pop().map(|open| open..end)),
+            Some("if" | "range" | "with" | "define") => open_blocks.push(start),
+            Some("end") => templated.extend(open_blocks.pop().map(|open| open..end)),
             _ => templated.push(start..end),
         }
     }

@@ -1,6 +1,6 @@
-//! Injection of recommendations into manifests.
+//! `inject`: writes recommended requests and limits into the text of manifests.
 //!
-//! Idempotent: equal quantities are left as written. Other kinds pass through.
+//! Idempotent: equal quantities are left as written. Objects that are not workloads pass through.
 
 use super::edit::{self, Edit, Writer};
 use super::tree::parse;
@@ -94,7 +94,7 @@ pub fn inject(text: &str, injections: &[Injection<'_>]) -> Result<Injected, Inpu
                 return Err(ambiguous_namespace(&workload, injection, other));
             }
             matched[index] = true;
-            write(&writer, &workload, injection, &mut state)?;
+            inject_workload(&writer, &workload, injection, &mut state)?;
         }
     }
     let InjectionState { edits, changes, skipped, applied } = state;
@@ -109,7 +109,7 @@ struct InjectionState {
     applied: usize,
 }
 
-fn write(
+fn inject_workload(
     writer: &Writer<'_>,
     workload: &WorkloadNode<'_>,
     injection: &Injection<'_>,
@@ -117,20 +117,20 @@ fn write(
 ) -> Result<(), InputError> {
     let present = containers(workload)?;
     let reference = format!("{}/{}", workload.kind.singular(), workload.name);
-    let left_out = |container: &str, reason| SkippedContainer {
+    let skipped_container = |container: &str, reason| SkippedContainer {
         workload: reference.clone(),
         container: container.to_owned(),
         reason,
     };
-    let fitted = applicable_values(&present, injection);
-    for gone in injection.recommendation.containers().keys().filter(|name| !fitted.contains_key(*name)) {
+    let applicable = applicable_values(&present, injection);
+    for missing in injection.recommendation.containers().keys().filter(|name| !applicable.contains_key(*name)) {
         let reason = InputError::at(workload.node.place, "the manifest has no such container");
-        state.skipped.push(left_out(gone, reason));
+        state.skipped.push(skipped_container(missing, reason));
     }
-    for (name, values) in &fitted {
+    for (name, values) in &applicable {
         // A container that the user named must exist.
         let container = container_named(workload, &present, name)?;
-        match write_one(writer, workload, container, values) {
+        match inject_container(writer, workload, container, values) {
             Ok((before, changed, edits)) => {
                 state.applied += 1;
                 state.edits.extend(edits);
@@ -139,14 +139,14 @@ fn write(
                     state.changes.push(InjectedChange { workload, container, before, changed });
                 }
             }
-            Err(reason) => state.skipped.push(left_out(name, reason)),
+            Err(reason) => state.skipped.push(skipped_container(name, reason)),
         }
     }
     Ok(())
 }
 
-/// The current resources, the changed values and the edits.
-fn write_one(
+/// Returns the container's current resources, the values that change, and the edits.
+fn inject_container(
     writer: &Writer<'_>,
     workload: &WorkloadNode<'_>,
     container: &ContainerNode<'_>,
@@ -191,8 +191,8 @@ pub fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<Option<R
     for document in parse(text)? {
         let mut candidates = workloads(&document).into_iter();
         let Some(node) = candidates.find(|node| node.is(workload, injection.any_namespace)) else { continue };
-        let fitted = applicable_values(&containers(&node)?, injection);
-        let adapted = Recommendation::new(workload.clone(), fitted);
+        let applicable = applicable_values(&containers(&node)?, injection);
+        let adapted = Recommendation::new(workload.clone(), applicable);
         return adapted.map(Some).map_err(|error| InputError::at(node.node.place, error.to_string()));
     }
     Ok(None)
@@ -212,8 +212,8 @@ pub fn above_limit(container: &str, before: &Resources, values: &Resources) -> O
     let after = before.overlaid(values);
     let (request, limit) = after.request_above_limit()?;
     let show = |key: ResourceKey| after.get(key).map(|value| key.exact(value)).unwrap_or_default();
-    let (name, low, high) = (quote(container), show(request), show(limit));
-    Some(format!("container {name}: {request} would be {low} and {limit} {high}; recommend both"))
+    let (name, request_value, limit_value) = (quote(container), show(request), show(limit));
+    Some(format!("container {name}: {request} would be {request_value} and {limit} {limit_value}; recommend both"))
 }
 
 fn ambiguous_namespace(workload: &WorkloadNode<'_>, first: &Injection<'_>, other: &Injection<'_>) -> InputError {

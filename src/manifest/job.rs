@@ -1,4 +1,4 @@
-//! The manifests of `job`: an Indexed Job with one recommendation per index.
+//! The manifests that the `job` command prints: an Indexed Job with one recommendation per index.
 
 use serde_json::{Value as Json, json};
 
@@ -19,13 +19,13 @@ pub struct FleetJob<'a> {
 
 /// `kubectl apply` copies a ConfigMap, as JSON, into an annotation of at most 256 KiB.
 const MAX_DATA_BYTES: usize = 240_000;
-/// The mount path of the recommendations.
-const FOLDER: &str = "/fleet";
+/// Where the pod mounts the recommendations.
+const MOUNT_PATH: &str = "/fleet";
 /// Retries per workload after an unexpected failure, such as a lost node.
-const TRIES: usize = 6;
+const MAX_RETRIES: usize = 6;
 
 /// Exit codes for which a retry would be refused, or needs a human decision.
-const FINAL: [Exit; 7] = [
+const NON_RETRYABLE_EXITS: [Exit; 7] = [
     Exit::Usage,
     Exit::RolledBack,
     Exit::RollbackIncomplete,
@@ -75,7 +75,7 @@ impl FleetJob<'_> {
             codes.sort_unstable();
             json!({"containerName": "kapr", "operator": "In", "values": codes})
         };
-        let recommendation = format!("{FOLDER}/$(JOB_COMPLETION_INDEX).yaml");
+        let recommendation = format!("{MOUNT_PATH}/$(JOB_COMPLETION_INDEX).yaml");
         let mut args = vec!["rollout".to_owned(), "-f".to_owned(), recommendation, "--yes".to_owned()];
         args.extend(self.reason.map(|reason| format!("--reason={reason}")));
         let sources = maps.iter().map(|name| json!({"configMap": {"name": name}})).collect::<Vec<_>>();
@@ -87,10 +87,10 @@ impl FleetJob<'_> {
                 "completionMode": "Indexed",
                 "completions": self.recommendations.len(),
                 "parallelism": self.parallel,
-                "backoffLimitPerIndex": TRIES,
+                "backoffLimitPerIndex": MAX_RETRIES,
                 "maxFailedIndexes": self.max_failed,
                 "podFailurePolicy": {"rules": [
-                    {"action": "FailIndex", "onExitCodes": codes(&FINAL)},
+                    {"action": "FailIndex", "onExitCodes": codes(&NON_RETRYABLE_EXITS)},
                     // After a deletion or eviction, the next pod resumes the run.
                     {"action": "Ignore", "onExitCodes": codes(&[Exit::Interrupted, Exit::Terminated])},
                     {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]},
@@ -110,7 +110,7 @@ impl FleetJob<'_> {
                             "name": "kapr",
                             "image": self.image,
                             "args": args,
-                            // The user name in the records, which is followed by the pod name.
+                            // Records name their writer as USER@HOST, and the host is the pod's name.
                             "env": [{"name": "USER", "value": "job"}],
                             "terminationMessagePolicy": "FallbackToLogsOnError",
                             "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"memory": "256Mi"}},
@@ -119,7 +119,7 @@ impl FleetJob<'_> {
                                 "readOnlyRootFilesystem": true,
                                 "capabilities": {"drop": ["ALL"]},
                             },
-                            "volumeMounts": [{"name": "fleet", "mountPath": FOLDER, "readOnly": true}],
+                            "volumeMounts": [{"name": "fleet", "mountPath": MOUNT_PATH, "readOnly": true}],
                         }],
                         "volumes": [{"name": "fleet", "projected": {"sources": sources}}],
                     },

@@ -1,4 +1,4 @@
-//! A `kustomization.yaml` as text: its resources and patches, and appending a patch. `repository/` resolves its paths.
+//! A `kustomization.yaml` as text: reads its resources and patches, and appends a patch. `repository/` resolves paths.
 
 use std::collections::BTreeSet;
 
@@ -42,12 +42,12 @@ pub struct PatchTarget {
     pub kind: Option<String>,
     pub name: Option<String>,
     pub namespace: Option<String>,
-    /// It also has a label or annotation selector.
+    /// Whether the target also has a label or annotation selector.
     pub has_selector: bool,
 }
 
 /// The fields that hold patches, in the order in which kustomize applies them.
-const LISTS: [&str; 3] = ["patchesStrategicMerge", "patches", "patchesJson6902"];
+const PATCH_FIELDS: [&str; 3] = ["patchesStrategicMerge", "patches", "patchesJson6902"];
 
 pub fn read(text: &str) -> Result<Kustomization, InputError> {
     let documents = parse(text)?;
@@ -58,7 +58,7 @@ pub fn read(text: &str) -> Result<Kustomization, InputError> {
     let mut strings = BTreeSet::new();
     // Top-level scalars are names and settings, never files.
     for entry in root.entries().iter().filter(|entry| entry.value.text().is_none() && !is_data(entry)) {
-        collect(&entry.value, &mut strings);
+        collect_strings(&entry.value, &mut strings);
     }
     Ok(Kustomization {
         resources: list("resources").chain(list("bases")).collect(),
@@ -66,7 +66,7 @@ pub fn read(text: &str) -> Result<Kustomization, InputError> {
         prefix: field("namePrefix").unwrap_or_default(),
         suffix: field("nameSuffix").unwrap_or_default(),
         namespace: field("namespace"),
-        patches: LISTS.into_iter().flat_map(items).filter_map(patch).collect(),
+        patches: PATCH_FIELDS.into_iter().flat_map(items).filter_map(patch).collect(),
         strings,
     })
 }
@@ -76,10 +76,10 @@ fn is_data(entry: &Entry) -> bool {
     ["annotations", "commonAnnotations", "literals", "patch", "repo", "valuesInline"].contains(&entry.name())
 }
 
-fn collect(node: &Node, strings: &mut BTreeSet<String>) {
+fn collect_strings(node: &Node, strings: &mut BTreeSet<String>) {
     strings.extend(node.text().filter(|text| !text.contains('\n')).map(str::to_owned));
-    node.items().iter().for_each(|item| collect(item, strings));
-    node.entries().iter().filter(|entry| !is_data(entry)).for_each(|entry| collect(&entry.value, strings));
+    node.items().iter().for_each(|item| collect_strings(item, strings));
+    node.entries().iter().filter(|entry| !is_data(entry)).for_each(|entry| collect_strings(&entry.value, strings));
 }
 
 fn patch(node: &Node) -> Option<PatchEntry> {

@@ -77,32 +77,32 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     let range = documents(text).get(*index).map(|document| document.start..=document.start + document.text.len());
     let document = range.and_then(|range| parsed.iter().find(|document| range.contains(&document.root.bytes.start)));
     // Only the keys after the last list or block scalar can be created.
-    let fixed = path.iter().rposition(|segment| !matches!(segment, Segment::Key(_))).map_or(0, |at| at + 1);
-    let fixed = if shape == Shape::Container { path.len() } else { fixed };
-    let keys = path[fixed..].iter().map(|segment| dotted(std::slice::from_ref(segment))).collect::<Vec<_>>();
+    let required_len = path.iter().rposition(|segment| !matches!(segment, Segment::Key(_))).map_or(0, |at| at + 1);
+    let required_len = if shape == Shape::Container { path.len() } else { required_len };
+    let keys = path[required_len..].iter().map(|segment| dotted(std::slice::from_ref(segment))).collect::<Vec<_>>();
     let keys = keys.iter().map(String::as_str).collect::<Vec<_>>();
     let Some(document) =
         document.filter(|document| document.root.value != Value::Null && !document.root.is_empty_map())
     else {
         let empty_map =
             document.filter(|document| document.root.is_empty_map()).map(|document| document.root.bytes.clone());
-        let is_alone = fixed == 0 && parsed.len() <= 1;
-        return is_alone.then(|| vec![first_entry(text, empty_map, &keys, shape, values)]).ok_or_else(missing);
+        let can_create = required_len == 0 && parsed.len() <= 1;
+        return can_create.then(|| vec![insert_first_entry(text, empty_map, &keys, shape, values)]).ok_or_else(missing);
     };
     let (writer, mut node) = (Writer { text, document }, &document.root);
-    for (at, segment) in path[..fixed].iter().enumerate() {
+    for (at, segment) in path[..required_len].iter().enumerate() {
         writer.reject_anchor(node)?;
         node = match segment {
             Segment::Key(key) => node.get(key).ok_or_else(missing)?,
             Segment::Index(index) => node.items().get(*index).ok_or_else(missing)?,
-            Segment::Document(_) => return embedded(text, node, &path[at..], shape, values),
+            Segment::Document(_) => return embedded_edits(text, node, &path[at..], shape, values),
         };
     }
     reject_aliases(node, &keys)?;
     match shape {
         Shape::Container => writer.edits(node, values),
         Shape::Block => writer.edits_below(node, &keys, values),
-        Shape::Quantity(key) => scalar(&writer, node, &keys, &quantity(key, values)).map(|edit| vec![edit]),
+        Shape::Quantity(key) => scalar_edit(&writer, node, &keys, &quantity_text(key, values)).map(|edit| vec![edit]),
     }
 }
 
@@ -111,7 +111,7 @@ pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Re
     Ok(apply(text, edits(text, path, shape, values)?))
 }
 
-fn embedded(
+fn embedded_edits(
     text: &str,
     node: &Node,
     path: &[Segment],
@@ -121,11 +121,11 @@ fn embedded(
     let inner = EmbeddedYaml::of(text, node)
         .ok_or_else(|| InputError::at(node.place, "cannot edit YAML in a quoted string; use a block scalar (|)"))?;
     // Positions in the embedded text do not apply to the file.
-    let edits = edits(&inner.text, path, shape, values).map_err(|fault| InputError::at(node.place, fault.text))?;
+    let edits = edits(&inner.text, path, shape, values).map_err(|error| InputError::at(node.place, error.text))?;
     Ok(edits.iter().map(|edit| inner.to_outer(edit)).collect())
 }
 
-/// Fails if the existing part of the path is not a chain of literal maps.
+/// Fails if the existing part of the path leads to an alias.
 fn reject_aliases(mut node: &Node, keys: &[&str]) -> Result<(), InputError> {
     for key in keys {
         if node.entries().is_empty() && node.value != Value::Null && !node.is_empty_map() {
@@ -140,13 +140,13 @@ fn reject_aliases(mut node: &Node, keys: &[&str]) -> Result<(), InputError> {
     Ok(())
 }
 
-/// A bare number is quoted, because a flat key may have to be a string.
-fn quantity(key: ResourceKey, values: &Resources) -> String {
+/// Formats a quantity. A bare number is quoted, because a key such as `cpuRequest` may have to hold a string.
+fn quantity_text(key: ResourceKey, values: &Resources) -> String {
     let text = key.exact(values.get(key).unwrap_or_default());
     if text.ends_with(|last: char| last.is_ascii_digit()) { format!("\"{text}\"") } else { text }
 }
 
-fn first_entry(
+fn insert_first_entry(
     text: &str,
     empty_map: Option<std::ops::Range<usize>>,
     keys: &[&str],
@@ -155,7 +155,7 @@ fn first_entry(
 ) -> Edit {
     let newline = newline(text);
     let entry = match shape {
-        Shape::Quantity(key) => nested(keys, &quantity(key, values), 0, newline),
+        Shape::Quantity(key) => nested_maps(keys, &quantity_text(key, values), 0, newline),
         Shape::Container | Shape::Block => block_below(keys, values, 0, newline),
     };
     if let Some(bytes) = empty_map {
@@ -166,7 +166,7 @@ fn first_entry(
 }
 
 /// Block-style maps down to a scalar. The first line is not indented.
-fn nested(keys: &[&str], value: &str, indent: usize, newline: &str) -> String {
+fn nested_maps(keys: &[&str], value: &str, indent: usize, newline: &str) -> String {
     let line = |(depth, key): (usize, &&str)| match depth {
         0 => format!("{key}:"),
         _ => format!("{newline}{}{key}:", " ".repeat(indent + 2 * depth)),
@@ -174,18 +174,18 @@ fn nested(keys: &[&str], value: &str, indent: usize, newline: &str) -> String {
     format!("{} {value}", keys.iter().enumerate().map(line).collect::<String>())
 }
 
-fn scalar(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result<Edit, InputError> {
+fn scalar_edit(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result<Edit, InputError> {
     writer.reject_anchor(map)?;
     let Some((first, rest)) = keys.split_first().filter(|_| !map.entries().is_empty()) else {
         return Err(InputError::at(map.place, "expected a map"));
     };
-    let (json, bare) = (uses_json_style(map), value.trim_matches('"'));
-    let leaf = if json { quote_if_json(bare, true) } else { value.to_owned() };
+    let (json, unquoted) = (uses_json_style(map), value.trim_matches('"'));
+    let leaf = if json { quote_if_json(unquoted, true) } else { value.to_owned() };
     let flow = rest.iter().rev().fold(leaf, |inner, key| format!("{{{}: {inner}}}", quote_if_json(key, json)));
     let Some(entry) = map.entry(first) else {
         let text = match map.value {
             Value::Map { flow: true, .. } => format!("{}: {flow}", quote_if_json(first, json)),
-            _ => nested(keys, value, column(map), writer.newline()),
+            _ => nested_maps(keys, value, column(map), writer.newline()),
         };
         return Ok(writer.append(map, &text));
     };
@@ -194,9 +194,9 @@ fn scalar(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result
         _ if entry.value.value == Value::Null || entry.value.is_empty_map() => {
             return Ok(writer.replace_empty(entry, &flow));
         }
-        _ if !rest.is_empty() => return scalar(writer, &entry.value, rest, value),
-        Value::Scalar { style: Quotes::Single, .. } => format!("'{bare}'"),
-        Value::Scalar { style: Quotes::Double, .. } => quote_if_json(bare, true),
+        _ if !rest.is_empty() => return scalar_edit(writer, &entry.value, rest, value),
+        Value::Scalar { style: Quotes::Single, .. } => format!("'{unquoted}'"),
+        Value::Scalar { style: Quotes::Double, .. } => quote_if_json(unquoted, true),
         Value::Scalar { style: Quotes::None, .. } => flow,
         _ => return Err(InputError::at(entry.value.place, format!("{} is not a single-line scalar", quote(first)))),
     };

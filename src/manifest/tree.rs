@@ -9,7 +9,7 @@ use std::ops::Range;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
 
 use crate::source::diagnostic::{InputError, SourceSpan, clean};
-use crate::source::text::{Document as Piece, documents};
+use crate::source::text::{Document as TextDocument, documents};
 
 /// Deeper than any CRD schema; bounds the recursion.
 const MAX_DEPTH: usize = 200;
@@ -124,9 +124,9 @@ pub fn parse(text: &str) -> Result<Vec<Document>, InputError> {
                 let location = document.to_absolute(SourceSpan { line: mark.line(), column: mark.col() + 1, width: 1 });
                 InputError::at(location, format!("not valid YAML: {}", clean(&error.info())))
             })?;
-            builder.take(event, span, &document)?;
+            builder.on_event(event, span, &document)?;
         }
-        all.extend(builder.root.map(|root| Document { root, aliased_anchors: builder.referred }));
+        all.extend(builder.root.map(|root| Document { root, aliased_anchors: builder.aliased_anchors }));
     }
     Ok(all)
 }
@@ -138,7 +138,7 @@ struct Builder {
     root: Option<Node>,
     /// The stack of open collections.
     open: Vec<OpenCollection>,
-    referred: BTreeSet<usize>,
+    aliased_anchors: BTreeSet<usize>,
 }
 
 struct OpenCollection {
@@ -148,7 +148,7 @@ struct OpenCollection {
 }
 
 impl Builder {
-    fn take(&mut self, event: Event<'_>, span: Span, document: &Piece<'_>) -> Result<(), InputError> {
+    fn on_event(&mut self, event: Event<'_>, span: Span, document: &TextDocument<'_>) -> Result<(), InputError> {
         let bytes = span.byte_range().unwrap_or_default();
         let bytes = self.start + bytes.start..self.start + bytes.end;
         let (start, end) = (span.start, span.end);
@@ -177,7 +177,7 @@ impl Builder {
                 }
             }
             Event::Alias(anchor) => {
-                self.referred.insert(anchor);
+                self.aliased_anchors.insert(anchor);
                 self.add(node(0, Value::Alias));
             }
             // Stream and document boundaries, and events of unused parser options.

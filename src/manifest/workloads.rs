@@ -27,7 +27,7 @@ pub struct ContainerNode<'a> {
 }
 
 impl WorkloadNode<'_> {
-    /// A manifest without a namespace matches any namespace.
+    /// Whether this is the manifest of `workload`. A manifest without a namespace matches any namespace.
     pub fn is(&self, workload: &WorkloadRef, any_namespace: bool) -> bool {
         self.kind == workload.kind
             && self.name == workload.name
@@ -45,8 +45,8 @@ pub fn workloads(document: &Document) -> Vec<WorkloadNode<'_>> {
 fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {
     let field = |name| node.get(name).and_then(Node::text).unwrap_or_default();
     let (version, kind) = (field("apiVersion"), field("kind"));
-    let in_list = (version == "v1" && kind.ends_with("List")) || is_resource_list(node);
-    if in_list || (version == WorkloadKind::API_VERSION && kind.ends_with("List")) {
+    let is_list = (version == "v1" && kind.ends_with("List")) || is_resource_list(node);
+    if is_list || (version == WorkloadKind::API_VERSION && kind.ends_with("List")) {
         for item in node.get("items").map(Node::items).unwrap_or_default() {
             collect(item, workloads);
         }
@@ -77,8 +77,8 @@ pub fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'
 fn all_containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
     let mut node = workload.node;
     for (name, path) in [("spec", "spec"), ("template", "spec.template"), ("spec", "spec.template.spec")] {
-        let below = field(node, name)?;
-        node = below.ok_or_else(|| InputError::at(node.place, format!("{} has no {path}", quote(workload.name))))?;
+        let child = field(node, name)?;
+        node = child.ok_or_else(|| InputError::at(node.place, format!("{} has no {path}", quote(workload.name))))?;
     }
     let mut all = Vec::new();
     for list in ["containers", "initContainers"] {

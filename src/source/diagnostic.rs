@@ -67,21 +67,21 @@ impl fmt::Display for Diagnostic {
 const SNIPPET_WIDTH: usize = 100;
 
 /// Keys whose values may be secret, as in Prometheus settings.
-const SECRETS: [&str; 8] =
+const SECRET_KEYS: [&str; 8] =
     ["authorization", "bearer", "cookie", "headers", "password", "prometheus", "secret", "token"];
 
 /// Whether the line or one of its YAML ancestors may contain a secret.
 fn may_hold_a_secret(content: &str, line: usize) -> bool {
     let indent = |line: &str| line.len() - line.trim_start().len();
     let lines = content.lines().take(line).collect::<Vec<_>>();
-    let mut above = usize::MAX;
+    let mut child_indent = usize::MAX;
     lines.iter().rev().any(|line| {
-        if line.trim().is_empty() || indent(line) >= above {
+        if line.trim().is_empty() || indent(line) >= child_indent {
             return false;
         }
-        above = indent(line);
+        child_indent = indent(line);
         let lowercase = line.to_ascii_lowercase();
-        SECRETS.iter().any(|word| lowercase.contains(word)) || line.contains("://") && line.contains(['@', '?'])
+        SECRET_KEYS.iter().any(|key| lowercase.contains(key)) || line.contains("://") && line.contains(['@', '?'])
     })
 }
 
@@ -96,10 +96,10 @@ fn snippet(content: &str, place: SourceSpan) -> Option<String> {
     let shown = line.chars().skip(first).take(SNIPPET_WIDTH).map(|c| if is_unprintable(c) { ' ' } else { c });
     let shown = shown.collect::<String>();
     let number = place.line.to_string();
-    let gap = " ".repeat(number.len());
+    let gutter = " ".repeat(number.len());
     let remaining = SNIPPET_WIDTH - (column - first);
     let mark = format!("{}{}", " ".repeat(column - first), "^".repeat(place.width.clamp(1, remaining)));
-    Some(format!("{gap} |\n{number} | {}\n{gap} | {mark}", shown.trim_end()))
+    Some(format!("{gutter} |\n{number} | {}\n{gutter} | {mark}", shown.trim_end()))
 }
 
 /// Whether a character is unsafe to print: a control, bidirectional or invisible character.
@@ -125,8 +125,8 @@ const MAX_QUOTED_LEN: usize = 60;
 /// Quotes, escapes and truncates input for an error message.
 pub fn quote(text: &str) -> String {
     let short = text.chars().take(MAX_QUOTED_LEN).collect::<String>();
-    let more = if short.len() < text.len() { "..." } else { "" };
-    format!("\"{}{more}\"", clean(&short))
+    let ellipsis = if short.len() < text.len() { "..." } else { "" };
+    format!("\"{}{ellipsis}\"", clean(&short))
 }
 
 #[cfg(test)]
@@ -136,20 +136,20 @@ mod tests {
 
     use super::*;
 
-    fn complain(content: &str, line: usize, column: usize, width: usize) -> String {
+    fn diagnostic(content: &str, line: usize, column: usize, width: usize) -> String {
         InputError::at(SourceSpan { line, column, width }, "wrong").in_source("web.yaml", content).to_string()
     }
 
     #[test]
     fn the_line_is_shown_with_a_mark() {
-        assert_snapshot!(complain("a: 1\nbb: 22\n", 2, 5, 2), @r"
+        assert_snapshot!(diagnostic("a: 1\nbb: 22\n", 2, 5, 2), @r"
         web.yaml:2:5: wrong
           |
         2 | bb: 22
           |     ^^
         ");
         let long = format!("{}bad{}", "x".repeat(300), "y".repeat(300));
-        assert_snapshot!(complain(&long, 1, 301, 3), @r"
+        assert_snapshot!(diagnostic(&long, 1, 301, 3), @r"
         web.yaml:1:301: wrong
           |
         1 | xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxbadyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy
@@ -159,15 +159,15 @@ mod tests {
 
     #[test]
     fn a_line_with_a_secret_is_not_shown() {
-        assert_eq!(complain("a: 1\nurl: http://ann:hunter2@h/\n", 2, 1, 3), "web.yaml:2:1: wrong");
-        assert_eq!(complain("headers:\n  X-Api-Key: @hunter2\n", 2, 14, 1), "web.yaml:2:14: wrong");
-        assert_eq!(complain("headers: {Authorization: Basic hunter2}\n", 1, 1, 3), "web.yaml:1:1: wrong");
+        assert_eq!(diagnostic("a: 1\nurl: http://ann:hunter2@h/\n", 2, 1, 3), "web.yaml:2:1: wrong");
+        assert_eq!(diagnostic("headers:\n  X-Api-Key: @hunter2\n", 2, 14, 1), "web.yaml:2:14: wrong");
+        assert_eq!(diagnostic("headers: {Authorization: Basic hunter2}\n", 1, 1, 3), "web.yaml:1:1: wrong");
     }
 
     #[test]
     fn escape_sequences_do_not_reach_the_terminal() {
         assert_eq!(quote("a\u{1b}[2Jb\u{202e}c"), "\"a\\u{1b}[2Jb\\u{202e}c\"");
-        assert!(!complain("k: \u{1b}[31m\r\n", 1, 4, 1).contains('\u{1b}'));
+        assert!(!diagnostic("k: \u{1b}[31m\r\n", 1, 4, 1).contains('\u{1b}'));
     }
 
     #[test]
@@ -183,7 +183,7 @@ mod tests {
 
         #[test]
         fn arbitrary_spans_do_not_panic(text in "(.|\n){0,80}", line in 0usize..9, column in 0usize..200, width in 0usize..300) {
-            let _ = complain(&text, line, column, width);
+            let _ = diagnostic(&text, line, column, width);
         }
     }
 }

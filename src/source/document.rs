@@ -1,5 +1,5 @@
-//! Strict parsing of `kapr.dev/v1alpha1` recommendation files (docs/reference/recommendation.md), with a position for every
-//! error. A file may also contain `VerticalPodAutoscaler`s.
+//! Strict parsing of `kapr.dev/v1alpha1` recommendation files (docs/reference/recommendation.md), with a position for
+//! every error. A file may also contain `VerticalPodAutoscaler`s.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,14 +33,14 @@ struct ObjectHeader {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Recommendation,
-    Autoscaler,
+    Vpa,
     List,
 }
 
 /// A parsed object of a supported kind.
 enum Object {
     Recommendation(Box<RecommendationFile>),
-    Autoscaler(Box<VpaObject>),
+    Vpa(Box<VpaObject>),
 }
 
 #[derive(Deserialize)]
@@ -100,12 +100,12 @@ struct Amounts {
 
 /// Reads all recommendations in a text. `source` names it in diagnostics.
 pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<SourceContents, Diagnostic> {
-    let mut found = SourceContents::default();
+    let mut contents = SourceContents::default();
     for document in documents(content) {
-        let read = read_one(source, &document, default_namespace, &mut found);
+        let read = read_document(source, &document, default_namespace, &mut contents);
         read.map_err(|error| error.in_source(source, content))?;
     }
-    Ok(found)
+    Ok(contents)
 }
 
 /// Reads the recommendation in the `functionConfig` of a KRM `ResourceList`.
@@ -121,9 +121,9 @@ pub fn read_function_config(
     }
     let read = || {
         let Some(document) = documents(content).into_iter().next() else { return Ok(None) };
-        let Some(head) = document.read_first::<List<ObjectHeader>>()?.function_config else { return Ok(None) };
-        let place = document.place(head.referenced);
-        let Kind::Recommendation = kind(&document, &head, "functionConfig")? else {
+        let Some(header) = document.read_first::<List<ObjectHeader>>()?.function_config else { return Ok(None) };
+        let place = document.place(header.referenced);
+        let Kind::Recommendation = kind(&document, &header, "functionConfig")? else {
             return Err(InputError::at(place, "functionConfig must be a single Recommendation"));
         };
         let Some(file) = document.read::<List<RecommendationFile>>()?.function_config else { return Ok(None) };
@@ -133,25 +133,25 @@ pub fn read_function_config(
     read().map_err(|error: InputError| error.in_source(source, content))
 }
 
-fn read_one(
+fn read_document(
     source: &str,
     document: &Document<'_>,
     namespace: &str,
-    found: &mut SourceContents,
+    contents: &mut SourceContents,
 ) -> Result<(), InputError> {
-    let what = format!("document {}", document.number);
-    let Some(head) = document.read_first::<Option<Spanned<ObjectHeader>>>()? else { return Ok(()) };
-    let objects = match kind(document, &head, &what)? {
-        Kind::Recommendation => vec![(document.place(head.referenced), Object::Recommendation(document.read()?))],
-        Kind::Autoscaler => vec![(document.place(head.referenced), Object::Autoscaler(document.read()?))],
+    let label = format!("document {}", document.number);
+    let Some(header) = document.read_first::<Option<Spanned<ObjectHeader>>>()? else { return Ok(()) };
+    let objects = match kind(document, &header, &label)? {
+        Kind::Recommendation => vec![(document.place(header.referenced), Object::Recommendation(document.read()?))],
+        Kind::Vpa => vec![(document.place(header.referenced), Object::Vpa(document.read()?))],
         Kind::List => {
-            let items = head.value.items.as_deref().unwrap_or_default();
+            let items = header.value.items.as_deref().unwrap_or_default();
             let mut kinds = Vec::with_capacity(items.len());
             for (index, item) in items.iter().enumerate() {
-                let what = format!("item {} of {what}", index + 1);
-                let kind = kind(document, item, &what)?;
+                let label = format!("item {} of {label}", index + 1);
+                let kind = kind(document, item, &label)?;
                 if kind == Kind::List {
-                    return Err(InputError::at(document.place(item.referenced), format!("{what} is a nested List")));
+                    return Err(InputError::at(document.place(item.referenced), format!("{label} is a nested List")));
                 }
                 kinds.push(kind);
             }
@@ -163,11 +163,11 @@ fn read_one(
         let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(place.line) };
         match object {
             Object::Recommendation(file) => {
-                found.recommendations.push(file.into_recommendation(document, namespace, origin)?);
+                contents.recommendations.push(file.into_recommendation(document, namespace, origin)?);
             }
-            Object::Autoscaler(object) => match object.into_recommendation(document, namespace, origin) {
-                Ok(loaded) => found.recommendations.push(loaded),
-                Err(unusable) => found.unusable.push(unusable),
+            Object::Vpa(object) => match object.into_recommendation(document, namespace, origin) {
+                Ok(loaded) => contents.recommendations.push(loaded),
+                Err(unusable) => contents.unusable.push(unusable),
             },
         }
     }
@@ -175,24 +175,28 @@ fn read_one(
 }
 
 /// Identifies an object's kind, or reports what was expected.
-fn kind(document: &Document<'_>, head: &Spanned<ObjectHeader>, what: &str) -> Result<Kind, InputError> {
+fn kind(document: &Document<'_>, header: &Spanned<ObjectHeader>, label: &str) -> Result<Kind, InputError> {
     let expected = format!("expected kind {KIND} of {API_VERSION}");
-    let missing = |field| InputError::at(document.place(head.referenced), format!("{what} has no {field}; {expected}"));
-    let kind = head.value.kind.as_ref().ok_or_else(|| missing("kind"))?;
-    let version = head.value.api_version.as_ref().ok_or_else(|| missing("apiVersion"))?;
+    let missing =
+        |field| InputError::at(document.place(header.referenced), format!("{label} has no {field}; {expected}"));
+    let kind = header.value.kind.as_ref().ok_or_else(|| missing("kind"))?;
+    let version = header.value.api_version.as_ref().ok_or_else(|| missing("apiVersion"))?;
     let (at_kind, at_version) = (document.place(kind.referenced), document.place(version.referenced));
     match (version.value.as_str(), kind.value.as_str()) {
         (API_VERSION, KIND) => Ok(Kind::Recommendation),
         ("v1", "List") => Ok(Kind::List),
-        (version, vpa::KIND) if version.starts_with(vpa::GROUP) => Ok(Kind::Autoscaler),
+        (version, vpa::KIND) if version.starts_with(vpa::GROUP) => Ok(Kind::Vpa),
         (version, "VerticalPodAutoscalerList") if version.starts_with(vpa::GROUP) => Ok(Kind::List),
         (API_VERSION, other) => {
-            let hint = nearest(other, [KIND]).map_or_else(String::new, |near| format!("; did you mean \"{near}\"?"));
-            Err(InputError::at(at_kind, format!("{what} has kind {}, {expected}{hint}", quote(other))))
+            let hint =
+                nearest(other, [KIND]).map_or_else(String::new, |closest| format!("; did you mean \"{closest}\"?"));
+            Err(InputError::at(at_kind, format!("{label} has kind {}, {expected}{hint}", quote(other))))
         }
-        (other, KIND) => Err(InputError::at(at_version, format!("{what} has apiVersion {}, {expected}", quote(other)))),
+        (other, KIND) => {
+            Err(InputError::at(at_version, format!("{label} has apiVersion {}, {expected}", quote(other))))
+        }
         (version, other) => {
-            Err(InputError::at(at_kind, format!("{what} is a {} of {}; {expected}", quote(other), quote(version))))
+            Err(InputError::at(at_kind, format!("{label} is a {} of {}; {expected}", quote(other), quote(version))))
         }
     }
 }
@@ -231,7 +235,7 @@ impl<'de> Visitor<'de> for List<'_> {
         let mut objects = Vec::with_capacity(self.0.len());
         for kind in self.0 {
             objects.extend(match kind {
-                Kind::Autoscaler => items.next_element()?.map(Object::Autoscaler),
+                Kind::Vpa => items.next_element()?.map(Object::Vpa),
                 Kind::Recommendation | Kind::List => items.next_element()?.map(Object::Recommendation),
             });
         }
@@ -249,10 +253,10 @@ impl RecommendationFile {
         let Spec { workload, containers, policy } = self.spec;
         let kind = workload.kind(document)?;
         let namespace = self.metadata.unwrap_or_default().namespace;
-        let text = namespace.as_ref().map_or(default_namespace, |namespace| &namespace.value).to_owned();
-        let reference = WorkloadRef { kind, namespace: text, name: workload.name.value };
+        let namespace_name = namespace.as_ref().map_or(default_namespace, |namespace| &namespace.value).to_owned();
+        let reference = WorkloadRef { kind, namespace: namespace_name, name: workload.name.value };
         let at_containers = document.place(containers.referenced);
-        let (containers, by_container) = resources(document, containers.value.unwrap_or_default(), at_containers)?;
+        let (containers, name_spans) = resources(document, containers.value.unwrap_or_default(), at_containers)?;
         let policy = policy.map_or_else(
             || Ok(PolicyPatch::default()),
             |policy| {
@@ -274,7 +278,7 @@ impl RecommendationFile {
             }
             RecommendationError::NoValues { container: name }
             | RecommendationError::RequestAboveLimit { container: name, .. }
-            | RecommendationError::BadName { name, .. } => by_container.get(name).copied().or(Some(at_containers)),
+            | RecommendationError::BadName { name, .. } => name_spans.get(name).copied().or(Some(at_containers)),
         };
         let recommendation = Recommendation::new(reference, containers)
             .map_err(|error| InputError { place: place(&error), text: error.to_string() })?;
@@ -297,7 +301,7 @@ impl Workload {
         known.ok_or_else(|| {
             let hint = match nearest(given, names.iter().copied()) {
                 None => format!("supported kinds are {}", names.join(", ")),
-                Some(near) => format!("did you mean \"{near}\"?"),
+                Some(closest) => format!("did you mean \"{closest}\"?"),
             };
             let text = format!("spec.workload.kind {} cannot be resized; {hint}", quote(given));
             InputError::at(document.place(self.kind.referenced), text)
@@ -324,18 +328,18 @@ fn resources(
             (ResourceKey::LimitsCpu, limits.cpu),
             (ResourceKey::LimitsMemory, limits.memory),
         ];
-        let mut block = Resources::default();
+        let mut values = Resources::default();
         for (key, given) in given.into_iter().filter_map(|(key, given)| Some((key, given?))) {
             let value = quantity::parse(key, &given.value);
             let error = |why| InputError::at(document.place(given.referenced), format!("{key}: {why}"));
-            block.set(key, Some(value.map_err(error)?));
+            values.set(key, Some(value.map_err(error)?));
         }
         let place = document.place(name.referenced);
         if let Some(first) = places.insert(name.value.clone(), place) {
             let text = format!("container {} is duplicated, first on line {}", quote(&name.value), first.line);
             return Err(InputError::at(place, text));
         }
-        containers.insert(name.value, block);
+        containers.insert(name.value, values);
     }
     Ok((containers, places))
 }

@@ -23,8 +23,8 @@ const MAX_DIRECTORY_DEPTH: usize = 32;
 /// Expands a `-f` argument to a sorted list of files.
 pub fn expand(argument: &str, recursive: bool) -> Result<Vec<PathBuf>, SourceError> {
     let path = Path::new(argument);
-    let found = fs::metadata(path).map_err(|source| unreadable(argument, source))?;
-    if !found.is_dir() {
+    let metadata = fs::metadata(path).map_err(|source| unreadable(argument, source))?;
+    if !metadata.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
     let mut files = Vec::new();
@@ -35,15 +35,15 @@ pub fn expand(argument: &str, recursive: bool) -> Result<Vec<PathBuf>, SourceErr
     Ok(files)
 }
 
-fn collect(folder: &Path, deeper: usize, files: &mut Vec<PathBuf>) -> Result<(), SourceError> {
-    let failed = |source| unreadable(&folder.to_string_lossy(), source);
-    let entries = fs::read_dir(folder).map_err(failed)?.collect::<Result<Vec<_>, _>>().map_err(failed)?;
+fn collect(directory: &Path, remaining_depth: usize, files: &mut Vec<PathBuf>) -> Result<(), SourceError> {
+    let failed = |source| unreadable(&directory.to_string_lossy(), source);
+    let entries = fs::read_dir(directory).map_err(failed)?.collect::<Result<Vec<_>, _>>().map_err(failed)?;
     let mut paths = entries.into_iter().map(|entry| entry.path()).collect::<Vec<_>>();
     paths.sort();
     for path in paths {
         if path.is_dir() {
-            if deeper > 0 && !path.is_symlink() {
-                collect(&path, deeper - 1, files)?;
+            if remaining_depth > 0 && !path.is_symlink() {
+                collect(&path, remaining_depth - 1, files)?;
             }
         } else if path.is_file() && path.extension().and_then(|e| e.to_str()).is_some_and(|e| EXTENSIONS.contains(&e)) {
             files.push(path);
@@ -56,11 +56,11 @@ fn collect(folder: &Path, deeper: usize, files: &mut Vec<PathBuf>) -> Result<(),
 pub fn read(path: &Path, notice: Notice) -> Result<String, SourceError> {
     let name = path.to_string_lossy();
     let failed = |source| unreadable(&name, source);
-    let found = fs::metadata(path).map_err(failed)?;
-    if found.is_file() && found.len() > MAX_BYTES {
-        return Err(SourceError::TooLarge { name: clean(&name), size: megabytes(found.len()) });
+    let metadata = fs::metadata(path).map_err(failed)?;
+    if metadata.is_file() && metadata.len() > MAX_BYTES {
+        return Err(SourceError::TooLarge { name: clean(&name), size: format_mebibytes(metadata.len()) });
     }
-    if found.is_file() {
+    if metadata.is_file() {
         return read_stream(&name, File::open(path).map_err(failed)?);
     }
     // A named pipe blocks until a writer opens it, and again until the writer closes it.
@@ -75,16 +75,16 @@ const NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs `read`, and prints a notice if it blocks for long.
 pub fn with_wait_notice<T>(name: &str, notice: Notice, read: impl FnOnce() -> T) -> T {
-    let (done, over) = mpsc::channel::<()>();
+    let (done_sender, done_receiver) = mpsc::channel::<()>();
     let name = clean(&masked(name));
     // The thread exits when the channel closes.
     std::thread::spawn(move || {
-        if over.recv_timeout(NOTICE_DELAY) == Err(mpsc::RecvTimeoutError::Timeout) {
+        if done_receiver.recv_timeout(NOTICE_DELAY) == Err(mpsc::RecvTimeoutError::Timeout) {
             notice(&format!("waiting for {name}: no end of input yet (press Ctrl-C to cancel)"));
         }
     });
     let result = read();
-    drop(done);
+    drop(done_sender);
     result
 }
 
@@ -104,7 +104,7 @@ pub fn decode(name: &str, bytes: Vec<u8>) -> Result<String, SourceError> {
 }
 
 /// Formats a size such as `5.2 MiB`. Rounds up, so that a size above the limit never displays as equal to it.
-fn megabytes(bytes: u64) -> String {
+fn format_mebibytes(bytes: u64) -> String {
     let tenths = bytes.saturating_mul(10).div_ceil(1 << 20);
     format!("{}.{} MiB", tenths / 10, tenths % 10)
 }

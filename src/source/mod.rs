@@ -1,7 +1,7 @@
 //! Recommendation sources: files, directories, standard input, URLs and `--set`.
 //!
-//! Each yields a [`LoadedRecommendation`]: a validated [`Recommendation`] with its policy and origin. Each third-party format
-//! (`VerticalPodAutoscaler`, KRR) has its own module. Nothing here accesses a cluster.
+//! Each yields a [`LoadedRecommendation`]: a validated [`Recommendation`] with its policy and origin. Each third-party
+//! format (`VerticalPodAutoscaler`, KRR) has its own module. Nothing here accesses a cluster.
 
 pub mod diagnostic;
 pub mod document;
@@ -167,9 +167,9 @@ pub async fn load(
 ) -> Result<Vec<LoadedRecommendation>, SourceError> {
     let (mut all, mut names) = (SourceContents::default(), Vec::new());
     let mut add = |name: &str, text: &str| {
-        let found = read_text(name, text, sources)?;
-        all.recommendations.extend(found.recommendations);
-        all.unusable.extend(found.unusable);
+        let contents = read_text(name, text, sources)?;
+        all.recommendations.extend(contents.recommendations);
+        all.unusable.extend(contents.unusable);
         names.push(clean(name));
         Ok::<_, SourceError>(())
     };
@@ -201,29 +201,29 @@ pub fn from_set(texts: &[String], workload: WorkloadRef) -> Result<LoadedRecomme
 }
 
 fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceContents, SourceError> {
-    let found = krr::read(name, text, sources)
+    let contents = krr::read(name, text, sources)
         .transpose()
         .unwrap_or_else(|| document::read(name, text, &sources.scope.namespace));
-    let found = match found {
+    let contents = match contents {
         Err(_) if text::is_text_table(text) => return Err(SourceError::TextTable { name: clean(name) }),
-        found => found.map_err(Box::new)?,
+        contents => contents.map_err(Box::new)?,
     };
-    if found.recommendations.is_empty() && found.unusable.is_empty() {
+    if contents.recommendations.is_empty() && contents.unusable.is_empty() {
         return Err(SourceError::Empty { name: clean(name) });
     }
-    Ok(found)
+    Ok(contents)
 }
 
 /// Filters by namespace and reports skipped entries. Fails if nothing remains.
 fn select_in_scope(
-    found: SourceContents,
+    contents: SourceContents,
     name: &str,
     sources: &Sources<'_>,
 ) -> Result<Vec<LoadedRecommendation>, SourceError> {
-    let SourceContents { recommendations, mut unusable } = found;
+    let SourceContents { recommendations, mut unusable } = contents;
     let SourceScope { namespace, is_explicit, .. } = sources.scope;
     // If a workload is named, ignore problems with the others.
-    unusable.retain(|one| sources.named.is_none_or(|named| one.workload == named.to_string()));
+    unusable.retain(|entry| sources.named.is_none_or(|named| entry.workload == named.to_string()));
     if !unusable.is_empty() {
         let what = summary(&unusable);
         if sources.strict || recommendations.is_empty() {
@@ -231,41 +231,45 @@ fn select_in_scope(
         }
         (sources.notice)(&format!("skipped from {name}: {what}"));
     }
-    let is_meant = |one: &LoadedRecommendation| !is_explicit || one.recommendation.workload.namespace == *namespace;
-    let (here, others) = recommendations.into_iter().partition::<Vec<_>, _>(is_meant);
-    let elsewhere = others.iter().map(|one| one.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
-    let elsewhere = elsewhere.into_iter().collect::<Vec<_>>().join(", ");
-    if here.is_empty() {
+    let is_in_scope =
+        |loaded: &LoadedRecommendation| !is_explicit || loaded.recommendation.workload.namespace == *namespace;
+    let (in_scope, others) = recommendations.into_iter().partition::<Vec<_>, _>(is_in_scope);
+    let other_namespaces =
+        others.iter().map(|loaded| loaded.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
+    let other_namespaces = other_namespaces.into_iter().collect::<Vec<_>>().join(", ");
+    if in_scope.is_empty() {
         return Err(SourceError::OtherNamespaces {
             name: name.to_owned(),
             namespace: namespace.clone(),
-            others: elsewhere,
+            others: other_namespaces,
         });
     }
     if !others.is_empty() && sources.named.is_none() {
         let count = others.len();
-        (sources.notice)(&format!("skipped from {name}: recommendations for other namespaces ({elsewhere}): {count}"));
+        (sources.notice)(&format!(
+            "skipped from {name}: recommendations for other namespaces ({other_namespaces}): {count}"
+        ));
     }
-    Ok(here)
+    Ok(in_scope)
 }
 
 /// Summarizes skipped entries in one line, grouped by reason.
 fn summary(unusable: &[UnusableEntry]) -> String {
     const MAX_LISTED: usize = 3;
     let mut reasons = BTreeMap::<&str, Vec<&str>>::new();
-    for one in unusable {
-        reasons.entry(&one.error.text).or_default().push(&one.workload);
+    for entry in unusable {
+        reasons.entry(&entry.error.text).or_default().push(&entry.workload);
     }
-    let more = |all: usize, word: &str| {
-        if all > MAX_LISTED { format!(" and {} more{word}", all - MAX_LISTED) } else { String::new() }
+    let more = |count: usize, suffix: &str| {
+        if count > MAX_LISTED { format!(" and {} more{suffix}", count - MAX_LISTED) } else { String::new() }
     };
     let mut reasons = reasons.into_iter().collect::<Vec<_>>();
-    reasons.sort_by_key(|(_, who)| std::cmp::Reverse(who.len()));
-    let one = |(why, who): &(&str, Vec<&str>)| {
-        let names = who.iter().take(MAX_LISTED).copied().collect::<Vec<_>>().join(", ");
-        format!("{names}{} ({why})", more(who.len(), ""))
+    reasons.sort_by_key(|(_, workloads)| std::cmp::Reverse(workloads.len()));
+    let describe = |(reason, workloads): &(&str, Vec<&str>)| {
+        let names = workloads.iter().take(MAX_LISTED).copied().collect::<Vec<_>>().join(", ");
+        format!("{names}{} ({reason})", more(workloads.len(), ""))
     };
-    let shown = reasons.iter().take(MAX_LISTED).map(one).collect::<Vec<_>>().join("; ");
+    let shown = reasons.iter().take(MAX_LISTED).map(describe).collect::<Vec<_>>().join("; ");
     let entries = if unusable.len() == 1 { "entry" } else { "entries" };
     format!("{} {entries}: {shown}{}", unusable.len(), more(reasons.len(), " reasons"))
 }
@@ -273,13 +277,13 @@ fn summary(unusable: &[UnusableEntry]) -> String {
 /// Rejects duplicates, which would make the result depend on file order.
 fn reject_duplicates(loaded: &[LoadedRecommendation]) -> Result<(), SourceError> {
     let mut seen = BTreeMap::new();
-    for one in loaded {
-        let workload = &one.recommendation.workload;
-        if let Some(first) = seen.insert(workload, &one.origin) {
+    for entry in loaded {
+        let workload = &entry.recommendation.workload;
+        if let Some(first) = seen.insert(workload, &entry.origin) {
             return Err(SourceError::Duplicate(Box::new(DuplicateRecommendation {
                 workload: workload.clone(),
                 first: first.clone(),
-                second: one.origin.clone(),
+                second: entry.origin.clone(),
             })));
         }
     }

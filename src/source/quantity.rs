@@ -5,14 +5,14 @@ use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ResourceKey;
 
 /// Maximum length of a quantity. Echoing a longer value would bury the error message.
-const MAX_TEXT: usize = 48;
+const MAX_QUANTITY_LEN: usize = 48;
 
 /// Less than one page of memory means a wrong or missing unit.
-const PAGE: u64 = 4096;
+const MEMORY_PAGE_BYTES: u64 = 4096;
 
 /// Parses a quantity into millicores or bytes.
 pub fn parse(key: ResourceKey, text: &str) -> Result<u64, String> {
-    if text.len() > MAX_TEXT {
+    if text.len() > MAX_QUANTITY_LEN {
         return Err(format!("{} is not a quantity: it is too long", quote(text)));
     }
     let value =
@@ -22,7 +22,7 @@ pub fn parse(key: ResourceKey, text: &str) -> Result<u64, String> {
         let number = text.trim_end_matches(char::is_alphabetic);
         return Err(format!("{} of CPU is an amount of memory; did you mean {number}m?", quote(text)));
     }
-    if !key.is_cpu() && (1..PAGE).contains(&value) {
+    if !key.is_cpu() && (1..MEMORY_PAGE_BYTES).contains(&value) {
         let number = text.trim_end_matches(char::is_alphabetic);
         let bytes =
             if text.ends_with(['m', 'u', 'n']) { "a fraction of a byte".to_owned() } else { format!("{value} bytes") };
@@ -47,7 +47,11 @@ mod tests {
     #[case(ResourceKey::RequestsCpu, "250Mi", Err("\"250Mi\" of CPU is an amount of memory; did you mean 250m?"))]
     #[case(ResourceKey::RequestsMemory, "0", Ok(0))]
     #[case(ResourceKey::RequestsCpu, "-1", Err("\"-1\" is negative: an amount of CPU or memory is zero or more"))]
-    fn values(#[case] key: ResourceKey, #[case] text: &str, #[case] want: Result<u64, &str>) {
+    fn parses_quantities_and_hints_at_unit_mistakes(
+        #[case] key: ResourceKey,
+        #[case] text: &str,
+        #[case] want: Result<u64, &str>,
+    ) {
         assert_eq!(parse(key, text), want.map_err(str::to_owned));
     }
 

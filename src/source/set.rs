@@ -45,7 +45,7 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
     let mut resources = Resources::default();
     let mut column = container.chars().count() + 2;
     for piece in values.split(',') {
-        let (key, value) = parse_piece(text, piece, column)?;
+        let (key, value) = parse_assignment(text, piece, column)?;
         if resources.get(key).is_some() {
             return Err(SetError::KeyTwice { text: quote(text), key, column });
         }
@@ -57,7 +57,7 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
 
 /// Whether the value starts with a key instead of a container name.
 pub fn names_no_container(text: &str) -> bool {
-    text.split_once('=').is_some_and(|(word, _)| find_key(word).is_ok())
+    text.split_once('=').is_some_and(|(prefix, _)| find_key(prefix).is_ok())
 }
 
 /// Parses all `--set` values, one per container.
@@ -73,7 +73,7 @@ pub fn parse_all(texts: &[String]) -> Result<ContainerResources, SetError> {
     Ok(all)
 }
 
-fn parse_piece(text: &str, piece: &str, column: usize) -> Result<(ResourceKey, u64), SetError> {
+fn parse_assignment(text: &str, piece: &str, column: usize) -> Result<(ResourceKey, u64), SetError> {
     let text = || quote(text);
     let Some((key, value)) = piece.split_once('=') else {
         return Err(SetError::NoValue { text: text(), piece: quote(piece), column });
@@ -94,7 +94,7 @@ fn find_key(path: &str) -> Result<ResourceKey, String> {
     ResourceKey::ALL.into_iter().find(|key| key.path() == path).ok_or_else(|| {
         let known = ResourceKey::ALL.map(ResourceKey::path);
         match nearest(path, known) {
-            Some(near) => format!("did you mean {near:?}?"),
+            Some(closest) => format!("did you mean {closest:?}?"),
             None => format!("keys are {}", known.join(", ")),
         }
     })
@@ -110,7 +110,7 @@ mod tests {
     fn read(texts: &[&str]) -> String {
         let texts = texts.iter().map(ToString::to_string).collect::<Vec<_>>();
         match parse_all(&texts) {
-            Ok(all) => all.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" "),
+            Ok(all) => all.iter().map(|(name, values)| format!("{name}={values}")).collect::<Vec<_>>().join(" "),
             Err(error) => error.to_string(),
         }
     }
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_piece() {
+    fn errors_name_the_invalid_part() {
         assert_snapshot!(read(&["app=request.cpu=250m"]), @r#"--set "app=request.cpu=250m": unknown key "request.cpu" at column 5; did you mean "requests.cpu"?"#);
         assert_snapshot!(read(&["app=requests.cpu=250m,memory=1Gi"]), @r#"--set "app=requests.cpu=250m,memory=1Gi": unknown key "memory" at column 23; keys are requests.cpu, requests.memory, limits.cpu, limits.memory"#);
         assert_snapshot!(read(&["app=requests.cpu=250m,limits.memory=256Mb"]), @r#"--set "app=requests.cpu=250m,limits.memory=256Mb": limits.memory at column 37: "256Mb" is not a quantity: unknown unit "Mb" (units are n u m k M G T P E, Ki Mi Gi Ti Pi Ei, or an exponent such as e3)"#);
@@ -151,11 +151,11 @@ mod tests {
         }
 
         #[test]
-        fn displayed_values_round_trip(block in crate::core::testing::any_block()) {
+        fn displayed_values_round_trip(values in crate::core::testing::any_block()) {
             // Less than a page of memory is rejected as a unit mistake.
-            let is_odd = |(key, value): (ResourceKey, u64)| !key.is_cpu() && (1..4096).contains(&value);
-            prop_assume!(!block.is_empty() && !block.present().any(is_odd));
-            prop_assert_eq!(parse(&format!("app={block}")).unwrap(), ("app".to_owned(), block));
+            let is_below_a_page = |(key, value): (ResourceKey, u64)| !key.is_cpu() && (1..4096).contains(&value);
+            prop_assume!(!values.is_empty() && !values.present().any(is_below_a_page));
+            prop_assert_eq!(parse(&format!("app={values}")).unwrap(), ("app".to_owned(), values));
         }
     }
 }

@@ -10,7 +10,7 @@ use wiremock::{Mock, MockServer, ResponseTemplate};
 
 use super::*;
 
-fn file(name: &str) -> String {
+fn recommendation_yaml(name: &str) -> String {
     format!(
         "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {{kind: Deployment, name: {name}}}\n  containers: [{{name: app, limits: {{cpu: 1}}}}]\n"
     )
@@ -22,8 +22,8 @@ async fn load_with(
     mut stdin: &[u8],
 ) -> Result<Vec<LoadedRecommendation>, SourceError> {
     let files = arguments.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let here = SourceScope { namespace: "shop".into(), ..SourceScope::default() };
-    load(&sources(&files, recursive, &here), &mut stdin).await
+    let scope = SourceScope { namespace: "shop".into(), ..SourceScope::default() };
+    load(&sources(&files, recursive, &scope), &mut stdin).await
 }
 
 fn sources<'a>(files: &'a [String], recursive: bool, scope: &'a SourceScope) -> Sources<'a> {
@@ -32,7 +32,7 @@ fn sources<'a>(files: &'a [String], recursive: bool, scope: &'a SourceScope) -> 
 
 fn show(result: Result<Vec<LoadedRecommendation>, SourceError>) -> String {
     match result {
-        Ok(all) => all.iter().map(|one| one.recommendation.workload.name.clone()).collect::<Vec<_>>().join(" "),
+        Ok(all) => all.iter().map(|loaded| loaded.recommendation.workload.name.clone()).collect::<Vec<_>>().join(" "),
         Err(error) => error.to_string(),
     }
 }
@@ -40,60 +40,65 @@ fn show(result: Result<Vec<LoadedRecommendation>, SourceError>) -> String {
 /// A directory with supported files, an ignored file and a subdirectory.
 fn folder() -> (TempDir, String) {
     let folder = TempDir::new().unwrap();
-    for (name, text) in [("b.yaml", file("b")), ("a.yml", file("a")), ("c.json", file("c")), ("d.txt", "{".into())] {
+    for (name, text) in [
+        ("b.yaml", recommendation_yaml("b")),
+        ("a.yml", recommendation_yaml("a")),
+        ("c.json", recommendation_yaml("c")),
+        ("d.txt", "{".into()),
+    ] {
         fs::write(folder.path().join(name), text).unwrap();
     }
     fs::create_dir(folder.path().join("more")).unwrap();
-    fs::write(folder.path().join("more/z.yaml"), file("z")).unwrap();
+    fs::write(folder.path().join("more/z.yaml"), recommendation_yaml("z")).unwrap();
     let name = folder.path().to_str().unwrap().to_owned();
     (folder, name)
 }
 
-async fn in_folder(argument: &str) -> String {
-    let (_kept, name) = folder();
+async fn load_from_directory(argument: &str) -> String {
+    let (_temp_dir, name) = folder();
     show(load_with(&[&format!("{name}/{argument}")], false, b"").await).replace(&name, "DIR")
 }
 
 #[tokio::test]
 async fn files_are_sorted_and_recursion_is_opt_in() {
-    let (_kept, name) = folder();
+    let (_temp_dir, name) = folder();
     assert_eq!(show(load_with(&[&name], false, b"").await), "a b c");
     assert_eq!(show(load_with(&[&name], true, b"").await), "a b c z");
     let both = [format!("{name}/b.yaml"), format!("{name}/d.txt")];
-    fs::write(&both[1], file("d")).unwrap();
-    assert_eq!(show(load_with(&[&both[1], "-", &both[0]], false, file("s").as_bytes()).await), "d s b");
+    fs::write(&both[1], recommendation_yaml("d")).unwrap();
+    assert_eq!(show(load_with(&[&both[1], "-", &both[0]], false, recommendation_yaml("s").as_bytes()).await), "d s b");
 }
 
 #[tokio::test]
 async fn the_namespace_is_the_default() {
-    let loaded = load_with(&["-"], false, file("web").as_bytes()).await.unwrap().remove(0);
+    let loaded = load_with(&["-"], false, recommendation_yaml("web").as_bytes()).await.unwrap().remove(0);
     assert_eq!(loaded.recommendation.workload.namespace, "shop");
     assert_eq!(loaded.origin.to_string(), "standard input:1");
 }
 
 #[tokio::test]
 async fn unreadable_sources_give_one_line_errors() {
-    assert_snapshot!(in_folder("missing.yaml").await, @"DIR/missing.yaml does not exist");
-    assert_snapshot!(in_folder("b.yaml/x").await, @"cannot read DIR/b.yaml/x");
-    let (_kept, name) = folder();
+    assert_snapshot!(load_from_directory("missing.yaml").await, @"DIR/missing.yaml does not exist");
+    assert_snapshot!(load_from_directory("b.yaml/x").await, @"cannot read DIR/b.yaml/x");
+    let (_temp_dir, name) = folder();
     fs::create_dir(format!("{name}/empty")).unwrap();
     assert_snapshot!(show(load_with(&[&format!("{name}/empty")], false, b"").await).replace(&name, "DIR"), @"directory DIR/empty has no .yaml, .yml or .json file");
     assert_snapshot!(show(load_with(&["-"], false, b"# nothing\n").await), @"standard input contains no recommendation: expected kind Recommendation, apiVersion kapr.dev/v1alpha1");
     assert_snapshot!(show(load_with(&["-"], false, b"a: 1\nb: \xff\xfe\n").await), @"standard input is not a text file: line 2 is neither UTF-8 nor UTF-16; save it as UTF-8");
-    assert_snapshot!(show(load_with(&["-", "-"], false, file("a").as_bytes()).await), @"-f - is given twice: standard input can be read once");
-    let twice = format!("{}---\n{}", file("web"), file("web"));
+    assert_snapshot!(show(load_with(&["-", "-"], false, recommendation_yaml("a").as_bytes()).await), @"-f - is given twice: standard input can be read once");
+    let twice = format!("{}---\n{}", recommendation_yaml("web"), recommendation_yaml("web"));
     assert_snapshot!(show(load_with(&["-"], false, twice.as_bytes()).await), @"deployment/web in namespace shop has two recommendations: standard input:1 and standard input:7");
 }
 
 #[tokio::test]
 async fn oversized_input_is_rejected() {
-    let (_kept, name) = folder();
+    let (_temp_dir, name) = folder();
     let large = fs::File::create(format!("{name}/large.yaml")).unwrap();
     large.set_len(257 << 20).unwrap();
     assert_snapshot!(show(load_with(&[&format!("{name}/large.yaml")], false, b"").await).replace(&name, "DIR"), @"DIR/large.yaml is 257.0 MiB: a recommendation file may be at most 256 MiB");
     let files = ["-".to_owned()];
-    let here = SourceScope::default();
-    assert_snapshot!(load(&sources(&files, false, &here), &mut io::repeat(b'#')).await.unwrap_err(), @"standard input is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
+    let scope = SourceScope::default();
+    assert_snapshot!(load(&sources(&files, false, &scope), &mut io::repeat(b'#')).await.unwrap_err(), @"standard input is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
 }
 
 #[cfg(unix)]
@@ -121,7 +126,7 @@ async fn from_server(response: ResponseTemplate) -> String {
     let server = MockServer::start().await;
     Mock::given(path("/file")).respond_with(response).mount(&server).await;
     Mock::given(path("/moved"))
-        .respond_with(ResponseTemplate::new(200).set_body_string(file("moved")))
+        .respond_with(ResponseTemplate::new(200).set_body_string(recommendation_yaml("moved")))
         .mount(&server)
         .await;
     let argument = format!("{}/file?token=secret", server.uri());
@@ -130,7 +135,7 @@ async fn from_server(response: ResponseTemplate) -> String {
 
 #[tokio::test]
 async fn a_url_is_downloaded() {
-    assert_eq!(from_server(ResponseTemplate::new(200).set_body_string(file("web"))).await, "web");
+    assert_eq!(from_server(ResponseTemplate::new(200).set_body_string(recommendation_yaml("web"))).await, "web");
     assert_eq!(from_server(ResponseTemplate::new(302).insert_header("location", "/moved")).await, "moved");
 }
 

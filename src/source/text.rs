@@ -18,7 +18,7 @@ const MAX_DEPTH: usize = 64;
 /// The byte order mark.
 const BOM: char = '\u{feff}';
 
-const NO_OBJECT: &str = "expected a Recommendation, a VerticalPodAutoscaler or a KRR report";
+const EXPECTED_OBJECT: &str = "expected a Recommendation, a VerticalPodAutoscaler or a KRR report";
 
 /// Commonly misplaced fields: the field, a valid sibling that identifies the context, and a hint.
 const MISPLACED_FIELDS: [(&str, &str, &str); 2] = [
@@ -31,10 +31,10 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, usize> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units = bytes.chunks(2).map(|pair| unit([pair[0], pair.get(1).copied().unwrap_or(0)]));
         let mut line = 1;
-        let text = char::decode_utf16(units).map(|letter| {
-            let letter = letter.map_err(|_| line)?;
-            line += usize::from(letter == '\n');
-            Ok(letter)
+        let text = char::decode_utf16(units).map(|character| {
+            let character = character.map_err(|_| line)?;
+            line += usize::from(character == '\n');
+            Ok(character)
         });
         text.collect::<Result<String, usize>>()
     };
@@ -42,8 +42,8 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, usize> {
         [0xFE, 0xFF, ..] | [0, 1..=0xFF, ..] => utf16(u16::from_be_bytes)?,
         [0xFF, 0xFE, ..] | [1..=0xFF, 0, ..] => utf16(u16::from_le_bytes)?,
         _ => String::from_utf8(bytes).map_err(|error| {
-            let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            good.split(|byte| *byte == b'\n').count()
+            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+            valid.split(|byte| *byte == b'\n').count()
         })?,
     };
     if let Some(at) = text.find('\0') {
@@ -52,7 +52,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, usize> {
     if !text.contains(BOM) {
         return Ok(text);
     }
-    // Each of several concatenated files may have one.
+    // Each of several concatenated files may have a byte order mark.
     Ok(text.split_inclusive('\n').map(|line| line.strip_prefix(BOM).unwrap_or(line)).collect())
 }
 
@@ -100,7 +100,7 @@ impl<'a> Lines<'a> {
 
 pub fn documents(text: &str) -> Vec<Document<'_>> {
     let (mut documents, mut lines) = (Vec::new(), Lines::of(text));
-    for range in json(text).unwrap_or_else(|| yaml(text)) {
+    for range in split_json(text).unwrap_or_else(|| split_yaml(text)) {
         let (at, line) = (range.start, lines.before(range.start));
         let column = text[..at].rsplit('\n').next().map_or(0, |start| start.chars().count());
         documents.push(Document { number: documents.len() + 1, text: &text[range], start: at, before: (line, column) });
@@ -114,7 +114,7 @@ pub fn document_from(text: &str, start: usize) -> Document<'_> {
 }
 
 /// Splits a stream of JSON values. `None` if the text is not valid JSON.
-fn json(text: &str) -> Option<Vec<Range<usize>>> {
+fn split_json(text: &str) -> Option<Vec<Range<usize>>> {
     if !text.trim_start().starts_with(['{', '[']) {
         return None;
     }
@@ -130,26 +130,25 @@ fn json(text: &str) -> Option<Vec<Range<usize>>> {
 }
 
 /// Splits at document markers. YAML forbids them in content, even in block scalars.
-fn yaml(text: &str) -> Vec<Range<usize>> {
+fn split_yaml(text: &str) -> Vec<Range<usize>> {
     let (mut ranges, mut start, mut at, mut started) = (Vec::new(), 0, 0, false);
-    // No content has followed the last marker.
-    let mut is_prefix = true;
+    let mut is_before_content = true;
     for raw in text.split_inclusive('\n') {
         let line = raw.strip_prefix(BOM).unwrap_or(raw);
-        let is =
+        let has_marker =
             |marker| line.strip_prefix(marker).is_some_and(|rest: &str| rest.trim_start() != rest || rest.is_empty());
-        if started && is("---") {
+        if started && has_marker("---") {
             ranges.push(start..at);
             start = at;
         }
         // A byte order mark may precede each document, and is not part of it.
-        if raw.len() > line.len() && (is_prefix || is("---")) {
+        if raw.len() > line.len() && (is_before_content || has_marker("---")) {
             start = at + BOM.len_utf8();
         }
-        let is_marker = (is("---") || is("...")) && line.trim_end().len() == 3;
-        is_prefix = is_marker || is_prefix && (line.trim().is_empty() || line.starts_with('#'));
+        let is_marker = (has_marker("---") || has_marker("...")) && line.trim_end().len() == 3;
+        is_before_content = is_marker || is_before_content && (line.trim().is_empty() || line.starts_with('#'));
         at += raw.len();
-        if is("...") {
+        if has_marker("...") {
             ranges.extend(started.then_some(start..at));
             (start, started) = (at, false);
         } else {
@@ -165,13 +164,13 @@ impl Document<'_> {
     /// Like [`Self::read`], but also reports YAML syntax errors as such. Use it for the first parse.
     pub fn read_first<T: DeserializeOwned>(&self) -> Result<T, InputError> {
         from_str_with_options(self.text, options()).map_err(|error| {
-            let input_error = self.fault(&error);
+            let input_error = self.input_error(&error);
             let is_syntax =
                 matches!(error, Error::ExternalMessage { .. } | Error::Eof { .. } | Error::UnknownAnchor { .. });
             match error {
                 _ if is_syntax => InputError { text: format!("not valid YAML: {}", input_error.text), ..input_error },
                 Error::Unexpected { expected: "mapping start", .. } => {
-                    InputError { text: NO_OBJECT.to_owned(), ..input_error }
+                    InputError { text: EXPECTED_OBJECT.to_owned(), ..input_error }
                 }
                 _ => input_error,
             }
@@ -184,7 +183,7 @@ impl Document<'_> {
 
     pub fn read_with<'de, S: DeserializeSeed<'de>>(&'de self, seed: S) -> Result<S::Value, InputError> {
         let read = |deserializer: Deserializer<'de, '_>| seed.deserialize(deserializer);
-        with_deserializer_from_str_with_options(self.text, options(), read).map_err(|error| self.fault(&error))
+        with_deserializer_from_str_with_options(self.text, options(), read).map_err(|error| self.input_error(&error))
     }
 
     /// Converts a parser location to a position in the whole text.
@@ -200,7 +199,7 @@ impl Document<'_> {
         SourceSpan { line: self.before.0 + place.line, column, ..place }
     }
 
-    fn fault(&self, error: &Error) -> InputError {
+    fn input_error(&self, error: &Error) -> InputError {
         let place = error.location().filter(|location| *location != Location::UNKNOWN).map(|at| self.place(at));
         InputError { place, text: error_message(error) }
     }
@@ -216,23 +215,24 @@ fn options() -> Options {
     serde_saphyr::options! { budget: budget, with_snippet: false }
 }
 
-/// Words a deserialization error for the file's author.
+/// Formats a deserialization error for the file's author.
 fn error_message(error: &Error) -> String {
-    let elsewhere = |given: &str, expected: &[&'static str]| {
-        let is_it = |(field, beside, _): &&(&str, &str, &str)| *field == given && expected.contains(beside);
-        MISPLACED_FIELDS.iter().find(is_it).map(|(.., hint)| (*hint).to_owned())
+    let misplaced_hint = |given: &str, expected: &[&'static str]| {
+        let is_misplaced = |(field, sibling, _): &&(&str, &str, &str)| *field == given && expected.contains(sibling);
+        MISPLACED_FIELDS.iter().find(is_misplaced).map(|(.., hint)| (*hint).to_owned())
     };
-    let known = |given: &str, expected: &[&'static str], what: &str| match nearest(given, expected.iter().copied()) {
-        Some(near) => format!("did you mean {near:?}?"),
+    let hint_for = |given: &str, expected: &[&'static str], what: &str| match nearest(given, expected.iter().copied()) {
+        Some(closest) => format!("did you mean {closest:?}?"),
         None => format!("{what} {}", expected.join(", ")),
     };
     match error {
         Error::SerdeUnknownField { field, expected, .. } => {
-            let unknown = || format!("unknown field {}; {}", quote(field), known(field, expected, "valid fields are"));
-            elsewhere(field, expected).unwrap_or_else(unknown)
+            let unknown =
+                || format!("unknown field {}; {}", quote(field), hint_for(field, expected, "valid fields are"));
+            misplaced_hint(field, expected).unwrap_or_else(unknown)
         }
         Error::SerdeUnknownVariant { variant, expected, .. } => {
-            format!("{} is not a valid value; {}", quote(variant), known(variant, expected, "write one of"))
+            format!("{} is not a valid value; {}", quote(variant), hint_for(variant, expected, "write one of"))
         }
         Error::SerdeMissingField { field, .. } => format!("{field} is missing here"),
         Error::DuplicateMappingKey { key, .. } => {
@@ -314,14 +314,17 @@ mod tests {
     #[case("\u{feff}a: 1\n---\n\u{feff}b: 1\n\u{feff}---\nc: 1", &[(1, (0, 1), "a: 1\n"), (2, (2, 1), "b: 1\n"), (3, (3, 1), "---\nc: 1")])]
     #[case("", &[])]
     fn splits_documents(#[case] text: &str, #[case] want: &[(usize, (usize, usize), &str)]) {
-        let found = documents(text).into_iter().map(|one| (one.number, one.before, one.text)).collect::<Vec<_>>();
-        assert_eq!(found, want);
+        let actual = documents(text)
+            .into_iter()
+            .map(|document| (document.number, document.before, document.text))
+            .collect::<Vec<_>>();
+        assert_eq!(actual, want);
     }
 
     proptest! {
         #[test]
         fn documents_never_exceed_the_text(text in "(\\.|-|---|\\.\\.\\.|\n|\r| |a: 1|\\{|\\}|%|#|ü){0,30}") {
-            let all = documents(&text).iter().map(|one| one.text.len()).sum::<usize>();
+            let all = documents(&text).iter().map(|document| document.text.len()).sum::<usize>();
             prop_assert!(all <= text.len());
         }
 

@@ -12,15 +12,15 @@ thread_local! {
     static NOTICE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Formats the recommendations and notices from loading `text` in the scope `scope`.
+/// Formats the recommendations and notices from loading `text` in `scope`.
 fn show_in(scope: &SourceScope, text: &str, validates_containers: bool) -> String {
     let notice = |text: &str| NOTICE.with_borrow_mut(|output| *output = format!("{text}\n"));
     let sources =
         Sources { files: &[], recursive: false, notice, scope, validates_containers, strict: false, named: None };
-    let read = read_text("in", text, &sources).and_then(|found| select_in_scope(found, "in", &sources));
+    let read = read_text("in", text, &sources).and_then(|contents| select_in_scope(contents, "in", &sources));
     let read = match read {
         Err(error) => error.to_string(),
-        Ok(all) => all.iter().map(|one| show_one(one) + "\n").collect(),
+        Ok(all) => all.iter().map(|loaded| show_one(loaded) + "\n").collect(),
     };
     read + &NOTICE.take()
 }
@@ -29,18 +29,22 @@ fn show(text: &str) -> String {
     show_in(&SourceScope { namespace: "here".into(), ..SourceScope::default() }, text, true)
 }
 
-fn show_one(one: &LoadedRecommendation) -> String {
-    let recommendation = &one.recommendation;
-    let follow =
-        one.advice.as_ref().map(|advice| advice.proportional_limits.iter().cloned().collect::<Vec<_>>().join(","));
+fn show_one(loaded: &LoadedRecommendation) -> String {
+    let recommendation = &loaded.recommendation;
+    let proportional =
+        loaded.advice.as_ref().map(|advice| advice.proportional_limits.iter().cloned().collect::<Vec<_>>().join(","));
     let containers =
         recommendation.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
-    let (origin, namespace, workload) = (&one.origin, &recommendation.workload.namespace, &recommendation.workload);
-    format!("{origin} {namespace}/{workload} {} [limits follow: {}]", containers.join(" "), follow.unwrap_or_default())
+    let (origin, namespace, workload) = (&loaded.origin, &recommendation.workload.namespace, &recommendation.workload);
+    format!(
+        "{origin} {namespace}/{workload} {} [limits follow: {}]",
+        containers.join(" "),
+        proportional.unwrap_or_default()
+    )
 }
 
 /// Output of the VPA 1.8 recommender.
-const AUTOSCALER: &str = r#"{"apiVersion": "autoscaling.k8s.io/v1", "kind": "VerticalPodAutoscaler",
+const VPA: &str = r#"{"apiVersion": "autoscaling.k8s.io/v1", "kind": "VerticalPodAutoscaler",
  "metadata": {"name": "web", "namespace": "shop", "managedFields": []},
  "spec": {"targetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "updatePolicy": {"updateMode": "Off"},
   "resourcePolicy": {"containerPolicies": [{"containerName": "istio-proxy", "mode": "Off"}, {"containerName": "log", "controlledValues": "RequestsOnly"}]}},
@@ -50,19 +54,17 @@ const AUTOSCALER: &str = r#"{"apiVersion": "autoscaling.k8s.io/v1", "kind": "Ver
   {"containerName": "istio-proxy", "target": {"cpu": "1"}}]}}}"#;
 
 #[test]
-fn a_vertical_pod_autoscaler() {
-    assert_snapshot!(show(AUTOSCALER), @"in:1 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [limits follow: app]");
-    let without_status =
-        AUTOSCALER.split_once(" \"status\"").unwrap().0.trim_end().trim_end_matches(',').to_owned() + "}";
+fn a_vpa_is_read() {
+    assert_snapshot!(show(VPA), @"in:1 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [limits follow: app]");
+    let without_status = VPA.split_once(" \"status\"").unwrap().0.trim_end().trim_end_matches(',').to_owned() + "}";
     assert!(
         show(&without_status)
             .contains("deployment/web (its VerticalPodAutoscaler has no recommendation in its status yet")
     );
     assert!(
-        show(&AUTOSCALER.replace("\"Deployment\"", "\"CronJob\""))
-            .contains("a \"CronJob\" of \"apps/v1\" cannot be resized")
+        show(&VPA.replace("\"Deployment\"", "\"CronJob\"")).contains("a \"CronJob\" of \"apps/v1\" cannot be resized")
     );
-    assert!(show(&AUTOSCALER.replace("63m", "x")).contains("target.cpu: \"x\" is not a quantity"));
+    assert!(show(&VPA.replace("63m", "x")).contains("target.cpu: \"x\" is not a quantity"));
 }
 
 /// The format used in KRR's own tests.
@@ -77,7 +79,7 @@ const REPORT: &str = r#"{"scans": [
   "recommended": {"requests": {"cpu": {"value": 0.01}}}}], "score": 50, "strategy": {"name": "simple", "settings": {}}}"#;
 
 #[test]
-fn a_report_of_krr() {
+fn a_krr_report_is_read() {
     assert_snapshot!(show(REPORT), @r#"
     in:2 shop/deployment/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [limits follow: ]
     skipped from in: 2 entries: deployment/web (KRR recommends nothing); cronjob/backup (a "CronJob" is not supported in reports)
@@ -88,7 +90,7 @@ fn a_report_of_krr() {
 
 /// KRR's `simple-limit` strategy can recommend a request above the limit.
 #[test]
-fn one_invalid_entry_of_a_report_is_named_and_the_others_are_taken() {
+fn an_invalid_report_entry_is_named_and_skipped() {
     let entry = |name: &str, cpu: &str| {
         format!(
             r#"{{"object": {{"name": "{name}", "container": "app", "namespace": "shop", "kind": "Deployment"}},
@@ -106,7 +108,7 @@ fn one_invalid_entry_of_a_report_is_named_and_the_others_are_taken() {
 }
 
 #[test]
-fn the_tables_of_krr() {
+fn krr_csv_formats_are_read() {
     let formatted_csv = "Namespace,Name,Pods,Old Pods,Type,Container,Severity,CPU Diff,CPU Requests,CPU Limits,Memory Diff,Memory Requests,Memory Limits\r\n\
                   shop,web,2,1,Deployment,app,CRITICAL,-87m,(-43m) 50m -> 6m,2.0 -> unset,-4096Mi,(-2048Mi) 2048Mi -> 100Mi,2Gi -> 100Mi\r\n\
                   ,,,,,log,GOOD,,\"unset -> 10m\",unset,,? -> ?,unset\r\n";
@@ -128,30 +130,30 @@ fn report(entries: &[String]) -> String {
     format!("{{\"scans\": [{}]}}", entries.join(",\n"))
 }
 
-fn stands(namespace: &str, is_explicit: bool, context: &str) -> SourceScope {
+fn scope_of(namespace: &str, is_explicit: bool, context: &str) -> SourceScope {
     SourceScope { namespace: namespace.into(), is_explicit, context: Some(context.into()) }
 }
 
 #[test]
 fn entries_of_other_clusters_are_ignored() {
     let both = report(&[entry("eu", "shop", "web", "\"?\""), entry("us", "shop", "web", "3.0")]);
-    assert_snapshot!(show_in(&stands("shop", false, "kind"), &both, true), @r#"in: this report covers several clusters ("eu", "us"): choose one with --context (or, for a rollout, several with --contexts eu,us), or report on one with krr simple -c eu"#);
-    assert_snapshot!(show_in(&stands("shop", false, "us"), &both, true), @r#"
+    assert_snapshot!(show_in(&scope_of("shop", false, "kind"), &both, true), @r#"in: this report covers several clusters ("eu", "us"): choose one with --context (or, for a rollout, several with --contexts eu,us), or report on one with krr simple -c eu"#);
+    assert_snapshot!(show_in(&scope_of("shop", false, "us"), &both, true), @r#"
     in:2 shop/deployment/web app=requests.cpu=3 [limits follow: ]
     in covers "eu", "us"; using only "us"
     "#);
-    assert_snapshot!(show_in(&stands("shop", false, "eu"), &both, true), @r#"in has unusable entries: 1 entry: deployment/web (KRR recommends nothing)in covers "eu", "us"; using only "eu""#);
+    assert_snapshot!(show_in(&scope_of("shop", false, "eu"), &both, true), @r#"in has unusable entries: 1 entry: deployment/web (KRR recommends nothing)in covers "eu", "us"; using only "eu""#);
 }
 
 #[test]
 fn an_explicit_namespace_filters_entries() {
     let both = report(&[entry("eu", "shop", "web", "0.8"), entry("eu", "staging", "web", "0.02")]);
-    assert_snapshot!(show_in(&stands("shop", true, "eu"), &both, true), @r"
+    assert_snapshot!(show_in(&scope_of("shop", true, "eu"), &both, true), @r"
     in:1 shop/deployment/web app=requests.cpu=800m [limits follow: ]
     skipped from in: recommendations for other namespaces (staging): 1
     ");
-    assert_snapshot!(show_in(&stands("mail", true, "eu"), &both, true), @"in has no recommendation for namespace mail, only for shop, staging: omit -n, or use one of those");
-    assert_snapshot!(show_in(&stands("mail", false, "eu"), &both, true), @r"
+    assert_snapshot!(show_in(&scope_of("mail", true, "eu"), &both, true), @"in has no recommendation for namespace mail, only for shop, staging: omit -n, or use one of those");
+    assert_snapshot!(show_in(&scope_of("mail", false, "eu"), &both, true), @r"
     in:1 shop/deployment/web app=requests.cpu=800m [limits follow: ]
     in:2 staging/deployment/web app=requests.cpu=20m [limits follow: ]
     ");
@@ -161,13 +163,13 @@ const COLUMNS: &str = "Namespace,Name,Type,Container,CPU Requests Recommended,Me
 
 /// The same recommendation in each format and export variant.
 #[rstest]
-#[case::the_report(&report(&[entry("eu", "shop", "web", "0.03")]))]
-#[case::behind_a_log(&format!("{{\"level\": \"info\"}}\nReading eu [1/2]\n{}\nDone.", report(&[entry("eu", "shop", "web", "0.03")])))]
+#[case::json(&report(&[entry("eu", "shop", "web", "0.03")]))]
+#[case::after_log_lines(&format!("{{\"level\": \"info\"}}\nReading eu [1/2]\n{}\nDone.", report(&[entry("eu", "shop", "web", "0.03")])))]
 #[case::python_writes_nan(&report(&[entry("eu", "shop", "web", "0.03"), entry("eu", "shop", "api", "NaN")]))]
 #[case::yaml(
     "clusterSummary: {}\nscans:\n- object: {cluster: eu, name: web, container: app, namespace: shop, kind: Deployment}\n  recommended: {requests: {cpu: {value: 0.03}}}\nscore: 5\n"
 )]
-#[case::yaml_behind_a_log(
+#[case::yaml_after_log_lines(
     "Reading: eu: now\nscans:\n- {object: {name: web, container: app, namespace: shop, kind: Deployment}, recommended: {requests: {cpu: 0.03}}}\n"
 )]
 #[case::table(&format!("{COLUMNS}\nshop,web,Deployment,app,0.03,unset\n"))]
@@ -176,7 +178,7 @@ const COLUMNS: &str = "Namespace,Name,Type,Container,CPU Requests Recommended,Me
 #[case::tabs_and_a_title(&format!("Report\n\n{}\nshop\tweb\tDeployment\tapp\t\"0,03\"\tunset\n", COLUMNS.replace(',', "\t")))]
 #[case::totals(&format!("{COLUMNS}\nshop,web,Deployment,app,0.03,unset\nTotal,,,,0.03,\n"))]
 #[case::quotes(&format!("\"{}\"\n\"shop\",\"web\",\"Deployment\",\"app\",\"0.03\",\"unset\"\n", COLUMNS.replace(',', "\",\"")))]
-fn one_value_in_many_forms(#[case] text: &str) {
+fn every_format_gives_the_same_recommendation(#[case] text: &str) {
     let shown = show(text);
     let first = shown.lines().next().unwrap_or_default().split_once(' ').unwrap_or_default().1;
     assert_eq!(first, "shop/deployment/web app=requests.cpu=30m [limits follow: ]", "{shown}");
@@ -192,8 +194,8 @@ fn the_last_column_of_a_table_from_windows_is_read() {
 #[test]
 fn a_continuation_row_requires_container_validation() {
     let text = format!("{COLUMNS}\nshop,redis,Deployment,app,0.02,unset\n,,,server,0.8,unset\n");
-    assert_snapshot!(show_in(&stands("shop", false, "eu"), &text, true), @"in:2 shop/deployment/redis app=requests.cpu=20m server=requests.cpu=800m [limits follow: ]");
-    assert_snapshot!(show_in(&stands("shop", false, "eu"), &text, false), @r#"
+    assert_snapshot!(show_in(&scope_of("shop", false, "eu"), &text, true), @"in:2 shop/deployment/redis app=requests.cpu=20m server=requests.cpu=800m [limits follow: ]");
+    assert_snapshot!(show_in(&scope_of("shop", false, "eu"), &text, false), @r#"
     in:3:1: container "server" may belong to another workload named "redis": this table omits the kind; use krr's csv-raw
       |
     3 | ,,,server,0.8,unset
@@ -206,7 +208,7 @@ fn an_unusable_vpa_does_not_block_others() {
     let list = |items: &str| format!("apiVersion: v1\nkind: List\nitems:\n{items}");
     let without_status = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps/v1, kind: Deployment, name: new}}\n";
     let kruise = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, name: db}}\n";
-    assert_snapshot!(show(&list(&format!("{without_status}- {}\n{kruise}", AUTOSCALER.replace('\n', " ")))), @r#"
+    assert_snapshot!(show(&list(&format!("{without_status}- {}\n{kruise}", VPA.replace('\n', " ")))), @r#"
     in:7 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [limits follow: app]
     skipped from in: 2 entries: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized); deployment/new (its VerticalPodAutoscaler has no recommendation in its status yet)
     "#);

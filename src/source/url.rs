@@ -58,8 +58,8 @@ pub fn masked(text: &str) -> Cow<'_, str> {
     let Some((scheme, rest)) = text.split_once("//").filter(|(_, rest)| rest.contains(['@', '?'])) else {
         return Cow::Borrowed(text);
     };
-    let (user, place) = rest.rsplit_once('@').map_or(("", rest), |(_, place)| ("...@", place));
-    Cow::Owned(format!("{scheme}//{user}{}", place.split('?').next().unwrap_or(place)))
+    let (user, address) = rest.rsplit_once('@').map_or(("", rest), |(_, address)| ("...@", address));
+    Cow::Owned(format!("{scheme}//{user}{}", address.split('?').next().unwrap_or(address)))
 }
 
 /// Downloads a URL. Returns its redacted form and the body.
@@ -67,7 +67,7 @@ pub async fn read(argument: &str) -> Result<(String, String), SourceError> {
     let malformed = |why: String| UrlError::Malformed { url: clean(&masked(argument)), why };
     let url = Url::parse(argument).map_err(|error| malformed(error.to_string()))?;
     let name = redacted(&url);
-    if !allowed(&url) {
+    if !is_allowed(&url) {
         return Err(UrlError::Scheme { url: name }.into());
     }
     let failed = |source: reqwest::Error| UrlError::Unreachable {
@@ -79,9 +79,9 @@ pub async fn read(argument: &str) -> Result<(String, String), SourceError> {
     if !response.status().is_success() {
         return Err(UrlError::Status { url: name, status: response.status().to_string() }.into());
     }
-    let html = is_html(&response);
+    let has_html_type = is_html(&response);
     let text = body(response, &name).await?;
-    if html || text.trim_start().starts_with('<') {
+    if has_html_type || text.trim_start().starts_with('<') {
         return Err(UrlError::Html { url: name }.into());
     }
     Ok((name, text))
@@ -94,7 +94,7 @@ fn client() -> Result<Client, reqwest::Error> {
         let from_https = attempt.previous().last().is_some_and(|url| url.scheme() == "https");
         if attempt.previous().len() > MAX_REDIRECTS {
             attempt.error("too many redirects")
-        } else if !allowed(attempt.url()) || (from_https && attempt.url().scheme() != "https") {
+        } else if !is_allowed(attempt.url()) || (from_https && attempt.url().scheme() != "https") {
             attempt.error("redirected to an address that is not https")
         } else {
             attempt.follow()
@@ -107,7 +107,7 @@ fn client() -> Result<Client, reqwest::Error> {
         .build()
 }
 
-fn allowed(url: &Url) -> bool {
+fn is_allowed(url: &Url) -> bool {
     let host = url.host_str().unwrap_or("");
     match url.scheme() {
         "https" => !host.is_empty(),
@@ -120,8 +120,8 @@ fn allowed(url: &Url) -> bool {
 }
 
 fn is_html(response: &Response) -> bool {
-    let kind = response.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    kind.is_some_and(|kind| kind.to_ascii_lowercase().starts_with("text/html"))
+    let content_type = response.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    content_type.is_some_and(|content_type| content_type.to_ascii_lowercase().starts_with("text/html"))
 }
 
 /// Reads the body, stopping one chunk past the size limit regardless of `Content-Length`.

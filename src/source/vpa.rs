@@ -93,8 +93,8 @@ impl VpaObject {
         origin: Origin,
     ) -> Result<LoadedRecommendation, UnusableEntry> {
         let Target { api_version, kind, name } = self.spec.target_ref;
-        let who = format!("{}/{name}", kind.to_lowercase());
-        let unusable = |why: InputError| UnusableEntry { workload: who.clone(), error: why };
+        let workload_label = format!("{}/{name}", kind.to_lowercase());
+        let unusable = |why: InputError| UnusableEntry { workload: workload_label.clone(), error: why };
         let place = origin.place();
         let version = api_version.as_deref().unwrap_or(WorkloadKind::API_VERSION);
         let known = WorkloadKind::RECOMMENDED.into_iter().find(|known| known.name() == kind);
@@ -112,14 +112,15 @@ impl VpaObject {
         let policies = self.spec.resource_policy.and_then(|policy| policy.container_policies).unwrap_or_default();
         let (mut containers, mut proportional_limits) = (ContainerResources::new(), BTreeSet::new());
         for VpaContainerRecommendation { container_name: name, target } in recommended {
-            let of =
+            let policy_for =
                 |name: &str| policies.iter().find(|policy| policy.container_name.as_deref().unwrap_or("*") == name);
-            let policy = of(&name).or_else(|| of("*"));
-            let says = |value: fn(&ContainerPolicy) -> Option<&str>, word| policy.and_then(value) == Some(word);
-            if says(|policy| policy.mode.as_deref(), "Off") {
+            let policy = policy_for(&name).or_else(|| policy_for("*"));
+            let policy_equals =
+                |value: fn(&ContainerPolicy) -> Option<&str>, expected| policy.and_then(value) == Some(expected);
+            if policy_equals(|policy| policy.mode.as_deref(), "Off") {
                 continue;
             }
-            if !says(|policy| policy.controlled_values.as_deref(), "RequestsOnly") {
+            if !policy_equals(|policy| policy.controlled_values.as_deref(), "RequestsOnly") {
                 proportional_limits.insert(name.clone());
             }
             containers.insert(name, target.requests(document).map_err(unusable)?);
@@ -133,15 +134,15 @@ impl VpaObject {
 
 impl Amounts {
     fn requests(&self, document: &Document<'_>) -> Result<Resources, InputError> {
-        let mut out = Resources::default();
+        let mut requests = Resources::default();
         for (name, key, given) in
             [("cpu", ResourceKey::RequestsCpu, &self.cpu), ("memory", ResourceKey::RequestsMemory, &self.memory)]
         {
             let Some(given) = given else { continue };
             let value = quantity::parse(key, &given.value);
             let error = |why| InputError::at(document.place(given.referenced), format!("target.{name}: {why}"));
-            out.set(key, Some(value.map_err(error)?));
+            requests.set(key, Some(value.map_err(error)?));
         }
-        Ok(out)
+        Ok(requests)
     }
 }

@@ -1,5 +1,5 @@
-//! Storage of the record in a ConfigMap. Like the Lease, it lives in the workload's namespace and is owned by the
-//! workload, so it is garbage-collected with it. Writes are compare-and-swap on the resourceVersion.
+//! Storage of the record in a ConfigMap. Like the Lease, it lives in the workload's namespace and is garbage-collected
+//! with the workload, which owns it. Writes are compare-and-swap on the resourceVersion.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,9 +29,9 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// Set on every kapr object, so that `status -A` needs only one list.
 const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "kubectl-kapr");
-const KIND: &str = "kapr.dev/workload-kind";
-const NAME: &str = "kapr.dev/workload-name";
-pub(super) const UID: &str = "kapr.dev/workload-uid";
+const KIND_LABEL: &str = "kapr.dev/workload-kind";
+const NAME_ANNOTATION: &str = "kapr.dev/workload-name";
+pub(super) const UID_ANNOTATION: &str = "kapr.dev/workload-uid";
 
 /// How long a successful health probe is shared between the runs of this process.
 const PROBE_TTL: Duration = Duration::from_secs(1);
@@ -61,28 +61,28 @@ impl KubeStore {
     /// Starts an informer for the records of a namespace.
     pub fn start_informer(&self, namespace: &str) {
         let api = Api::<ConfigMap>::namespaced(self.read.clone(), namespace);
-        let watched = Reflector::of(api, Config::default().labels(&record_selector()), |map| {
+        let cache = Reflector::of(api, Config::default().labels(&record_selector()), |map| {
             let mut map = map.clone();
             map.metadata.managed_fields = None;
             Some(map)
         });
-        self.caches.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.to_owned(), Arc::new(watched));
+        self.caches.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.to_owned(), Arc::new(cache));
     }
 
     /// Reads the record from the cache if there is one. A stale read is safe, because a write based on it conflicts.
     pub async fn get_cached(&self, owner: &RecordOwner) -> Result<StoredRecord, StoreError> {
         match self.cached(owner).await {
-            Some(mut maps) => stored_or_none(owner, maps.pop()),
+            Some(mut maps) => decode_or_empty(owner, maps.pop()),
             None => self.read(owner).await,
         }
     }
 
     /// The cached record, as a list of zero or one. `None` if there is no synced cache.
     async fn cached(&self, owner: &RecordOwner) -> Option<Vec<ConfigMap>> {
-        let watched =
+        let cache =
             self.caches.lock().unwrap_or_else(PoisonError::into_inner).get(&owner.workload.namespace).cloned()?;
         let name = Some(object_name(&owner.workload));
-        watched.list(|map| map.metadata.name == name).await
+        cache.list(|map| map.metadata.name == name).await
     }
 
     fn api(&self, owner: &RecordOwner) -> Api<ConfigMap> {
@@ -97,7 +97,7 @@ impl KubeStore {
 
 /// The label selector of all records.
 fn record_selector() -> String {
-    format!("{}={},{KIND}", MANAGED_BY.0, MANAGED_BY.1)
+    format!("{}={},{KIND_LABEL}", MANAGED_BY.0, MANAGED_BY.1)
 }
 
 /// The name of the record and lease, such as `kapr-deployment-web`. A long name is truncated and gets a hash suffix.
@@ -119,8 +119,11 @@ pub(super) fn metadata(record_owner: &RecordOwner) -> ObjectMeta {
     ObjectMeta {
         name: Some(object_name(workload)),
         namespace: Some(workload.namespace.clone()),
-        labels: Some(BTreeMap::from([label(MANAGED_BY.0, MANAGED_BY.1), label(KIND, workload.kind.singular())])),
-        annotations: Some(BTreeMap::from([label(NAME, &workload.name), label(UID, &record_owner.uid)])),
+        labels: Some(BTreeMap::from([label(MANAGED_BY.0, MANAGED_BY.1), label(KIND_LABEL, workload.kind.singular())])),
+        annotations: Some(BTreeMap::from([
+            label(NAME_ANNOTATION, &workload.name),
+            label(UID_ANNOTATION, &record_owner.uid),
+        ])),
         owner_references: Some(vec![owner]),
         ..ObjectMeta::default()
     }
@@ -128,7 +131,7 @@ pub(super) fn metadata(record_owner: &RecordOwner) -> ObjectMeta {
 
 impl Store for KubeStore {
     async fn read(&self, owner: &RecordOwner) -> Result<StoredRecord, StoreError> {
-        stored_or_none(owner, self.find(owner).await?)
+        decode_or_empty(owner, self.find(owner).await?)
     }
 
     async fn read_changed(&self, owner: &RecordOwner, known: &Version) -> Result<Option<StoredRecord>, StoreError> {
@@ -144,7 +147,7 @@ impl Store for KubeStore {
             return Ok(None);
         }
         let map = self.find(owner).await?;
-        if is_known(map.as_ref()) { Ok(None) } else { stored_or_none(owner, map).map(Some) }
+        if is_known(map.as_ref()) { Ok(None) } else { decode_or_empty(owner, map).map(Some) }
     }
 
     async fn probe(&self, owner: &RecordOwner) -> Result<(), StoreError> {
@@ -158,25 +161,25 @@ impl Store for KubeStore {
         owner: &RecordOwner,
         version: &Version,
         append: &Append,
-        fold: Option<&CompactedHistory>,
+        compacted: Option<&CompactedHistory>,
     ) -> Result<Version, StoreError> {
         let packed = encoding::pack(append);
         let (written, keys) = match version {
             Version::Absent => {
                 let key = encoding::key(1);
-                (self.create(owner, &key, packed, fold, None).await, vec![key])
+                (self.create(owner, &key, packed, compacted, None).await, vec![key])
             }
             Version::Foreign { resource_version } => {
                 let key = encoding::key(1);
-                (self.create(owner, &key, packed, fold, Some(resource_version)).await, vec![key])
+                (self.create(owner, &key, packed, compacted, Some(resource_version)).await, vec![key])
             }
             Version::Present { resource_version, keys } => {
                 let key = encoding::key(keys.last().and_then(|key| encoding::sequence_number(key)).unwrap_or(0) + 1);
-                let patch = patch(resource_version, &key, &packed, fold.map(|folded| (folded, keys.as_slice())));
+                let patch = patch(resource_version, &key, &packed, compacted.map(|history| (history, keys.as_slice())));
                 let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
                 let name = object_name(&owner.workload);
                 let response = self.api(owner).patch(&name, &params, &Patch::Merge(patch)).await;
-                let retained = if fold.is_some() { &[] } else { keys.as_slice() };
+                let retained = if compacted.is_some() { &[] } else { keys.as_slice() };
                 (response, retained.iter().cloned().chain([key]).collect())
             }
         };
@@ -212,7 +215,7 @@ impl Store for KubeStore {
             .into_iter()
             .filter_map(|map| {
                 let owner = record_owner_of(&map)?;
-                let stored = stored(&owner, map);
+                let stored = decode_record(&owner, map);
                 Some((owner, stored))
             })
             .collect())
@@ -230,11 +233,11 @@ impl KubeStore {
         owner: &RecordOwner,
         key: &str,
         packed: Vec<u8>,
-        fold: Option<&CompactedHistory>,
+        compacted: Option<&CompactedHistory>,
         replaces: Option<&str>,
     ) -> kube::Result<ConfigMap> {
         let mut data = BTreeMap::from([(key.to_owned(), ByteString(packed))]);
-        data.extend(fold.map(|folded| (encoding::FOLDED.to_owned(), ByteString(encoding::pack(folded)))));
+        data.extend(compacted.map(|history| (encoding::FOLDED.to_owned(), ByteString(encoding::pack(history)))));
         let mut map = ConfigMap { metadata: metadata(owner), binary_data: Some(data), ..ConfigMap::default() };
         let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
         match replaces {
@@ -248,11 +251,11 @@ impl KubeStore {
 }
 
 /// Builds a JSON merge patch. The resourceVersion makes it a compare-and-swap, and `null` deletes compacted entries.
-fn patch(resource_version: &str, key: &str, packed: &[u8], fold: Option<(&CompactedHistory, &[String])>) -> Value {
+fn patch(resource_version: &str, key: &str, packed: &[u8], compacted: Option<(&CompactedHistory, &[String])>) -> Value {
     let mut data = serde_json::Map::new();
-    if let Some((folded, keys)) = fold {
+    if let Some((history, keys)) = compacted {
         data.extend(keys.iter().map(|key| (key.clone(), Value::Null)));
-        data.insert(encoding::FOLDED.to_owned(), STANDARD.encode(encoding::pack(folded)).into());
+        data.insert(encoding::FOLDED.to_owned(), STANDARD.encode(encoding::pack(history)).into());
     }
     data.insert(key.to_owned(), STANDARD.encode(packed).into());
     json!({"metadata": {"resourceVersion": resource_version}, "binaryData": data})
@@ -260,21 +263,26 @@ fn patch(resource_version: &str, key: &str, packed: &[u8], fold: Option<(&Compac
 
 fn record_owner_of(map: &ConfigMap) -> Option<RecordOwner> {
     let annotations = map.metadata.annotations.as_ref()?;
-    let kind = WorkloadKind::parse(map.metadata.labels.as_ref()?.get(KIND)?)?;
-    let workload =
-        WorkloadRef { kind, namespace: map.metadata.namespace.clone()?, name: annotations.get(NAME)?.clone() };
+    let kind = WorkloadKind::parse(map.metadata.labels.as_ref()?.get(KIND_LABEL)?)?;
+    let workload = WorkloadRef {
+        kind,
+        namespace: map.metadata.namespace.clone()?,
+        name: annotations.get(NAME_ANNOTATION)?.clone(),
+    };
     // Annotations can be forged, so the ConfigMap's name must match the workload that they name.
-    let genuine = is_valid_name(&workload.name, 253) && map.metadata.name == Some(object_name(&workload));
-    genuine.then(|| annotations.get(UID).cloned().map(|uid| RecordOwner { workload, uid }))?
+    let is_genuine = is_valid_name(&workload.name, 253) && map.metadata.name == Some(object_name(&workload));
+    is_genuine.then(|| annotations.get(UID_ANNOTATION).cloned().map(|uid| RecordOwner { workload, uid }))?
 }
 
-fn stored_or_none(owner: &RecordOwner, map: Option<ConfigMap>) -> Result<StoredRecord, StoreError> {
-    map.map_or(Ok(StoredRecord { record: Record::default(), version: Version::Absent }), |map| stored(owner, map))
+fn decode_or_empty(owner: &RecordOwner, map: Option<ConfigMap>) -> Result<StoredRecord, StoreError> {
+    map.map_or(Ok(StoredRecord { record: Record::default(), version: Version::Absent }), |map| {
+        decode_record(owner, map)
+    })
 }
 
-fn stored(owner: &RecordOwner, map: ConfigMap) -> Result<StoredRecord, StoreError> {
+fn decode_record(owner: &RecordOwner, map: ConfigMap) -> Result<StoredRecord, StoreError> {
     let resource_version = map.metadata.resource_version.clone().unwrap_or_default();
-    let uid = map.metadata.annotations.as_ref().and_then(|annotations| annotations.get(UID));
+    let uid = map.metadata.annotations.as_ref().and_then(|annotations| annotations.get(UID_ANNOTATION));
     if uid.is_some_and(|uid| *uid != owner.uid) {
         return Ok(StoredRecord { record: Record::default(), version: Version::Foreign { resource_version } });
     }

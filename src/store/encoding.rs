@@ -37,8 +37,8 @@ pub fn pack<T: Serialize>(value: &T) -> Vec<u8> {
 fn unpack<T: DeserializeOwned>(bytes: &[u8], budget: &mut u64) -> Result<T, String> {
     let mut json = Vec::new();
     let read = GzDecoder::new(bytes).take(*budget + 1).read_to_end(&mut json).map_err(|e| format!("not gzip: {e}"))?;
-    let left = budget.checked_sub(u64::try_from(read).unwrap_or(u64::MAX));
-    *budget = left.ok_or_else(|| format!("the record unpacks to more than {} MiB", MAX_DECOMPRESSED >> 20))?;
+    let remaining = budget.checked_sub(u64::try_from(read).unwrap_or(u64::MAX));
+    *budget = remaining.ok_or_else(|| format!("the record unpacks to more than {} MiB", MAX_DECOMPRESSED >> 20))?;
     serde_json::from_slice(&json).map_err(|e| e.to_string())
 }
 
@@ -55,7 +55,7 @@ fn newer_format_error(bytes: &[u8]) -> Option<String> {
 /// Decodes a ConfigMap's data into the record and its entry keys, in order. Unknown keys are ignored.
 pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>), String> {
     let mut budget = MAX_DECOMPRESSED;
-    let folded = match data.get(FOLDED) {
+    let compacted = match data.get(FOLDED) {
         Some(bytes) => unpack::<CompactedHistory>(bytes, &mut budget).map_err(|error| {
             data.values()
                 .next()
@@ -76,7 +76,7 @@ pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>),
             read.map_err(|error| newer_format_error(&data[key]).unwrap_or_else(|| format!("key {key}: {error}")))
         })
         .collect::<Result<Vec<_>, _>>()?;
-    let record = Record::replay(folded, appends).map_err(|e| e.to_string())?;
+    let record = Record::replay(compacted, appends).map_err(|e| e.to_string())?;
     Ok((record, keys))
 }
 
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_is_refused() {
+    fn a_decompression_bomb_is_rejected() {
         let bomb = pack(&"a".repeat(usize::try_from(MAX_DECOMPRESSED).unwrap() + 10));
         assert!(decode(&BTreeMap::from([(key(1), bomb)])).unwrap_err().contains("more than 32 MiB"));
     }
@@ -143,20 +143,20 @@ mod tests {
         }
 
         #[test]
-        fn corrupt_gzip_does_not_panic(at in any::<prop::sample::Index>(), put in any::<u8>(), cut in any::<prop::sample::Index>()) {
+        fn corrupt_gzip_does_not_panic(at in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<prop::sample::Index>()) {
             let mut bytes = pack(&append(SCHEMA));
             let (at, cut) = (at.index(bytes.len()), cut.index(bytes.len() + 1));
-            bytes[at] = put;
+            bytes[at] = byte;
             bytes.truncate(cut);
             let _ = decode(&BTreeMap::from([(key(1), bytes)]));
         }
 
         #[test]
-        fn corrupt_json_fails_or_round_trips(at in any::<prop::sample::Index>(), length in 0usize..20, put in "[\\[\\]{}\",:0-9a-z-]{0,12}") {
+        fn corrupt_json_fails_or_round_trips(at in any::<prop::sample::Index>(), length in 0usize..20, replacement in "[\\[\\]{}\",:0-9a-z-]{0,12}") {
             let mut text = serde_json::to_string(&append(SCHEMA)).unwrap();
             let start = at.index(text.len());
             let end = (start + length).min(text.len());
-            text.replace_range(start..end, &put);
+            text.replace_range(start..end, &replacement);
             let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
             encoder.write_all(text.as_bytes()).unwrap();
             let read = decode(&BTreeMap::from([(key(1), encoder.finish().unwrap())]));

@@ -9,7 +9,7 @@ use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
-use super::configmap::{KubeStore, UID, metadata, object_name, read_error, write_error};
+use super::configmap::{KubeStore, UID_ANNOTATION, metadata, object_name, read_error, write_error};
 use super::{LeaseClaim, RecordOwner, StoreError};
 use crate::core::lease::{LEASE_DURATION, LeaseView};
 
@@ -78,7 +78,7 @@ pub(super) async fn acquire(
 /// Acquires the lease only if it is free and belongs to this workload.
 async fn acquire_if_free(store: &KubeStore, owner: &RecordOwner, acquired: &LeaseSpec) -> kube::Result<Lease> {
     let body = json!([
-        {"op": "test", "path": format!("/metadata/annotations/{}", UID.replace('/', "~1")), "value": owner.uid},
+        {"op": "test", "path": format!("/metadata/annotations/{}", UID_ANNOTATION.replace('/', "~1")), "value": owner.uid},
         {"op": "test", "path": "/spec/holderIdentity", "value": null},
         {"op": "replace", "path": "/spec", "value": acquired},
     ]);

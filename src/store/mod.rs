@@ -111,14 +111,14 @@ pub trait Store {
         }
     }
 
-    /// Appends to the record if it is still at `version`. With `fold`, the same write replaces all earlier entries with
-    /// their compacted form.
+    /// Appends to the record if it is still at `version`. If `compacted` is given, it replaces all earlier entries in
+    /// the same write.
     fn append(
         &self,
         owner: &RecordOwner,
         version: &Version,
         append: &Append,
-        fold: Option<&CompactedHistory>,
+        compacted: Option<&CompactedHistory>,
     ) -> impl Future<Output = Result<Version, StoreError>> + Send;
 
     fn read_lease(&self, owner: &RecordOwner) -> impl Future<Output = Result<Option<LeaseView>, StoreError>> + Send;

@@ -19,9 +19,9 @@ use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::testing;
 
 const PODS: usize = 10_000;
-const BLOCKS: usize = 200;
+const DISTINCT_BASELINES: usize = 200;
 /// A ConfigMap's total data limit (the API server's `MaxSecretSize`).
-const LIMIT: usize = 1 << 20;
+const MAX_CONFIG_MAP_BYTES: usize = 1 << 20;
 
 /// A pod UID and name that are as random as real ones.
 fn pod(n: usize) -> (PodUid, Box<str>) {
@@ -34,12 +34,12 @@ fn pod(n: usize) -> (PodUid, Box<str>) {
     (PodUid::new(&uid), format!("payments-api-{set}-{}", tail.collect::<String>()).into())
 }
 
-fn blocks() -> Vec<ContainerResources> {
-    let block = |n: usize| {
+fn distinct_baselines() -> Vec<ContainerResources> {
+    let baseline = |n: usize| {
         let app = format!("requests.cpu={}m,requests.memory={}Mi,limits.memory={}Mi", 100 + n * 7, 64 + n, 512 + n * 3);
         testing::containers(&[("app", &app), ("istio-proxy", "requests.cpu=10m,limits.memory=128Mi")])
     };
-    (0..BLOCKS).map(block).collect()
+    (0..DISTINCT_BASELINES).map(baseline).collect()
 }
 
 fn revision(run: u32) -> Revision {
@@ -51,7 +51,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         run,
         revision: revision(run),
         workload_uid: pod(PODS).0.to_string(),
-        target: blocks().swap_remove(0),
+        target: distinct_baselines().swap_remove(0),
         policy: Policy::default(),
         eligible: PODS,
         reason: Some("cpu requests after the load test of last week".into()),
@@ -64,12 +64,12 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
     }))
 }
 
-struct Written {
+struct SizedRecord {
     record: Record,
     sizes: BTreeMap<&'static str, usize>,
 }
 
-impl Written {
+impl SizedRecord {
     fn append(&mut self, label: &'static str, entries: Vec<Entry>) {
         let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ann@desk.example.com".into(), entries };
         *self.sizes.entry(label).or_default() += pack(&append).len();
@@ -83,11 +83,14 @@ impl Written {
             let build_pod = |n: usize| {
                 let (uid, name) = pod(n);
                 let restarts = if n.is_multiple_of(10) { BTreeMap::from([("app".into(), 3)]) } else { BTreeMap::new() };
-                SelectedPod { uid, name, baseline: n * 7 % BLOCKS, restarts }
+                SelectedPod { uid, name, baseline: n * 7 % DISTINCT_BASELINES, restarts }
             };
             let pods = (selected..desired).map(build_pod).collect();
             selected = desired;
-            self.append("taken", vec![Entry::PodsSelected { step, wanted: desired, baselines: blocks(), pods }]);
+            self.append(
+                "taken",
+                vec![Entry::PodsSelected { step, wanted: desired, baselines: distinct_baselines(), pods }],
+            );
             self.append(
                 "steps",
                 vec![Entry::AtTarget {
@@ -102,25 +105,25 @@ impl Written {
 }
 
 #[test]
-fn ten_thousand_pods_their_supersession_and_ten_runs_before_fit_into_a_config_map() {
-    let mut written = Written { record: Record::default(), sizes: BTreeMap::new() };
-    let mut folded = CompactedHistory::default();
+fn the_largest_supported_record_fits_in_a_config_map() {
+    let mut written = SizedRecord { record: Record::default(), sizes: BTreeMap::new() };
+    let mut compacted = CompactedHistory::default();
     let cause = Cause::Infeasible { pod: pod(1).1, message: "Node didn't have enough capacity: cpu".into() };
     for run in 1..=10 {
         written.append("before", vec![started(run, None)]);
         written.steps();
-        let undone = Cause::Infeasible { pod: pod(2).1, message: format!("no room in run {run}") };
-        written.append("before", vec![Entry::Denied { revision: revision(run), cause: undone }]);
+        let denial_cause = Cause::Infeasible { pod: pod(2).1, message: format!("no room in run {run}") };
+        written.append("before", vec![Entry::Denied { revision: revision(run), cause: denial_cause }]);
         let outcome = RunOutcome::RolledBack { cause: cause.clone() };
         written
             .append("before", vec![Entry::Ended { ending: outcome, not_restored: Vec::new(), preempted: Vec::new() }]);
-        folded = written.record.compact(run + 1, Timestamp::UNIX_EPOCH);
-        written.record = Record::replay(folded.clone(), []).unwrap();
+        compacted = written.record.compact(run + 1, Timestamp::UNIX_EPOCH);
+        written.record = Record::replay(compacted.clone(), []).unwrap();
     }
-    assert_eq!((folded.runs.len(), folded.denied.len()), (10, 10));
-    assert_eq!(folded.runs[0].baselines.len(), BLOCKS);
+    assert_eq!((compacted.runs.len(), compacted.denied.len()), (10, 10));
+    assert_eq!(compacted.runs[0].baselines.len(), DISTINCT_BASELINES);
 
-    written.sizes = BTreeMap::from([("folded", pack(&folded).len())]);
+    written.sizes = BTreeMap::from([("folded", pack(&compacted).len())]);
     written.append("started", vec![started(11, None)]);
     written.steps();
     let baselines = written.record.active().unwrap().baselines();
@@ -144,5 +147,5 @@ fn ten_thousand_pods_their_supersession_and_ten_runs_before_fit_into_a_config_ma
     );
 
     let total = written.sizes.values().sum::<usize>();
-    assert!(total < LIMIT * 3 / 4, "{total} bytes: {:?}", written.sizes);
+    assert!(total < MAX_CONFIG_MAP_BYTES * 3 / 4, "{total} bytes: {:?}", written.sizes);
 }

@@ -36,6 +36,7 @@ where
     }
 }
 
+/// Watches objects and converts each with `view`. Starts with a complete list, and retries after every error.
 pub(crate) fn changes<K, V>(
     api: Api<K>,
     config: watcher::Config,
@@ -64,7 +65,7 @@ where
     stream.filter_map(|change| async move { change }).boxed()
 }
 
-/// [`WATCH_BACKOFF`] in the form that kube takes.
+/// [`WATCH_BACKOFF`] as a kube `Backoff`. Holds the number of consecutive failures.
 #[derive(Default)]
 struct WatchBackoff(u32);
 
@@ -72,9 +73,9 @@ impl Iterator for WatchBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        let pause = WATCH_BACKOFF.delay(self.0);
+        let delay = WATCH_BACKOFF.delay(self.0);
         self.0 += 1;
-        Some(pause)
+        Some(delay)
     }
 }
 

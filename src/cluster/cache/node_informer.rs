@@ -18,13 +18,13 @@ use crate::cluster::wire::pods_api::PodsApi;
 use crate::core::preflight::capacity::{NodeCapacity, NodeDetail, NodePod};
 
 /// Page size of the node list. A node is about 10 kB, including its image list.
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 
 pub(crate) struct NodeInformer {
     client: Client,
-    workloads: usize,
+    workload_count: usize,
     /// The number of nodes. `None` if the server does not report it.
-    count: OnceCell<Option<usize>>,
+    node_count: OnceCell<Option<usize>>,
     nodes: OnceLock<Reflector<NodeCapacity>>,
     pods: OnceLock<Reflector<ScheduledPod>>,
 }
@@ -33,8 +33,8 @@ pub(crate) struct NodeInformer {
 type ScheduledPod = Option<Arc<(Arc<str>, NodePod)>>;
 
 impl NodeInformer {
-    pub(crate) fn new(client: Client, workloads: usize) -> Self {
-        Self { client, workloads, count: OnceCell::new(), nodes: OnceLock::new(), pods: OnceLock::new() }
+    pub(crate) fn new(client: Client, workload_count: usize) -> Self {
+        Self { client, workload_count, node_count: OnceCell::new(), nodes: OnceLock::new(), pods: OnceLock::new() }
     }
 
     /// The cached capacity of the named nodes. `None` means that the caller must read them from the server.
@@ -47,20 +47,20 @@ impl NodeInformer {
             return None;
         }
         // A few small workloads do not justify listing a large cluster.
-        let count = (*self.count.get_or_init(|| self.count()).await)?;
-        if self.workloads * names.len() < count && self.nodes.get().is_none() {
+        let count = (*self.node_count.get_or_init(|| self.count_nodes()).await)?;
+        if self.workload_count * names.len() < count && self.nodes.get().is_none() {
             return None;
         }
-        let config = Config::default().page_size(PAGE);
+        let config = Config::default().page_size(PAGE_SIZE);
         let nodes = self.nodes.get_or_init(|| Reflector::of(self.api(), config, |node| node_capacity(&json!(node))));
-        let pods = (detail == NodeDetail::Pods).then(|| self.pods.get_or_init(|| self.watch()));
+        let pods = (detail == NodeDetail::Pods).then(|| self.pods.get_or_init(|| self.watch_pods()));
         let mut capacities = BTreeMap::new();
         for node in nodes.list(|node| names.contains(&node.name)).await? {
             capacities.insert(Arc::clone(&node.name), NodeCapacity { has_all_pods: pods.is_some(), ..node });
         }
         if let Some(pods) = pods {
-            let is_here = |pod: &ScheduledPod| pod.as_ref().is_some_and(|pod| capacities.contains_key(&pod.0));
-            for pod in pods.list(is_here).await?.into_iter().flatten() {
+            let is_on_named_node = |pod: &ScheduledPod| pod.as_ref().is_some_and(|pod| capacities.contains_key(&pod.0));
+            for pod in pods.list(is_on_named_node).await?.into_iter().flatten() {
                 capacities.get_mut(&pod.0)?.pods.push(pod.1.clone());
             }
         }
@@ -71,13 +71,13 @@ impl NodeInformer {
         Api::all_with(self.client.clone(), &ApiResource::erase::<Node>(&()))
     }
 
-    async fn count(&self) -> Option<usize> {
+    async fn count_nodes(&self) -> Option<usize> {
         let list = self.api().list(&ListParams::default().limit(1)).await.ok()?.metadata;
         let others = if list.continue_.is_none_or(|token| token.is_empty()) { 0 } else { list.remaining_item_count? };
         usize::try_from(1 + others).ok()
     }
 
-    fn watch(&self) -> Reflector<ScheduledPod> {
+    fn watch_pods(&self) -> Reflector<ScheduledPod> {
         let api = PodsApi::all_namespaces(&self.client);
         Reflector::new(pod_watch::watch(api, String::new(), StringInterner::default(), scheduled_pod, None))
     }

@@ -61,8 +61,8 @@ impl PodInformer {
         self.0.if_synced(|index| index.matching(selector))
     }
 
-    /// Subscribes to the same pods; `None` as for [`Self::pods`]. `listed` is the caller's list, which may be newer
-    /// than the cache.
+    /// Subscribes to the pods that match a selector. `listed` is the caller's list, which may be newer than the cache.
+    /// `None` if the selector is unsupported, or the cache is not synced or lacks a listed pod.
     pub(crate) fn watch(&self, selector: &str, listed: &[PodView]) -> Option<BoxStream<'static, WatchEvent>> {
         self.0.if_synced(|index| {
             // A listed pod that is not in the cache may have been deleted since, and no event would follow.
@@ -84,8 +84,8 @@ impl PodInformer {
 
 impl PodIndex {
     fn matching(&self, selector: &str) -> Vec<PodView> {
-        let picked = self.by_labels.iter().filter(|(labels, _)| selector_matches(selector, labels));
-        let uids = picked.flat_map(|(_, uids)| uids).collect::<BTreeSet<_>>();
+        let label_sets = self.by_labels.iter().filter(|(labels, _)| selector_matches(selector, labels));
+        let uids = label_sets.flat_map(|(_, uids)| uids).collect::<BTreeSet<_>>();
         uids.into_iter().map(|uid| self.pods[uid].pod.clone()).collect()
     }
 
@@ -106,9 +106,9 @@ impl PodIndex {
     }
 
     fn broadcast(&self, event_for: impl Fn(&Self, &PodSubscriber) -> Option<WatchEvent>) {
-        for reader in &self.subscribers {
-            if let Some(change) = event_for(self, reader) {
-                let _ = reader.sender.send(change);
+        for subscriber in &self.subscribers {
+            if let Some(event) = event_for(self, subscriber) {
+                let _ = subscriber.sender.send(event);
             }
         }
     }
@@ -117,31 +117,33 @@ impl PodIndex {
 impl Store for PodIndex {
     type Object = LabelledPod;
 
-    fn apply(&mut self, change: WatchEvent<LabelledPod>) {
-        match change {
+    fn apply(&mut self, event: WatchEvent<LabelledPod>) {
+        match event {
             WatchEvent::Listed(all) => {
                 self.by_labels.clear();
                 self.pods = all.into_iter().map(|labelled| self.index(labelled)).collect();
-                self.broadcast(|index, reader| Some(WatchEvent::Listed(index.matching(&reader.selector))));
+                self.broadcast(|index, subscriber| Some(WatchEvent::Listed(index.matching(&subscriber.selector))));
             }
             WatchEvent::Applied(labelled) => {
                 let before = self.remove(&labelled.pod.uid);
                 let (uid, labelled) = self.index(labelled);
                 self.pods.insert(uid, labelled.clone());
-                self.broadcast(|_, reader| {
-                    let was_picked =
-                        || before.as_ref().is_some_and(|labelled| selector_matches(&reader.selector, &labelled.labels));
-                    if selector_matches(&reader.selector, &labelled.labels) {
+                self.broadcast(|_, subscriber| {
+                    let matched_before = || {
+                        before.as_ref().is_some_and(|labelled| selector_matches(&subscriber.selector, &labelled.labels))
+                    };
+                    if selector_matches(&subscriber.selector, &labelled.labels) {
                         Some(WatchEvent::Applied(labelled.pod.clone()))
                     } else {
-                        was_picked().then(|| WatchEvent::Deleted(Arc::clone(&labelled.pod.uid.0)))
+                        matched_before().then(|| WatchEvent::Deleted(Arc::clone(&labelled.pod.uid.0)))
                     }
                 });
             }
             WatchEvent::Deleted(uid) => {
                 let Some(labelled) = self.remove(&PodUid(Arc::clone(&uid))) else { return };
-                self.broadcast(|_, reader| {
-                    selector_matches(&reader.selector, &labelled.labels).then(|| WatchEvent::Deleted(Arc::clone(&uid)))
+                self.broadcast(|_, subscriber| {
+                    selector_matches(&subscriber.selector, &labelled.labels)
+                        .then(|| WatchEvent::Deleted(Arc::clone(&uid)))
                 });
             }
             WatchEvent::Disconnected(message) => {
@@ -195,11 +197,11 @@ mod tests {
 
     /// Drains and abbreviates a subscriber's pending events.
     fn drain(changes: &mut BoxStream<'static, WatchEvent>) -> Vec<String> {
-        std::iter::from_fn(|| changes.next().now_or_never().flatten()).map(short).collect()
+        std::iter::from_fn(|| changes.next().now_or_never().flatten()).map(abbreviate).collect()
     }
 
-    fn short(change: WatchEvent) -> String {
-        match change {
+    fn abbreviate(event: WatchEvent) -> String {
+        match event {
             WatchEvent::Listed(pods) => pods.iter().map(|pod| pod.uid.to_string()).collect::<Vec<_>>().join(" "),
             WatchEvent::Applied(pod) => format!("+{}", pod.uid),
             WatchEvent::Deleted(uid) => format!("-{uid}"),
@@ -235,7 +237,7 @@ mod tests {
     #[test]
     fn the_index_follows_label_changes() {
         let mut index = PodIndex::default();
-        for (change, web, sets_of_labels) in [
+        for (event, web, label_set_count) in [
             (
                 WatchEvent::Listed(vec![pod("a", "app=web,hash=2"), pod("b", "app=web"), pod("c", "app=web")]),
                 "a b c",
@@ -246,9 +248,9 @@ mod tests {
             (WatchEvent::Deleted("a".into()), "c", 2),
             (WatchEvent::Listed(vec![pod("d", "app=web")]), "d", 1),
         ] {
-            index.apply(change);
-            assert_eq!(short(WatchEvent::Listed(index.matching("app=web"))), web);
-            assert_eq!(index.by_labels.len(), sets_of_labels);
+            index.apply(event);
+            assert_eq!(abbreviate(WatchEvent::Listed(index.matching("app=web"))), web);
+            assert_eq!(index.by_labels.len(), label_set_count);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The pod watch: a paginated list, then a watch from its version, restarted on failure.
 //!
-//! Pods are converted as they arrive, so thousands of manifests are never held in memory. Unlike kube's watcher, this
-//! one keeps no page of manifests and reports a disconnection immediately.
+//! Pods are converted as they arrive, so thousands of manifests are never held in memory. kube's watcher is not used
+//! because it keeps a page of manifests and does not report a disconnection immediately.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -56,7 +56,7 @@ struct Watch<P> {
     state: State,
     failures: u32,
     /// Consecutive watches that ended early without events.
-    empty: u32,
+    empty_watches: u32,
     forbidden_since: Option<Instant>,
     /// Delay before the next step.
     pause: Option<Duration>,
@@ -71,11 +71,11 @@ pub(crate) fn watch<P: Send + 'static>(
     view: PodProjection<P>,
     from: Option<PodListing<P>>,
 ) -> BoxStream<'static, WatchEvent<P>> {
-    let (failures, empty, forbidden_since, pause) = (0, 0, None, None);
+    let (failures, empty_watches, forbidden_since, pause) = (0, 0, None, None);
     let (state, queue) = (State::List, VecDeque::new());
-    let mut watch = Watch { api, selector, names, view, state, failures, empty, forbidden_since, pause, queue };
+    let mut watch = Watch { api, selector, names, view, state, failures, empty_watches, forbidden_since, pause, queue };
     if let Some(listing) = from {
-        watch.state = watch.begin(listing);
+        watch.state = watch.emit_list(listing);
     }
     stream::unfold(watch, |mut watch| async move {
         loop {
@@ -107,7 +107,7 @@ impl<P: Send + 'static> Watch<P> {
 
     async fn list(&mut self) -> State {
         match list_pods(&self.api, &self.selector, &self.names, self.view).await {
-            Ok(listing) => self.begin(listing),
+            Ok(listing) => self.emit_list(listing),
             Err(error @ ClusterError::Forbidden { .. }) => self.on_forbidden(error.to_string(), State::List),
             Err(error @ ClusterError::Unknown { .. }) => {
                 self.queue.push_back(WatchEvent::Disconnected(error.to_string()));
@@ -118,7 +118,7 @@ impl<P: Send + 'static> Watch<P> {
     }
 
     /// Emits the list and continues from its version.
-    fn begin(&mut self, PodListing { pods, version }: PodListing<P>) -> State {
+    fn emit_list(&mut self, PodListing { pods, version }: PodListing<P>) -> State {
         (self.failures, self.forbidden_since) = (0, None);
         self.queue.push_back(WatchEvent::Connected);
         self.queue.push_back(WatchEvent::Listed(pods));
@@ -141,7 +141,7 @@ impl<P: Send + 'static> Watch<P> {
                 (self.failures, self.forbidden_since) = (0, None);
                 State::Watching { version, events, opened: Instant::now() }
             }
-            Err(kube::Error::Api(status)) if status.code == 410 => self.expired(),
+            Err(kube::Error::Api(status)) if status.code == 410 => self.on_expired(),
             Err(error) if is_auth_error(&error) => {
                 self.on_forbidden(crate::cluster::errors::explain(&error), State::Open { version })
             }
@@ -154,14 +154,14 @@ impl<P: Send + 'static> Watch<P> {
     }
 
     async fn next(&mut self, mut version: String, mut events: Events, opened: Instant) -> State {
-        let silence = Duration::from_secs(u64::from(WATCH_SECONDS) + 20);
-        let next = tokio::time::timeout(silence, events.next());
+        let idle_timeout = Duration::from_secs(u64::from(WATCH_SECONDS) + 20);
+        let next = tokio::time::timeout(idle_timeout, events.next());
         let event = next.await.unwrap_or_default();
         if matches!(event, Some(Ok(Event::Applied(_) | Event::Deleted(_)))) {
-            self.empty = 0;
+            self.empty_watches = 0;
         }
         match event {
-            None | Some(Err(_)) => self.ended(version, opened),
+            None | Some(Err(_)) => self.on_closed(version, opened),
             Some(Ok(Event::Applied(pod))) => {
                 update_version(&mut version, &pod);
                 self.queue.extend((self.view)(&pod, &self.names).map(WatchEvent::Applied));
@@ -179,7 +179,7 @@ impl<P: Send + 'static> Watch<P> {
             // Any error event, including 410 Expired, requires a relist.
             Some(Ok(Event::Failed(status))) => {
                 if status.code == 410 {
-                    return self.expired();
+                    return self.on_expired();
                 }
                 self.queue.push_back(WatchEvent::Disconnected(crate::cluster::errors::one_line(&status.message)));
                 self.back_off();
@@ -189,13 +189,13 @@ impl<P: Send + 'static> Watch<P> {
     }
 
     /// Resumes from the last seen version after a server timeout or a broken connection.
-    fn ended(&mut self, version: String, opened: Instant) -> State {
+    fn on_closed(&mut self, version: String, opened: Instant) -> State {
         if opened.elapsed() < WATCH_BACKOFF.max {
-            self.empty += 1;
+            self.empty_watches += 1;
         } else {
-            self.empty = 0;
+            self.empty_watches = 0;
         }
-        if self.empty < MAX_EMPTY_WATCHES {
+        if self.empty_watches < MAX_EMPTY_WATCHES {
             self.pause = Some(REOPEN_DELAY);
             return State::Open { version };
         }
@@ -203,9 +203,9 @@ impl<P: Send + 'static> Watch<P> {
     }
 
     /// Relists after a 410.
-    fn expired(&mut self) -> State {
-        self.empty += 1;
-        if self.empty < MAX_EMPTY_WATCHES {
+    fn on_expired(&mut self) -> State {
+        self.empty_watches += 1;
+        if self.empty_watches < MAX_EMPTY_WATCHES {
             self.pause = Some(REOPEN_DELAY);
             return State::List;
         }
@@ -214,7 +214,7 @@ impl<P: Send + 'static> Watch<P> {
 
     /// Falls back to polling when watches keep failing.
     fn poll_fallback(&mut self) -> State {
-        self.pause = Some(WATCH_BACKOFF.delay(self.empty.saturating_sub(MAX_EMPTY_WATCHES).min(2)));
+        self.pause = Some(WATCH_BACKOFF.delay(self.empty_watches.saturating_sub(MAX_EMPTY_WATCHES).min(2)));
         State::List
     }
 
@@ -248,9 +248,9 @@ fn update_version(version: &mut String, pod: &PartialPod) {
     }
 }
 
-/// Size of the first page of a pod list. Later pages are smaller if they would exceed `PAGE_BYTES`.
-const PAGE: u32 = 500;
-const PAGE_BYTES: usize = 2_500_000;
+/// Size of the first page of a pod list. Later pages are smaller if they would exceed `MAX_PAGE_BYTES`.
+const FIRST_PAGE_SIZE: u32 = 500;
+const MAX_PAGE_BYTES: usize = 2_500_000;
 
 /// Projects a pod to the fields that the caller keeps.
 pub(crate) type PodProjection<P> = fn(&PartialPod, &StringInterner) -> Option<P>;
@@ -262,23 +262,23 @@ pub(crate) async fn list_pods<P: Send + 'static>(
     names: &StringInterner,
     view: PodProjection<P>,
 ) -> Result<PodListing<P>, ClusterError> {
-    let first = ListParams::default().labels(selector).limit(PAGE);
+    let first_params = ListParams::default().labels(selector).limit(FIRST_PAGE_SIZE);
     let failed = |error: kube::Error| ClusterError::of("cannot list pods", &error);
     let mut pods = Vec::new();
-    let mut page = api.page(&first).await.map_err(failed)?;
-    let parts = u32::try_from(page.bytes().div_ceil(PAGE_BYTES)).unwrap_or(PAGE).max(1);
-    let later = first.limit(PAGE.div_ceil(parts));
+    let mut page = api.page(&first_params).await.map_err(failed)?;
+    let parts = u32::try_from(page.bytes().div_ceil(MAX_PAGE_BYTES)).unwrap_or(FIRST_PAGE_SIZE).max(1);
+    let later_params = first_params.limit(FIRST_PAGE_SIZE.div_ceil(parts));
     loop {
-        let head = page.head().map_err(failed)?;
+        let metadata = page.head().map_err(failed)?;
         let names = names.clone();
-        let read = move || Ok(page.pods()?.iter().filter_map(|pod| view(pod, &names)).collect::<Vec<_>>());
-        let Some(token) = head.next.filter(|token| !token.is_empty()) else {
-            pods.extend(read().map_err(failed)?);
-            return Ok(PodListing { pods, version: head.resource_version.unwrap_or_default() });
+        let decode = move || Ok(page.pods()?.iter().filter_map(|pod| view(pod, &names)).collect::<Vec<_>>());
+        let Some(token) = metadata.next.filter(|token| !token.is_empty()) else {
+            pods.extend(decode().map_err(failed)?);
+            return Ok(PodListing { pods, version: metadata.resource_version.unwrap_or_default() });
         };
-        let next = later.clone().continue_token(&token);
-        let (next, read) = tokio::join!(api.page(&next), tokio::task::spawn_blocking(read));
-        pods.extend(read.expect("decoding a page does not panic").map_err(failed)?);
+        let next = later_params.clone().continue_token(&token);
+        let (next, decoded) = tokio::join!(api.page(&next), tokio::task::spawn_blocking(decode));
+        pods.extend(decoded.expect("decoding a page does not panic").map_err(failed)?);
         page = next.map_err(failed)?;
     }
 }

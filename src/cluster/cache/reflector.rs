@@ -131,9 +131,9 @@ mod tests {
     }
 
     #[rstest]
-    #[case::a_silent_server(vec![], None)]
+    #[case::no_events(vec![], None)]
     #[case::changes(vec![listed(), WatchEvent::Applied(("b".into(), 3)), WatchEvent::Deleted("a".into())], Some(vec![3]))]
-    #[case::broken(vec![listed(), disconnected()], None)]
+    #[case::disconnected(vec![listed(), disconnected()], None)]
     #[case::relisted(vec![listed(), disconnected(), WatchEvent::Listed(Vec::new())], Some(Vec::new()))]
     #[case::forbidden(vec![listed(), WatchEvent::Forbidden(String::new()), listed()], None)]
     #[tokio::test(start_paused = true)]

@@ -13,25 +13,25 @@ pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
 const COALESCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A value and its expiry time. Locked while the value is loading.
-type CacheSlot<A> = Arc<tokio::sync::Mutex<Option<(Instant, A)>>>;
+type CacheSlot<V> = Arc<tokio::sync::Mutex<Option<(Instant, V)>>>;
 
-pub struct TtlCache<Q, A>(Mutex<BTreeMap<Q, CacheSlot<A>>>);
+pub struct TtlCache<K, V>(Mutex<BTreeMap<K, CacheSlot<V>>>);
 
-impl<Q, A> Default for TtlCache<Q, A> {
+impl<K, V> Default for TtlCache<K, V> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<Q: Ord, A> TtlCache<Q, A> {
+impl<K: Ord, V> TtlCache<K, V> {
     /// Returns the cached value, or loads it. `copy` returns `None` for a value that must not be cached.
     pub async fn get_or_load<E>(
         &self,
-        key: Q,
+        key: K,
         ttl: Duration,
-        copy: impl Fn(&A) -> Option<A>,
-        load: impl Future<Output = Result<A, E>>,
-    ) -> Result<A, E> {
+        copy: impl Fn(&V) -> Option<V>,
+        load: impl Future<Output = Result<V, E>>,
+    ) -> Result<V, E> {
         let entry = self.slot(key);
         // If the server hangs, callers must not time out one after another.
         let Ok(mut cached) = timeout(COALESCE_TIMEOUT, entry.lock()).await else { return load.await };
@@ -43,15 +43,15 @@ impl<Q: Ord, A> TtlCache<Q, A> {
         Ok(value)
     }
 
-    fn slot(&self, key: Q) -> CacheSlot<A> {
+    fn slot(&self, key: K) -> CacheSlot<V> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|_, entry| entry.try_lock().map_or(true, |cached| cached.as_ref().is_none_or(is_fresh)));
         Arc::clone(entries.entry(key).or_default())
     }
 }
 
-fn is_fresh<A>((until, _): &(Instant, A)) -> bool {
-    Instant::now() < *until
+fn is_fresh<V>((expires_at, _): &(Instant, V)) -> bool {
+    Instant::now() < *expires_at
 }
 
 #[cfg(test)]
@@ -77,11 +77,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_hung_load_blocks_other_callers_only_briefly() {
         let (cache, started) = (TtlCache::default(), Instant::now());
-        let silent = cache.get_or_load("how full", DEFAULT_TTL, |value| Some(*value), pending::<Result<u32, ()>>());
+        let hung_load = cache.get_or_load("how full", DEFAULT_TTL, |value| Some(*value), pending::<Result<u32, ()>>());
         let others = async { tokio::join!(lookup(&cache, Ok(1)), lookup(&cache, Ok(2))) };
         tokio::select! {
             biased;
-            _ = silent => unreachable!("it is silent"),
+            _ = hung_load => unreachable!("it is silent"),
             results = others => assert_eq!(results, (Ok(1), Ok(2))),
         }
         assert_eq!(started.elapsed(), COALESCE_TIMEOUT);

@@ -10,7 +10,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadView};
 
 pub(crate) struct WorkloadInformer {
     deployments: Reflector<WorkloadView>,
-    sets: Reflector<ReplicaSetInfo>,
+    replica_sets: Reflector<ReplicaSetInfo>,
 }
 
 impl WorkloadInformer {
@@ -19,14 +19,14 @@ impl WorkloadInformer {
         let config = || Config::default().page_size(PAGE_SIZE);
         Self {
             deployments: Reflector::of(api(WorkloadKind::Deployment), config(), deployment_view),
-            sets: Reflector::of(api(WorkloadKind::ReplicaSet), config(), ReplicaSetInfo::of),
+            replica_sets: Reflector::of(api(WorkloadKind::ReplicaSet), config(), ReplicaSetInfo::of),
         }
     }
 
     /// A cached Deployment. `None` if it does not exist or the cache is not synced.
     pub(crate) async fn deployment(&self, name: &str) -> Option<WorkloadView> {
         let view = self.deployments.list(|view| view.reference.name == name).await?.pop()?;
-        let sets = self.sets.list(|set| set.owner == view.uid).await?;
-        Some(with_replica_sets(view, sets))
+        let replica_sets = self.replica_sets.list(|set| set.owner == view.uid).await?;
+        Some(with_replica_sets(view, replica_sets))
     }
 }

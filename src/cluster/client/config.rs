@@ -21,9 +21,9 @@ pub struct ResolvedConfig {
     pub config: kube::Config,
     pub context: Option<String>,
     pub cluster_name: Option<String>,
-    /// Without credentials.
+    /// The API server URL, without credentials.
     pub server_url: String,
-    /// Without credentials.
+    /// The proxy URL, without credentials.
     pub proxy: Option<String>,
     /// The credential owner as named in errors: `user "ann"`.
     pub login: String,
@@ -110,21 +110,21 @@ fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<Res
     config.disable_compression = options.disable_compression.unwrap_or(false);
     apply_common_settings(&mut config, options);
     let server_url = redacted_url(&config.cluster_url);
-    let pod = "the service account of this pod";
-    let user = user_label(&config.auth_info, options, Some(pod));
+    let service_account = "the service account of this pod";
+    let user = user_label(&config.auth_info, options, Some(service_account));
     Ok(ResolvedConfig {
         proxy: config.proxy_url.as_ref().map(redacted_url),
         config,
         context: None,
         cluster_name: None,
         server_url,
-        login: pod.to_owned(),
+        login: service_account.to_owned(),
         user,
     })
 }
 
-/// Applies common settings. kube's own retry is disabled because it hides rejections; the middleware retries instead.
-/// The connect timeout is capped at the request timeout.
+/// Applies `--namespace` and caps the connect timeout at the request timeout. Disables kube's own retry, which hides
+/// rejections; the middleware retries instead.
 fn apply_common_settings(config: &mut kube::Config, options: &ConnectOptions) {
     if let Some(namespace) = &options.namespace {
         config.default_namespace.clone_from(namespace);
@@ -145,7 +145,7 @@ fn override_cluster(cluster: &mut Cluster, options: &ConnectOptions) {
     if let Some(name) = &options.tls_server_name {
         cluster.tls_server_name = Some(name.clone());
     }
-    // Either flag overrides both kubeconfig settings.
+    // Either flag replaces both the kubeconfig's certificate authority and its `insecure-skip-tls-verify`.
     if options.certificate_authority.is_some() || options.insecure_skip_tls_verify == Some(true) {
         cluster.certificate_authority = options.certificate_authority.as_ref().map(|path| path.display().to_string());
         cluster.certificate_authority_data = None;
@@ -161,17 +161,17 @@ fn server_uri(cluster: &Cluster, name: Option<&str>) -> Result<Uri, ConnectError
     let Some(server) = server else {
         return Err(ConnectError::NoServer { cluster: name.unwrap_or_default().to_owned() });
     };
-    let full = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
-    let refuse = || ConnectError::BadServer { server: proxy::without_credentials(server) };
-    let uri: Uri = full.parse().map_err(|_| refuse())?;
-    let known = matches!(uri.scheme_str(), Some("https" | "http"));
+    let with_scheme = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
+    let bad_server = || ConnectError::BadServer { server: proxy::without_credentials(server) };
+    let uri: Uri = with_scheme.parse().map_err(|_| bad_server())?;
+    let is_known_scheme = matches!(uri.scheme_str(), Some("https" | "http"));
     // `ann:secret/rest@host` parses as the host `ann` with an invalid port.
     let address = uri.authority().map_or("", |authority| authority.as_str());
     let address = address.rsplit_once('@').map_or(address, |(_, address)| address);
     let port = address.rsplit_once(']').map_or(address, |(_, port)| port).split_once(':').map(|(_, port)| port);
     let is_valid_port = port.is_none_or(|port| port.parse::<u16>().is_ok());
-    let usable = known && is_valid_port && uri.host().is_some_and(|host| !host.is_empty());
-    if usable { Ok(uri) } else { Err(refuse()) }
+    let is_valid = is_known_scheme && is_valid_port && uri.host().is_some_and(|host| !host.is_empty());
+    if is_valid { Ok(uri) } else { Err(bad_server()) }
 }
 
 fn root_certificates(cluster: &Cluster, owner: &str) -> Result<Option<Vec<Vec<u8>>>, ConnectError> {
@@ -217,11 +217,11 @@ fn login(options: &ConnectOptions, user_name: Option<&str>) -> String {
 }
 
 /// The user for display. The server prefers a client certificate to a token.
-fn user_label(sent: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>) -> String {
-    let certificate = sent.client_certificate.is_some() || sent.client_certificate_data.is_some();
-    let login = if certificate && options.client_certificate.is_some() {
+fn user_label(auth_info: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>) -> String {
+    let has_certificate = auth_info.client_certificate.is_some() || auth_info.client_certificate_data.is_some();
+    let login = if has_certificate && options.client_certificate.is_some() {
         "the holder of --client-certificate"
-    } else if sent.token.is_some() && options.token.is_some() && !certificate {
+    } else if auth_info.token.is_some() && options.token.is_some() && !has_certificate {
         "the bearer of --token"
     } else {
         user_name.unwrap_or("anonymous")
@@ -233,12 +233,12 @@ fn user_label(sent: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>
 }
 
 /// Converts an error from building the client.
-pub(crate) fn connect_error(error: &kube::Error, target: &ResolvedConfig) -> ConnectError {
-    let user = target.login.clone();
+pub(crate) fn connect_error(error: &kube::Error, resolved: &ResolvedConfig) -> ConnectError {
+    let user = resolved.login.clone();
     match error {
         kube::Error::InferKubeconfig(error) => kubeconfig_error(error, &user),
         kube::Error::Auth(error) => ConnectError::Credentials { user, reason: errors::credentials(error) },
-        other => ConnectError::Client { server: target.server_url.clone(), reason: errors::explain(other) },
+        other => ConnectError::Client { server: resolved.server_url.clone(), reason: errors::explain(other) },
     }
 }
 
@@ -293,40 +293,40 @@ users:
 
     #[test]
     fn the_context_is_applied_and_kube_retries_are_off() {
-        let target = resolve_with(|_| ()).unwrap();
-        assert_eq!(target.server_url, "https://one:6443");
-        assert_eq!(target.context.as_deref(), Some("dev"));
-        assert_eq!(target.user, "ann");
-        assert_eq!(target.config.default_namespace, "shop");
-        assert_eq!(target.config.tls_server_name.as_deref(), Some("inside"));
-        assert_eq!(target.config.proxy_url.unwrap().to_string(), "http://p:1/");
-        assert!(!target.config.default_retry);
+        let resolved = resolve_with(|_| ()).unwrap();
+        assert_eq!(resolved.server_url, "https://one:6443");
+        assert_eq!(resolved.context.as_deref(), Some("dev"));
+        assert_eq!(resolved.user, "ann");
+        assert_eq!(resolved.config.default_namespace, "shop");
+        assert_eq!(resolved.config.tls_server_name.as_deref(), Some("inside"));
+        assert_eq!(resolved.config.proxy_url.unwrap().to_string(), "http://p:1/");
+        assert!(!resolved.config.default_retry);
     }
 
     #[test]
     fn a_token_flag_keeps_the_client_certificate() {
-        let target = resolve_with(|options| options.token = Some("t".to_owned())).unwrap();
-        let user = target.config.auth_info;
+        let resolved = resolve_with(|options| options.token = Some("t".to_owned())).unwrap();
+        let user = resolved.config.auth_info;
         assert!(user.token.is_some() && user.exec.is_none() && user.client_certificate_data.is_some());
-        assert_eq!(target.user, "ann");
+        assert_eq!(resolved.user, "ann");
     }
 
     #[test]
     fn no_credentials_are_sent_without_tls() {
-        let target = resolve_with(|options| {
+        let resolved = resolve_with(|options| {
             options.server = Some("one:8080".to_owned());
             options.token = Some("t".to_owned());
             options.impersonate.user = Some("bob".to_owned());
         })
         .unwrap();
-        let user = target.config.auth_info;
+        let user = resolved.config.auth_info;
         assert!(user.token.is_none() && user.exec.is_none() && user.client_certificate_data.is_none());
-        assert_eq!((target.server_url.as_str(), user.impersonate.as_deref()), ("http://one:8080", Some("bob")));
+        assert_eq!((resolved.server_url.as_str(), user.impersonate.as_deref()), ("http://one:8080", Some("bob")));
     }
 
     #[test]
     fn overrides_reach_the_config() {
-        let target = resolve_with(|options| {
+        let resolved = resolve_with(|options| {
             options.server = Some("https://user:pw@other:1".to_owned());
             options.namespace = Some("ns".to_owned());
             options.insecure_skip_tls_verify = Some(true);
@@ -337,19 +337,19 @@ users:
             options.request_timeout = Some(std::time::Duration::from_secs(5));
         })
         .unwrap();
-        assert_eq!(target.server_url, "https://other:1");
-        assert_eq!(target.user, "ann as bob");
-        assert_eq!(target.config.default_namespace, "ns");
-        assert!(target.config.accept_invalid_certs && target.config.disable_compression);
-        assert_eq!(target.config.tls_server_name, None);
-        assert_eq!(target.config.auth_info.impersonate_user_extra.unwrap()["k"], ["v", "w"]);
-        assert_eq!(target.config.connect_timeout, Some(std::time::Duration::from_secs(5)));
+        assert_eq!(resolved.server_url, "https://other:1");
+        assert_eq!(resolved.user, "ann as bob");
+        assert_eq!(resolved.config.default_namespace, "ns");
+        assert!(resolved.config.accept_invalid_certs && resolved.config.disable_compression);
+        assert_eq!(resolved.config.tls_server_name, None);
+        assert_eq!(resolved.config.auth_info.impersonate_user_extra.unwrap()["k"], ["v", "w"]);
+        assert_eq!(resolved.config.connect_timeout, Some(std::time::Duration::from_secs(5)));
     }
 
     #[rstest]
     #[case("127.0.0.1:8080", "http://127.0.0.1:8080")]
     #[case("https://one:6443/k8s/clusters/c-1/", "https://one:6443/k8s/clusters/c-1")]
-    fn schemes(#[case] server: &str, #[case] expected: &str) {
+    fn server_urls_are_normalized(#[case] server: &str, #[case] expected: &str) {
         let cluster = Cluster { server: Some(server.to_owned()), ..Cluster::default() };
         assert_eq!(redacted_url(&server_uri(&cluster, None).unwrap()), expected);
     }
@@ -357,7 +357,7 @@ users:
     #[rstest]
     #[case("ftp://one", "server address \"ftp://one\" is not a URL of the form https://HOST:PORT")]
     #[case("https://", "server address \"https://\" is not a URL of the form https://HOST:PORT")]
-    fn bad_servers(#[case] server: &str, #[case] expected: &str) {
+    fn invalid_server_urls_are_rejected(#[case] server: &str, #[case] expected: &str) {
         let error = resolve_with(|options| options.server = Some(server.to_owned())).unwrap_err();
         assert_eq!(error.to_string(), expected);
     }

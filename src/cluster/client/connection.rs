@@ -1,8 +1,8 @@
 //! Client construction from connection flags. No other module creates a [`kube::Client`].
 //!
 //! The clients of a [`Connection`] share one connection pool and one set of credentials, so a credential plugin runs
-//! once. They differ only in their middleware ([`super::middleware`]). Must not read the environment or write to the
-//! terminal.
+//! once. They differ only in their middleware ([`super::middleware`]). This module must not read the environment or
+//! write to the terminal.
 
 use std::fmt;
 use std::sync::Arc;
@@ -60,26 +60,26 @@ impl Connection {
         environment: Environment,
         invocation: Invocation,
     ) -> Result<Self, ConnectError> {
-        let first = config::resolve(&options, &environment)?;
+        let initial = config::resolve(&options, &environment)?;
         // The namespace becomes part of every request path.
-        let namespace = first.config.default_namespace.clone();
+        let namespace = initial.config.default_namespace.clone();
         if !is_valid_name(&namespace, 63) {
             return Err(ConnectError::BadNamespace { name: namespace });
         }
-        let client = make_client(&first, &environment, &invocation.hooks).await?;
-        let rebuild = rebuild(&options, &environment, &first, &invocation.hooks);
-        let link = Middleware::new(
-            (first.server_url.clone(), first.proxy.clone()),
+        let client = make_client(&initial, &environment, &invocation.hooks).await?;
+        let rebuild = client_rebuilder(&options, &environment, &initial, &invocation.hooks);
+        let middleware = Middleware::new(
+            (initial.server_url.clone(), initial.proxy.clone()),
             client,
             options.request_timeout,
             invocation,
             Some(rebuild),
         );
         Ok(Self {
-            context: first.context,
-            cluster_name: first.cluster_name,
-            user: first.user,
-            ..Self::with_middleware(link, first.server_url, namespace)
+            context: initial.context,
+            cluster_name: initial.cluster_name,
+            user: initial.user,
+            ..Self::with_middleware(middleware, initial.server_url, namespace)
         })
     }
 
@@ -87,8 +87,8 @@ impl Connection {
     pub fn from_client(client: kube::Client, namespace: impl Into<String>) -> Self {
         let server = "the embedded cluster".to_owned();
         let timeout = Some(ConnectOptions::DEFAULT_REQUEST_TIMEOUT);
-        let link = Middleware::new((server.clone(), None), client, timeout, Invocation::default(), None);
-        Self::with_middleware(link, server, namespace.into())
+        let middleware = Middleware::new((server.clone(), None), client, timeout, Invocation::default(), None);
+        Self::with_middleware(middleware, server, namespace.into())
     }
 
     fn with_middleware(middleware: Arc<Middleware>, server_url: String, namespace: String) -> Self {
@@ -134,39 +134,46 @@ impl Connection {
 }
 
 async fn make_client(
-    target: &ResolvedConfig,
+    resolved: &ResolvedConfig,
     environment: &Environment,
     hooks: &Hooks,
 ) -> Result<kube::Client, ConnectError> {
-    let mut config = target.config.clone();
-    let end = exec_plugin::run_exec_plugin(&mut config.auth_info, environment, hooks.plugin.as_ref()).await;
-    let end = end.map_err(|reason| ConnectError::Credentials { user: target.login.clone(), reason })?;
+    let mut config = resolved.config.clone();
+    let expires_at = exec_plugin::run_exec_plugin(&mut config.auth_info, environment, hooks.plugin.as_ref()).await;
+    let expires_at = expires_at.map_err(|reason| ConnectError::Credentials { user: resolved.login.clone(), reason })?;
     // kube blocks on file reads and on the command of a legacy auth provider.
     let http2 = !environment.disable_http2;
     let built = tokio::task::spawn_blocking(move || transport::client(&config, http2)).await;
     match built {
-        Ok(Ok(client)) => Ok(client.with_valid_until(end)),
-        Ok(Err(error)) => Err(config::connect_error(&error, target)),
-        Err(stopped) => Err(ConnectError::Client { server: target.server_url.clone(), reason: stopped.to_string() }),
+        Ok(Ok(client)) => Ok(client.with_valid_until(expires_at)),
+        Ok(Err(error)) => Err(config::connect_error(&error, resolved)),
+        Err(join_error) => {
+            Err(ConnectError::Client { server: resolved.server_url.clone(), reason: join_error.to_string() })
+        }
     }
 }
 
-/// Pins the initial context, so that `kubectl config use-context` in another terminal cannot move a run to another
-/// cluster.
-fn rebuild(options: &ConnectOptions, environment: &Environment, first: &ResolvedConfig, hooks: &Hooks) -> Rebuild {
+/// The callback that builds a client with fresh credentials. It pins the initial context, so that
+/// `kubectl config use-context` in another terminal cannot move a run to another cluster.
+fn client_rebuilder(
+    options: &ConnectOptions,
+    environment: &Environment,
+    initial: &ResolvedConfig,
+    hooks: &Hooks,
+) -> Rebuild {
     let mut options = options.clone();
-    options.context.clone_from(&first.context);
+    options.context.clone_from(&initial.context);
     let (environment, hooks) = (environment.clone(), hooks.clone());
-    let original_server = first.server_url.clone();
+    let original_server = initial.server_url.clone();
     Box::new(move || {
         let (options, environment, hooks, original_server) =
             (options.clone(), environment.clone(), hooks.clone(), original_server.clone());
         Box::pin(async move {
-            let target = config::resolve(&options, &environment)?;
-            if target.server_url != original_server {
-                return Err(ConnectError::ServerChanged { original: original_server, now: target.server_url });
+            let resolved = config::resolve(&options, &environment)?;
+            if resolved.server_url != original_server {
+                return Err(ConnectError::ServerChanged { original: original_server, now: resolved.server_url });
             }
-            make_client(&target, &environment, &hooks).await
+            make_client(&resolved, &environment, &hooks).await
         })
     })
 }

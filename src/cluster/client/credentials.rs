@@ -44,10 +44,10 @@ fn impersonate(user: &mut AuthInfo, impersonation: &Impersonation) {
 
 /// Rejects conflicting credentials and incomplete impersonation.
 pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
-    let basic = user.username.is_some() || user.password.is_some();
-    let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
+    let has_basic_auth = user.username.is_some() || user.password.is_some();
+    let has_certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
     let conflicts = [
-        (user.token.is_some(), "a token", basic, "a user name with a password"),
+        (user.token.is_some(), "a token", has_basic_auth, "a user name with a password"),
         (user.exec.is_some(), "a credential plugin", user.auth_provider.is_some(), "an auth provider"),
         (
             user.client_certificate.is_some(),
@@ -55,7 +55,7 @@ pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
             user.client_certificate_data.is_some(),
             "client-certificate-data",
         ),
-        (certificate && user.client_key.is_some(), "client-key", user.client_key_data.is_some(), "client-key-data"),
+        (has_certificate && user.client_key.is_some(), "client-key", user.client_key_data.is_some(), "client-key-data"),
     ];
     for (has_one, field, has_other, other) in conflicts {
         if has_one && has_other {
@@ -101,11 +101,11 @@ pub fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError> {
     if user.username.is_some() {
         user.password.get_or_insert_default();
     }
-    let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
-    if !certificate {
+    let has_certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
+    if !has_certificate {
         (user.client_key, user.client_key_data) = (None, None);
     }
-    if certificate || user.token.is_some() || user.username.is_some() {
+    if has_certificate || user.token.is_some() || user.username.is_some() {
         user.exec = None;
     }
     Ok(())
@@ -119,9 +119,9 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case::two_headers(json!({"token": "t", "username": "u", "password": "p"}),
+    #[case::token_and_basic_auth(json!({"token": "t", "username": "u", "password": "p"}),
         "ann has both a token and a user name with a password; only one of them can be used")]
-    #[case::two_programs(json!({"exec": {"command": "x"}, "auth-provider": {"name": "oidc"}}),
+    #[case::plugin_and_auth_provider(json!({"exec": {"command": "x"}, "auth-provider": {"name": "oidc"}}),
         "ann has both a credential plugin and an auth provider; only one of them can be used")]
     #[case::two_certificates(json!({"client-certificate": "a", "client-certificate-data": "b"}),
         "ann has both client-certificate and client-certificate-data; only one of them can be used")]

@@ -35,17 +35,17 @@ impl Environment {
     /// Reads the environment of this process.
     pub fn from_process() -> Self {
         use std::io::IsTerminal as _;
-        let text = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
         let kubeconfig = std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
         let kubeconfig =
             kubeconfig.map(|list| std::env::split_paths(&list).filter(|path| !path.as_os_str().is_empty()).collect());
         Self {
             kubeconfig,
             home: std::env::home_dir(),
-            https_proxy: text("HTTPS_PROXY").or_else(|| text("https_proxy")),
-            no_proxy: text("NO_PROXY").or_else(|| text("no_proxy")),
-            in_cluster: text("KUBERNETES_SERVICE_HOST").is_some() && text("KUBERNETES_SERVICE_PORT").is_some(),
-            disable_http2: text("DISABLE_HTTP2").is_some(),
+            https_proxy: variable("HTTPS_PROXY").or_else(|| variable("https_proxy")),
+            no_proxy: variable("NO_PROXY").or_else(|| variable("no_proxy")),
+            in_cluster: variable("KUBERNETES_SERVICE_HOST").is_some() && variable("KUBERNETES_SERVICE_PORT").is_some(),
+            disable_http2: variable("DISABLE_HTTP2").is_some(),
             plugin_terminal: if std::io::stdin().is_terminal() {
                 PluginTerminal::Interactive
             } else {

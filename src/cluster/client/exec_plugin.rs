@@ -1,5 +1,5 @@
 //! Exec credential plugins. kube runs a plugin three times per client, blocks a thread on it, and does not rerun it
-//! after a 401. Here it runs once, and its output becomes a static token or certificate.
+//! after a 401. This module runs a plugin once, and its output becomes a static token or certificate.
 //!
 //! A plugin may prompt or print a login URL, so it inherits stderr, has no timeout, and suspends the live view.
 
@@ -26,18 +26,18 @@ pub(crate) async fn run_exec_plugin(
 ) -> Result<Option<Timestamp>, String> {
     let Some(exec) = user.exec.take() else { return Ok(None) };
     let status = run(&exec, environment, on_run).await?;
-    let pem = |text: String| base64::engine::general_purpose::STANDARD.encode(text);
+    let encode = |text: String| base64::engine::general_purpose::STANDARD.encode(text);
     match (status.client_certificate_data, status.client_key_data) {
         (Some(certificate), Some(key)) => {
-            user.client_certificate_data = Some(pem(certificate));
-            user.client_key_data = Some(pem(key).into());
+            user.client_certificate_data = Some(encode(certificate));
+            user.client_key_data = Some(encode(key).into());
         }
         (None, None) if status.token.is_some() => {}
         _ => return Err(format!("credential plugin \"{}\" returned neither a token nor a certificate", name(&exec))),
     }
     user.token = status.token.map(Into::into);
-    let end = status.expiration_timestamp.map(|text| text.parse::<Timestamp>()).transpose();
-    end.map_err(|_| format!("credential plugin \"{}\" returned an invalid expirationTimestamp", name(&exec)))
+    let expires_at = status.expiration_timestamp.map(|text| text.parse::<Timestamp>()).transpose();
+    expires_at.map_err(|_| format!("credential plugin \"{}\" returned an invalid expirationTimestamp", name(&exec)))
 }
 
 /// A guard that reserves the terminal for the plugin, and releases it even if the caller is cancelled.
@@ -80,13 +80,13 @@ fn name(exec: &ExecConfig) -> &str {
 }
 
 async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<bool>>) -> Result<Status, String> {
-    let terminal = environment.plugin_terminal == PluginTerminal::Interactive;
+    let has_terminal = environment.plugin_terminal == PluginTerminal::Interactive;
     let interactive = match exec.interactive_mode {
         Some(ExecInteractiveMode::Never) => false,
-        Some(ExecInteractiveMode::Always) if !terminal => {
+        Some(ExecInteractiveMode::Always) if !has_terminal => {
             return Err(format!("credential plugin \"{}\" is interactive, but stdin is not a terminal", name(exec)));
         }
-        _ => terminal,
+        _ => has_terminal,
     };
     let mut command = command(exec, interactive)?;
     command.stderr(if environment.plugin_terminal == PluginTerminal::Silent {
@@ -153,23 +153,23 @@ mod tests {
         AuthInfo { exec: Some(serde_json::from_value(exec).unwrap()), ..AuthInfo::default() }
     }
 
-    fn printing(status: &serde_json::Value) -> String {
+    fn script_that_prints(status: &serde_json::Value) -> String {
         format!("cat <<'EOF'\n{}\nEOF", json!({"kind": "ExecCredential", "status": status}))
     }
 
     #[tokio::test]
     async fn a_token_replaces_the_plugin() {
         let status = json!({"token": "t", "expirationTimestamp": "2030-01-02T03:04:05Z"});
-        let mut user = user(&printing(&status));
-        let end = run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap();
-        assert_eq!(end, Some("2030-01-02T03:04:05Z".parse().unwrap()));
+        let mut user = user(&script_that_prints(&status));
+        let expires_at = run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap();
+        assert_eq!(expires_at, Some("2030-01-02T03:04:05Z".parse().unwrap()));
         assert!(user.token.is_some() && user.exec.is_none());
     }
 
     #[tokio::test]
     async fn a_certificate_is_passed_on_as_data() {
         let status = json!({"clientCertificateData": "PEM", "clientKeyData": "KEY"});
-        let mut user = user(&printing(&status));
+        let mut user = user(&script_that_prints(&status));
         assert_eq!(run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap(), None);
         assert_eq!(user.client_certificate_data.as_deref(), Some("UEVN"));
         assert!(user.client_key_data.is_some() && user.token.is_none());
@@ -217,15 +217,15 @@ mod tests {
     async fn the_terminal_is_reserved_while_the_plugin_runs() {
         let calls = Arc::new(Mutex::new(Vec::new()));
         let recorder = Arc::clone(&calls);
-        let hook: Hook<bool> = Arc::new(move |on_run: &bool| recorder.lock().unwrap().push(*on_run));
+        let hook: Hook<bool> = Arc::new(move |is_running: &bool| recorder.lock().unwrap().push(*is_running));
         run_exec_plugin(&mut user("exit 1"), &Environment::default(), Some(&hook)).await.unwrap_err();
         assert_eq!(*calls.lock().unwrap(), [true, false]);
 
         let mut waiting = user("exec sleep 1000");
         let non_interactive = Environment::default();
         let logging_in = run_exec_plugin(&mut waiting, &non_interactive, Some(&hook));
-        let given_up = tokio::time::timeout(std::time::Duration::from_millis(1), logging_in);
-        assert!(given_up.await.is_err());
+        let timed_out = tokio::time::timeout(std::time::Duration::from_millis(1), logging_in);
+        assert!(timed_out.await.is_err());
         assert_eq!(*calls.lock().unwrap(), [true, false, true, false]);
     }
 }

@@ -102,10 +102,10 @@ pub fn choose(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Result<Sel
         None if options.server.is_some() => Cluster::default(),
         None => return Err(no_cluster(loaded, context_name)),
     };
-    let secure = options.server.as_ref().or(cluster.server.as_ref()).is_some_and(|server| uses_tls(server));
+    let is_tls = options.server.as_ref().or(cluster.server.as_ref()).is_some_and(|server| uses_tls(server));
     let user_name = options.user.clone().or(context.user);
     let user: AuthInfo = match &user_name {
-        Some(name) => loaded.users.find("user", name, options.user.is_some() || secure)?,
+        Some(name) => loaded.users.find("user", name, options.user.is_some() || is_tls)?,
         None => AuthInfo::default(),
     };
     Ok(SelectedContext { context: context_name, cluster_name, cluster, user_name, user, namespace: context.namespace })
@@ -141,8 +141,8 @@ fn read(path: &Path) -> Result<Vec<Document>, ConnectError> {
         _ => ConnectError::KubeconfigUnreadable { path: path_owned.clone(), source },
     })?;
     // PowerShell writes UTF-16 with a byte order mark.
-    let marked = bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]);
-    if !marked && std::str::from_utf8(&bytes).is_err() {
+    let has_utf16_bom = bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]);
+    if !has_utf16_bom && std::str::from_utf8(&bytes).is_err() {
         return Err(ConnectError::KubeconfigUnreadable { path: path_owned, source: ErrorKind::InvalidData.into() });
     }
     serde_saphyr::read(&mut bytes.as_slice()).collect::<Result<_, _>>().map_err(|error| {
@@ -193,7 +193,7 @@ users:
         Environment { kubeconfig: Some(paths.to_vec()), ..Environment::default() }
     }
 
-    fn with(change: impl FnOnce(&mut ConnectOptions)) -> ConnectOptions {
+    fn options_with(change: impl FnOnce(&mut ConnectOptions)) -> ConnectOptions {
         let mut options = ConnectOptions::default();
         change(&mut options);
         options
@@ -215,12 +215,12 @@ users:
     }
 
     #[rstest]
-    #[case::context(with(|o| o.context = Some("typo".into())),
+    #[case::context(options_with(|o| o.context = Some("typo".into())),
         "context \"typo\" does not exist; known contexts: broken, dev, prod")]
-    #[case::cluster(with(|o| o.cluster = Some("typo".into())),
+    #[case::cluster(options_with(|o| o.cluster = Some("typo".into())),
         "cluster \"typo\" does not exist; known clusters: one, two")]
-    #[case::user(with(|o| o.user = Some("typo".into())), "user \"typo\" does not exist; known users: ann, bob")]
-    #[case::dangling(with(|o| o.context = Some("broken".into())),
+    #[case::user(options_with(|o| o.user = Some("typo".into())), "user \"typo\" does not exist; known users: ann, bob")]
+    #[case::dangling(options_with(|o| o.context = Some("broken".into())),
         "cluster \"gone\" does not exist; known clusters: one, two")]
     fn unknown_names_are_refused_with_the_known_ones(#[case] options: ConnectOptions, #[case] expected: &str) {
         let dir = tempfile::tempdir().unwrap();
@@ -231,7 +231,7 @@ users:
     #[test]
     fn cluster_and_user_override_inside_a_context() {
         let dir = tempfile::tempdir().unwrap();
-        let options = with(|o| {
+        let options = options_with(|o| {
             o.cluster = Some("two".into());
             o.user = Some("bob".into());
         });
@@ -241,7 +241,7 @@ users:
         assert_eq!(selected.user_name.as_deref(), Some("bob"));
     }
 
-    fn chosen(contents: &[&str], options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
+    fn select_from(contents: &[&str], options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
         let dir = tempfile::tempdir().unwrap();
         let write_file = |(i, content): (usize, &&str)| {
             let path = dir.path().join(i.to_string());
@@ -255,10 +255,10 @@ users:
     #[test]
     fn empty_values_are_ignored() {
         let first = "{current-context: '', clusters: null, contexts: [{name: prod, context: {user: ''}}]}";
-        assert_eq!(chosen(&[first, ONE], &ConnectOptions::default()).unwrap().context.as_deref(), Some("dev"));
+        assert_eq!(select_from(&[first, ONE], &ConnectOptions::default()).unwrap().context.as_deref(), Some("dev"));
         let empty = ONE.replace("user: ann", "user: ''").replace("certificate-authority: ca.crt", "proxy-url: ''");
-        let chosen = chosen(&[&empty.replace("https:", "http:")], &ConnectOptions::default()).unwrap();
-        assert_eq!((chosen.user_name, chosen.cluster.proxy_url), (None, None));
+        let selected = select_from(&[&empty.replace("https:", "http:")], &ConnectOptions::default()).unwrap();
+        assert_eq!((selected.user_name, selected.cluster.proxy_url), (None, None));
     }
 
     #[test]
@@ -271,17 +271,17 @@ users:
 ";
         let text = format!("{}{broken}", ONE.trim_end())
             .replace("clusters:", "- {name: empty}\nclusters:\n- {name: bad, cluster: {server: 5}}");
-        assert_eq!(chosen(&[&text], &ConnectOptions::default()).unwrap().user_name.as_deref(), Some("ann"));
-        let joe = chosen(&[&text], &with(|o| o.user = Some("joe".into()))).unwrap();
+        assert_eq!(select_from(&[&text], &ConnectOptions::default()).unwrap().user_name.as_deref(), Some("ann"));
+        let joe = select_from(&[&text], &options_with(|o| o.user = Some("joe".into()))).unwrap();
         assert!(Path::new(&joe.user.exec.unwrap().command.unwrap()).is_absolute());
 
-        let refused = |options: &ConnectOptions| chosen(&[&text], options).unwrap_err().to_string();
+        let error_for = |options: &ConnectOptions| select_from(&[&text], options).unwrap_err().to_string();
         for user in ["eve", "bob"] {
-            let error = refused(&with(|o| o.user = Some(user.into())));
+            let error = error_for(&options_with(|o| o.user = Some(user.into())));
             assert!(error.starts_with(&format!("user \"{user}\" in kubeconfig ")), "{error}");
             assert!(error.contains(" is not valid: expected ") && !error.contains("s3cret"), "{error}");
         }
-        let error = refused(&with(|o| o.context = Some("empty".into())));
+        let error = error_for(&options_with(|o| o.context = Some("empty".into())));
         assert_eq!(error, "the cluster of context \"empty\" is not set");
     }
 
@@ -289,16 +289,20 @@ users:
     fn unneeded_entries_may_be_missing() {
         let dangling = ONE.replace("user: ann", "user: gone");
         assert!(matches!(
-            chosen(&[&dangling], &ConnectOptions::default()),
+            select_from(&[&dangling], &ConnectOptions::default()),
             Err(ConnectError::Unknown { entry_kind: "user", .. })
         ));
-        let plain = with(|o| o.server = Some("http://127.0.0.1:1".into()));
-        assert!(chosen(&[&dangling], &plain).unwrap().user.token.is_none());
+        let plain = options_with(|o| o.server = Some("http://127.0.0.1:1".into()));
+        assert!(select_from(&[&dangling], &plain).unwrap().user.token.is_none());
         assert!(
-            chosen(&[&dangling.replace("cluster: one", "cluster: gone")], &plain).unwrap().cluster.server.is_none()
+            select_from(&[&dangling.replace("cluster: one", "cluster: gone")], &plain)
+                .unwrap()
+                .cluster
+                .server
+                .is_none()
         );
-        let explicit = with(|o| (o.server, o.user) = (Some("http://127.0.0.1:1".into()), Some("gone".into())));
-        assert!(chosen(&[ONE], &explicit).is_err());
+        let explicit = options_with(|o| (o.server, o.user) = (Some("http://127.0.0.1:1".into()), Some("gone".into())));
+        assert!(select_from(&[ONE], &explicit).is_err());
     }
 
     fn error_message(content: Option<&str>) -> String {
@@ -307,7 +311,7 @@ users:
         if let Some(content) = content {
             std::fs::write(&path, content).unwrap();
         }
-        let options = with(|o| o.kubeconfig = Some(path.clone()));
+        let options = options_with(|o| o.kubeconfig = Some(path.clone()));
         let result = load(&options, &Environment::default()).and_then(|loaded| choose(&loaded, &options));
         result.unwrap_err().to_string().replace(&path.display().to_string(), "FILE")
     }
@@ -328,7 +332,7 @@ users:
     #[test]
     fn a_directory_is_reported_as_such() {
         let dir = tempfile::tempdir().unwrap();
-        let options = with(|o| o.kubeconfig = Some(dir.path().to_owned()));
+        let options = options_with(|o| o.kubeconfig = Some(dir.path().to_owned()));
         let error = load(&options, &Environment::default()).unwrap_err().to_string();
         assert_eq!(error, format!("kubeconfig {} is a directory, not a file", dir.path().display()));
     }
@@ -341,7 +345,7 @@ users:
 
     #[test]
     fn a_server_alone_needs_no_kubeconfig() {
-        let options = with(|o| o.server = Some("http://127.0.0.1:1".into()));
+        let options = options_with(|o| o.server = Some("http://127.0.0.1:1".into()));
         let loaded = load(&options, &Environment::default()).unwrap();
         assert!(choose(&loaded, &options).unwrap().context.is_none());
         let defaults = ConnectOptions::default();

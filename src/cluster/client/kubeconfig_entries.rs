@@ -28,7 +28,7 @@ struct Entry {
 }
 
 /// Maximum number of names listed in an error message.
-const LISTED_NAMES: usize = 12;
+const MAX_LISTED_NAMES: usize = 12;
 
 impl KubeconfigEntries {
     pub fn add(&mut self, entries: Option<Vec<NamedEntry>>, file: &Path) {
@@ -55,7 +55,7 @@ impl KubeconfigEntries {
         };
         let content = normalize(entry.content.clone(), entry.file.parent().unwrap_or(Path::new("")));
         serde_json::from_value(content).map_err(|error| {
-            // The text before "expected" may quote a token.
+            // The text before "expected" may quote a secret.
             let reason = error.to_string();
             let reason = reason.rsplit_once("expected ").map_or("it cannot be read", |(_, expected)| expected);
             let reason = format!("expected {reason}");
@@ -66,28 +66,28 @@ impl KubeconfigEntries {
     /// The names for an error message. A long list is truncated and starts with the closest match to `requested`.
     pub fn known_names(&self, requested: &str) -> String {
         let mut names: Vec<&str> = self.names().collect();
-        let omitted = names.len().saturating_sub(LISTED_NAMES);
+        let omitted = names.len().saturating_sub(MAX_LISTED_NAMES);
         match omitted {
             0 if names.is_empty() => "none".to_owned(),
             0 => names.join(", "),
             _ => {
                 let closest = nearest(requested, names.iter().copied());
                 names.sort_by_key(|name| Some(*name) != closest);
-                format!("{} and {omitted} more", names[..LISTED_NAMES].join(", "))
+                format!("{} and {omitted} more", names[..MAX_LISTED_NAMES].join(", "))
             }
         }
     }
 }
 
 /// Drops empty fields and resolves relative paths against the kubeconfig's directory.
-fn normalize(content: Value, folder: &Path) -> Value {
+fn normalize(content: Value, directory: &Path) -> Value {
     let Value::Object(mut fields) = content else {
         return if content.is_null() { Value::Object(serde_json::Map::new()) } else { content };
     };
     fields.retain(|_, value| !value.is_null() && value != "");
     for name in ["certificate-authority", "client-certificate", "client-key", "tokenFile"] {
         if let Some(Value::String(path)) = fields.get_mut(name) {
-            *path = folder.join(&path).display().to_string();
+            *path = directory.join(&path).display().to_string();
         }
     }
     for name in ["exec", "auth-provider"] {
@@ -99,7 +99,7 @@ fn normalize(content: Value, folder: &Path) -> Value {
     if let Some(Value::String(command)) = fields.get_mut("exec").and_then(|exec| exec.get_mut("command"))
         && command.contains(std::path::MAIN_SEPARATOR)
     {
-        *command = folder.join(&command).display().to_string();
+        *command = directory.join(&command).display().to_string();
     }
     Value::Object(fields)
 }

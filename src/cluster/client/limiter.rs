@@ -15,15 +15,15 @@ use crate::core::backoff::Backoff;
 const MAX_IN_FLIGHT: usize = 100;
 /// Cap on `Retry-After`, which may be as long as a day. API Priority and Fairness never sends more than this.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(32);
-/// Between read attempts, which share a 30 s deadline.
+/// Backoff between the attempts of a read, which share one deadline (30 s by default).
 const READ_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(5) };
 /// How long reads are limited to two at a time after a 429. If all retried together, API Priority and Fairness would
 /// keep rejecting them and increase its delay.
 const THROTTLE_PERIOD: Duration = Duration::from_mins(1);
 
 pub(crate) struct ConcurrencyLimiter {
-    all: Semaphore,
-    throttled: Semaphore,
+    permits: Semaphore,
+    throttled_permits: Semaphore,
     /// When a read last got a 429.
     throttled_at: Mutex<Option<Instant>>,
 }
@@ -31,8 +31,8 @@ pub(crate) struct ConcurrencyLimiter {
 impl ConcurrencyLimiter {
     pub(crate) const fn new() -> Self {
         Self {
-            all: Semaphore::const_new(MAX_IN_FLIGHT),
-            throttled: Semaphore::const_new(2),
+            permits: Semaphore::const_new(MAX_IN_FLIGHT),
+            throttled_permits: Semaphore::const_new(2),
             throttled_at: Mutex::new(None),
         }
     }
@@ -43,14 +43,14 @@ impl ConcurrencyLimiter {
         is_read: bool,
         call: impl Future<Output = Result<Response<B>, E>>,
     ) -> Result<Response<B>, E> {
-        let refused = || self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_throttled = is_read && refused().is_some_and(|at| at.elapsed() < THROTTLE_PERIOD);
+        let throttled_at = || self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_throttled = is_read && throttled_at().is_some_and(|at| at.elapsed() < THROTTLE_PERIOD);
         // Acquire in this order, so that throttled reads do not hold permits that patches need.
-        let _throttled = if is_throttled { self.throttled.acquire().await.ok() } else { None };
-        let _permit = self.all.acquire().await;
+        let _throttled = if is_throttled { self.throttled_permits.acquire().await.ok() } else { None };
+        let _permit = self.permits.acquire().await;
         let response = call.await?;
         if is_read && response.status() == StatusCode::TOO_MANY_REQUESTS {
-            *refused() = Some(Instant::now());
+            *throttled_at() = Some(Instant::now());
         }
         Ok(response)
     }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     /// Seconds taken by ten concurrent reads that each return `status` after one second.
-    async fn seconds(limiter: &ConcurrencyLimiter, status: u16) -> u64 {
+    async fn seconds_for_ten_reads(limiter: &ConcurrencyLimiter, status: u16) -> u64 {
         let started = Instant::now();
         let read = || async {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -96,10 +96,14 @@ mod tests {
     async fn reads_are_throttled_for_a_while_after_a_429() {
         let limiter = ConcurrencyLimiter::new();
         assert_eq!(
-            [seconds(&limiter, 503).await, seconds(&limiter, 429).await, seconds(&limiter, 200).await],
+            [
+                seconds_for_ten_reads(&limiter, 503).await,
+                seconds_for_ten_reads(&limiter, 429).await,
+                seconds_for_ten_reads(&limiter, 200).await
+            ],
             [1, 1, 5]
         );
         tokio::time::advance(THROTTLE_PERIOD).await;
-        assert_eq!(seconds(&limiter, 200).await, 1);
+        assert_eq!(seconds_for_ten_reads(&limiter, 200).await, 1);
     }
 }

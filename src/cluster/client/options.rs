@@ -26,7 +26,8 @@ pub struct ConnectOptions {
 }
 
 impl ConnectOptions {
-    /// kubectl has no default and hangs on a dead VPN. 30 s exceeds every response time seen from a loaded API server.
+    /// kubectl has no default timeout and hangs on a dead VPN. 30 s exceeds every response time seen from a loaded API
+    /// server.
     pub const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 }
 

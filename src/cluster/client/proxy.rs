@@ -12,8 +12,8 @@ use super::error::ConnectError;
 
 /// The proxy for `server`, or `None` for a direct connection.
 ///
-/// `proxy-url` of the kubeconfig wins and ignores `NO_PROXY`, as in client-go. Otherwise `HTTPS_PROXY`, unless the
-/// server is local, plain http, or matched by `NO_PROXY`.
+/// `proxy-url` of the kubeconfig wins and ignores `NO_PROXY`, as in client-go. Otherwise `HTTPS_PROXY` is used,
+/// unless the server is local, plain http, or matched by `NO_PROXY`.
 pub fn choose(
     server: &Uri,
     kubeconfig_proxy: Option<&str>,
@@ -28,7 +28,7 @@ pub fn choose(
         return Ok(None);
     }
     let port = server.port_u16().unwrap_or(443);
-    if environment.no_proxy.as_deref().is_some_and(|list| excludes(list, host, port)) {
+    if environment.no_proxy.as_deref().is_some_and(|list| matches_no_proxy(list, host, port)) {
         return Ok(None);
     }
     parse(proxy, "HTTPS_PROXY").map(Some)
@@ -37,16 +37,16 @@ pub fn choose(
 /// Parses a proxy URL. Defaults to `http://` and rejects unsupported schemes.
 fn parse(proxy: &str, origin: &'static str) -> Result<Uri, ConnectError> {
     let proxy = proxy.trim();
-    let refuse = || ConnectError::Proxy { origin, proxy: without_credentials(proxy) };
+    let invalid_proxy = || ConnectError::Proxy { origin, proxy: without_credentials(proxy) };
     let with_scheme = match proxy.split_once("://") {
         None => format!("http://{proxy}"),
         // hyper-util's SOCKS connector always resolves names through the proxy.
         Some(("socks5h", rest)) => format!("socks5://{rest}"),
         Some(_) => proxy.to_owned(),
     };
-    let uri: Uri = with_scheme.parse().map_err(|_| refuse())?;
-    let known = matches!(uri.scheme_str(), Some("http" | "https" | "socks5"));
-    if known && uri.host().is_some_and(|host| !host.is_empty()) { Ok(uri) } else { Err(refuse()) }
+    let uri: Uri = with_scheme.parse().map_err(|_| invalid_proxy())?;
+    let is_known_scheme = matches!(uri.scheme_str(), Some("http" | "https" | "socks5"));
+    if is_known_scheme && uri.host().is_some_and(|host| !host.is_empty()) { Ok(uri) } else { Err(invalid_proxy()) }
 }
 
 /// Removes the user and password from a URL, for display.
@@ -83,7 +83,7 @@ fn is_local(host: &str) -> bool {
 
 /// Whether a `NO_PROXY` list matches the host. Accepts Go's forms (`*`, IP, CIDR, `.suffix`, `*.suffix`, and a domain
 /// with its subdomains, each with an optional port). Invalid entries are ignored.
-fn excludes(list: &str, host: &str, port: u16) -> bool {
+fn matches_no_proxy(list: &str, host: &str, port: u16) -> bool {
     let host = bare_host(host).to_ascii_lowercase();
     let address = host.parse::<IpAddr>().ok();
     list.split([',', ' ', '\t', '\n', ';']).map(str::trim).filter(|entry| !entry.is_empty()).any(|entry| {
@@ -95,8 +95,8 @@ fn excludes(list: &str, host: &str, port: u16) -> bool {
             let network = format!("{}/{bits}", bare_host(network)).parse::<IpNet>().ok();
             return network.zip(address).is_some_and(|(network, address)| network.contains(&address));
         }
-        let (name, wanted_port) = split_port(&entry);
-        if wanted_port.is_some_and(|expected| expected != port) {
+        let (name, entry_port) = split_port(&entry);
+        if entry_port.is_some_and(|expected| expected != port) {
             return false;
         }
         match (bare_host(name).parse::<IpAddr>(), address) {
@@ -170,11 +170,16 @@ mod tests {
     #[case::bare_v6("fd12::1", "[fd12::1]", 6443, true)]
     #[case::nonsense("10.0.0.0/99,//,:,/,x:y:z", "10.1.2.3", 6443, false)]
     #[case::empty("", "a.corp", 443, false)]
-    fn no_proxy(#[case] list: &str, #[case] host: &str, #[case] port: u16, #[case] excluded: bool) {
-        assert_eq!(excludes(list, host, port), excluded);
+    fn no_proxy_follows_the_rules_of_go(
+        #[case] list: &str,
+        #[case] host: &str,
+        #[case] port: u16,
+        #[case] excluded: bool,
+    ) {
+        assert_eq!(matches_no_proxy(list, host, port), excluded);
     }
 
-    fn chosen(server: &str, kubeconfig: Option<&str>, https_proxy: &str, no_proxy: &str) -> Option<String> {
+    fn proxy_for(server: &str, kubeconfig: Option<&str>, https_proxy: &str, no_proxy: &str) -> Option<String> {
         let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let environment = Environment {
             https_proxy: non_empty(https_proxy),
@@ -203,14 +208,14 @@ mod tests {
     #[case::loopback_v6("https://[::1]:6443", None, "http://q:1", "", None)]
     #[case::plain_http("http://sandbox:8080", None, "http://q:1", "", None)]
     #[case::remote_resolution("https://a", Some("socks5h://p:1080"), "", "", Some("socks5://p:1080/"))]
-    fn choice(
+    fn chooses_the_proxy(
         #[case] server: &str,
         #[case] kubeconfig: Option<&str>,
         #[case] https_proxy: &str,
         #[case] no_proxy: &str,
         #[case] expected: Option<&str>,
     ) {
-        assert_eq!(chosen(server, kubeconfig, https_proxy, no_proxy).as_deref(), expected);
+        assert_eq!(proxy_for(server, kubeconfig, https_proxy, no_proxy).as_deref(), expected);
     }
 
     #[test]

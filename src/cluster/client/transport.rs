@@ -43,8 +43,8 @@ pub(crate) fn client(config: &Config, http2: bool) -> kube::Result<Client> {
             Some("socks5") => client_with_connector(SocksV5::new(proxy.clone(), direct), config, http2),
             Some("http") => client_with_connector(tunnel(proxy, direct), config, http2),
             Some("https") => {
-                let secure = HttpsConnectorBuilder::new().with_tls_config(tls(config)?).https_or_http();
-                client_with_connector(tunnel(proxy, secure.enable_http1().wrap_connector(direct)), config, http2)
+                let https = HttpsConnectorBuilder::new().with_tls_config(tls_config_for(config)?).https_or_http();
+                client_with_connector(tunnel(proxy, https.enable_http1().wrap_connector(direct)), config, http2)
             }
             _ => Err(kube::Error::ProxyProtocolUnsupported { proxy_url: Box::new(proxy.clone()) }),
         },
@@ -68,22 +68,23 @@ where
     C::Future: Send + 'static,
     C::Error: Into<BoxError>,
 {
-    // WebSocket upgrades require HTTP/1.1.
     let tls = if config.cluster_url.scheme_str() == Some("http") {
         // Plain HTTP must also work on a machine without CA certificates.
         rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()
     } else {
-        tls(config)?
+        tls_config_for(config)?
     };
-    let upgrading = hyper(connector.clone(), &tls, config, false)?;
-    let default_client = if http2 { hyper(connector.clone(), &tls, config, true)? } else { upgrading.clone() };
+    // WebSocket upgrades require HTTP/1.1.
+    let upgrade_client = pooled_client(connector.clone(), &tls, config, false)?;
+    let default_client =
+        if http2 { pooled_client(connector.clone(), &tls, config, true)? } else { upgrade_client.clone() };
     // Watches get their own connection. Queued behind many responses, a watch falls behind and the server closes it.
-    let streaming = if http2 { hyper(connector, &tls, config, true)? } else { upgrading.clone() };
+    let stream_client = if http2 { pooled_client(connector, &tls, config, true)? } else { upgrade_client.clone() };
     let send = tower::service_fn(move |request: Request<Body>| {
         let client = if request.headers().contains_key(http::header::UPGRADE) {
-            &upgrading
+            &upgrade_client
         } else if is_stream(&request) {
-            &streaming
+            &stream_client
         } else {
             &default_client
         };
@@ -100,7 +101,7 @@ where
 }
 
 /// kube's TLS config, with kapr's server certificate verifier.
-fn tls(config: &Config) -> kube::Result<rustls::ClientConfig> {
+fn tls_config_for(config: &Config) -> kube::Result<rustls::ClientConfig> {
     let mut tls = config.rustls_client_config()?;
     // Keep kube's verifier for system roots, and for the in-cluster CA file, which kube reloads.
     if let Some(trusted) = &config.root_cert
@@ -115,7 +116,7 @@ fn tls(config: &Config) -> kube::Result<rustls::ClientConfig> {
 }
 
 /// Builds a connection pool that negotiates HTTP/2, or uses only HTTP/1.1.
-fn hyper<C>(
+fn pooled_client<C>(
     connector: C,
     tls: &rustls::ClientConfig,
     config: &Config,
@@ -139,13 +140,13 @@ where
         builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
     }
     let builder = builder.enable_http1();
-    let secure =
+    let https =
         if http2 { builder.enable_http2().wrap_connector(connector) } else { builder.wrap_connector(connector) };
-    let limit = config.connect_timeout.unwrap_or(Duration::MAX);
+    let connect_timeout = config.connect_timeout.unwrap_or(Duration::MAX);
     // The connect timeout includes the proxy and TLS handshakes.
-    let bounded = secure.map_future(move |connected| {
-        let within = tokio::time::timeout(limit, connected);
-        within.map(|outcome| outcome.unwrap_or_else(|passed| Err(BoxError::from(passed)))).boxed()
+    let with_timeout = https.map_future(move |connecting| {
+        let timed = tokio::time::timeout(connect_timeout, connecting);
+        timed.map(|outcome| outcome.unwrap_or_else(|elapsed| Err(BoxError::from(elapsed)))).boxed()
     });
     Ok(HyperClient::builder(TokioExecutor::new())
         .timer(TokioTimer::new())
@@ -155,5 +156,5 @@ where
         .http2_keep_alive_while_idle(false)
         .http2_initial_stream_window_size(STREAM_WINDOW)
         .http2_initial_connection_window_size(CONNECTION_WINDOW)
-        .build(bounded))
+        .build(with_timeout))
 }

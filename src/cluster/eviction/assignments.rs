@@ -59,11 +59,11 @@ impl Assignments for KubeAssignments {
 
 /// The permissions every responder needs, excluding those of its handler.
 pub fn responder_permissions() -> Vec<Permission> {
-    let reads = |permission: &Permission| ["get", "list", "watch"].contains(&permission.verb);
-    let needed = |permission: &Permission| match (permission.resource, permission.subresource) {
-        ("pods" | "evictions", "") => reads(permission),
+    let is_read = |permission: &Permission| ["get", "list", "watch"].contains(&permission.verb);
+    let is_needed = |permission: &Permission| match (permission.resource, permission.subresource) {
+        ("pods" | "evictions", "") => is_read(permission),
         ("evictions", "status") => true,
         _ => false,
     };
-    permissions_for(RbacFeature::Evict).into_iter().filter(needed).collect()
+    permissions_for(RbacFeature::Evict).into_iter().filter(is_needed).collect()
 }

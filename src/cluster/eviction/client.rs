@@ -67,7 +67,7 @@ impl Lifecycle for KubeLifecycle {
     }
 
     async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {
-        let by_controller = |handle: &EvictionObjectRef| apply(CONTROLLER_MANAGER, handle.version.is_some());
+        let controller_params = |object: &EvictionObjectRef| apply_params(CONTROLLER_MANAGER, object.version.is_some());
         match write {
             Write::CreateRequest(new) => {
                 let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
@@ -89,31 +89,35 @@ impl Lifecycle for KubeLifecycle {
                     // A conflict means that another request has the name now.
                     Err(error) => match error_result(&error) {
                         LifecycleWriteResult::Stale { .. } => LifecycleWriteResult::Gone,
-                        refused => refused,
+                        other => other,
                     },
                 }
             }
             Write::CreateEviction(metadata) => {
                 let patch = Patch::Apply(convert::metadata_json(metadata, None));
                 create_result(eviction_result(
-                    self.evictions(namespace).patch(&metadata.name, &apply(CONTROLLER_MANAGER, true), &patch).await,
+                    self.evictions(namespace)
+                        .patch(&metadata.name, &apply_params(CONTROLLER_MANAGER, true), &patch)
+                        .await,
                 ))
             }
             Write::UpdateMetadata { eviction, metadata } => {
                 let patch = Patch::Apply(convert::metadata_json(metadata, Some(convert::preconditions(eviction))));
-                eviction_result(self.evictions(namespace).patch(&metadata.name, &by_controller(eviction), &patch).await)
+                eviction_result(
+                    self.evictions(namespace).patch(&metadata.name, &controller_params(eviction), &patch).await,
+                )
             }
             Write::UpdateStatus { eviction, progress } => {
                 let patch = Patch::Apply(convert::status_json(eviction, progress));
                 eviction_result(
-                    self.evictions(namespace).patch_status(&eviction.name, &by_controller(eviction), &patch).await,
+                    self.evictions(namespace).patch_status(&eviction.name, &controller_params(eviction), &patch).await,
                 )
             }
             Write::UpdateRequestStatus { request, observed_generation, conditions } => {
                 let patch = Patch::Apply(convert::request_status_json(request, *observed_generation, conditions));
                 request_result(
                     self.eviction_requests(namespace)
-                        .patch_status(&request.name, &by_controller(request), &patch)
+                        .patch_status(&request.name, &controller_params(request), &patch)
                         .await,
                 )
             }
@@ -130,13 +134,13 @@ impl Lifecycle for KubeLifecycle {
         field_manager: &str,
     ) -> LifecycleWriteResult {
         let patch = Patch::Apply(convert::report_json(eviction, report));
-        let params = apply(field_manager, eviction.version.is_some());
+        let params = apply_params(field_manager, eviction.version.is_some());
         eviction_result(self.evictions(namespace).patch_status(&eviction.name, &params, &patch).await)
     }
 
     async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictResponse {
-        // kube's `evict` serializes `delete_options`, which the API server ignores, losing the precondition and dry
-        // run.
+        // kube's `evict` sends `deleteOptions` as `delete_options`, which the API server ignores. That would lose the
+        // precondition and the dry run.
         let mut options = json!({"preconditions": {"uid": &*target.uid.0}});
         let mut path = format!("/api/v1/namespaces/{namespace}/pods/{}/eviction", target.name);
         if mode == WriteMode::DryRun {
@@ -150,22 +154,22 @@ impl Lifecycle for KubeLifecycle {
         let request = request.body(body.to_string().into_bytes()).expect("object names are valid path segments");
         match self.write.request::<Value>(request).await {
             Ok(_) => EvictResponse::Accepted,
-            Err(kube::Error::Api(status)) => evict_refusal(&status),
+            Err(kube::Error::Api(status)) => classify_eviction_error(&status),
             Err(error) => EvictResponse::Refused { message: errors::explain(&error), retry_after: None },
         }
     }
 
-    async fn targets(&self, namespace: &str, selection: &TargetPodFilter) -> Result<Vec<TargetPod>, ClusterError> {
-        let mut params = ListParams::default().limit(500).labels(&selection.labels);
-        if let Some(name) = &selection.name {
+    async fn targets(&self, namespace: &str, filter: &TargetPodFilter) -> Result<Vec<TargetPod>, ClusterError> {
+        let mut params = ListParams::default().limit(500).labels(&filter.labels);
+        if let Some(name) = &filter.name {
             params = params.fields(&format!("metadata.name={name}"));
         }
         list(&partial_pod::api(&self.read, namespace), params, "pods", convert::target_pod).await
     }
 
-    fn watch_targets(&self, namespace: &str, selection: &TargetPodFilter) -> BoxStream<'static, WatchEvent<TargetPod>> {
-        let mut config = watcher::Config::default().labels(&selection.labels);
-        if let Some(name) = &selection.name {
+    fn watch_targets(&self, namespace: &str, filter: &TargetPodFilter) -> BoxStream<'static, WatchEvent<TargetPod>> {
+        let mut config = watcher::Config::default().labels(&filter.labels);
+        if let Some(name) = &filter.name {
             config = config.fields(&format!("metadata.name={name}"));
         }
         changes(partial_pod::api(&self.watch, namespace), config, convert::target_pod)
@@ -200,8 +204,8 @@ impl Lifecycle for KubeLifecycle {
     }
 }
 
-fn apply(manager: &str, takes_over: bool) -> PatchParams {
-    PatchParams { force: takes_over, ..PatchParams::apply(manager) }
+fn apply_params(manager: &str, force: bool) -> PatchParams {
+    PatchParams { force, ..PatchParams::apply(manager) }
 }
 
 fn request_result(response: kube::Result<EvictionRequest>) -> LifecycleWriteResult {
@@ -243,18 +247,18 @@ fn error_result(error: &kube::Error) -> LifecycleWriteResult {
     }
 }
 
-/// Maps the response to a create, where 404 means that the API or the namespace is missing.
-fn create_result(written: LifecycleWriteResult) -> LifecycleWriteResult {
-    match written {
+/// Adjusts the result of a create request, for which a 404 means that the API or the namespace is missing.
+fn create_result(result: LifecycleWriteResult) -> LifecycleWriteResult {
+    match result {
         LifecycleWriteResult::Gone => {
             LifecycleWriteResult::Unknown { message: "the namespace or lifecycle.k8s.io no longer exists".to_owned() }
         }
-        written => written,
+        result => result,
     }
 }
 
 /// Classifies an error from the eviction subresource.
-fn evict_refusal(status: &Status) -> EvictResponse {
+fn classify_eviction_error(status: &Status) -> EvictResponse {
     let retry_after = status.details.as_ref().map(|details| details.retry_after_seconds).filter(|seconds| *seconds > 0);
     let retry_after = retry_after.map(|seconds| std::time::Duration::from_secs(seconds.into()));
     let message = errors::one_line(&status.message);

@@ -29,7 +29,7 @@ fn text(text: Option<&String>) -> Box<str> {
     text.map(String::as_str).unwrap_or_default().into()
 }
 
-fn created(meta: &ObjectMeta) -> Timestamp {
+fn created_at(meta: &ObjectMeta) -> Timestamp {
     meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0)
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
             .map(|condition| condition.message.clone().unwrap_or_default()),
         labels: meta.labels.clone().unwrap_or_default(),
         ready: conditions.iter().any(|condition| &*condition.kind == "Ready" && &*condition.status == "True"),
-        terminated: phase.map(|phase| PodTermination { phase, at: containers_ended(pod) }),
+        terminated: phase.map(|phase| PodTermination { phase, at: last_termination_time(pod) }),
         deleting_at: meta.deletion_timestamp.as_ref().map(|time| time.0),
         has_finalizers: meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty()),
         responders: responders
@@ -95,15 +95,15 @@ fn controller_ref(pod: &ObjectMeta, owner: &OwnerReference) -> Option<Controller
 }
 
 /// When the last container or sidecar terminated; `None` unless all of them report it.
-fn containers_ended(pod: &Pod) -> Option<Timestamp> {
+fn last_termination_time(pod: &Pod) -> Option<Timestamp> {
     let (spec, status) = (&pod.spec, pod.status.as_ref()?);
     let sidecars = spec.init_containers.iter().flatten().filter(|container| container.is_sidecar());
     let names = spec.containers.iter().flatten().chain(sidecars).map(|container| &container.name);
-    let end = |status: &ContainerStatus| status.state.as_ref()?.terminated.as_ref()?.finished_at;
+    let finished_at = |status: &ContainerStatus| status.state.as_ref()?.terminated.as_ref()?.finished_at;
     let statuses = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
     let statuses = statuses.collect::<Vec<_>>();
     let terminations =
-        names.map(|name| statuses.iter().find(|status| status.name == *name).and_then(|status| end(status)));
+        names.map(|name| statuses.iter().find(|status| status.name == *name).and_then(|status| finished_at(status)));
     terminations.collect::<Option<Vec<_>>>()?.into_iter().max()
 }
 
@@ -133,7 +133,7 @@ pub(crate) fn request_view(request: &EvictionRequest) -> Option<RequestView> {
         uid: text(meta.uid.as_ref()),
         version: text(meta.resource_version.as_ref()),
         generation: meta.generation.unwrap_or(1),
-        created_at: created(meta),
+        created_at: created_at(meta),
         deleting: meta.deletion_timestamp.is_some(),
         target: Target { name: pod.name.as_str().into(), uid: PodUid::new(&pod.uid) },
         requester: spec.requester.as_str().into(),
@@ -153,7 +153,7 @@ pub(crate) fn eviction_view(eviction: &Eviction) -> Option<EvictionView> {
     Some(EvictionView {
         name: text(meta.name.as_ref()),
         version: text(meta.resource_version.as_ref()),
-        created_at: created(meta),
+        created_at: created_at(meta),
         target: Target { name: pod.name.as_str().into(), uid: PodUid::new(&pod.uid) },
         labels: meta.labels.clone().unwrap_or_default(),
         owners: owners
@@ -198,28 +198,28 @@ fn responders(eviction: &Eviction) -> Vec<ResponderView> {
 }
 
 /// The field managers that own the responder states or the evictor's message.
-fn drivers(eviction: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<Driver> {
+fn drivers(eviction_uid: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<Driver> {
     let evictor = format!("k:{{\"name\":\"{EVICTOR}\"}}");
-    let drives = |entry: &ManagedFieldsEntry| {
+    let is_driver = |entry: &ManagedFieldsEntry| {
         let status = entry.fields_v1.as_ref().and_then(|fields| fields.0.get("f:status"));
         let Some(status) = status else { return false };
         status.get("f:targetResponders").is_some()
             || status.get("f:responders").and_then(|all| all.get(&evictor)?.get("f:message")).is_some()
     };
     let driver = |entry: &ManagedFieldsEntry| Driver {
-        eviction: eviction.into(),
+        eviction: eviction_uid.into(),
         manager: text(entry.manager.as_ref()),
         wrote_at: entry.time.as_ref().map(|time| time.0),
     };
-    fields.iter().filter(|entry| drives(entry)).map(driver).collect()
+    fields.iter().filter(|entry| is_driver(entry)).map(driver).collect()
 }
 
-/// Truncates to seconds as the server does, so that a stored time compares equal.
+/// Formats a time, truncated to seconds as the server does, so that a stored time compares equal.
 fn time(at: Timestamp) -> Value {
     json!(at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
 }
 
-fn intent_word(intent: Intent) -> &'static str {
+fn intent_name(intent: Intent) -> &'static str {
     match intent {
         Intent::Eviction => "Eviction",
         Intent::Withdrawn => "Withdrawn",
@@ -231,32 +231,32 @@ fn target_json(target: &Target) -> Value {
 }
 
 /// Metadata with the UID and resourceVersion preconditions.
-pub(crate) fn preconditions(handle: &EvictionObjectRef) -> Value {
-    let mut guard = json!({"name": &*handle.name, "uid": &*handle.uid});
-    if let Some(version) = &handle.version {
-        guard["resourceVersion"] = json!(&**version);
+pub(crate) fn preconditions(object: &EvictionObjectRef) -> Value {
+    let mut metadata = json!({"name": &*object.name, "uid": &*object.uid});
+    if let Some(version) = &object.version {
+        metadata["resourceVersion"] = json!(&**version);
     }
-    guard
+    metadata
 }
 
 pub(crate) fn request_json(new: &NewRequest) -> Value {
     let mut spec = target_json(&new.target);
     spec["requester"] = json!(&*new.requester);
-    spec["intent"] = json!(intent_word(Intent::Eviction));
+    spec["intent"] = json!(intent_name(Intent::Eviction));
     json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": {"name": &*new.name}, "spec": spec})
 }
 
 pub(crate) fn intent_json(request: &EvictionObjectRef, intent: Intent) -> Value {
-    json!({"metadata": preconditions(request), "spec": {"intent": intent_word(intent)}})
+    json!({"metadata": preconditions(request), "spec": {"intent": intent_name(intent)}})
 }
 
-/// Labels, owners and target. Pass `preconditions` for an existing object.
-pub(crate) fn metadata_json(frame: &EvictionMetadata, guard: Option<Value>) -> Value {
-    let mut metadata = guard.unwrap_or_else(|| json!({"name": &*frame.name}));
+/// An apply patch with an Eviction's labels, owners and target. Pass `preconditions` for an existing object.
+pub(crate) fn metadata_json(desired: &EvictionMetadata, preconditions: Option<Value>) -> Value {
+    let mut metadata = preconditions.unwrap_or_else(|| json!({"name": &*desired.name}));
     let owner = |owner: &Owner| json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "name": &*owner.name, "uid": &*owner.uid});
-    metadata["labels"] = json!(frame.labels);
-    metadata["ownerReferences"] = frame.owners.iter().map(owner).collect();
-    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": metadata, "spec": target_json(&frame.target)})
+    metadata["labels"] = json!(desired.labels);
+    metadata["ownerReferences"] = desired.owners.iter().map(owner).collect();
+    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": metadata, "spec": target_json(&desired.target)})
 }
 
 fn conditions_json(conditions: &Conditions) -> Value {
@@ -282,7 +282,7 @@ pub(crate) fn status_json(eviction: &EvictionObjectRef, progress: &EvictionStatu
     });
     if !progress.requesters.is_empty() {
         let requester_json =
-            |requester: &Requester| json!({"name": &*requester.name, "intent": intent_word(requester.intent)});
+            |requester: &Requester| json!({"name": &*requester.name, "intent": intent_name(requester.intent)});
         status["requesters"] = progress.requesters.iter().map(requester_json).collect();
     }
     if !progress.responders.is_empty() {

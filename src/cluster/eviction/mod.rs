@@ -24,7 +24,8 @@ pub trait Lifecycle {
     /// Whether the cluster serves the lifecycle API.
     fn is_served(&self) -> impl Future<Output = Result<bool, ClusterError>> + Send;
 
-    /// Performs one write with its role's field manager. `Write::Evict` calls [`Self::evict`].
+    /// Performs one write with the field manager of the requester, controller or evictor.
+    /// `Write::Evict` calls [`Self::evict`].
     fn write(&self, namespace: &str, write: &Write) -> impl Future<Output = LifecycleWriteResult> + Send;
 
     /// Applies a responder's status entry with its own field manager.
@@ -43,11 +44,11 @@ pub trait Lifecycle {
     fn targets(
         &self,
         namespace: &str,
-        selection: &TargetPodFilter,
+        filter: &TargetPodFilter,
     ) -> impl Future<Output = Result<Vec<TargetPod>, ClusterError>> + Send;
 
     /// Watches the selected pods, starting with a full list. The stream never ends.
-    fn watch_targets(&self, namespace: &str, selection: &TargetPodFilter) -> BoxStream<'static, WatchEvent<TargetPod>>;
+    fn watch_targets(&self, namespace: &str, filter: &TargetPodFilter) -> BoxStream<'static, WatchEvent<TargetPod>>;
 
     fn watch_requests(&self, namespace: &str) -> BoxStream<'static, WatchEvent<RequestView>>;
 

@@ -6,19 +6,19 @@ use crate::core::eviction::mode::Mode;
 /// The permissions that `mode` requires. Drive mode includes those of request mode.
 pub fn permissions_to_evict(mode: Mode) -> Vec<Permission> {
     let is_for_requester = |permission: &Permission| {
-        let reads = ["get", "list", "watch"].contains(&permission.verb);
+        let is_read = ["get", "list", "watch"].contains(&permission.verb);
         permission.subresource.is_empty()
-            && (permission.resource == "evictionrequests" || (permission.resource == "evictions" && reads))
+            && (permission.resource == "evictionrequests" || (permission.resource == "evictions" && is_read))
     };
-    let deletes = |permission: &Permission| permission.resource == "pods" && permission.subresource == "eviction";
+    let evicts_pods = |permission: &Permission| permission.resource == "pods" && permission.subresource == "eviction";
     let reads_pods = |permission: &Permission| permission.resource == "pods" && permission.subresource.is_empty();
-    let needed = |permission: &Permission| match mode {
+    let is_needed = |permission: &Permission| match mode {
         Mode::Request => reads_pods(permission) || is_for_requester(permission),
-        // The remaining permissions only add detail to the output.
-        Mode::Drive => reads_pods(permission) || deletes(permission) || permission.group == "lifecycle.k8s.io",
-        Mode::Api => reads_pods(permission) || deletes(permission),
+        // Permissions for workloads and PDBs are optional: they only add detail to the output.
+        Mode::Drive => reads_pods(permission) || evicts_pods(permission) || permission.group == "lifecycle.k8s.io",
+        Mode::Api => reads_pods(permission) || evicts_pods(permission),
     };
-    permissions_for(RbacFeature::Evict).into_iter().filter(needed).collect()
+    permissions_for(RbacFeature::Evict).into_iter().filter(is_needed).collect()
 }
 
 #[cfg(test)]

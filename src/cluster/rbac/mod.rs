@@ -93,14 +93,14 @@ const fn need(
     PermissionRule { group, resource, subresource, verbs, namespaced: true, required: true, why }
 }
 
-const fn optional(mut need: PermissionRule) -> PermissionRule {
-    need.required = false;
-    need
+const fn optional(mut rule: PermissionRule) -> PermissionRule {
+    rule.required = false;
+    rule
 }
 
-const fn cluster_wide(mut need: PermissionRule) -> PermissionRule {
-    need.namespaced = false;
-    need
+const fn cluster_wide(mut rule: PermissionRule) -> PermissionRule {
+    rule.namespaced = false;
+    rule
 }
 
 const READ: &[&str] = &["get", "list", "watch"];
@@ -266,7 +266,7 @@ const VERIFY_STARTUP: &[PermissionRule] = &[
 
 /// A feature's permissions, one per verb, in order of use.
 pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
-    let needs = match feature {
+    let rules = match feature {
         RbacFeature::Rollout => ROLLOUT,
         RbacFeature::Analyze => ANALYZE,
         RbacFeature::Evict => EVICT,
@@ -274,18 +274,18 @@ pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
         RbacFeature::Adopt => ADOPT,
         RbacFeature::VerifyStartup => VERIFY_STARTUP,
     };
-    needs
+    rules
         .iter()
-        .flat_map(|need| {
-            need.verbs.iter().map(|verb| Permission {
+        .flat_map(|rule| {
+            rule.verbs.iter().map(|verb| Permission {
                 feature,
-                group: need.group,
-                resource: need.resource,
-                subresource: need.subresource,
+                group: rule.group,
+                resource: rule.resource,
+                subresource: rule.subresource,
                 verb,
-                namespaced: need.namespaced,
-                required: need.required,
-                why: need.why,
+                namespaced: rule.namespaced,
+                required: rule.required,
+                why: rule.why,
             })
         })
         .collect()
@@ -294,15 +294,14 @@ pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
 /// Concurrent access reviews: enough to hide latency, few enough to avoid throttling.
 const MAX_CONCURRENT_REVIEWS: usize = 10;
 
-/// The permissions that the user lacks, in input order, from one `SelfSubjectAccessReview` each. The subresource needs
-/// its own field: otherwise `pods/resize` is read as a pod named "resize", which the admin role may patch.
+/// The permissions that the user lacks, in input order, from one `SelfSubjectAccessReview` each.
 pub async fn missing_permissions(
     client: &kube::Client,
     namespace: &str,
     permissions: &[Permission],
 ) -> Result<Vec<Permission>, OperationError> {
     let reviews: Api<SelfSubjectAccessReview> = Api::all(client.clone());
-    let ask = |permission: Permission| {
+    let review = |permission: Permission| {
         let reviews = reviews.clone();
         async move {
             let response = reviews.create(&PostParams::default(), &access_review(&permission, namespace)).await;
@@ -315,10 +314,12 @@ pub async fn missing_permissions(
             Ok((!status.allowed).then_some(permission))
         }
     };
-    let results = futures::stream::iter(permissions.iter().copied()).map(ask).buffered(MAX_CONCURRENT_REVIEWS);
+    let results = futures::stream::iter(permissions.iter().copied()).map(review).buffered(MAX_CONCURRENT_REVIEWS);
     results.try_filter_map(|missing| async move { Ok(missing) }).try_collect().await
 }
 
+/// The subresource has its own field: otherwise `pods/resize` is read as a pod named "resize", which the admin role may
+/// patch.
 fn access_review(permission: &Permission, namespace: &str) -> SelfSubjectAccessReview {
     let attributes = ResourceAttributes {
         group: Some(permission.group.to_owned()),
@@ -412,16 +413,16 @@ const VERB_ORDER: [&str; 7] = ["get", "list", "watch", "create", "update", "patc
 fn rules(permissions: &[Permission]) -> String {
     let mut verbs: BTreeMap<(&str, String), BTreeSet<usize>> = BTreeMap::new();
     for permission in permissions {
-        let place = VERB_ORDER.iter().position(|verb| *verb == permission.verb).unwrap_or(VERB_ORDER.len() - 1);
-        verbs.entry((permission.group, permission.resource_path())).or_default().insert(place);
+        let verb_index = VERB_ORDER.iter().position(|verb| *verb == permission.verb).unwrap_or(VERB_ORDER.len() - 1);
+        verbs.entry((permission.group, permission.resource_path())).or_default().insert(verb_index);
     }
     let mut rules: BTreeMap<(&str, BTreeSet<usize>), Vec<String>> = BTreeMap::new();
-    for ((group, resource), places) in verbs {
-        rules.entry((group, places)).or_default().push(resource);
+    for ((group, resource), verb_indexes) in verbs {
+        rules.entry((group, verb_indexes)).or_default().push(resource);
     }
     let list = |items: &[String]| items.iter().map(|item| format!("{item:?}")).collect::<Vec<_>>().join(", ");
-    let rule = |((group, places), resources): ((&str, BTreeSet<usize>), Vec<String>)| {
-        let verbs: Vec<String> = places.into_iter().map(|place| VERB_ORDER[place].to_owned()).collect();
+    let rule = |((group, verb_indexes), resources): ((&str, BTreeSet<usize>), Vec<String>)| {
+        let verbs: Vec<String> = verb_indexes.into_iter().map(|verb_index| VERB_ORDER[verb_index].to_owned()).collect();
         let (resources, verbs) = (list(&resources), list(&verbs));
         format!("- apiGroups: [{group:?}]\n  resources: [{resources}]\n  verbs: [{verbs}]\n")
     };

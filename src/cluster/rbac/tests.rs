@@ -2,7 +2,7 @@
 
 use super::*;
 
-const ALL: [RbacFeature; 6] = [
+const ALL_FEATURES: [RbacFeature; 6] = [
     RbacFeature::Rollout,
     RbacFeature::Analyze,
     RbacFeature::Evict,
@@ -12,18 +12,17 @@ const ALL: [RbacFeature; 6] = [
 ];
 
 fn permission_named(text: &str) -> Permission {
-    let purposes = ALL;
-    let mut all = purposes.into_iter().flat_map(permissions_for);
+    let mut all = ALL_FEATURES.into_iter().flat_map(permissions_for);
     all.find(|permission| permission.to_string() == text).unwrap()
 }
 
 #[test]
 fn permissions_are_listed_once_per_feature() {
-    for purpose in ALL {
-        let permissions = permissions_for(purpose);
+    for feature in ALL_FEATURES {
+        let permissions = permissions_for(feature);
         let distinct: BTreeSet<String> =
             permissions.iter().map(|permission| format!("{permission} {}", permission.namespaced)).collect();
-        assert_eq!(permissions.len(), distinct.len(), "{purpose:?}");
+        assert_eq!(permissions.len(), distinct.len(), "{feature:?}");
     }
 }
 

@@ -29,9 +29,12 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     let rollout = get(client, workloads(reference).get(&reference.name, &GetParams::default())).await;
     let rollout = rollout.and_then(|json| json.map(decode).transpose());
     let Some(mut rollout) = rollout.map_err(|error| read_error(reference, &error))? else { return Ok(None) };
-    if let Some(of) = rollout.spec.workload_ref.take_if(|of| of.kind == WorkloadKind::Deployment.name()) {
+    if let Some(workload_ref) =
+        rollout.spec.workload_ref.take_if(|target| target.kind == WorkloadKind::Deployment.name())
+    {
         let deployments = api::<partial_workload::Status>(client, WorkloadKind::Deployment, namespace);
-        let deployment = deployments.get_opt(&of.name).await.map_err(|error| read_error(reference, &error))?;
+        let deployment =
+            deployments.get_opt(&workload_ref.name).await.map_err(|error| read_error(reference, &error))?;
         rollout.spec.template = deployment.and_then(|deployment| deployment.spec.template);
     }
     let view = view(reference, &rollout);
@@ -40,8 +43,8 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     let is_stable = |set: &&ReplicaSetInfo| status.stable.is_none() || set.template_hash == status.stable;
     let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();
     let is_paused = view.is_paused || status.current_pod_hash != status.stable;
-    let needed = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
-    let stale_hash = needed.filter(|needed| *needed > status.collision_count);
+    let required_count = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
+    let stale_hash = required_count.filter(|count| *count > status.collision_count);
     Ok(Some(WorkloadView {
         template_hash: status.current_pod_hash,
         pod_owners,
@@ -56,12 +59,14 @@ fn decode(mut rollout: Value) -> kube::Result<PartialWorkload<Status>> {
     serde_json::from_value(rollout).map_err(kube::Error::SerdeError)
 }
 
-/// For a ReplicaSet whose resources were edited, the lowest `collisionCount` at which its hash label no longer selects it.
+/// The lowest `collisionCount` at which the Rollout no longer computes this ReplicaSet's hash. `None` unless the
+/// ReplicaSet's resources were edited.
 pub(crate) fn min_collision_count(set: &ObjectMeta) -> Option<i64> {
     if let Some(count) = set.annotations.as_ref().and_then(|all| all.get(MIN_COLLISION_COUNT)) {
         return count.parse().ok();
     }
-    // Earlier versions left no annotation. Their field manager owns resources, but not the selector, as the creator does.
+    // Earlier kapr versions left no annotation. Their edit shows as a field manager that owns the resources but not the
+    // selector; the ReplicaSet's creator owns both.
     let mut owned =
         set.managed_fields.iter().flatten().filter_map(|entry| Some(&entry.fields_v1.as_ref()?.0["f:spec"]));
     owned
@@ -76,16 +81,16 @@ mod tests {
 
     use super::*;
 
-    fn owning(spec: &[&str]) -> Value {
+    fn entry_owning(spec: &[&str]) -> Value {
         let fields = json!({"f:spec": {"f:containers": {"k:{\"name\":\"app\"}": {"f:resources": {}}}}});
         let spec = spec.iter().map(|key| ((*key).to_owned(), fields.clone())).collect::<Value>();
         json!({"fieldsV1": {"f:spec": spec}})
     }
 
     #[rstest]
-    #[case::unedited(json!({"managedFields": [owning(&["f:selector", "f:template"]), owning(&["f:replicas"])]}), None)]
-    #[case::earlier_version(json!({"managedFields": [owning(&["f:selector"]), owning(&["f:template"])]}), Some(1))]
-    #[case::annotated(json!({"annotations": {MIN_COLLISION_COUNT: "0"}, "managedFields": [owning(&["f:template"])]}), Some(0))]
+    #[case::unedited(json!({"managedFields": [entry_owning(&["f:selector", "f:template"]), entry_owning(&["f:replicas"])]}), None)]
+    #[case::earlier_version(json!({"managedFields": [entry_owning(&["f:selector"]), entry_owning(&["f:template"])]}), Some(1))]
+    #[case::annotated(json!({"annotations": {MIN_COLLISION_COUNT: "0"}, "managedFields": [entry_owning(&["f:template"])]}), Some(0))]
     fn an_edited_replica_set_is_recognized(#[case] metadata: Value, #[case] want: Option<i64>) {
         assert_eq!(min_collision_count(&serde_json::from_value(metadata).unwrap()), want);
     }

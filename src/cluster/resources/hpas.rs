@@ -15,11 +15,11 @@ pub async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<H
     let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), &reference.namespace);
     let list = api.list(&ListParams::default()).await;
     let list = list.map_err(|error| ClusterError::of("cannot list HorizontalPodAutoscalers".to_owned(), &error))?;
-    let is_ours = |hpa: &HorizontalPodAutoscaler| {
+    let targets_workload = |hpa: &HorizontalPodAutoscaler| {
         let target = &hpa.spec.scale_target_ref;
         target.kind == reference.kind.name() && target.name == reference.name
     };
-    let hpas = list.items.into_iter().filter(is_ours).map(hpa_view);
+    let hpas = list.items.into_iter().filter(targets_workload).map(hpa_view);
     Ok(hpas.filter(|hpa| !hpa.targets.is_empty()).collect())
 }
 
@@ -27,10 +27,15 @@ fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
     let count = |number: i32| u64::try_from(number).unwrap_or_default();
     let owner = hpa.metadata.owner_references.iter().flatten().find(|owner| owner.kind == "ScaledObject");
     let (spec, status) = (hpa.spec, hpa.status.unwrap_or_default());
-    let now = status.current_metrics.as_deref().unwrap_or_default();
+    let current_metrics = status.current_metrics.as_deref().unwrap_or_default();
     Hpa {
         scaled_object: owner.map(|owner| owner.name.clone()),
-        targets: spec.metrics.iter().flatten().filter_map(|metric| utilization_target(metric, now)).collect(),
+        targets: spec
+            .metrics
+            .iter()
+            .flatten()
+            .filter_map(|metric| utilization_target(metric, current_metrics))
+            .collect(),
         replicas: count(status.current_replicas.unwrap_or_default()),
         min_replicas: count(spec.min_replicas.unwrap_or(1)),
         max_replicas: count(spec.max_replicas),
@@ -39,7 +44,7 @@ fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
 }
 
 /// Converts a utilization target. Other target types do not depend on requests.
-fn utilization_target(metric: &MetricSpec, now: &[MetricStatus]) -> Option<UtilizationTarget> {
+fn utilization_target(metric: &MetricSpec, current_metrics: &[MetricStatus]) -> Option<UtilizationTarget> {
     let (name, container, target) = match (&metric.resource, &metric.container_resource) {
         (Some(pod), _) => (&pod.name, None, &pod.target),
         (_, Some(metric)) => (&metric.name, Some(metric.container.clone()), &metric.target),
@@ -50,8 +55,8 @@ fn utilization_target(metric: &MetricSpec, now: &[MetricStatus]) -> Option<Utili
         "memory" => ResourceKey::RequestsMemory,
         _ => return None,
     };
-    let percent = percent(target)?;
-    let used = now.iter().find_map(|status| {
+    let percent = target_utilization(target)?;
+    let current_percent = current_metrics.iter().find_map(|status| {
         let current = match (&status.resource, &status.container_resource) {
             (Some(pod), _) if container.is_none() && pod.name == *name => &pod.current,
             (_, Some(metric)) if container.as_ref() == Some(&metric.container) && metric.name == *name => {
@@ -59,15 +64,15 @@ fn utilization_target(metric: &MetricSpec, now: &[MetricStatus]) -> Option<Utili
             }
             _ => return None,
         };
-        used(current)
+        current_utilization(current)
     });
-    Some(UtilizationTarget { key, container, percent, current_percent: used })
+    Some(UtilizationTarget { key, container, percent, current_percent })
 }
 
-fn percent(target: &MetricTarget) -> Option<u64> {
+fn target_utilization(target: &MetricTarget) -> Option<u64> {
     target.average_utilization.filter(|_| target.type_ == "Utilization").and_then(|percent| percent.try_into().ok())
 }
 
-fn used(current: &MetricValueStatus) -> Option<u64> {
+fn current_utilization(current: &MetricValueStatus) -> Option<u64> {
     current.average_utilization.and_then(|percent| percent.try_into().ok())
 }

@@ -41,13 +41,13 @@ fn view(job: Object<Spec, Status>) -> JobView {
     // The first matching rule applies.
     let rule = rules.iter().find(|rule| matches_disruption(rule));
     // With a per-index limit, failures of other indexes do not count.
-    let by_index = spec.backoff_limit_per_index;
-    let (bears, failed) =
-        by_index.map_or((spec.backoff_limit.unwrap_or(DEFAULT_BACKOFF_LIMIT), failed), |limit| (limit, 0));
+    let per_index_limit = spec.backoff_limit_per_index;
+    let (backoff_limit, failed) =
+        per_index_limit.map_or((spec.backoff_limit.unwrap_or(DEFAULT_BACKOFF_LIMIT), failed), |limit| (limit, 0));
     JobView {
-        backoff_limit: bears.into(),
+        backoff_limit: backoff_limit.into(),
         failed: failed.into(),
-        per_index: by_index.is_some(),
+        per_index: per_index_limit.is_some(),
         ignores_disruptions: rule.is_some_and(|rule| rule.action == "Ignore"),
     }
 }

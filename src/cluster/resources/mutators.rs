@@ -31,7 +31,7 @@ fn mutator_names(policies: &Value, webhooks: &Value) -> String {
 
 fn matches_resize(rules: &Value) -> bool {
     let contains_any =
-        |list_of: &Value, names: &[&str]| list(list_of).any(|item| item.as_str().is_some_and(|n| names.contains(&n)));
+        |array: &Value, names: &[&str]| list(array).any(|item| item.as_str().is_some_and(|n| names.contains(&n)));
     list(rules).any(|rule| {
         contains_any(&rule["apiGroups"], &["", "*"])
             && contains_any(&rule["operations"], &["UPDATE", "*"])

@@ -18,7 +18,7 @@ const KARPENTER_LABELS: [&str; 2] = ["karpenter.sh/nodepool", "karpenter.sh/prov
 const AUTOSCALER_TAINTS: [&str; 2] = ["ToBeDeletedByClusterAutoscaler", "DeletionCandidateOfClusterAutoscaler"];
 
 /// The `ConfigMap` that a running cluster autoscaler updates every few seconds, and its timestamp annotation.
-const STATUS: &str = "cluster-autoscaler-status";
+const STATUS_CONFIG_MAP: &str = "cluster-autoscaler-status";
 const LAST_UPDATED: &str = "cluster-autoscaler.kubernetes.io/last-updated";
 
 /// An autoscaler whose status is older than this is considered stopped.
@@ -36,13 +36,14 @@ pub(crate) fn of_node(node: &Value) -> Option<NodeAutoscaler> {
 
 /// Detects the cluster autoscaler from its status `ConfigMap`. `None` if that is unreadable.
 pub async fn of_cluster(client: &Client, now: Timestamp) -> Option<NodeAutoscaler> {
-    let status = Api::<ConfigMap>::namespaced(client.clone(), "kube-system").get_opt(STATUS).await.ok()??;
-    let written = status.metadata.annotations?.remove(LAST_UPDATED)?;
-    (elapsed(time(&written)?, now) <= MAX_STATUS_AGE).then_some(NodeAutoscaler::ClusterAutoscaler)
+    let status =
+        Api::<ConfigMap>::namespaced(client.clone(), "kube-system").get_opt(STATUS_CONFIG_MAP).await.ok()??;
+    let last_updated = status.metadata.annotations?.remove(LAST_UPDATED)?;
+    (elapsed(parse_timestamp(&last_updated)?, now) <= MAX_STATUS_AGE).then_some(NodeAutoscaler::ClusterAutoscaler)
 }
 
 /// Parses `2026-09-15 04:05:52.354884346 +0000 UTC`.
-fn time(text: &str) -> Option<Timestamp> {
+fn parse_timestamp(text: &str) -> Option<Timestamp> {
     let (text, _zone) = text.rsplit_once(' ')?;
     BrokenDownTime::parse("%Y-%m-%d %H:%M:%S%.f %z", text).ok()?.to_timestamp().ok()
 }
@@ -57,7 +58,7 @@ mod tests {
     #[rstest]
     #[case::no_autoscaler(json!({"metadata": {"labels": {"zone": "a"}}}), None)]
     #[case::karpenter(json!({"metadata": {"labels": {"karpenter.sh/nodepool": "default"}}}), Some(NodeAutoscaler::Karpenter))]
-    #[case::the_autoscaler(
+    #[case::cluster_autoscaler(
         json!({"spec": {"taints": [{"key": "DeletionCandidateOfClusterAutoscaler", "effect": "PreferNoSchedule"}]}}),
         Some(NodeAutoscaler::ClusterAutoscaler)
     )]
@@ -68,8 +69,8 @@ mod tests {
     #[test]
     fn parses_the_status_timestamp() {
         let want = "2026-09-15T04:05:52.354884346Z".parse::<Timestamp>().ok();
-        assert_eq!(time("2026-09-15 04:05:52.354884346 +0000 UTC"), want);
-        assert_eq!(time("2026-09-15 06:05:52.354884346 +0200 CEST"), want);
-        assert_eq!(time("soon"), None);
+        assert_eq!(parse_timestamp("2026-09-15 04:05:52.354884346 +0000 UTC"), want);
+        assert_eq!(parse_timestamp("2026-09-15 06:05:52.354884346 +0200 CEST"), want);
+        assert_eq!(parse_timestamp("soon"), None);
     }
 }

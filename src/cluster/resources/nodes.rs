@@ -30,12 +30,12 @@ const MAX_CONCURRENT_READS: usize = 10;
 #[derive(Clone, Default)]
 pub struct NodeCapacityCache {
     cache: Arc<TtlCache<CacheKey, NodeCapacity>>,
-    listed: Arc<TtlCache<(), Option<Arc<[Value]>>>>,
+    node_list: Arc<TtlCache<(), Option<Arc<[Value]>>>>,
     /// Enabled only for fleets.
     pub(crate) informer: Arc<OnceLock<NodeInformer>>,
 }
 
-/// The cache key. Preemption reads include the namespace, because only its PDBs may be readable.
+/// The cache key. Preemption reads include the namespace, because the user may be able to read only its PDBs.
 type CacheKey = (Arc<str>, NodeDetail, Option<String>);
 
 impl NodeCapacityCache {
@@ -47,7 +47,7 @@ impl NodeCapacityCache {
             let is_complete = page["metadata"]["continue"].as_str().is_none_or(str::is_empty);
             page["items"].as_array().filter(|_| is_complete).map(|nodes| nodes.as_slice().into())
         };
-        self.listed
+        self.node_list
             .get_or_load((), DEFAULT_TTL, |nodes| Some(nodes.clone()), async { Ok::<_, ()>(list.await) })
             .await
             .ok()?
@@ -61,14 +61,14 @@ impl NodeCapacityCache {
         names: Vec<Arc<str>>,
         detail: NodeDetail,
     ) -> Vec<NodeCapacity> {
-        let mut known = match self.informer.get() {
-            Some(shared) => shared.capacities(&names, detail).await.unwrap_or_default(),
+        let mut cached = match self.informer.get() {
+            Some(informer) => informer.capacities(&names, detail).await.unwrap_or_default(),
             None => BTreeMap::new(),
         };
         let is_preemption = detail == NodeDetail::Preemption;
         let budgets = if is_preemption { budgets(client, namespace).await } else { Vec::new() };
-        let requested = futures::stream::iter(names).map(|name| {
-            let known = known.remove(&name);
+        let reads = futures::stream::iter(names).map(|name| {
+            let cached = cached.remove(&name);
             let cache_key = (Arc::clone(&name), detail, is_preemption.then(|| namespace.to_owned()));
             let capacity = read_node(client, namespace, name, &budgets, detail);
             // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
@@ -76,13 +76,13 @@ impl NodeCapacityCache {
                 (capacity.has_all_pods || detail == NodeDetail::Allocatable).then(|| capacity.clone())
             };
             async move {
-                if known.is_some() {
-                    return known;
+                if cached.is_some() {
+                    return cached;
                 }
                 self.cache.get_or_load(cache_key, DEFAULT_TTL, copy, async { capacity.await.ok_or(()) }).await.ok()
             }
         });
-        requested.buffered(MAX_CONCURRENT_READS).filter_map(std::future::ready).collect().await
+        reads.buffered(MAX_CONCURRENT_READS).filter_map(std::future::ready).collect().await
     }
 }
 
@@ -111,10 +111,10 @@ async fn read_node(
     }
     let on_node = ListParams::default().fields(&format!("spec.nodeName={name}"));
     let all = PodsApi::all_namespaces(client);
-    let (node, everywhere) = tokio::join!(node, all.list(&on_node));
+    let (node, cluster_wide) = tokio::join!(node, all.list(&on_node));
     let node = node?;
-    let has_all_pods = everywhere.is_ok();
-    let pods = match everywhere {
+    let has_all_pods = cluster_wide.is_ok();
+    let pods = match cluster_wide {
         Ok(pods) => pods,
         // Fall back to the namespace if the user cannot list pods cluster-wide.
         Err(_) => PodsApi::new(client, namespace).list(&on_node).await.ok()?,
@@ -164,27 +164,36 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     let is_deferred =
         conditions.iter().any(|c| &*c.kind == "PodResizePending" && c.reason.as_deref() == Some("Deferred"));
-    let requests =
-        |block: &Option<PartialResources>| block.as_ref().map(|block| block.resources().requests).unwrap_or_default();
-    let block = |container: &Container, all: Option<&Vec<ContainerStatus>>| {
+    let requests = |partial: &Option<PartialResources>| {
+        partial.as_ref().map(|partial| partial.resources().requests).unwrap_or_default()
+    };
+    let container_resources = |container: &Container, all: Option<&Vec<ContainerStatus>>| {
         let status = all.into_iter().flatten().find(|status| status.name == container.name);
         let requested = requests(&container.resources);
-        let granted = status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts);
+        let admitted = status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts);
         let actual = status.map(|status| requests(&status.resources));
-        let allocated = granted.unwrap_or_default().combine(actual.unwrap_or_default(), u64::max);
+        let allocated = admitted.unwrap_or_default().combine(actual.unwrap_or_default(), u64::max);
         let requests =
             if is_deferred && !allocated.is_empty() { allocated } else { requested.combine(allocated, u64::max) };
         Resources { requests, limits: Amounts::default() }
     };
-    let (statuses, init) = status
+    let (statuses, init_statuses) = status
         .map_or((None, None), |status| (status.container_statuses.as_ref(), status.init_container_statuses.as_ref()));
     let init_containers = spec.init_containers.iter().flatten().map(|container| {
-        (if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }, block(container, init))
+        (
+            if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init },
+            container_resources(container, init_statuses),
+        )
     });
-    let main = spec.containers.iter().flatten().map(|container| (ContainerRole::Regular, block(container, statuses)));
-    let together = effective_resources(init_containers.chain(main)).requests;
+    let regular_containers = spec
+        .containers
+        .iter()
+        .flatten()
+        .map(|container| (ContainerRole::Regular, container_resources(container, statuses)));
+    let container_total = effective_resources(init_containers.chain(regular_containers)).requests;
     let pod_level = requests(&spec.resources);
-    let requested = Amounts { cpu: pod_level.cpu.or(together.cpu), memory: pod_level.memory.or(together.memory) };
+    let requested =
+        Amounts { cpu: pod_level.cpu.or(container_total.cpu), memory: pod_level.memory.or(container_total.memory) };
     let overhead = spec.overhead.as_ref().map(Quantities::amounts).unwrap_or_default();
     let meta = &pod.metadata;
     Some(NodePod {
@@ -193,7 +202,7 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
         priority: spec.priority.unwrap_or(0),
         requests: requested.combine(overhead, u64::saturating_add),
         started_at: status.and_then(|status| status.start_time),
-        budgets: (0..budgets.len()).filter(|at| covers(&budgets[*at], meta)).collect(),
+        budgets: (0..budgets.len()).filter(|index| covers(&budgets[*index], meta)).collect(),
         is_nominated: false,
     })
 }

@@ -22,17 +22,17 @@ pub(crate) fn watch(client: &Client) -> Reflector<Event> {
 
 pub(crate) async fn preempted(
     client: &Client,
-    watched: Option<&Reflector<Event>>,
+    cache: Option<&Reflector<Event>>,
     namespace: &str,
-    by: &[PodUid],
+    preemptors: &[PodUid],
     since: Timestamp,
 ) -> Result<BTreeMap<PodUid, String>, ClusterError> {
-    let by = by.iter().map(|uid| &*uid.0).collect::<BTreeSet<_>>();
-    let fits = |event: &Event| {
-        event.metadata.creation_timestamp.as_ref().is_none_or(|at| at.0 >= since) && is_preempted_by(event, &by)
+    let preemptors = preemptors.iter().map(|uid| &*uid.0).collect::<BTreeSet<_>>();
+    let is_relevant = |event: &Event| {
+        event.metadata.creation_timestamp.as_ref().is_none_or(|at| at.0 >= since) && is_preempted_by(event, &preemptors)
     };
-    if let Some(watched) = watched
-        && let Some(events) = watched.list(fits).await
+    if let Some(cache) = cache
+        && let Some(events) = cache.list(is_relevant).await
     {
         return Ok(events.iter().map(victim).collect());
     }
@@ -44,14 +44,14 @@ pub(crate) async fn preempted(
         response => response,
     };
     let events = events.map_err(|error| ClusterError::of("cannot list preemption events", &error))?;
-    Ok(events.items.iter().filter(|event| fits(event)).map(victim).collect())
+    Ok(events.items.iter().filter(|event| is_relevant(event)).map(victim).collect())
 }
 
-/// Whether one of `by` is the preemptor. It is the related object, and is named in `Preempted by pod UID on node …`.
-fn is_preempted_by(event: &Event, by: &BTreeSet<&str>) -> bool {
+/// Whether the event names one of `preemptors`, as its related object or in `Preempted by pod UID on node …`.
+fn is_preempted_by(event: &Event, preemptors: &BTreeSet<&str>) -> bool {
     let related = event.related.as_ref().and_then(|related| related.uid.as_deref());
     let mut words = event.message.as_deref().unwrap_or_default().split_whitespace();
-    related.is_some_and(|uid| by.contains(uid)) || words.any(|word| by.contains(word))
+    related.is_some_and(|uid| preemptors.contains(uid)) || words.any(|word| preemptors.contains(word))
 }
 
 fn victim(event: &Event) -> (PodUid, String) {

@@ -18,9 +18,9 @@ pub async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> {
     let Ok(quotas) = api.list(&ListParams::default()).await else { return Vec::new() };
     let quotas = quotas.items.into_iter().filter_map(|quota| {
         let spec = quota.spec?;
-        let counts_all = |scope: &String| matches!(scope.as_str(), "NotTerminating" | "NotBestEffort");
+        let covers_all_pods = |scope: &String| matches!(scope.as_str(), "NotTerminating" | "NotBestEffort");
         let status = quota.status.unwrap_or_default();
-        (spec.scope_selector.is_none() && spec.scopes.iter().flatten().all(counts_all)).then(|| QuotaUsage {
+        (spec.scope_selector.is_none() && spec.scopes.iter().flatten().all(covers_all_pods)).then(|| QuotaUsage {
             name: quota.metadata.name.unwrap_or_default().into(),
             hard: quota_resources(&status.hard.or(spec.hard).unwrap_or_default()),
             used: quota_resources(&status.used.unwrap_or_default()),
@@ -31,13 +31,13 @@ pub async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> {
 
 /// `cpu` and `memory` are aliases for `requests.cpu` and `requests.memory`.
 fn quota_resources(list: &BTreeMap<String, Quantity>) -> Resources {
-    let mut out = Resources::default();
+    let mut resources = Resources::default();
     let names = |key: ResourceKey| [Some(key.path()), key.path().strip_prefix("requests.")];
     for key in ResourceKey::ALL {
         let text = names(key).into_iter().flatten().find_map(|name| list.get(name)).map(|quantity| &*quantity.0);
         let cpu = |text| Millicores::parse(text).map(Millicores::get);
         let memory = |text| Bytes::parse(text).map(Bytes::get);
-        out.set(key, text.and_then(|text| if key.is_cpu() { cpu(text) } else { memory(text) }.ok()));
+        resources.set(key, text.and_then(|text| if key.is_cpu() { cpu(text) } else { memory(text) }.ok()));
     }
-    out
+    resources
 }

@@ -30,24 +30,24 @@ pub async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<Wor
     if reference.kind == WorkloadKind::Rollout {
         return argo::rollout(client, reference).await;
     }
-    let Some(found) = get(client, reference).await? else { return Ok(None) };
-    let view = view(reference, &found);
+    let Some(object) = get(client, reference).await? else { return Ok(None) };
+    let view = view(reference, &object);
     Ok(Some(match reference.kind {
         WorkloadKind::Deployment | WorkloadKind::Rollout => {
             let sets = list_replica_sets(client, &view).await?;
             with_replica_sets(view, sets)
         }
         WorkloadKind::StatefulSet => {
-            let is_paused = partition_holds_pods(&found);
-            let template_hash = found.status.and_then(|status| status.update_revision);
+            let is_paused = partition_holds_pods(&object);
+            let template_hash = object.status.and_then(|status| status.update_revision);
             WorkloadView { template_hash, is_paused, ..view }
         }
         WorkloadKind::DaemonSet => {
-            let wanted = found.status.and_then(|status| u64::try_from(status.desired_number_scheduled?).ok());
+            let desired = object.status.and_then(|status| u64::try_from(status.desired_number_scheduled?).ok());
             let template_hash = newest_revision(client, &view).await;
-            WorkloadView { replicas: wanted.unwrap_or(1), template_hash, ..view }
+            WorkloadView { replicas: desired.unwrap_or(1), template_hash, ..view }
         }
-        WorkloadKind::ReplicaSet => with_owner(client, view, &found.metadata).await,
+        WorkloadKind::ReplicaSet => with_owner(client, view, &object.metadata).await,
         WorkloadKind::Job => view,
     }))
 }
@@ -57,7 +57,7 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
     let owners = meta.owner_references.iter().flatten().filter(|owner| owner.controller == Some(true));
     let owner = owners.filter_map(|owner| {
         let kind = WorkloadKind::from_kind(&owner.kind).filter(|kind| kind.has_replica_sets())?;
-        Some(relative(&view.reference, kind, owner.name.clone(), owner.uid.clone()))
+        Some(related_workload(&view.reference, kind, owner.name.clone(), owner.uid.clone()))
     });
     let related = owner.collect::<Vec<_>>();
     let mut conflicting_controllers = view.conflicting_controllers;
@@ -65,8 +65,9 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
         && deployment.kind == WorkloadKind::Deployment
     {
         // The controller of the owning Deployment also conflicts with the ReplicaSet.
-        let found = get(client, deployment).await;
-        conflicting_controllers = found.ok().flatten().map(|found| owner_of(&found.metadata)).unwrap_or_default();
+        let object = get(client, deployment).await;
+        conflicting_controllers =
+            object.ok().flatten().map(|object| operator_conflicts(&object.metadata)).unwrap_or_default();
     }
     WorkloadView { conflicting_controllers, related, ..view }
 }
@@ -75,8 +76,8 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
 pub async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
     let resource = resource(reference.kind);
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), &reference.namespace, &resource);
-    let found = api.get_opt(&reference.name).await.map_err(|error| read_error(reference, &error))?;
-    Ok(found.as_ref().map(|found| json!(found).to_string()))
+    let object = api.get_opt(&reference.name).await.map_err(|error| read_error(reference, &error))?;
+    Ok(object.as_ref().map(|object| json!(object).to_string()))
 }
 
 pub(crate) fn read_error(reference: &WorkloadRef, error: &kube::Error) -> ClusterError {
@@ -85,8 +86,8 @@ pub(crate) fn read_error(reference: &WorkloadRef, error: &kube::Error) -> Cluste
 
 /// A `VerticalPodAutoscaler` as JSON. `None` if it does not exist. Uses `list`, the only verb that kapr's role grants.
 pub async fn read_vpa(client: &Client, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
-    let only = ListParams::default().fields(&format!("metadata.name={name}"));
-    let list = vpa_api(client, namespace).list(&only).await;
+    let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
+    let list = vpa_api(client, namespace).list(&by_name).await;
     let list = list.map_err(|error| match error {
         kube::Error::Api(status) if status.code == 404 => ClusterError::Unknown {
             operation: format!("cannot read VerticalPodAutoscaler {name}"),
@@ -94,14 +95,14 @@ pub async fn read_vpa(client: &Client, namespace: &str, name: &str) -> Result<Op
         },
         error => ClusterError::of(format!("cannot read VerticalPodAutoscaler {name}"), &error),
     })?;
-    let found = list.items.into_iter().find(|found| found.metadata.name.as_deref() == Some(name));
-    Ok(found.map(|mut found| {
+    let vpa = list.items.into_iter().find(|vpa| vpa.metadata.name.as_deref() == Some(name));
+    Ok(vpa.map(|mut vpa| {
         // List items have no apiVersion or kind.
-        found.types = Some(TypeMeta {
+        vpa.types = Some(TypeMeta {
             api_version: "autoscaling.k8s.io/v1".to_owned(),
             kind: "VerticalPodAutoscaler".to_owned(),
         });
-        json!(found).to_string()
+        json!(vpa).to_string()
     }))
 }
 
@@ -139,17 +140,21 @@ async fn get(client: &Client, reference: &WorkloadRef) -> Result<Option<PartialW
 }
 
 /// The ReplicaSets of a workload.
-pub(crate) async fn list_replica_sets(client: &Client, of: &WorkloadView) -> Result<Vec<ReplicaSetInfo>, ClusterError> {
-    let api = api(client, WorkloadKind::ReplicaSet, &of.reference.namespace);
-    let sets = api.list(&ListParams::default().labels(&of.selector)).await;
-    let sets = sets.map_err(|e| ClusterError::of(format!("cannot list the ReplicaSets of {}", of.reference), &e))?;
-    Ok(sets.items.iter().filter_map(ReplicaSetInfo::of).filter(|set| set.owner == of.uid).collect())
+pub(crate) async fn list_replica_sets(
+    client: &Client,
+    workload: &WorkloadView,
+) -> Result<Vec<ReplicaSetInfo>, ClusterError> {
+    let api = api(client, WorkloadKind::ReplicaSet, &workload.reference.namespace);
+    let sets = api.list(&ListParams::default().labels(&workload.selector)).await;
+    let sets =
+        sets.map_err(|e| ClusterError::of(format!("cannot list the ReplicaSets of {}", workload.reference), &e))?;
+    Ok(sets.items.iter().filter_map(ReplicaSetInfo::of).filter(|set| set.owner == workload.uid).collect())
 }
 
 /// Converts a Deployment, without its ReplicaSets.
-pub(crate) fn deployment_view(found: &PartialWorkload) -> Option<WorkloadView> {
-    let (namespace, name) = (found.metadata.namespace.clone()?, found.metadata.name.clone()?);
-    Some(view(&WorkloadRef { kind: WorkloadKind::Deployment, namespace, name }, found))
+pub(crate) fn deployment_view(object: &PartialWorkload) -> Option<WorkloadView> {
+    let (namespace, name) = (object.metadata.namespace.clone()?, object.metadata.name.clone()?);
+    Some(view(&WorkloadRef { kind: WorkloadKind::Deployment, namespace, name }, object))
 }
 
 /// The fields of a ReplicaSet that its owner's view needs.
@@ -188,13 +193,14 @@ pub(crate) fn with_replica_sets(view: WorkloadView, sets: Vec<ReplicaSetInfo>) -
     let template_hash = newest.and_then(|set| set.template_hash.clone());
     let pod_owners = sets.iter().map(|set| set.uid.clone()).collect();
     let with_pods = sets.into_iter().filter(|set| set.has_pods);
-    let relative = |set: ReplicaSetInfo| relative(&view.reference, WorkloadKind::ReplicaSet, set.name, set.uid);
-    let related = with_pods.map(relative).collect();
+    let to_related =
+        |set: ReplicaSetInfo| related_workload(&view.reference, WorkloadKind::ReplicaSet, set.name, set.uid);
+    let related = with_pods.map(to_related).collect();
     WorkloadView { template_hash, pod_owners, related, ..view }
 }
 
-fn relative(of: &WorkloadRef, kind: WorkloadKind, name: String, uid: String) -> RelatedWorkload {
-    RelatedWorkload { reference: WorkloadRef { kind, namespace: of.namespace.clone(), name }, uid }
+fn related_workload(workload: &WorkloadRef, kind: WorkloadKind, name: String, uid: String) -> RelatedWorkload {
+    RelatedWorkload { reference: WorkloadRef { kind, namespace: workload.namespace.clone(), name }, uid }
 }
 
 /// Whether a partition holds pods at an older revision. Once all pods have the current revision, new pods get it
@@ -208,7 +214,7 @@ fn partition_holds_pods(set: &PartialWorkload) -> bool {
     has_partition && !is_rolled_out
 }
 
-fn owner_of(meta: &ObjectMeta) -> Vec<ConflictingController> {
+fn operator_conflicts(meta: &ObjectMeta) -> Vec<ConflictingController> {
     OperatorOwner::of(&json!(meta)).map(ConflictingController::Owner).into_iter().collect()
 }
 
@@ -225,16 +231,16 @@ fn revision_number(meta: &ObjectMeta) -> u64 {
 async fn newest_revision(client: &Client, view: &WorkloadView) -> Option<String> {
     let api = Api::<ControllerRevision>::namespaced(client.clone(), &view.reference.namespace);
     let revisions = api.list(&ListParams::default().labels(&view.selector)).await.ok()?;
-    let own = revisions.items.into_iter().filter(|revision| is_owned_by(&revision.metadata, &view.uid));
-    own.max_by_key(|revision| revision.revision)?.metadata.labels?.get(REVISION_HASH).cloned()
+    let owned = revisions.items.into_iter().filter(|revision| is_owned_by(&revision.metadata, &view.uid));
+    owned.max_by_key(|revision| revision.revision)?.metadata.labels?.get(REVISION_HASH).cloned()
 }
 
-pub(crate) fn view<S: Clone>(reference: &WorkloadRef, found: &PartialWorkload<S>) -> WorkloadView {
-    let (meta, spec) = (&found.metadata, &found.spec);
+pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S>) -> WorkloadView {
+    let (meta, spec) = (&object.metadata, &object.spec);
     let uid = meta.uid.clone().unwrap_or_default();
     let template = spec.template.as_ref();
     let pod = template.and_then(|template| template.spec.as_ref());
-    let of_pods = template.and_then(|template| template.metadata.as_ref());
+    let template_meta = template.and_then(|template| template.metadata.as_ref());
     let replicas = spec.replicas.or(spec.parallelism);
     WorkloadView {
         reference: reference.clone(),
@@ -246,9 +252,9 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, found: &PartialWorkload<S>
         pod_level: pod.and_then(|pod| pod.resources.as_ref()).map(PartialResources::resources).unwrap_or_default(),
         template_hash: meta.labels.as_ref().and_then(|labels| labels.get("pod-template-hash").cloned()),
         selector: spec.selector.as_ref().map(selector_text).unwrap_or_default(),
-        revision_annotation: of_pods.and_then(|meta| meta.annotations.as_ref()?.get(REVISION).cloned()),
-        pod_labels: of_pods.and_then(|meta| meta.labels.clone()).unwrap_or_default(),
-        conflicting_controllers: owner_of(meta),
+        revision_annotation: template_meta.and_then(|meta| meta.annotations.as_ref()?.get(REVISION).cloned()),
+        pod_labels: template_meta.and_then(|meta| meta.labels.clone()).unwrap_or_default(),
+        conflicting_controllers: operator_conflicts(meta),
         related: Vec::new(),
         stale_hash: None,
         is_paused: spec.paused == Some(true),
@@ -258,20 +264,21 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, found: &PartialWorkload<S>
 
 /// Formats a selector as a `labelSelector` query parameter.
 fn selector_text(selector: &LabelSelector) -> String {
-    parse(selector).map(|selector| selector.to_string()).unwrap_or_default()
+    parse_selector(selector).map(|selector| selector.to_string()).unwrap_or_default()
 }
 
 /// Whether a selector matches these labels. An invalid selector matches nothing; an empty one matches everything.
 pub fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
-    parse(selector).is_some_and(|selector| selector.matches(labels))
+    parse_selector(selector).is_some_and(|selector| selector.matches(labels))
 }
 
-fn parse(selector: &LabelSelector) -> Option<Selector> {
+fn parse_selector(selector: &LabelSelector) -> Option<Selector> {
     let equals = selector.match_labels.clone().unwrap_or_default().into_iter();
     let mut all = equals.map(|(key, value)| Expression::Equal(key, value)).collect::<Vec<_>>();
-    for wanted in selector.match_expressions.as_deref().unwrap_or_default() {
-        let (key, values) = (wanted.key.clone(), wanted.values.clone().unwrap_or_default().into_iter().collect());
-        all.push(match wanted.operator.as_str() {
+    for requirement in selector.match_expressions.as_deref().unwrap_or_default() {
+        let (key, values) =
+            (requirement.key.clone(), requirement.values.clone().unwrap_or_default().into_iter().collect());
+        all.push(match requirement.operator.as_str() {
             "In" => Expression::In(key, values),
             "NotIn" => Expression::NotIn(key, values),
             "Exists" => Expression::Exists(key),
@@ -302,11 +309,11 @@ async fn conflicting_vpas(client: &Client, reference: &WorkloadRef) -> Vec<Confl
         .into_iter()
         .filter_map(|vpa| {
             let target = vpa.data.pointer("/spec/targetRef")?;
-            let ours = target.get("kind")?.as_str()? == reference.kind.name()
+            let targets_workload = target.get("kind")?.as_str()? == reference.kind.name()
                 && target.get("name")?.as_str()? == reference.name;
             // The default mode updates pods.
             let mode = vpa.data.pointer("/spec/updatePolicy/updateMode").and_then(|m| m.as_str()).unwrap_or("Recreate");
-            ours.then(|| ConflictingController::Vpa {
+            targets_workload.then(|| ConflictingController::Vpa {
                 name: vpa.metadata.name.unwrap_or_default(),
                 mode: mode.to_owned(),
             })
@@ -322,9 +329,9 @@ mod tests {
 
     #[rstest]
     #[case::no_partition(0, 2, "old", false)]
-    #[case::some_are_kept_back(2, 2, "old", true)]
+    #[case::partially_rolled_out(2, 2, "old", true)]
     #[case::the_template_has_just_changed(2, 1, "new", true)]
-    #[case::all_have_the_template(2, 2, "new", false)]
+    #[case::fully_rolled_out(2, 2, "new", false)]
     fn a_partition_keeps_pods_at_an_older_template(
         #[case] partition: i32,
         #[case] observed: i64,

@@ -43,8 +43,8 @@ fn boosted(text: &str) -> Vec<Box<str>> {
 }
 
 impl<'de> Deserialize<'de> for Annotations {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_map(AnnotationsVisitor)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(AnnotationsVisitor)
     }
 }
 
@@ -83,7 +83,7 @@ mod tests {
 
     #[rstest]
     #[case::no_boost("app", json!("x"), &[])]
-    #[case::by_an_autoscaler("vpaCpuStartupBoost/app", json!(r#"{"requests":{"cpu":"100m"},"limits":{}}"#), &["app"])]
+    #[case::by_vpa("vpaCpuStartupBoost/app", json!(r#"{"requests":{"cpu":"100m"},"limits":{}}"#), &["app"])]
     #[case::by_cpu_boost(CPU_BOOST_ANNOTATION, json!(r#"{"initCPURequests":{"app":"1","log":"1"},"initCPULimits":{"app":"2"}}"#), &["app", "log"])]
     #[case::active(CPU_BOOST_ANNOTATION, json!(r#"{"state":"Active","initCPULimits":{"app":"2"}}"#), &["app"])]
     #[case::reverted(CPU_BOOST_ANNOTATION, json!(r#"{"state":"Reverted","initCPULimits":{"app":"2"}}"#), &[])]

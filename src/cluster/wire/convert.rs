@@ -27,7 +27,7 @@ pub fn pod_view(pod: &PartialPod, names: &StringInterner) -> Option<PodView> {
     let spec = pod.spec.as_ref()?;
     let status = pod.status.as_ref();
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let find = |kind: &str| conditions.iter().find(|c| &*c.kind == kind && &*c.status == "True");
+    let true_condition = |kind: &str| conditions.iter().find(|c| &*c.kind == kind && &*c.status == "True");
     let hash = meta.labels.as_ref().and_then(|labels| TEMPLATE_HASHES.iter().find_map(|name| labels.get(*name)));
     let owner = meta.owner_references.as_deref().unwrap_or_default().iter().find(|o| o.controller == Some(true));
     Some(PodView {
@@ -45,12 +45,12 @@ pub fn pod_view(pod: &PartialPod, names: &StringInterner) -> Option<PodView> {
         qos: qos(status.and_then(|status| status.qos_class.as_deref())),
         // The default priority is 0.
         preempts_below: Some(spec.priority.unwrap_or(0)).filter(|_| spec.preemption_policy.as_deref() != Some("Never")),
-        unresizable: unsupported_reason(pod),
+        unresizable: unresizable_reason(pod),
         pod_level: spec.resources.as_ref().map(PartialResources::resources).unwrap_or_default(),
         // Without a transition time, the pod counts as always having been ready.
-        ready_since: find("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
-        resize_pending: find("PodResizePending").map(resize_condition),
-        resize_in_progress: find("PodResizeInProgress").map(resize_condition),
+        ready_since: true_condition("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
+        resize_pending: true_condition("PodResizePending").map(resize_condition),
+        resize_in_progress: true_condition("PodResizeInProgress").map(resize_condition),
         resized_by: meta.resized_by().map(|manager| names.intern(manager)),
         containers: containers(pod, names),
     })
@@ -74,7 +74,7 @@ fn qos(text: Option<&str>) -> QosClass {
     }
 }
 
-fn unsupported_reason(pod: &PartialPod) -> Option<UnresizablePod> {
+fn unresizable_reason(pod: &PartialPod) -> Option<UnresizablePod> {
     let spec = pod.spec.as_ref()?;
     if pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.is_mirror) {
         Some(UnresizablePod::Mirror)
@@ -98,8 +98,8 @@ fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
     let Some(spec) = &pod.spec else { return Containers::default() };
     let boosted = pod.metadata.annotations.as_ref().map(|all| &*all.boosted).unwrap_or_default();
     let status = pod.status.as_ref();
-    let regular = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
-    let init = status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
+    let regular_statuses = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
+    let init_statuses = status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
     let view = |position: usize, container: &Container, role: ContainerRole, statuses: &[ContainerStatus]| {
         let status = statuses.iter().find(|status| status.name == container.name);
         let is_boosted = boosted.contains(&container.name);
@@ -107,11 +107,19 @@ fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
         (names.intern(&container.name), view)
     };
     let init_containers =
-        spec.init_containers.as_deref().unwrap_or_default().iter().enumerate().map(|(at, container)| {
-            view(at, container, if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }, init)
+        spec.init_containers.as_deref().unwrap_or_default().iter().enumerate().map(|(position, container)| {
+            view(
+                position,
+                container,
+                if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init },
+                init_statuses,
+            )
         });
-    let main = spec.containers.as_deref().unwrap_or_default().iter().enumerate();
-    main.map(|(at, c)| view(at, c, ContainerRole::Regular, regular)).chain(init_containers).collect()
+    let regular_containers = spec.containers.as_deref().unwrap_or_default().iter().enumerate();
+    regular_containers
+        .map(|(position, c)| view(position, c, ContainerRole::Regular, regular_statuses))
+        .chain(init_containers)
+        .collect()
 }
 
 fn container_view(container: &Container, role: ContainerRole, status: Option<&ContainerStatus>) -> ContainerView {
@@ -123,11 +131,11 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
             .iter()
             .any(|policy| &*policy.resource_name == resource && &*policy.restart_policy == "RestartContainer")
     };
-    let end = |state: &State| {
-        state.terminated.as_ref().map(|end| ContainerTermination {
-            reason: end.reason.clone().unwrap_or_default(),
-            exit_code: end.exit_code,
-            finished_at: end.finished_at,
+    let termination = |state: &State| {
+        state.terminated.as_ref().map(|termination| ContainerTermination {
+            reason: termination.reason.clone().unwrap_or_default(),
+            exit_code: termination.exit_code,
+            finished_at: termination.finished_at,
         })
     };
     ContainerView {
@@ -140,25 +148,28 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
         restarts_on: RestartsOn { cpu: restarts("cpu"), memory: restarts("memory") },
         is_boosted: false,
         restart_count: status.map_or(0, |status| u32::try_from(status.restart_count).unwrap_or_default()),
-        state: status.map_or(ContainerState::Unknown, |status| container_state(status, end)),
-        previous_termination: status.and_then(|status| status.last_state.as_ref()).and_then(end),
+        state: status.map_or(ContainerState::Unknown, |status| container_state(status, termination)),
+        previous_termination: status.and_then(|status| status.last_state.as_ref()).and_then(termination),
     }
 }
 
-fn container_state(status: &ContainerStatus, end: impl Fn(&State) -> Option<ContainerTermination>) -> ContainerState {
+fn container_state(
+    status: &ContainerStatus,
+    termination: impl Fn(&State) -> Option<ContainerTermination>,
+) -> ContainerState {
     let Some(state) = &status.state else { return ContainerState::Unknown };
     if let Some(running) = &state.running {
         return ContainerState::Running { since: running.started_at, ready: status.ready };
     }
-    if let Some(end) = end(state) {
-        return ContainerState::Terminated(end);
+    if let Some(termination) = termination(state) {
+        return ContainerState::Terminated(termination);
     }
     state.waiting.as_ref().map_or(ContainerState::Unknown, |waiting| ContainerState::Waiting {
         reason: waiting.reason.clone().unwrap_or_default(),
     })
 }
 
-/// An API server never sends an unparsable quantity, so such a value is treated as absent.
+/// Parses CPU and memory. An API server never sends an unparsable quantity, so such a value is treated as absent.
 pub(crate) fn amounts(map: &BTreeMap<String, Quantity>) -> Amounts {
     Amounts {
         cpu: map.get("cpu").and_then(|q| Millicores::parse(&q.0).ok()),
@@ -194,12 +205,12 @@ pub fn resize_patch(resize: &Resize) -> Value {
 }
 
 /// Formats resources as a manifest's `resources` field.
-pub fn resources_json(block: &Resources) -> Value {
-    let mut out = serde_json::Map::new();
-    for (key, value) in block.present() {
+pub fn resources_json(resources: &Resources) -> Value {
+    let mut sections = serde_json::Map::new();
+    for (key, value) in resources.present() {
         let (section, resource) = key.path().split_once('.').expect("every path has two parts");
-        let values = out.entry(section).or_insert_with(|| json!({}));
+        let values = sections.entry(section).or_insert_with(|| json!({}));
         values[resource] = json!(key.exact(value));
     }
-    Value::Object(out)
+    Value::Object(sections)
 }

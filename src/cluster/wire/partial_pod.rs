@@ -42,7 +42,8 @@ pub(crate) struct Meta {
 }
 
 impl Meta {
-    /// The field manager of the latest resize. Timestamps are whole seconds; in a tie, the other client reacted to kapr.
+    /// The field manager of the latest resize. Timestamps are whole seconds. In a tie with kapr, the other client is
+    /// assumed to have written later, in reaction to kapr's resize.
     pub(crate) fn resized_by(&self) -> Option<&str> {
         let resizes =
             self.managed_fields.iter().flatten().filter(|entry| entry.subresource.as_deref() == Some("resize"));
@@ -196,22 +197,22 @@ pub(crate) struct Quantities {
     memory: Option<(Bytes, bool)>,
 }
 
-fn cpu<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Millicores>, D::Error> {
-    let text = Option::<Cow<'de, str>>::deserialize(from)?;
+fn cpu<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Millicores>, D::Error> {
+    let text = Option::<Cow<'de, str>>::deserialize(deserializer)?;
     Ok(text.and_then(|text| Millicores::parse(&text).ok()))
 }
 
-fn memory<'de, D: Deserializer<'de>>(from: D) -> Result<Option<(Bytes, bool)>, D::Error> {
-    let text = Option::<Cow<'de, str>>::deserialize(from)?;
+fn memory<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<(Bytes, bool)>, D::Error> {
+    let text = Option::<Cow<'de, str>>::deserialize(deserializer)?;
     Ok(text.and_then(|text| Bytes::parse_floor(&text).ok()))
 }
 
 /// Decodes a timestamp: a string in JSON, seconds in protobuf.
-fn time<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
-    if from.is_human_readable() {
-        return Option::deserialize(from);
+fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
+    if deserializer.is_human_readable() {
+        return Option::deserialize(deserializer);
     }
-    let seconds = Option::<i64>::deserialize(from)?;
+    let seconds = Option::<i64>::deserialize(deserializer)?;
     seconds.map(Timestamp::from_second).transpose().map_err(D::Error::custom)
 }
 
@@ -224,13 +225,14 @@ impl Quantities {
 impl PartialResources {
     /// The CPU and memory requests and limits. Other resources are ignored.
     pub(crate) fn resources(&self) -> Resources {
-        let amounts = |side: &Option<Quantities>| side.as_ref().map(Quantities::amounts).unwrap_or_default();
+        let amounts =
+            |quantities: &Option<Quantities>| quantities.as_ref().map(Quantities::amounts).unwrap_or_default();
         Resources { requests: amounts(&self.requests), limits: amounts(&self.limits) }
     }
 
     pub(crate) fn fractions(&self) -> FractionalBytes {
-        let has_fraction = |side: &Option<Quantities>| {
-            side.as_ref().and_then(|side| side.memory).is_some_and(|(_, is_fractional)| is_fractional)
+        let has_fraction = |quantities: &Option<Quantities>| {
+            quantities.as_ref().and_then(|quantities| quantities.memory).is_some_and(|(_, is_fractional)| is_fractional)
         };
         FractionalBytes { requests: has_fraction(&self.requests), limits: has_fraction(&self.limits) }
     }

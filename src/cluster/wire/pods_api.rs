@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube::api::{GetParams, ListParams, Patch, PatchParams, WatchParams};
 use kube::client::Body;
-use kube::core::{Request as Calls, Resource as _, Status};
+use kube::core::{Request as RequestBuilder, Resource as _, Status};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ const ACCEPT_PROTOBUF_OR_JSON: HeaderValue =
 #[derive(Clone)]
 pub(crate) struct PodsApi {
     client: Client,
-    requests: Calls,
+    requests: RequestBuilder,
 }
 
 /// A page of a list.
@@ -50,11 +50,11 @@ pub(crate) struct PageMeta {
 
 impl PodsApi {
     pub(crate) fn new(client: &Client, namespace: &str) -> Self {
-        Self { client: client.clone(), requests: Calls::new(Pod::url_path(&(), Some(namespace))) }
+        Self { client: client.clone(), requests: RequestBuilder::new(Pod::url_path(&(), Some(namespace))) }
     }
 
     pub(crate) fn all_namespaces(client: &Client) -> Self {
-        Self { client: client.clone(), requests: Calls::new(Pod::url_path(&(), None)) }
+        Self { client: client.clone(), requests: RequestBuilder::new(Pod::url_path(&(), None)) }
     }
 
     pub(crate) async fn list(&self, params: &ListParams) -> kube::Result<Page> {
@@ -94,7 +94,7 @@ impl PodsApi {
         request.headers_mut().insert(ACCEPT, ACCEPT_PROTOBUF_OR_JSON);
         let response = self.client.send(request.map(Body::from)).await?;
         if response.status().is_client_error() || response.status().is_server_error() {
-            return Err(kube::Error::Api(RawResponse::of(response).await?.failure().boxed()));
+            return Err(kube::Error::Api(RawResponse::of(response).await?.error_status().boxed()));
         }
         Ok(response)
     }
@@ -113,17 +113,17 @@ impl RawResponse {
         Ok(Self(Response::from_parts(parts, body.collect().await?.to_bytes())))
     }
 
-    fn failure(&self) -> Status {
-        let mut failure = self.read(ERROR_STATUS).unwrap_or_else(|_| {
+    fn error_status(&self) -> Status {
+        let mut status = self.read(ERROR_STATUS).unwrap_or_else(|_| {
             let text = String::from_utf8_lossy(self.0.body());
             Status::failure(text.trim(), "Failed to parse error data").with_code(self.0.status().as_u16())
         });
         // API Priority and Fairness responds in plain text, with the delay in `Retry-After`.
         if self.0.status() == StatusCode::TOO_MANY_REQUESTS {
             let seconds = retry_after(self.0.headers()).as_secs();
-            failure.details = serde_json::from_value(json!({"retryAfterSeconds": seconds})).ok();
+            status.details = serde_json::from_value(json!({"retryAfterSeconds": seconds})).ok();
         }
-        failure
+        status
     }
 
     pub(crate) fn bytes(&self) -> usize {

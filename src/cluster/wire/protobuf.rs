@@ -49,7 +49,7 @@ pub(crate) fn has_complete_object(body: &[u8]) -> bool {
 
 fn object(body: &[u8]) -> Result<Raw<'_>, Error> {
     let mut rest = body.strip_prefix(MAGIC).ok_or_else(|| Error::custom("the response is not Kubernetes protobuf"))?;
-    while let Some((number, value)) = next(&mut rest)? {
+    while let Some((number, value)) = next_field(&mut rest)? {
         if number == 2 {
             return Ok(value);
         }
@@ -91,21 +91,21 @@ fn truncated() -> Error {
 
 fn take<'de>(rest: &mut &'de [u8], count: u64) -> Result<&'de [u8], Error> {
     let count = usize::try_from(count).map_err(Error::custom)?;
-    let (head, left) = rest.split_at_checked(count).ok_or_else(truncated)?;
-    *rest = left;
+    let (head, tail) = rest.split_at_checked(count).ok_or_else(truncated)?;
+    *rest = tail;
     Ok(head)
 }
 
 fn varint(rest: &mut &[u8]) -> Result<u64, Error> {
     // Fast path for one-byte values.
-    if let [byte @ ..0x80, left @ ..] = *rest {
-        *rest = left;
+    if let [byte @ ..0x80, tail @ ..] = *rest {
+        *rest = tail;
         return Ok((*byte).into());
     }
     let mut value = 0;
     for index in 0..10 {
-        let (byte, left) = rest.split_first().ok_or_else(truncated)?;
-        *rest = left;
+        let (byte, tail) = rest.split_first().ok_or_else(truncated)?;
+        *rest = tail;
         value |= u64::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
             return Ok(value);
@@ -115,12 +115,12 @@ fn varint(rest: &mut &[u8]) -> Result<u64, Error> {
 }
 
 /// The next field of a message.
-fn next<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Error> {
+fn next_field<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Error> {
     if rest.is_empty() {
         return Ok(None);
     }
-    let head = varint(rest)?;
-    let value = match head & 7 {
+    let tag = varint(rest)?;
+    let value = match tag & 7 {
         0 => Raw::Number(varint(rest)?),
         1 => Raw::Bytes(take(rest, 8)?),
         2 => {
@@ -130,13 +130,13 @@ fn next<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Error> {
         5 => Raw::Bytes(take(rest, 4)?),
         _ => return Err(Error::custom("unknown wire type")),
     };
-    Ok(Some((u32::try_from(head >> 3).map_err(Error::custom)?, value)))
+    Ok(Some((u32::try_from(tag >> 3).map_err(Error::custom)?, value)))
 }
 
 /// Finds a field by number, with a linear scan.
 fn find(message: &[u8], field_number: u32) -> Result<Option<Raw<'_>>, Error> {
     let (mut rest, mut last_value) = (message, None);
-    while let Some((number, value)) = next(&mut rest)? {
+    while let Some((number, value)) = next_field(&mut rest)? {
         if number == field_number {
             last_value = Some(value);
         }
@@ -169,7 +169,7 @@ struct RemainingElements<'a, 'de> {
 impl<'de> RemainingElements<'_, 'de> {
     fn next(&mut self) -> Result<Option<Raw<'de>>, Error> {
         let mut rest = *self.rest;
-        let next = next(&mut rest)?.filter(|(number, _)| *number == self.number);
+        let next = next_field(&mut rest)?.filter(|(number, _)| *number == self.number);
         if next.is_some() {
             *self.rest = rest;
         }
@@ -255,7 +255,7 @@ impl<'de> MapAccess<'de> for Message<'de> {
     type Error = Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
-        while let Some((number, value)) = next(&mut self.rest)? {
+        while let Some((number, value)) = next_field(&mut self.rest)? {
             let known = self.fields.iter().find(|field| field.0 == number);
             if let Some(field) = known.filter(|field| value.is_set(field.2)) {
                 self.next = Some((*field, value));

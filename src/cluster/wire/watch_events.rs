@@ -30,7 +30,7 @@ const MAX_FRAME_LEN: usize = 16 << 20;
 pub(crate) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: bool) -> Events {
     let events = stream::try_unfold((body, BytesMut::new()), move |(mut body, mut buffer)| async move {
         loop {
-            let event = if is_protobuf { frame(&mut buffer) } else { line(&mut buffer) };
+            let event = if is_protobuf { decode_frame(&mut buffer) } else { decode_line(&mut buffer) };
             if let Some(event) = event.map_err(kube::Error::SerdeError)? {
                 return Ok(Some((event, (body, buffer))));
             }
@@ -42,7 +42,7 @@ pub(crate) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: b
 }
 
 /// Decodes one frame, which starts with a four-byte length.
-fn frame(buffer: &mut BytesMut) -> Result<Option<Event>, Error> {
+fn decode_frame(buffer: &mut BytesMut) -> Result<Option<Event>, Error> {
     let Some(length) = buffer.first_chunk().map(|length| u32::from_be_bytes(*length)) else { return Ok(None) };
     let length = usize::try_from(length).ok().filter(|length| *length <= MAX_FRAME_LEN);
     let end = 4 + length.ok_or_else(|| Error::custom("watch event is too large"))?;
@@ -54,7 +54,7 @@ fn frame(buffer: &mut BytesMut) -> Result<Option<Event>, Error> {
     Object::Protobuf(object).event(kind).map(Some)
 }
 
-fn line(buffer: &mut BytesMut) -> Result<Option<Event>, Error> {
+fn decode_line(buffer: &mut BytesMut) -> Result<Option<Event>, Error> {
     #[derive(Deserialize)]
     struct Line<'a> {
         r#type: &'a str,
@@ -103,14 +103,14 @@ mod tests {
 
     async fn decode_all(bytes: &'static [u8], chunk_size: usize, is_protobuf: bool) -> Vec<String> {
         let body = stream::iter(bytes.chunks(chunk_size).map(|chunk| Ok(Bytes::from(chunk)))).boxed();
-        let short = |event| match event {
+        let abbreviate = |event| match event {
             Ok(Event::Applied(pod)) => format!("+{}", pod.metadata.name.unwrap()),
             Ok(Event::Deleted(pod)) => format!("-{}", pod.metadata.name.unwrap()),
             Ok(Event::Bookmark(pod)) => pod.metadata.resource_version.map(|_| "version".to_owned()).unwrap(),
             Ok(Event::Failed(status)) => status.code.to_string(),
             Err(_) => "unreadable".to_owned(),
         };
-        read(body, is_protobuf).map(short).collect().await
+        read(body, is_protobuf).map(abbreviate).collect().await
     }
 
     #[rstest]

@@ -22,7 +22,7 @@ fn injected(text: &str, values: &[&str]) -> String {
             skipped[0].reason.clone().in_source("in", text).to_string()
         }
         Ok(injected) => injected.text,
-        Err(fault) => fault.in_source("in", text).to_string(),
+        Err(error) => error.in_source("in", text).to_string(),
     }
 }
 
@@ -36,7 +36,7 @@ fn deployment(entries: &str) -> String {
 }
 
 /// The resulting fields of the container.
-fn block(entries: &str, values: &[&str]) -> String {
+fn injected_fields(entries: &str, values: &[&str]) -> String {
     let out = injected(&deployment(entries), values);
     let Some((_, container)) = out.split_once("- name: app\n") else { return out };
     container.lines().map(|line| line.strip_prefix("        ").unwrap_or(line)).collect::<Vec<_>>().join("\n")
@@ -45,7 +45,7 @@ fn block(entries: &str, values: &[&str]) -> String {
 #[test]
 fn a_value_is_replaced_in_place() {
     let entries = "image: web:1   # pinned\nresources:\n  requests:\n    cpu: 100m   # measured in June\n    memory: \"64Mi\"\n  limits: {memory: 128Mi}  # hard";
-    assert_snapshot!(block(entries, &["app=requests.cpu=250m,requests.memory=96Mi,limits.memory=256Mi"]), @r#"
+    assert_snapshot!(injected_fields(entries, &["app=requests.cpu=250m,requests.memory=96Mi,limits.memory=256Mi"]), @r#"
     image: web:1   # pinned
     resources:
       requests:
@@ -58,7 +58,7 @@ fn a_value_is_replaced_in_place() {
 #[test]
 fn missing_fields_are_inserted() {
     let all = &["app=requests.cpu=250m,requests.memory=96Mi,limits.memory=256Mi"];
-    assert_snapshot!(block("image: web:1 # pinned\nports: []", all), @r"
+    assert_snapshot!(injected_fields("image: web:1 # pinned\nports: []", all), @r"
     image: web:1 # pinned
     resources:
       requests:
@@ -68,7 +68,7 @@ fn missing_fields_are_inserted() {
         memory: 256Mi
     ports: []
     ");
-    assert_snapshot!(block("resources:\n  requests:\n    cpu: 100m # why\n\n# end", all), @r"
+    assert_snapshot!(injected_fields("resources:\n  requests:\n    cpu: 100m # why\n\n# end", all), @r"
     resources:
       requests:
         cpu: 250m # why
@@ -78,7 +78,7 @@ fn missing_fields_are_inserted() {
 
     # end
     ");
-    assert_snapshot!(block("resources:\n  limits: {cpu: 1}\nimage: x", all), @r"
+    assert_snapshot!(injected_fields("resources:\n  limits: {cpu: 1}\nimage: x", all), @r"
     resources:
       limits: {cpu: 1, memory: 256Mi}
       requests:
@@ -86,15 +86,15 @@ fn missing_fields_are_inserted() {
         memory: 96Mi
     image: x
     ");
-    assert_snapshot!(block("resources: {}\nimage: x", all), @r"
+    assert_snapshot!(injected_fields("resources: {}\nimage: x", all), @r"
     resources: {requests: {cpu: 250m, memory: 96Mi}, limits: {memory: 256Mi}}
     image: x
     ");
-    assert_snapshot!(block("resources:\nimage: x", all), @r"
+    assert_snapshot!(injected_fields("resources:\nimage: x", all), @r"
     resources: {requests: {cpu: 250m, memory: 96Mi}, limits: {memory: 256Mi}}
     image: x
     ");
-    assert_snapshot!(block("resources:\n  requests:\n  limits:\n    memory:\n    cpu: ~", all), @r"
+    assert_snapshot!(injected_fields("resources:\n  requests:\n  limits:\n    memory:\n    cpu: ~", all), @r"
     resources:
       requests: {cpu: 250m, memory: 96Mi}
       limits:
@@ -106,11 +106,11 @@ fn missing_fields_are_inserted() {
 #[test]
 fn a_key_without_a_value_gets_one() {
     let cpu = &["app=limits.cpu=1,limits.memory=1Gi"];
-    assert_snapshot!(block("resources:\n  limits: {memory: }", cpu), @r"
+    assert_snapshot!(injected_fields("resources:\n  limits: {memory: }", cpu), @r"
     resources:
       limits: {memory: 1Gi, cpu: 1 }
     ");
-    assert_snapshot!(block("resources:\n  limits:\n    memory:", cpu), @r"
+    assert_snapshot!(injected_fields("resources:\n  limits:\n    memory:", cpu), @r"
     resources:
       limits:
         memory: 1Gi
@@ -220,8 +220,8 @@ fn a_skipped_container_does_not_block_the_others() {
     let injection = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
     let injected = inject(&text, &[injection]).unwrap();
     assert_eq!(injected.text, text + "        resources:\n          requests:\n            cpu: 250m\n");
-    let left_out = injected.skipped.iter().map(|skipped| format!("{}: {}\n", skipped.container, skipped.reason.text));
-    assert_snapshot!(left_out.collect::<String>(), @r#"
+    let reasons = injected.skipped.iter().map(|skipped| format!("{}: {}\n", skipped.container, skipped.reason.text));
+    assert_snapshot!(reasons.collect::<String>(), @r#"
     gone: the manifest has no such container
     full: container "full": requests.cpu would be 1 and limits.cpu 300m; recommend both
     second: cannot edit through a merge key (<<); replace it with its fields
@@ -269,18 +269,18 @@ fn any_entries() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn injection_sets_the_values_and_is_idempotent(text in any_entries(), wanted in crate::core::testing::any_block()) {
-        prop_assume!(!wanted.is_empty() && wanted.request_above_limit().is_none());
+    fn injection_sets_the_values_and_is_idempotent(text in any_entries(), target in crate::core::testing::any_block()) {
+        prop_assume!(!target.is_empty() && target.request_above_limit().is_none());
         let web = recommendation(&["app=requests.cpu=1"]).workload;
-        let recommendation = Recommendation::new(web, [("app".to_owned(), wanted)].into()).unwrap();
-        let wishes = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
+        let recommendation = Recommendation::new(web, [("app".to_owned(), target)].into()).unwrap();
+        let injections = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
         // A request above the manifest's limit is refused; another test covers that.
-        let Some(once) = inject(&text, &wishes).ok().filter(|once| once.applied > 0) else { return Ok(()) };
+        let Some(once) = inject(&text, &injections).ok().filter(|once| once.applied > 0) else { return Ok(()) };
         let documents = parse(&once.text).unwrap();
-        let found = workloads(&documents[0]);
-        let have = edit::read(containers(&found[0]).unwrap()[0].node).unwrap();
-        prop_assert_eq!(have.overlaid(&wanted), have, "{}", once.text);
-        let twice = inject(&once.text, &wishes).unwrap();
+        let nodes = workloads(&documents[0]);
+        let actual = edit::read(containers(&nodes[0]).unwrap()[0].node).unwrap();
+        prop_assert_eq!(actual.overlaid(&target), actual, "{}", once.text);
+        let twice = inject(&once.text, &injections).unwrap();
         prop_assert_eq!(&twice.text, &once.text);
         prop_assert_eq!(twice.changes, vec![]);
         if once.changes.is_empty() {

@@ -54,8 +54,8 @@ fn a_path_enters_documents_and_block_scalars() {
 #[case::anchor("resources: &x {requests: {cpu: 1}}\nb: *x\n", "resources", "alias")]
 #[case::scalar("resources: small\n", "resources", "not a map")]
 fn an_unsafe_edit_fails(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
-    let fault = set(text, &at(0, path), Shape::Block, &cpu()).unwrap_err();
-    assert!(fault.text.contains(want), "{fault:?}");
+    let error = set(text, &at(0, path), Shape::Block, &cpu()).unwrap_err();
+    assert!(error.text.contains(want), "{error:?}");
 }
 
 #[rstest]

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::core::analysis::policy::AnalysisPatch;
 
-const GOOD: &str = "\
+const VALID: &str = "\
 apiVersion: kapr.dev/v1alpha1
 kind: Recommendation
 metadata: {name: web, namespace: shop}
@@ -34,7 +34,7 @@ fn show(content: &str) -> String {
 fn show_one(loaded: &LoadedRecommendation) -> String {
     let recommendation = &loaded.recommendation;
     let containers =
-        recommendation.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
+        recommendation.containers().iter().map(|(name, values)| format!("{name}={values}")).collect::<Vec<_>>();
     format!(
         "{} {}/{} {}",
         loaded.origin,
@@ -45,18 +45,18 @@ fn show_one(loaded: &LoadedRecommendation) -> String {
 }
 
 /// Parses the valid file with one replacement.
-fn with(old: &str, new: &str) -> String {
-    assert!(GOOD.contains(old), "{old:?} is not in the file");
-    show(&GOOD.replacen(old, new, 1))
+fn show_edited(old: &str, new: &str) -> String {
+    assert!(VALID.contains(old), "{old:?} is not in the file");
+    show(&VALID.replacen(old, new, 1))
 }
 
 #[test]
-fn a_good_file_is_read() {
+fn a_valid_file_is_read() {
     assert_eq!(
-        show(GOOD),
+        show(VALID),
         "web.yaml:1 shop/deployment/web app=requests.cpu=250m,requests.memory=256Mi,limits.memory=512Mi"
     );
-    let policy = read("web.yaml", GOOD, "default").unwrap().recommendations.remove(0).policy;
+    let policy = read("web.yaml", VALID, "default").unwrap().recommendations.remove(0).policy;
     assert_eq!(policy.steps.unwrap().to_string(), "10%,3,100%");
     assert_eq!(policy.pause, Some(std::time::Duration::from_mins(1).into()));
     assert_eq!((policy.max_in_flight, policy.allow_one_way), (Some(8), Some(true)));
@@ -66,9 +66,9 @@ fn a_good_file_is_read() {
 fn the_example_of_the_documentation_is_read() {
     let page = include_str!("../../../docs/reference/recommendation.md");
     let example = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
-    assert_eq!(show(example), show(GOOD));
-    let written = [serde_json::json!(PolicyPatch::default()), serde_json::json!(AnalysisPatch::default())];
-    for field in written.iter().filter_map(serde_json::Value::as_object).flat_map(serde_json::Map::keys) {
+    assert_eq!(show(example), show(VALID));
+    let defaults = [serde_json::json!(PolicyPatch::default()), serde_json::json!(AnalysisPatch::default())];
+    for field in defaults.iter().filter_map(serde_json::Value::as_object).flat_map(serde_json::Map::keys) {
         assert!(page.contains(&format!("| `{field}` | `--")), "{field} is not in docs/reference/recommendation.md");
     }
 }
@@ -76,25 +76,25 @@ fn the_example_of_the_documentation_is_read() {
 #[test]
 fn the_analysis_is_read_field_by_field() {
     let policy = "policy:\n    analysis:\n      evaluators: [cpu-throttling, \"memory-headroom:0.9\"]\n      threshold: 30%\n      looks: 1\n      prometheus: {url: \"https://p.example\", headers: {X-Scope-OrgID: a}}\n";
-    let text = GOOD.split("  policy:").next().unwrap().to_owned() + "  " + policy;
+    let text = VALID.split("  policy:").next().unwrap().to_owned() + "  " + policy;
     let analysis = read("web.yaml", &text, "default").unwrap().recommendations.remove(0).policy.analysis.unwrap();
     assert_eq!((analysis.evaluators.unwrap().len(), analysis.looks), (2, Some(1)));
     assert_eq!(analysis.threshold, Some("0.3".parse().unwrap()));
-    let wrong = show(&text.replace("looks:", "loks:"));
-    assert!(wrong.contains("unknown field \"loks\"; did you mean \"looks\"?"), "{wrong}");
-    let wrong = show(&text.replace("cpu-throttling", "cpu-throtling"));
-    assert!(wrong.contains("unknown evaluator \"cpu-throtling\""), "{wrong}");
+    let message = show(&text.replace("looks:", "loks:"));
+    assert!(message.contains("unknown field \"loks\"; did you mean \"looks\"?"), "{message}");
+    let message = show(&text.replace("cpu-throttling", "cpu-throtling"));
+    assert!(message.contains("unknown evaluator \"cpu-throtling\""), "{message}");
 }
 
 #[test]
 fn a_password_in_a_wrong_place_is_not_shown() {
-    let text = GOOD.split("  policy:").next().unwrap().to_owned();
+    let text = VALID.split("  policy:").next().unwrap().to_owned();
     let shown = show(&format!("{text}  policy:\n    analysis:\n      prometheus: http://ann:hunter2@p.example/\n"));
     assert_snapshot!(shown, @"web.yaml:12:19: a mapping is expected here");
 }
 
 #[test]
-fn the_same_as_json_is_read() {
+fn json_is_read() {
     let json = r#"{"apiVersion":"kapr.dev/v1alpha1","kind":"Recommendation",
 	"spec":{"workload":{"kind":"StatefulSet","name":"db"},"containers":[{"name":"app","requests":{"cpu":0.5}}],
 	"policy":{"minReady":"10s","onlyCurrent":false}}}"#;
@@ -106,60 +106,63 @@ fn quantities_are_exact_whether_text_or_number() {
     for (text, want) in
         [("0.1", "100m"), ("1", "1"), ("1e3", "1000"), ("\"2\"", "2"), ("0.0001", "1m"), ("+.5", "500m")]
     {
-        assert!(with("cpu: 250m", &format!("cpu: {text}")).contains(&format!("app=requests.cpu={want},")), "{text}");
+        assert!(
+            show_edited("cpu: 250m", &format!("cpu: {text}")).contains(&format!("app=requests.cpu={want},")),
+            "{text}"
+        );
     }
     // Parsing as a float would yield 9007199254740992.
     assert!(
-        with("limits: {memory: 512Mi}", "limits: {memory: 9007199254740993}")
+        show_edited("limits: {memory: 512Mi}", "limits: {memory: 9007199254740993}")
             .contains("limits.memory=9007199254740993")
     );
 }
 
 #[test]
 fn several_documents_and_lists_are_read() {
-    let second = GOOD.replace("name: web}\n  cont", "name: api}\n  cont");
-    assert_snapshot!(show(&format!("---\n---\n{GOOD}---\n{second}")), @r"
+    let second = VALID.replace("name: web}\n  cont", "name: api}\n  cont");
+    assert_snapshot!(show(&format!("---\n---\n{VALID}---\n{second}")), @r"
     web.yaml:3 shop/deployment/web app=requests.cpu=250m,requests.memory=256Mi,limits.memory=512Mi
     web.yaml:19 shop/deployment/api app=requests.cpu=250m,requests.memory=256Mi,limits.memory=512Mi
     ");
-    let items = format!("- {}", GOOD.trim_end().replace('\n', "\n  "));
+    let items = format!("- {}", VALID.trim_end().replace('\n', "\n  "));
     assert_snapshot!(show(&format!("apiVersion: v1\nkind: List\nmetadata: {{}}\nitems:\n{items}")), @"web.yaml:5 shop/deployment/web app=requests.cpu=250m,requests.memory=256Mi,limits.memory=512Mi");
     assert_eq!(show(""), "");
 }
 
 #[test]
 fn unknown_fields_name_the_nearest() {
-    assert_snapshot!(with("cpu:", "cpuu:"), @r#"
+    assert_snapshot!(show_edited("cpu:", "cpuu:"), @r#"
     web.yaml:8:16: unknown field "cpuu"; did you mean "cpu"?
       |
     8 |     requests: {cpuu: 250m, memory: 256Mi}
       |                ^^^^
     "#);
-    assert_snapshot!(with("limits: {memory", "limits: {ephemeral-storage"), @r#"
+    assert_snapshot!(show_edited("limits: {memory", "limits: {ephemeral-storage"), @r#"
     web.yaml:9:14: unknown field "ephemeral-storage"; valid fields are cpu, memory
       |
     9 |     limits: {ephemeral-storage: 512Mi}
       |              ^^^^^^^^^^^^^^^^^
     "#);
-    assert_snapshot!(with("limits: {", "resources: {"), @r"
+    assert_snapshot!(show_edited("limits: {", "resources: {"), @r"
     web.yaml:9:5: put requests and limits next to the container's name, not under resources
       |
     9 |     resources: {memory: 512Mi}
       |     ^^^^^^^^^
     ");
-    assert_snapshot!(with("pause:", "pauses:"), @r#"
+    assert_snapshot!(show_edited("pause:", "pauses:"), @r#"
     web.yaml:12:5: unknown field "pauses"; did you mean "pause"?
        |
     12 |     pauses: 1m
        |     ^^^^^^
     "#);
-    assert_snapshot!(with("spec:", "spce:"), @r#"
+    assert_snapshot!(show_edited("spec:", "spce:"), @r#"
     web.yaml:4:1: unknown field "spce"; did you mean "spec"?
       |
     4 | spce:
       | ^^^^
     "#);
-    assert_snapshot!(with("kind: Deployment, name", "namespace: shop, kind: Deployment, name"), @r"
+    assert_snapshot!(show_edited("kind: Deployment, name", "namespace: shop, kind: Deployment, name"), @r"
     web.yaml:5:35: the namespace of a recommendation is written as metadata.namespace
       |
     5 |   workload: {apiVersion: apps/v1, namespace: shop, kind: Deployment, name: web}
@@ -169,37 +172,37 @@ fn unknown_fields_name_the_nearest() {
 
 #[test]
 fn wrong_values_are_shown_in_their_line() {
-    assert_snapshot!(with("250m", "250x"), @r#"
+    assert_snapshot!(show_edited("250m", "250x"), @r#"
     web.yaml:8:21: requests.cpu: "250x" is not a quantity: unknown unit "x" (units are n u m k M G T P E, Ki Mi Gi Ti Pi Ei, or an exponent such as e3)
       |
     8 |     requests: {cpu: 250x, memory: 256Mi}
       |                     ^^^^
     "#);
-    assert_snapshot!(with("memory: 256Mi", "memory: 256m"), @r#"
+    assert_snapshot!(show_edited("memory: 256Mi", "memory: 256m"), @r#"
     web.yaml:8:35: requests.memory: "256m" of memory is a fraction of a byte; did you mean 256Mi?
       |
     8 |     requests: {cpu: 250m, memory: 256m}
       |                                   ^^^^
     "#);
-    assert_snapshot!(with("cpu: 250m", "cpu: [1]"), @r"
+    assert_snapshot!(show_edited("cpu: 250m", "cpu: [1]"), @r"
     web.yaml:8:21: a single value is expected here
       |
     8 |     requests: {cpu: [1], memory: 256Mi}
       |                     ^
     ");
-    assert_snapshot!(with("cpu: 250m", "cpu: -1"), @r#"
+    assert_snapshot!(show_edited("cpu: 250m", "cpu: -1"), @r#"
     web.yaml:8:21: requests.cpu: "-1" is negative: an amount of CPU or memory is zero or more
       |
     8 |     requests: {cpu: -1, memory: 256Mi}
       |                     ^^
     "#);
-    assert_snapshot!(with("memory: 256Mi", "memory: 1Gi"), @r#"
+    assert_snapshot!(show_edited("memory: 256Mi", "memory: 1Gi"), @r#"
     web.yaml:7:11: container "app": requests.memory 1Gi is above limits.memory 512Mi
       |
     7 |   - name: app
       |           ^^^
     "#);
-    assert_snapshot!(with("    requests: {cpu: 250m, memory: 256Mi}\n    limits: {memory: 512Mi}\n", ""), @r#"
+    assert_snapshot!(show_edited("    requests: {cpu: 250m, memory: 256Mi}\n    limits: {memory: 512Mi}\n", ""), @r#"
     web.yaml:7:11: container "app": no request or limit is set; set at least one of requests.cpu, requests.memory, limits.cpu, limits.memory
       |
     7 |   - name: app
@@ -209,31 +212,31 @@ fn wrong_values_are_shown_in_their_line() {
 
 #[test]
 fn wrong_and_repeated_names_are_shown_in_their_line() {
-    assert_snapshot!(with("name: app", "name: App"), @r#"
+    assert_snapshot!(show_edited("name: app", "name: App"), @r#"
     web.yaml:7:11: container name "App" is not a valid name: lower-case letters, digits, '-' and '.' only, at most 63 characters
       |
     7 |   - name: App
       |           ^^^
     "#);
-    assert_snapshot!(with("name: web}\n  cont", "name: We b}\n  cont"), @r#"
+    assert_snapshot!(show_edited("name: web}\n  cont", "name: We b}\n  cont"), @r#"
     web.yaml:5:59: workload name "We b" is not a valid name: lower-case letters, digits, '-' and '.' only, at most 253 characters
       |
     5 | ad: {apiVersion: apps/v1, kind: Deployment, name: We b}
       |                                                   ^^^^
     "#);
-    assert_snapshot!(with("namespace: shop", "namespace: Shop"), @r#"
+    assert_snapshot!(show_edited("namespace: shop", "namespace: Shop"), @r#"
     web.yaml:3:34: namespace "Shop" is not a valid name: lower-case letters, digits, '-' and '.' only, at most 63 characters
       |
     3 | metadata: {name: web, namespace: Shop}
       |                                  ^^^^
     "#);
-    assert_snapshot!(with("  - name: app", "  - name: app\n    limits: {cpu: 1}\n  - name: app"), @r#"
+    assert_snapshot!(show_edited("  - name: app", "  - name: app\n    limits: {cpu: 1}\n  - name: app"), @r#"
     web.yaml:9:11: container "app" is duplicated, first on line 7
       |
     9 |   - name: app
       |           ^^^
     "#);
-    assert_snapshot!(with("cpu: 250m", "cpu: 250m, cpu: 1"), @r#"
+    assert_snapshot!(show_edited("cpu: 250m", "cpu: 250m, cpu: 1"), @r#"
     web.yaml:8:27: field "cpu" is duplicated
       |
     8 |     requests: {cpu: 250m, cpu: 1, memory: 256Mi}
@@ -243,44 +246,44 @@ fn wrong_and_repeated_names_are_shown_in_their_line() {
 
 #[test]
 fn wrong_policies_are_shown_in_their_line() {
-    assert_snapshot!(with("pause: 1m", "pause: 60"), @r#"
+    assert_snapshot!(show_edited("pause: 1m", "pause: 60"), @r#"
     web.yaml:12:12: "60" is not a duration: write a number with a unit, such as 30s, 5m or 1h30m, or manual
        |
     12 |     pause: 60
        |            ^^
     "#);
-    assert_snapshot!(with("[10%, 3, '100%']", "[50%, 25%]"), @r"
+    assert_snapshot!(show_edited("[10%, 3, '100%']", "[50%, 25%]"), @r"
     web.yaml:11:12: step 25% comes after 50% but is smaller: steps must not decrease
        |
     11 |     steps: [50%, 25%]
        |            ^
     ");
-    assert_snapshot!(with("[10%, 3, '100%']", "10%,100%"), @r"
+    assert_snapshot!(show_edited("[10%, 3, '100%']", "10%,100%"), @r"
     web.yaml:11:12: a list is expected here
        |
     11 |     steps: 10%,100%
        |            ^^^^^^^^
     ");
-    assert_snapshot!(with("maxInFlight: 8", "maxInFlight: many"), @r"
+    assert_snapshot!(show_edited("maxInFlight: 8", "maxInFlight: many"), @r"
     web.yaml:13:18: this is not a whole number
        |
     13 |     maxInFlight: many
        |                  ^^^^
     ");
-    assert_snapshot!(with("maxInFlight: 8", "maxInFlight: 0"), @r"
+    assert_snapshot!(show_edited("maxInFlight: 8", "maxInFlight: 0"), @r"
     web.yaml:11:5: spec.policy: maxInFlight: must be at least 1
        |
     11 |     steps: [10%, 3, '100%']
        |     ^
     ");
-    assert_snapshot!(with("allowOneWay: true", "allowOneWay: 'true'"), @"web.yaml:1 shop/deployment/web app=requests.cpu=250m,requests.memory=256Mi,limits.memory=512Mi");
-    assert_snapshot!(with("onDeferred: skip", "onDeferred: skp"), @r#"
+    assert_snapshot!(show_edited("allowOneWay: true", "allowOneWay: 'true'"), @"web.yaml:1 shop/deployment/web app=requests.cpu=250m,requests.memory=256Mi,limits.memory=512Mi");
+    assert_snapshot!(show_edited("onDeferred: skip", "onDeferred: skp"), @r#"
     web.yaml:15:17: "skp" is not a valid value; did you mean "skip"?
        |
     15 |     onDeferred: skp
        |                 ^^^
     "#);
-    assert_snapshot!(with("onDeferred: skip", "onDeferred: [skip]"), @r"
+    assert_snapshot!(show_edited("onDeferred: skip", "onDeferred: [skip]"), @r"
     web.yaml:15:17: a single word is expected here
        |
     15 |     onDeferred: [skip]
@@ -296,25 +299,25 @@ fn other_kinds_are_rejected_with_the_expected_kind() {
     2 | kind: Deployment
       |       ^^^^^^^^^^
     "#);
-    assert_snapshot!(with("kind: Recommendation", "kind: Recomendation"), @r#"
+    assert_snapshot!(show_edited("kind: Recommendation", "kind: Recomendation"), @r#"
     web.yaml:2:7: document 1 has kind "Recomendation", expected kind Recommendation of kapr.dev/v1alpha1; did you mean "Recommendation"?
       |
     2 | kind: Recomendation
       |       ^^^^^^^^^^^^^
     "#);
-    assert_snapshot!(with("v1alpha1", "v1"), @r#"
+    assert_snapshot!(show_edited("v1alpha1", "v1"), @r#"
     web.yaml:1:13: document 1 has apiVersion "kapr.dev/v1", expected kind Recommendation of kapr.dev/v1alpha1
       |
     1 | apiVersion: kapr.dev/v1
       |             ^^^^^^^^^^^
     "#);
-    assert_snapshot!(with("kind: Recommendation\n", ""), @r"
+    assert_snapshot!(show_edited("kind: Recommendation\n", ""), @r"
     web.yaml:1:1: document 1 has no kind; expected kind Recommendation of kapr.dev/v1alpha1
       |
     1 | apiVersion: kapr.dev/v1alpha1
       | ^
     ");
-    assert_snapshot!(show(&format!("{GOOD}---\njust text\n")), @r"
+    assert_snapshot!(show(&format!("{VALID}---\njust text\n")), @r"
     web.yaml:17:1: expected a Recommendation, a VerticalPodAutoscaler or a KRR report
        |
     17 | just text
@@ -330,31 +333,31 @@ fn other_kinds_are_rejected_with_the_expected_kind() {
 
 #[test]
 fn invalid_workloads_are_rejected_with_a_hint() {
-    assert_snapshot!(with("kind: Deployment", "kind: deployment"), @r#"
+    assert_snapshot!(show_edited("kind: Deployment", "kind: deployment"), @r#"
     web.yaml:5:41: spec.workload.kind "deployment" cannot be resized; did you mean "Deployment"?
       |
     5 |   workload: {apiVersion: apps/v1, kind: deployment, name: web}
       |                                         ^^^^^^^^^^
     "#);
-    assert_snapshot!(with("kind: Deployment", "kind: CronJob"), @r#"
+    assert_snapshot!(show_edited("kind: Deployment", "kind: CronJob"), @r#"
     web.yaml:5:41: spec.workload.kind "CronJob" cannot be resized; supported kinds are Deployment, StatefulSet, DaemonSet, ReplicaSet, Rollout, Job
       |
     5 |   workload: {apiVersion: apps/v1, kind: CronJob, name: web}
       |                                         ^^^^^^^
     "#);
-    assert_snapshot!(with("apps/v1", "apps/v1beta1"), @r#"
+    assert_snapshot!(show_edited("apps/v1", "apps/v1beta1"), @r#"
     web.yaml:5:26: spec.workload.apiVersion is "apps/v1beta1"; expected apps/v1
       |
     5 |   workload: {apiVersion: apps/v1beta1, kind: Deployment, name: web}
       |                          ^^^^^^^^^^^^
     "#);
-    assert_snapshot!(with("  workload: {apiVersion: apps/v1, kind: Deployment, name: web}\n", ""), @r"
+    assert_snapshot!(show_edited("  workload: {apiVersion: apps/v1, kind: Deployment, name: web}\n", ""), @r"
     web.yaml:9:3: workload is missing here
       |
     9 |   policy:
       |   ^^^^^^
     ");
-    assert_snapshot!(with("containers:\n  - name: app", "containers:\n  - nam: app"), @r#"
+    assert_snapshot!(show_edited("containers:\n  - name: app", "containers:\n  - nam: app"), @r#"
     web.yaml:7:5: unknown field "nam"; did you mean "name"?
       |
     7 |   - nam: app
@@ -364,7 +367,7 @@ fn invalid_workloads_are_rejected_with_a_hint() {
 
 #[test]
 fn text_that_is_not_yaml_is_shown_where_it_breaks() {
-    assert_snapshot!(with("{memory: 512Mi}", "{memory: 512Mi"), @r"
+    assert_snapshot!(show_edited("{memory: 512Mi}", "{memory: 512Mi"), @r"
     web.yaml:10:9: not valid YAML: while parsing a flow mapping, did not find expected ',' or '}'
        |
     10 |   policy:
@@ -388,7 +391,7 @@ fn text_that_is_not_yaml_is_shown_where_it_breaks() {
     1 | kind: x y
       |        ^
     ");
-    assert_snapshot!(with("cpu: 250m", "cpu: \"\\e[31m\\u202e\""), @r#"
+    assert_snapshot!(show_edited("cpu: 250m", "cpu: \"\\e[31m\\u202e\""), @r#"
     web.yaml:8:21: requests.cpu: "\u{1b}[31m\u{202e}" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi
       |
     8 |     requests: {cpu: "\e[31m\u202e", memory: 256Mi}
@@ -399,7 +402,7 @@ fn text_that_is_not_yaml_is_shown_where_it_breaks() {
 #[test]
 fn ten_thousand_containers_are_refused() {
     let many = (0..10_000).map(|i| format!("{{name: c{i}, limits: {{cpu: 1}}}}")).collect::<Vec<_>>().join(", ");
-    let diagnostic = with(
+    let diagnostic = show_edited(
         "\n  - name: app\n    requests: {cpu: 250m, memory: 256Mi}\n    limits: {memory: 512Mi}\n",
         &format!(" [{many}]\n"),
     );
@@ -416,11 +419,11 @@ proptest! {
     /// Mutating a valid file exercises the validation behind the YAML parser.
     #[test]
     fn errors_never_contain_control_characters(
-        start in 0usize..400, length in 0usize..60, put in "(.|[\\x00-\\x1f]|: |- |\\{|\\[|&a |\\*a){0,12}",
+        start in 0usize..400, length in 0usize..60, replacement in "(.|[\\x00-\\x1f]|: |- |\\{|\\[|&a |\\*a){0,12}",
     ) {
-        let start = start.min(GOOD.len());
-        let end = (start + length).min(GOOD.len());
-        let text = show(&format!("{}{put}{}", &GOOD[..start], &GOOD[end..]));
+        let start = start.min(VALID.len());
+        let end = (start + length).min(VALID.len());
+        let text = show(&format!("{}{replacement}{}", &VALID[..start], &VALID[end..]));
         prop_assert!(!text.chars().any(|c| c.is_control() && c != '\n'), "{:?}", text);
     }
 }

@@ -1,14 +1,13 @@
 //! KRR reports (`krr simple -f json`, `yaml`, `csv` or `csv-raw`) as recommendations, one per workload.
 //!
-//! A report covers one or more whole clusters, so invalid entries and kinds that cannot be resized are skipped. Of a
-//! report on several clusters, only the current context's entries are used.
+//! A report covers one or more whole clusters, so invalid entries and kinds that cannot be resized are skipped. If a
+//! report covers several clusters, only the current context's entries are used.
 
 pub mod structured;
 pub mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::{structured as krr_tree, table as krr_table};
 use super::diagnostic::{Diagnostic, InputError, SourceSpan, clean, quote};
 use super::{LoadedRecommendation, Origin, SourceContents, Sources, UnusableEntry, quantity};
 use crate::core::model::policy::PolicyPatch;
@@ -38,35 +37,36 @@ pub struct Scan {
 
 /// Parses a KRR report. `None` if the text is not one.
 pub fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result<Option<SourceContents>, Diagnostic> {
-    let scans = match krr_table::read(content) {
+    let scans = match table::read(content) {
         Some(scans) => Some(scans),
-        None => krr_tree::read(content).map_err(|error| error.in_source(source, content))?,
+        None => structured::read(content).map_err(|error| error.in_source(source, content))?,
     };
-    let gather = |scans| to_recommendations(source, scans, sources).map_err(|error| error.in_source(source, content));
-    scans.map(gather).transpose()
+    let convert = |scans| to_recommendations(source, scans, sources).map_err(|error| error.in_source(source, content));
+    scans.map(convert).transpose()
 }
 
-fn at(line: usize) -> SourceSpan {
+fn span(line: usize) -> SourceSpan {
     SourceSpan { line, column: 1, width: 1 }
 }
 
 fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<SourceContents, InputError> {
     retain_current_cluster(&mut scans, source, sources)?;
-    let mut found = SourceContents::default();
+    let mut result = SourceContents::default();
     let mut workloads = BTreeMap::<WorkloadRef, (usize, ContainerResources)>::new();
     let mut seen = BTreeSet::new();
     for scan in scans {
-        let (line, who) = (scan.line, format!("{}/{}", scan.kind.to_lowercase(), scan.name));
-        let unusable = |text: String| UnusableEntry { workload: who.clone(), error: InputError::at(at(line), text) };
+        let (line, label) = (scan.line, format!("{}/{}", scan.kind.to_lowercase(), scan.name));
+        let unusable =
+            |text: String| UnusableEntry { workload: label.clone(), error: InputError::at(span(line), text) };
         let Some(kind) =
             WorkloadKind::RECOMMENDED.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(&scan.kind))
         else {
-            found.unusable.push(unusable(format!("a {} is not supported in reports", quote(&scan.kind))));
+            result.unusable.push(unusable(format!("a {} is not supported in reports", quote(&scan.kind))));
             continue;
         };
         // A totals row, a footer, or a continuation row displaced by sorting.
         if scan.container.is_empty() || scan.name.is_empty() {
-            found.unusable.push(unusable(format!("line {line} names no workload and container")));
+            result.unusable.push(unusable(format!("line {line} names no workload and container")));
             continue;
         }
         if !scan.is_named && !sources.validates_containers {
@@ -75,29 +75,29 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
                 quote(&scan.container),
                 quote(&scan.name)
             );
-            return Err(InputError::at(at(line), text));
+            return Err(InputError::at(span(line), text));
         }
         let workload = WorkloadRef { kind, namespace: scan.namespace, name: scan.name };
-        // Checked even without a recommendation, because the other row may belong to a different workload.
+        // A duplicate is an error even if this row has no values: the two rows may belong to different workloads.
         if !seen.insert((workload.clone(), scan.container.clone())) {
             let container = quote(&scan.container);
-            let text = format!("container {container} of {who} is duplicated: use krr's csv-raw, for one cluster");
-            return Err(InputError::at(at(line), text));
+            let text = format!("container {container} of {label} is duplicated: use krr's csv-raw, for one cluster");
+            return Err(InputError::at(span(line), text));
         }
-        let values = match values(&scan.values) {
+        let values = match parse_values(&scan.values) {
             Ok(values) if values.is_empty() => {
-                found.unusable.push(unusable("KRR recommends nothing".to_owned()));
+                result.unusable.push(unusable("KRR recommends nothing".to_owned()));
                 continue;
             }
             Ok(values) => values,
             Err(text) => {
-                found.unusable.push(unusable(format!("container {}: {text}", quote(&scan.container))));
+                result.unusable.push(unusable(format!("container {}: {text}", quote(&scan.container))));
                 continue;
             }
         };
-        let alone = ContainerResources::from([(scan.container.clone(), values)]);
-        if let Err(error) = Recommendation::new(workload.clone(), alone) {
-            found.unusable.push(unusable(error.to_string()));
+        let single_container = ContainerResources::from([(scan.container.clone(), values)]);
+        if let Err(error) = Recommendation::new(workload.clone(), single_container) {
+            result.unusable.push(unusable(error.to_string()));
             continue;
         }
         let (_, containers) = workloads.entry(workload).or_insert((line, ContainerResources::new()));
@@ -105,12 +105,12 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
     }
     for (workload, (line, containers)) in workloads {
         let recommendation =
-            Recommendation::new(workload, containers).map_err(|error| InputError::at(at(line), error.to_string()))?;
+            Recommendation::new(workload, containers).map_err(|error| InputError::at(span(line), error.to_string()))?;
         let origin = Origin { source: source.to_owned(), document: None, line: Some(line) };
         let (policy, advice) = (PolicyPatch::default(), Some(RecommenderOptions::default()));
-        found.recommendations.push(LoadedRecommendation { recommendation, policy, origin, namespaced: true, advice });
+        result.recommendations.push(LoadedRecommendation { recommendation, policy, origin, namespaced: true, advice });
     }
-    Ok(found)
+    Ok(result)
 }
 
 /// Keeps only the current context's entries. KRR names clusters by kubeconfig context.
@@ -142,15 +142,18 @@ fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources
     Err(InputError { place: None, text })
 }
 
-fn values(given: &[(ResourceKey, String)]) -> Result<Resources, String> {
+fn parse_values(given: &[(ResourceKey, String)]) -> Result<Resources, String> {
     let mut values = Resources::default();
     for (key, text) in given {
         if text.contains("E+") {
             return Err(format!("{key}: {} was rounded by a spreadsheet", quote(text)));
         }
-        let is_nothing = NO_VALUE.contains(&text.to_ascii_lowercase().as_str());
-        let value =
-            if is_nothing { None } else { Some(quantity::parse(*key, text).map_err(|why| format!("{key}: {why}"))?) };
+        let is_placeholder = NO_VALUE.contains(&text.to_ascii_lowercase().as_str());
+        let value = if is_placeholder {
+            None
+        } else {
+            Some(quantity::parse(*key, text).map_err(|why| format!("{key}: {why}"))?)
+        };
         values.set(*key, value);
     }
     Ok(values)

@@ -68,11 +68,11 @@ impl Entry {
 /// Parses the entries. `None` if the text is not a report.
 pub fn read(content: &str) -> Result<Option<Vec<Scan>>, InputError> {
     let is_json = content.split("\"scans\"").skip(1).any(|rest| rest.trim_start().starts_with(':'));
-    if is_json && let Some(scans) = json(content) {
+    if is_json && let Some(scans) = parse_json(content) {
         return Ok(Some(scans));
     }
-    let begins = |line: &str| if is_json { line.starts_with('{') } else { line.starts_with("scans:") };
-    let Some(start) = line_starts(content).find(|at| begins(&content[*at..])) else { return Ok(None) };
+    let starts_report = |line: &str| if is_json { line.starts_with('{') } else { line.starts_with("scans:") };
+    let Some(start) = line_starts(content).find(|at| starts_report(&content[*at..])) else { return Ok(None) };
     // Fall back to the YAML parser, which accepts the NaN that Python writes in JSON.
     let document = document_from(content, start);
     let report = document.read::<Report<Spanned<Entry>>>()?;
@@ -85,21 +85,21 @@ fn line_starts(content: &str) -> impl Iterator<Item = usize> {
 }
 
 /// Parses every JSON report in the text, skipping unused fields.
-fn json(content: &str) -> Option<Vec<Scan>> {
-    let (mut scans, mut read, mut lines) = (Vec::new(), 0, Lines::of(content));
+fn parse_json(content: &str) -> Option<Vec<Scan>> {
+    let (mut scans, mut parsed_end, mut lines) = (Vec::new(), 0, Lines::of(content));
     for start in line_starts(content) {
-        if start < read || !content[start..].trim_start_matches([' ', '\t']).starts_with('{') {
+        if start < parsed_end || !content[start..].trim_start_matches([' ', '\t']).starts_with('{') {
             continue;
         }
         let mut values = serde_json::Deserializer::from_str(&content[start..]).into_iter::<Report<&RawValue>>();
         let Some(Ok(report)) = values.next() else { continue };
-        read = start + values.byte_offset();
+        parsed_end = start + values.byte_offset();
         for raw in report.scans {
             let at = raw.get().as_ptr().addr() - content.as_ptr().addr();
             scans.push(serde_json::from_str::<Entry>(raw.get()).ok()?.scan(lines.before(at) + 1));
         }
     }
-    (read > 0).then_some(scans)
+    (parsed_end > 0).then_some(scans)
 }
 
 impl<'de> Deserialize<'de> for KrrValue {
@@ -138,14 +138,14 @@ impl<'de> Visitor<'de> for KrrValueVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<KrrValue, A::Error> {
-        let mut figure = KrrValue::default();
+        let mut value = KrrValue::default();
         while let Some(key) = map.next_key::<String>()? {
             if key == "value" {
-                figure = map.next_value()?;
+                value = map.next_value()?;
             } else {
                 map.next_value::<IgnoredAny>()?;
             }
         }
-        Ok(figure)
+        Ok(value)
     }
 }

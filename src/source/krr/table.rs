@@ -7,7 +7,7 @@ use super::Scan;
 use crate::core::model::resources::ResourceKey;
 use crate::source::text::Lines;
 
-const VALUES: [(ResourceKey, &str); 4] = [
+const VALUE_COLUMNS: [(ResourceKey, &str); 4] = [
     (ResourceKey::RequestsCpu, "CPU Requests"),
     (ResourceKey::RequestsMemory, "Memory Requests"),
     (ResourceKey::LimitsCpu, "CPU Limits"),
@@ -15,19 +15,20 @@ const VALUES: [(ResourceKey, &str); 4] = [
 ];
 
 /// The columns that identify a KRR table.
-const NAMES: [&str; 4] = ["Type", "Namespace", "Name", "Container"];
+const REQUIRED_COLUMNS: [&str; 4] = ["Type", "Namespace", "Name", "Container"];
 
 /// Parses the rows, skipping any title or log lines above the header. `None` if there is no table.
 pub fn read(content: &str) -> Option<Vec<Scan>> {
-    let (start, separator) = header(content)?;
-    let mut format = ReaderBuilder::new();
-    format.delimiter(separator).flexible(true).trim(Trim::All);
-    let mut reader = format.from_reader(&content.as_bytes()[start..]);
+    let (start, delimiter) = header(content)?;
+    let mut builder = ReaderBuilder::new();
+    builder.delimiter(delimiter).flexible(true).trim(Trim::All);
+    let mut reader = builder.from_reader(&content.as_bytes()[start..]);
     let columns = reader.headers().ok()?.clone();
     let column = |name: &str| columns.iter().position(|column| column.eq_ignore_ascii_case(name));
-    let [kind, namespace, name, container] = NAMES.map(column);
+    let [kind, namespace, name, container] = REQUIRED_COLUMNS.map(column);
     let cluster = column("Cluster");
-    let values = VALUES.map(|(key, name)| (key, column(&format!("{name} Recommended")).or_else(|| column(name))));
+    let values =
+        VALUE_COLUMNS.map(|(key, name)| (key, column(&format!("{name} Recommended")).or_else(|| column(name))));
     let mut scans = Vec::<Scan>::new();
     let mut lines = Lines::of(content);
     for record in reader.records().map_while(Result::ok) {
@@ -40,18 +41,21 @@ pub fn read(content: &str) -> Option<Vec<Scan>> {
         let at = start + record.position().map_or(0, |position| usize::try_from(position.byte()).unwrap_or(0));
         let at = at + content[at..].len() - content[at..].trim_start().len();
         let line = lines.before(at) + 1;
-        let new = |text: String| {
+        let recommended = |text: String| {
             let new = text.rsplit_once("->").map_or(text.as_str(), |(_, new)| new).trim();
             // If the delimiter is not a comma, a comma is a decimal separator.
-            if separator != b',' && new.matches(',').count() == 1 { new.replace(',', ".") } else { new.to_owned() }
+            if delimiter != b',' && new.matches(',').count() == 1 { new.replace(',', ".") } else { new.to_owned() }
         };
-        let values = values.into_iter().map(|(key, at)| (key, new(cell(at)))).collect();
-        let named = |at: Option<usize>, of: fn(&Scan) -> &String| match scans.last() {
-            Some(last) if !is_named => of(last).clone(),
+        let values = values.into_iter().map(|(key, at)| (key, recommended(cell(at)))).collect();
+        let cell_or_previous = |at: Option<usize>, field: fn(&Scan) -> &String| match scans.last() {
+            Some(last) if !is_named => field(last).clone(),
             _ => cell(at),
         };
-        let (kind, namespace, name) =
-            (named(kind, |last| &last.kind), named(namespace, |last| &last.namespace), named(name, |last| &last.name));
+        let (kind, namespace, name) = (
+            cell_or_previous(kind, |last| &last.kind),
+            cell_or_previous(namespace, |last| &last.namespace),
+            cell_or_previous(name, |last| &last.name),
+        );
         let cluster = match scans.last() {
             Some(last) if !is_named => last.cluster.clone(),
             _ => Some(cell(cluster)).filter(|cluster| !cluster.is_empty()),
@@ -69,15 +73,15 @@ fn is_blank(record: &StringRecord) -> bool {
 fn header(content: &str) -> Option<(usize, u8)> {
     let mut at = 0;
     for line in content.split_inclusive('\n') {
-        let has_all = |separator: &u8| {
-            let cells = line.split(char::from(*separator)).map(|cell| cell.trim().trim_matches('"').trim());
+        let has_all = |delimiter: &u8| {
+            let cells = line.split(char::from(*delimiter)).map(|cell| cell.trim().trim_matches('"').trim());
             let cells = cells.collect::<Vec<_>>();
-            NAMES.iter().all(|name| cells.iter().any(|cell| cell.eq_ignore_ascii_case(name)))
+            REQUIRED_COLUMNS.iter().all(|name| cells.iter().any(|cell| cell.eq_ignore_ascii_case(name)))
         };
         if line.len() < 4096
-            && let Some(separator) = [b',', b';', b'\t'].into_iter().find(has_all)
+            && let Some(delimiter) = [b',', b';', b'\t'].into_iter().find(has_all)
         {
-            return Some((at, separator));
+            return Some((at, delimiter));
         }
         at += line.len();
     }

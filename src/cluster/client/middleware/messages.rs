@@ -44,11 +44,11 @@ pub(super) fn is_review(request: &Request<Body>) -> bool {
 
 /// Whether a JSON or protobuf body is complete rather than truncated.
 pub(super) fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
-    let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    let framing = match kind {
-        kind if kind.starts_with("application/json") => bytes.trim_ascii_end().ends_with(b"}"),
-        kind if kind.starts_with(PROTOBUF) => protobuf::has_complete_object(bytes),
+    let content_type = parts.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let is_framed = match content_type {
+        content_type if content_type.starts_with("application/json") => bytes.trim_ascii_end().ends_with(b"}"),
+        content_type if content_type.starts_with(PROTOBUF) => protobuf::has_complete_object(bytes),
         _ => true,
     };
-    framing || bytes.is_empty()
+    is_framed || bytes.is_empty()
 }

@@ -1,5 +1,5 @@
 //! Request middleware: headers, deadlines, read retries, credential refresh on 401, warnings, tracing and clock skew.
-//! All clients of a connection share one [`Middleware`]. Must not read a kubeconfig or print.
+//! All clients of a connection share one [`Middleware`], which must not read a kubeconfig or print.
 
 mod messages;
 
@@ -44,12 +44,12 @@ pub struct Invocation {
     pub hooks: Hooks,
 }
 
-/// Callbacks for request side effects. They may be called from any task and must not block.
+/// Callbacks that report warnings, requests and plugin runs. They may be called from any task and must not block.
 #[derive(Clone, Default)]
 pub struct Hooks {
     /// Called once for each distinct `Warning` header.
     pub warning: Option<Hook<str>>,
-    /// Each request, for `-v=6`.
+    /// Called for each request, for `-v=6`.
     pub request: Option<Hook<RequestTrace>>,
     /// Called when a credential plugin starts (true) and exits (false).
     pub plugin: Option<Hook<bool>>,
@@ -93,10 +93,10 @@ pub struct Middleware {
     server: String,
     /// The proxy, if any, for connection errors.
     proxy: Option<String>,
-    base: RwLock<CurrentClient>,
+    current_client: RwLock<CurrentClient>,
     rebuild: Option<Rebuild>,
     /// Locked during a credential refresh. Holds the time of the last unsuccessful one.
-    renewal: tokio::sync::Mutex<Option<Instant>>,
+    refresh_lock: tokio::sync::Mutex<Option<Instant>>,
     request_timeout: Option<Duration>,
     headers: RwLock<HeaderMap>,
     hooks: Hooks,
@@ -110,7 +110,7 @@ pub struct Middleware {
 
 /// Cooldown after an unsuccessful refresh, so that 1,000 rejected requests do not run the credential plugin 1,000
 /// times.
-const RENEWAL_COOLDOWN: Duration = Duration::from_secs(30);
+const REFRESH_COOLDOWN: Duration = Duration::from_secs(30);
 /// Maximum number of attempts for a read.
 const READ_ATTEMPTS: u32 = 6;
 
@@ -133,9 +133,9 @@ impl Middleware {
         Arc::new(Self {
             server,
             proxy,
-            base: RwLock::new(CurrentClient { client, generation: 0 }),
+            current_client: RwLock::new(CurrentClient { client, generation: 0 }),
             rebuild,
-            renewal: tokio::sync::Mutex::new(None),
+            refresh_lock: tokio::sync::Mutex::new(None),
             request_timeout,
             headers: RwLock::new(headers),
             hooks: invocation.hooks,
@@ -149,10 +149,10 @@ impl Middleware {
 
     /// Creates a client that uses this middleware.
     pub(crate) fn client(self: &Arc<Self>, mode: ClientMode, namespace: &str) -> kube::Client {
-        let link = Arc::clone(self);
+        let middleware = Arc::clone(self);
         let service = tower::service_fn(move |request: Request<Body>| {
-            let link = Arc::clone(&link);
-            async move { link.call(mode, request).await }
+            let middleware = Arc::clone(&middleware);
+            async move { middleware.call(mode, request).await }
         });
         kube::Client::new(service, namespace)
     }
@@ -172,35 +172,34 @@ impl Middleware {
 
     /// Refreshes the credentials of all clients.
     pub(crate) async fn rebuild(&self) -> Result<(), ConnectError> {
-        let _one_at_a_time = self.renewal.lock().await;
-        self.replace().await
+        let _one_at_a_time = self.refresh_lock.lock().await;
+        self.replace_client().await
     }
 
-    async fn replace(&self) -> Result<(), ConnectError> {
+    async fn replace_client(&self) -> Result<(), ConnectError> {
         let rebuild = self.rebuild.as_ref().ok_or(ConnectError::NotRebuildable)?;
         let client = rebuild().await?;
-        let mut base = self.base.write().unwrap_or_else(PoisonError::into_inner);
-        *base = CurrentClient { client, generation: base.generation + 1 };
+        let mut current_client = self.current_client.write().unwrap_or_else(PoisonError::into_inner);
+        *current_client = CurrentClient { client, generation: current_client.generation + 1 };
         Ok(())
     }
 
     fn current(&self) -> CurrentClient {
-        self.base.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current_client.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Enables the response cache.
     pub(crate) fn enable_response_cache(&self) {
         self.response_cache.get_or_init(TtlCache::default);
     }
 
     /// Serves a request from the response cache, or sends it.
     async fn call(self: &Arc<Self>, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        let shared = self.response_cache.get().filter(|_| mode == ClientMode::Read);
-        match shared.and_then(|shared| Some((shared, response_cache::cache_key(&request)?))) {
-            Some((shared, question)) => {
-                shared
+        let cache = self.response_cache.get().filter(|_| mode == ClientMode::Read);
+        match cache.and_then(|cache| Some((cache, response_cache::cache_key(&request)?))) {
+            Some((cache, key)) => {
+                cache
                     .get_or_load(
-                        question,
+                        key,
                         response_cache::ttl(&request),
                         response_cache::clone_cacheable,
                         self.send_authenticated(mode, request),
@@ -222,20 +221,20 @@ impl Middleware {
             request.headers_mut().extend(headers.clone());
         }
         if self.is_expired() {
-            run_as_task(Arc::clone(self).renew_expired()).await?;
+            run_as_task(Arc::clone(self).refresh_if_expired()).await?;
         }
         let generation = self.current().generation;
         let retry = clone_request(&request);
         let response = self.send_with_deadline(mode, request).await?;
         if response.status() == StatusCode::UNAUTHORIZED
             && let Some(retry) = retry
-            && run_as_task(Arc::clone(self).renew_after_401(generation)).await??
+            && run_as_task(Arc::clone(self).refresh_after_401(generation)).await??
         {
             // An unauthenticated request has no effect, so resending is safe for every verb.
             let response = self.send_with_deadline(mode, retry).await?;
             if response.status() == StatusCode::UNAUTHORIZED {
-                let link = Arc::clone(self);
-                run_as_task(async move { *link.renewal.lock().await = Some(Instant::now()) }).await?;
+                let middleware = Arc::clone(self);
+                run_as_task(async move { *middleware.refresh_lock.lock().await = Some(Instant::now()) }).await?;
             }
             return Ok(response);
         }
@@ -243,37 +242,37 @@ impl Middleware {
     }
 
     fn is_expired(&self) -> bool {
-        self.rebuild.is_some() && self.valid_until().is_some_and(|end| Timestamp::now() >= end)
+        self.rebuild.is_some() && self.valid_until().is_some_and(|expires_at| Timestamp::now() >= expires_at)
     }
 
     /// Refreshes only after expiry, because each refresh may prompt the user. A request that races the expiry gets a
     /// 401 and is resent.
-    async fn renew_expired(self: Arc<Self>) {
-        let mut failed = self.renewal.lock().await;
-        if !self.is_expired() || failed.is_some_and(|at| at.elapsed() < RENEWAL_COOLDOWN) {
+    async fn refresh_if_expired(self: Arc<Self>) {
+        let mut failed_at = self.refresh_lock.lock().await;
+        if !self.is_expired() || failed_at.is_some_and(|at| at.elapsed() < REFRESH_COOLDOWN) {
             return;
         }
         // By the server's clock the old credentials may still be valid. If not, the 401 reports the error.
-        let renewed = self.replace().await.is_ok() && !self.is_expired();
-        *failed = (!renewed).then(Instant::now);
+        let is_refreshed = self.replace_client().await.is_ok() && !self.is_expired();
+        *failed_at = (!is_refreshed).then(Instant::now);
     }
 
     /// Refreshes after a 401. Returns whether the credentials are now newer than the rejected generation.
-    async fn renew_after_401(self: Arc<Self>, refused: u64) -> Result<bool, BoxError> {
+    async fn refresh_after_401(self: Arc<Self>, rejected_generation: u64) -> Result<bool, BoxError> {
         if self.rebuild.is_none() {
             return Ok(false);
         }
-        let mut failed = self.renewal.lock().await;
-        if failed.is_some_and(|at| at.elapsed() < RENEWAL_COOLDOWN) {
+        let mut failed_at = self.refresh_lock.lock().await;
+        if failed_at.is_some_and(|at| at.elapsed() < REFRESH_COOLDOWN) {
             return Ok(false);
         }
-        if self.current().generation > refused {
+        if self.current().generation > rejected_generation {
             return Ok(true);
         }
-        match self.replace().await {
+        match self.replace_client().await {
             Ok(()) => Ok(true),
             Err(error) => {
-                *failed = Some(Instant::now());
+                *failed_at = Some(Instant::now());
                 Err(RequestError::Credentials { reason: errors::chain(&error) }.into())
             }
         }
@@ -286,16 +285,16 @@ impl Middleware {
             let response = self.send(request).await?;
             return self.reject_web_page(response, &method, &path);
         }
-        let Some(limit) = self.request_timeout else {
+        let Some(timeout) = self.request_timeout else {
             return self.send_with_retries(mode, request, None).await;
         };
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + timeout;
         tokio::select! {
             // Check the deadline first: a process that was suspended past it must not send a stale request.
             biased;
             () = tokio::time::sleep_until(deadline) => {
                 let (server, method) = (self.server.clone(), method.to_string());
-                Err(RequestError::Timeout { server, method, path, after: limit }.into())
+                Err(RequestError::Timeout { server, method, path, after: timeout }.into())
             }
             response = self.send_with_retries(mode, request, Some(deadline)) => response,
         }
@@ -316,7 +315,7 @@ impl Middleware {
             let once = Box::pin(self.attempt_once(request));
             // Queueing counts toward the deadline, so a stale request is never sent.
             let outcome = if is_limited { self.limiter.run(is_idempotent, once).await } else { once.await };
-            let pause = match &outcome {
+            let delay = match &outcome {
                 Ok(response) if is_retryable(response.status()) => retry_delay(response.headers(), attempt),
                 // An unreachable server is reported immediately; a broken connection is retried.
                 Err(error)
@@ -331,8 +330,8 @@ impl Middleware {
             };
             match retry {
                 // If the retry would pass the deadline, return the server's response rather than a timeout.
-                Some(next) if deadline.is_none_or(|deadline| Instant::now() + pause < deadline) => {
-                    tokio::time::sleep(pause).await;
+                Some(next) if deadline.is_none_or(|deadline| Instant::now() + delay < deadline) => {
+                    tokio::time::sleep(delay).await;
                     request = next;
                 }
                 _ => return outcome,
@@ -349,17 +348,17 @@ impl Middleware {
             return Ok(response);
         }
         let (parts, body) = response.into_parts();
-        let lost = |reason: String| {
+        let connection_lost = |reason: String| {
             let (server, method, path) = (self.server.clone(), method.to_string(), path.clone());
             RequestError::ConnectionLost { server, method, path, reason }
         };
-        let bytes = body.collect().await.map_err(|error| lost(errors::root_cause(&error)))?.to_bytes();
+        let bytes = body.collect().await.map_err(|error| connection_lost(errors::root_cause(&error)))?.to_bytes();
         // Some login pages have the wrong content type. No Kubernetes response starts with `<`.
         if bytes.trim_ascii_start().starts_with(b"<") {
-            return Err(self.web_page(parts.status, &method, &path));
+            return Err(self.web_page_error(parts.status, &method, &path));
         }
         if !is_complete(&parts, &bytes) {
-            return Err(lost("the response is truncated".to_owned()).into());
+            return Err(connection_lost("the response is truncated".to_owned()).into());
         }
         Ok(Response::from_parts(parts, Body::from(bytes)))
     }
@@ -384,8 +383,8 @@ impl Middleware {
         if self.auth_grace.is_transient_rejection(response.status()) {
             return Err(RequestError::Restarting { server: self.server.clone() }.into());
         }
-        self.note_date(response.headers(), sent_at, latency);
-        self.note_warnings(response.headers());
+        self.record_clock_skew(response.headers(), sent_at, latency);
+        self.report_warnings(response.headers());
         Ok(response)
     }
 
@@ -425,38 +424,40 @@ impl Middleware {
             let (server, method, path) = (self.server.clone(), method.to_string(), path.to_owned());
             return Err(RequestError::Redirect { server, method, path, status: status.as_u16() }.into());
         }
-        let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-        if kind.to_ascii_lowercase().starts_with("text/html") {
-            return Err(self.web_page(status, method, path));
+        let content_type =
+            response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        if content_type.to_ascii_lowercase().starts_with("text/html") {
+            return Err(self.web_page_error(status, method, path));
         }
         Ok(response)
     }
 
-    fn web_page(&self, status: StatusCode, method: &Method, path: &str) -> BoxError {
+    fn web_page_error(&self, status: StatusCode, method: &Method, path: &str) -> BoxError {
         let title = status.canonical_reason().map_or_else(String::new, |reason| format!(" {reason}"));
         let (method, path) = (method.to_string(), path.to_owned());
         RequestError::WebPage { server: self.server.clone(), method, path, status: status.as_u16(), title }.into()
     }
 
-    fn note_warnings(&self, headers: &HeaderMap) {
+    fn report_warnings(&self, headers: &HeaderMap) {
         let Some(hook) = &self.hooks.warning else { return };
         let values = headers.get_all(WARNING).iter().filter_map(|value| value.to_str().ok());
         for text in values.flat_map(warnings::parse_warnings) {
             let text = errors::one_line(&text);
-            let new = self.seen_warnings.lock().unwrap_or_else(PoisonError::into_inner).insert(text.clone());
-            if new {
+            let is_new = self.seen_warnings.lock().unwrap_or_else(PoisonError::into_inner).insert(text.clone());
+            if is_new {
                 hook(&text);
             }
         }
     }
 
-    /// The `Date` header is truncated to seconds, so half a second is added.
-    fn note_date(&self, headers: &HeaderMap, sent_at: Timestamp, latency: Duration) {
+    /// Estimates the clock skew from the `Date` header. That header is truncated to seconds, so half a second is added.
+    fn record_clock_skew(&self, headers: &HeaderMap, sent_at: Timestamp, latency: Duration) {
         let date = headers.get(DATE).and_then(|date| date.to_str().ok());
-        let server = date.and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
+        let server_time = date.and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
         let half_latency = SignedDuration::try_from(latency / 2);
-        if let (Some(server), Ok(half_latency)) = (server, half_latency) {
-            let skew = (server.timestamp() + SignedDuration::from_millis(500)).duration_since(sent_at + half_latency);
+        if let (Some(server_time), Ok(half_latency)) = (server_time, half_latency) {
+            let skew =
+                (server_time.timestamp() + SignedDuration::from_millis(500)).duration_since(sent_at + half_latency);
             *self.clock_skew.lock().unwrap_or_else(PoisonError::into_inner) = Some(skew);
         }
     }

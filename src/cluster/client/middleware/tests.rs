@@ -4,7 +4,7 @@ use futures::FutureExt as _;
 
 use super::*;
 
-fn answering(status: u16) -> kube::Client {
+fn client_responding_with(status: u16) -> kube::Client {
     let response = move |_: Request<Body>| async move { Response::builder().status(status).body(Body::empty()) };
     kube::Client::new(tower::service_fn(response), "shop")
 }
@@ -12,9 +12,11 @@ fn answering(status: u16) -> kube::Client {
 /// A run does not poll its watch while it waits for a record write.
 #[tokio::test(start_paused = true)]
 async fn an_unpolled_request_does_not_block_the_refresh() {
-    let rebuild: Rebuild = Box::new(|| tokio::time::sleep(Duration::from_secs(2)).map(|()| Ok(answering(200))).boxed());
-    let link = Middleware::new((String::new(), None), answering(401), None, Invocation::default(), Some(rebuild));
-    let call = || Box::pin(link.call(ClientMode::Write, Request::new(Body::empty())));
+    let rebuild: Rebuild =
+        Box::new(|| tokio::time::sleep(Duration::from_secs(2)).map(|()| Ok(client_responding_with(200))).boxed());
+    let middleware =
+        Middleware::new((String::new(), None), client_responding_with(401), None, Invocation::default(), Some(rebuild));
+    let call = || Box::pin(middleware.call(ClientMode::Write, Request::new(Body::empty())));
     let mut first = call();
     assert!(tokio::time::timeout(Duration::from_secs(1), &mut first).await.is_err(), "the refresh is in progress");
     let second = tokio::time::timeout(Duration::from_mins(1), call()).await.expect("the second request completes");
