@@ -24,18 +24,18 @@ impl Clock for SystemClock {
 #[derive(Clone, Copy, Debug)]
 pub struct TokioClock {
     start: Timestamp,
-    zero: tokio::time::Instant,
+    start_instant: tokio::time::Instant,
 }
 
 impl TokioClock {
     pub fn starting_at(start: Timestamp) -> Self {
-        Self { start, zero: tokio::time::Instant::now() }
+        Self { start, start_instant: tokio::time::Instant::now() }
     }
 }
 
 impl Clock for TokioClock {
     fn now(&self) -> Timestamp {
-        crate::core::time::after(self.start, self.zero.elapsed())
+        crate::core::time::after(self.start, self.start_instant.elapsed())
     }
 }
 

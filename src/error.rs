@@ -73,16 +73,16 @@ impl CommandError {
     pub fn render(&self, columns: usize) -> String {
         let mut text = String::from("error: ");
         let mut printed = String::new();
-        for (at, cause) in self.error.chain().enumerate() {
+        for (depth, cause) in self.error.chain().enumerate() {
             let cause = cause.to_string();
             // Skip a cause that an outer message already contains.
-            if at > 0 && printed.contains(&cause) {
+            if depth > 0 && printed.contains(&cause) {
                 continue;
             }
-            let separator = if at == 0 { "" } else { ": " };
+            let separator = if depth == 0 { "" } else { ": " };
             // Only source snippets may span lines. Text from the cluster must not be able to start a line.
             let has_snippet = self.error.is::<SourceError>();
-            let cleaned = if has_snippet { clean_lines(&cause) } else { sanitize(&cause).into_owned() };
+            let cleaned = if has_snippet { sanitize_lines(&cause) } else { sanitize(&cause).into_owned() };
             let _ = write!(text, "{separator}{cleaned}");
             printed.push_str(&cause);
         }
@@ -95,14 +95,14 @@ impl CommandError {
             text = wrap_paragraphs(&text, columns);
         }
         if let Some(block) = &self.block {
-            let _ = writeln!(text, "{}", clean_lines(block.trim_end()));
+            let _ = writeln!(text, "{}", sanitize_lines(block.trim_end()));
         }
         text
     }
 }
 
 /// Escapes all control characters except newlines.
-fn clean_lines(text: &str) -> String {
+fn sanitize_lines(text: &str) -> String {
     text.split('\n').map(|line| sanitize(line)).collect::<Vec<_>>().join("\n")
 }
 
@@ -204,7 +204,7 @@ impl From<RunError<Self>> for CommandError {
 
 impl From<ConnectError> for CommandError {
     fn from(error: ConnectError) -> Self {
-        // The remaining errors are caused by flags or the kubeconfig.
+        // Connection failures are unexpected. All other errors are caused by flags or the kubeconfig.
         let exit = match error {
             ConnectError::Credentials { .. }
             | ConnectError::InCluster { .. }
@@ -213,7 +213,7 @@ impl From<ConnectError> for CommandError {
             | ConnectError::NotRebuildable => Exit::Unexpected,
             _ => Exit::Usage,
         };
-        let about_file = matches!(
+        let is_kubeconfig_error = matches!(
             error,
             ConnectError::KubeconfigMissing { .. }
                 | ConnectError::KubeconfigIsDirectory { .. }
@@ -223,7 +223,7 @@ impl From<ConnectError> for CommandError {
                 | ConnectError::NoCurrentContext { .. }
         );
         let base = Self::new(exit, error);
-        if about_file { base.hint("specify another file with --kubeconfig or $KUBECONFIG") } else { base }
+        if is_kubeconfig_error { base.hint("specify another file with --kubeconfig or $KUBECONFIG") } else { base }
     }
 }
 

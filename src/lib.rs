@@ -30,7 +30,7 @@ pub fn main() -> ExitCode {
     let cli = match commands::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => {
-            // Help and version go to stdout with 0, usage errors to stderr with 2; a closed pipe is no reason to panic.
+            // Help and version go to stdout with exit code 0, usage errors to stderr with 2. A closed pipe is ignored.
             let error = commands::help::suggestions::with_tip(error);
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(Exit::Usage.code()));
@@ -43,12 +43,12 @@ pub fn main() -> ExitCode {
             return ExitCode::from(Exit::Unexpected.code());
         }
     };
-    let tells_events = cli.streams_events();
+    let streams_events = cli.streams_events();
     let exit = match runtime.block_on(commands::run(cli)) {
         Ok(exit) => exit,
         Err(error) => {
             commands::session::write_stderr_verbatim(&error.render(commands::session::stderr_columns()));
-            if tells_events {
+            if streams_events {
                 let _ = commands::session::print(&error.event(clock::Clock::now(&clock::SystemClock::default())));
             }
             error.exit

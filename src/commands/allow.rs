@@ -93,8 +93,8 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
 fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> CommandResult<Revision> {
     let denied = record.compacted.denied.keys().filter_map(|text| Revision::try_from(text.clone()).ok());
     let denied = denied.collect::<Vec<_>>();
-    let list = |revisions: &[&Revision], all: bool| {
-        let show = |revision: &&Revision| if all { revision.full().to_owned() } else { revision.to_string() };
+    let list = |revisions: &[&Revision], in_full: bool| {
+        let show = |revision: &&Revision| if in_full { revision.full().to_owned() } else { revision.to_string() };
         revisions.iter().map(show).collect::<Vec<_>>().join(", ")
     };
     match denied.iter().filter(|revision| revision.starts_with(prefix)).collect::<Vec<_>>().as_slice() {
@@ -106,10 +106,10 @@ fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> Comma
         ))),
         several => {
             // If the short forms are identical, print the full revisions.
-            let all = prefix.len() >= crate::core::model::revision::SHORT;
+            let in_full = prefix.len() >= crate::core::model::revision::SHORT;
             Err(CommandError::refused(format!(
                 "{prefix} matches several denied revisions of {workload}: {}",
-                list(several, all)
+                list(several, in_full)
             )))
         }
     }

@@ -89,8 +89,8 @@ pub struct ControlArgs {
 impl ControlArgs {
     /// Whether the arguments can select more than one workload.
     fn is_fleet(&self) -> bool {
-        let is_one = matches!(&self.workload[..], [_] | [_, _]) && parse(&self.workload, "default").is_ok();
-        self.fleet.is_set() || !self.filename.is_empty() || !is_one && self.workload.len() > 1
+        let is_single_workload = matches!(&self.workload[..], [_] | [_, _]) && parse(&self.workload, "default").is_ok();
+        self.fleet.is_set() || !self.filename.is_empty() || !is_single_workload && self.workload.len() > 1
     }
 
     async fn resolve(&self, session: &Session) -> CommandResult<Vec<ControlTarget>> {
@@ -108,9 +108,9 @@ impl ControlArgs {
             ..SourceArgs::default()
         };
         let loaded = source.read(&session.load_context(), None).await?;
-        let target = |one: LoadedRecommendation| ControlTarget {
-            workload: one.recommendation.workload.clone(),
-            recommendation: Some(Box::new(one)),
+        let target = |entry: LoadedRecommendation| ControlTarget {
+            workload: entry.recommendation.workload.clone(),
+            recommendation: Some(Box::new(entry)),
         };
         Ok(loaded.into_iter().map(target).collect())
     }
@@ -119,7 +119,7 @@ impl ControlArgs {
 /// A selected workload.
 pub struct ControlTarget {
     pub workload: WorkloadRef,
-    /// Its entry in the file of `-f`.
+    /// The workload's recommendation, if it was selected with `-f`.
     pub recommendation: Option<Box<LoadedRecommendation>>,
 }
 

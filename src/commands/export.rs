@@ -73,37 +73,37 @@ pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         || args.source.from.is_some()
         || (args.format == Format::Json6902 && args.manifest.is_none());
     let session = if needs_cluster { Some(Session::open(kube, output, "export").await?) } else { None };
-    let mut all = match &session {
+    let mut items = match &session {
         Some(session) if args.source.is_empty() => vec![validated(args, session).await?],
         Some(session) => from_sources(args, &session.load_context(), Some(session)).await?,
         None => from_sources(args, &offline_load_context(kube)?, None).await?,
     };
-    if all.len() > 1 && !matches!(args.format, Format::Kustomize | Format::Ssa | Format::Recommendation) {
-        let message = format!("this format supports one recommendation, but {} were given", all.len());
+    if items.len() > 1 && !matches!(args.format, Format::Kustomize | Format::Ssa | Format::Recommendation) {
+        let message = format!("this format supports one recommendation, but {} were given", items.len());
         return Err(CommandError::usage(message).hint("name the workload as TYPE/NAME"));
     }
-    let replaces = matches!(args.format, Format::Kustomize | Format::Strategic | Format::Ssa);
-    let mut workloads = all.iter().map(|item| &item.recommendation.workload);
-    if let Some(workload) = workloads.find(|workload| replaces && !workload.kind.merges_containers()) {
+    let is_merge_patch = matches!(args.format, Format::Kustomize | Format::Strategic | Format::Ssa);
+    let mut workloads = items.iter().map(|item| &item.recommendation.workload);
+    if let Some(workload) = workloads.find(|workload| is_merge_patch && !workload.kind.merges_containers()) {
         let message = format!("in this format the patch would replace all containers of {workload}");
         return Err(CommandError::usage(message).hint("--format=json6902 changes only the values"));
     }
-    for item in &mut all {
+    for item in &mut items {
         if let (Some(session), true) = (&session, args.format != Format::Recommendation) {
             drop_injected_sidecars(session, &mut item.recommendation).await?;
         }
         item.template = match (&args.manifest, &session) {
             // This format does not depend on the template.
             _ if args.format == Format::Recommendation => None,
-            (Some(file), _) => Some(from_file(file, item, kube.namespace.is_none())?),
-            (None, Some(session)) => Some(from_cluster(session, &item.recommendation).await?),
+            (Some(file), _) => Some(layout_from_file(file, item, kube.namespace.is_none())?),
+            (None, Some(session)) => Some(layout_from_cluster(session, &item.recommendation).await?),
             (None, None) => None,
         };
     }
-    if args.format == Format::Kustomize && all.iter().any(|item| item.template.is_none()) {
+    if args.format == Format::Kustomize && items.iter().any(|item| item.template.is_none()) {
         write_stderr("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
     }
-    print(&text(args.format, &all, &paths))?;
+    print(&text(args.format, &items, &paths))?;
     Ok(Exit::Done)
 }
 
@@ -137,7 +137,7 @@ async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<Export
     Ok(ExportItem { recommendation, advice: None, header_lines, template: None })
 }
 
-fn from_file(file: &str, item: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
+fn layout_from_file(file: &str, item: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
     let text = super::inject::read(file)?;
     let injection = Injection { recommendation: &item.recommendation, any_namespace, advice: item.advice.as_ref() };
     if let Some(fitted) = fit_to_manifest(&text, &injection).map_err(|error| diagnostic(error, file, &text))? {
@@ -149,14 +149,14 @@ fn from_file(file: &str, item: &mut ExportItem, any_namespace: bool) -> CommandR
     layout.ok_or_else(|| CommandError::usage(format!("{file} has no manifest of {}", recommendation.workload)))
 }
 
-async fn from_cluster(session: &Session, recommendation: &Recommendation) -> CommandResult<TemplateLayout> {
+async fn layout_from_cluster(session: &Session, recommendation: &Recommendation) -> CommandResult<TemplateLayout> {
     let workload = &recommendation.workload;
     let text = session.cluster.manifest(workload).await?;
     let text = text.ok_or_else(|| {
         CommandError::refused(format!("{workload} not found in namespace {:?}", workload.namespace))
             .hint("pass --manifest FILE to read a file instead")
     })?;
-    // A position in a single line of JSON is not useful.
+    // Errors omit the line and column, which are meaningless in a single line of JSON.
     let layout =
         TemplateLayout::find(&text, recommendation, false).map_err(|error| CommandError::refused(error.text))?;
     layout.ok_or_else(|| {
@@ -180,8 +180,8 @@ pub fn values_paths(args: &[String]) -> CommandResult<BTreeMap<String, String>> 
     args.iter().map(read).collect()
 }
 
-fn text(format: Format, all: &[ExportItem], paths: &BTreeMap<String, String>) -> String {
-    let exports = all.iter().map(|item| Export {
+fn text(format: Format, items: &[ExportItem], paths: &BTreeMap<String, String>) -> String {
+    let exports = items.iter().map(|item| Export {
         recommendation: &item.recommendation,
         template: item.template.as_ref(),
         header_lines: &item.header_lines,
@@ -190,15 +190,15 @@ fn text(format: Format, all: &[ExportItem], paths: &BTreeMap<String, String>) ->
     if format == Format::Kustomize {
         let usage = "Save this as kustomization.yaml in a directory, and list that directory under components:.";
         let header = exports.iter().flat_map(|export| export.header_lines.to_vec()).collect::<Vec<_>>();
-        let heads = exports.first().map(|first| Export { header_lines: &header, ..*first }.header(usage));
-        return heads.unwrap_or_default() + &yaml(&component(&exports));
+        let comment = exports.first().map(|first| Export { header_lines: &header, ..*first }.header(usage));
+        return comment.unwrap_or_default() + &yaml(&component(&exports));
     }
     let texts = exports.iter().map(|export| {
         let workload = &export.recommendation.workload;
-        let on = format!("kubectl patch {workload} -n {}", workload.namespace);
+        let patch_command = format!("kubectl patch {workload} -n {}", workload.namespace);
         let (usage, value) = match (format, export.template) {
             (Format::Json6902, Some(template)) => {
-                (format!("{on} --type json --patch-file FILE"), export.operations(template))
+                (format!("{patch_command} --type json --patch-file FILE"), export.operations(template))
             }
             (Format::HelmValues, _) => ("helm upgrade … --values FILE".to_owned(), export.values(paths)),
             (Format::Ssa, _) => (
@@ -209,7 +209,7 @@ fn text(format: Format, all: &[ExportItem], paths: &BTreeMap<String, String>) ->
                 ("kubectl kapr inject -f MANIFEST --recommendation FILE".to_owned(), export.document())
             }
             (Format::Strategic | Format::Kustomize | Format::Json6902, _) => {
-                (format!("{on} --patch-file FILE"), export.object(UnchangedContainers::Omitted))
+                (format!("{patch_command} --patch-file FILE"), export.object(UnchangedContainers::Omitted))
             }
         };
         export.header(&usage) + &yaml(&value)

@@ -77,21 +77,22 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         Some((name, text)) if given.is_empty() => from_function_config(name, text, &scope.namespace)?,
         _ => given,
     };
-    let injections = recommendations.iter().map(|one| Injection {
-        recommendation: &one.recommendation,
-        any_namespace: !one.namespaced && !scope.is_explicit,
-        advice: one.advice.as_ref(),
+    let injections = recommendations.iter().map(|loaded| Injection {
+        recommendation: &loaded.recommendation,
+        any_namespace: !loaded.namespaced && !scope.is_explicit,
+        advice: loaded.advice.as_ref(),
     });
     let injections = injections.collect::<Vec<_>>();
     let (mut out, mut notes, mut found) = (String::new(), String::new(), vec![false; injections.len()]);
     let inject =
         |(name, text): &(&str, String)| inject(text, &injections).map_err(|error| diagnostic(error, name, text));
-    let all = texts.iter().map(inject).collect::<CommandResult<Vec<_>>>()?;
+    let results = texts.iter().map(inject).collect::<CommandResult<Vec<_>>>()?;
     // A recommender's output may not apply at all; explicit values that apply nowhere are an error.
-    let is_refused =
-        args.strict || all.iter().all(|one| one.applied == 0) && recommendations.iter().any(|one| one.advice.is_none());
-    for ((name, text), injected) in texts.iter().zip(all) {
-        if let Some(first) = injected.skipped.first().filter(|_| is_refused) {
+    let fails_on_skip = args.strict
+        || results.iter().all(|result| result.applied == 0)
+            && recommendations.iter().any(|loaded| loaded.advice.is_none());
+    for ((name, text), injected) in texts.iter().zip(results) {
+        if let Some(first) = injected.skipped.first().filter(|_| fails_on_skip) {
             return Err(diagnostic(first.reason.clone(), name, text));
         }
         append(&mut out, &injected.text);
@@ -105,8 +106,8 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
             if injection.any_namespace { String::new() } else { format!(" in namespace {}", workload.namespace) };
         let _ = writeln!(notes, "Warning: there is no manifest of {workload}{place}");
     }
-    let is_known = !recommendations.is_empty() && notes.is_empty();
-    write_stderr(if is_known { "nothing to change: the manifests already have these values\n" } else { &notes });
+    let is_unchanged = !recommendations.is_empty() && notes.is_empty();
+    write_stderr(if is_unchanged { "nothing to change: the manifests already have these values\n" } else { &notes });
     Ok(Exit::Done)
 }
 
@@ -115,9 +116,10 @@ async fn validated_for(
     texts: impl Iterator<Item = &str>,
     session: &Session,
 ) -> CommandResult<Vec<LoadedRecommendation>> {
-    let ours = &session.connection.namespace;
+    let default_namespace = &session.connection.namespace;
     // Invalid YAML is reported later, by the injection.
-    let workloads = texts.flat_map(|text| workload_refs(text, ours).unwrap_or_default()).collect::<BTreeSet<_>>();
+    let workloads =
+        texts.flat_map(|text| workload_refs(text, default_namespace).unwrap_or_default()).collect::<BTreeSet<_>>();
     let mut recommendations = Vec::new();
     for namespace in workloads.iter().map(|workload| &workload.namespace).collect::<BTreeSet<_>>() {
         for (owner, stored) in session.store.list(Some(namespace)).await? {

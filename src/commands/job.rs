@@ -1,4 +1,4 @@
-//! `kubectl kapr job`.
+//! `kubectl kapr job`: prints a Job, with its RBAC objects, that runs a fleet rollout inside the cluster.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::Export;
 use crate::manifest::job::FleetJob;
 
-/// The image that the release workflow pushes. A build from source has none, and uses the name that `release/image` gives.
+/// The image that the release workflow pushes. A build from source uses the name that `release/image` tags.
 const DEFAULT_IMAGE: &str = match option_env!("KAPR_RELEASE_IMAGE") {
     Some(image) => image,
     None => concat!("kubectl-kapr:", env!("CARGO_PKG_VERSION")),
@@ -65,23 +65,23 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
         return Err(CommandError::usage(message));
     }
     let rollout = RolloutArgs { recommendation: args.recommendation.clone(), ..RolloutArgs::default() };
-    let (mut all, excluded) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
+    let (mut specs, excluded) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
     warn(&excluded);
-    if all.is_empty() {
+    if specs.is_empty() {
         return Err(CommandError::refused("no workload needs a change, so there is nothing for a Job to do"));
     }
-    // The Job may not list Services, and needs permissions in the namespace of its Prometheus.
+    // Prometheus is discovered now: the Job cannot list Services, and needs permissions in the server's namespace.
     let mut notices = Vec::new();
     for spec in
-        all.iter_mut().filter(|spec| spec.policy.analysis.needs_prometheus() || spec.policy.require_history.is_some())
+        specs.iter_mut().filter(|spec| spec.policy.analysis.needs_prometheus() || spec.policy.require_history.is_some())
     {
         *spec = session.preflight().with_prometheus(spec, "the Job", &mut notices).await?;
     }
     super::session::inform(&notices);
-    let recommendations = all.iter().map(document).collect::<CommandResult<Vec<_>>>()?;
+    let recommendations = specs.iter().map(document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
-    let manual = all.iter().filter(|spec| spec.policy.pause == Pause::Manual).count();
-    let max_failed = args.max_failed.of(all.len()).saturating_add(manual).min(all.len());
+    let manual = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual).count();
+    let max_failed = args.max_failed.of(specs.len()).saturating_add(manual).min(specs.len());
     if manual > 0 {
         write_stderr(&format!(
             "Note: with --pause manual the Job runs only the first step. It counts each paused workload (exit code 9) as \
@@ -97,19 +97,19 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
         name: &name,
         namespace: &session.connection.namespace,
         image: &args.image,
-        parallel: args.parallel.of(all.len()).min(all.len()),
+        parallel: args.parallel.of(specs.len()).min(specs.len()),
         max_failed,
         reason: args.reason.as_deref(),
         recommendations,
     };
-    let (count, namespace) = (all.len(), job.namespace);
-    let about = format!(
+    let (count, namespace) = (specs.len(), job.namespace);
+    let header = format!(
         "# Rolls out {count} recommendations. To watch: kubectl get job {name} -n {namespace}\n# To remove it: kubectl delete -f with this \
          file. Its image: {}\n",
         args.image
     );
     let account = format!("system:serviceaccount:{}:{name}", job.namespace);
-    print(&format!("{about}{}---\n{}", rbac_yaml(&all, &account), job.yaml()))?;
+    print(&format!("{header}{}---\n{}", rbac_yaml(&specs, &account), job.yaml()))?;
     if !args.image.contains('/') {
         write_stderr(&format!("Note: the nodes need the image {}; --image names one in your registry\n", args.image));
     }
@@ -131,36 +131,41 @@ fn document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
 }
 
 /// The minimal RBAC objects for these runs.
-fn rbac_yaml(all: &[RunSpec], account: &str) -> String {
-    let purposes_of = |spec: &RunSpec| {
+fn rbac_yaml(specs: &[RunSpec], account: &str) -> String {
+    let features_of = |spec: &RunSpec| {
         let policy = &spec.policy;
-        let mut purposes = vec![RbacFeature::Rollout];
+        let mut features = vec![RbacFeature::Rollout];
         let evicts = policy.evicts() || policy.verify_startup == Some(StartupMode::Replace);
-        purposes.extend(evicts.then_some(RbacFeature::Evict));
-        purposes.extend(policy.verify_startup.map(|_| RbacFeature::VerifyStartup));
-        purposes.extend(match policy.persist {
+        features.extend(evicts.then_some(RbacFeature::Evict));
+        features.extend(policy.verify_startup.map(|_| RbacFeature::VerifyStartup));
+        features.extend(match policy.persist {
             Persist::None => None,
             Persist::Adopt => Some(RbacFeature::Adopt),
             Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => Some(RbacFeature::Persist),
         });
-        purposes
+        features
     };
-    let permissions = |purposes: BTreeSet<RbacFeature>, namespaced: bool| {
+    let permissions = |features: BTreeSet<RbacFeature>, namespaced: bool| {
         let permissions =
-            purposes.into_iter().flat_map(permissions_for).filter(|permission| permission.namespaced == namespaced);
+            features.into_iter().flat_map(permissions_for).filter(|permission| permission.namespaced == namespaced);
         permissions.collect::<Vec<Permission>>()
     };
     let mut documents = Vec::new();
-    let namespaces = all.iter().map(|one| one.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
+    let namespaces = specs.iter().map(|spec| spec.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
     for namespace in namespaces {
-        let here = all.iter().filter(|one| one.recommendation.workload.namespace == namespace);
-        documents.push(grant_yaml(&permissions(here.flat_map(purposes_of).collect(), true), namespace, account));
+        let in_namespace = specs.iter().filter(|spec| spec.recommendation.workload.namespace == namespace);
+        documents.push(grant_yaml(
+            &permissions(in_namespace.flat_map(features_of).collect(), true),
+            namespace,
+            account,
+        ));
     }
-    let services = all.iter().filter(|one| one.policy.queries_prometheus());
-    let services = services.filter_map(|one| Some(one.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
+    let services = specs.iter().filter(|spec| spec.policy.queries_prometheus());
+    let services =
+        services.filter_map(|spec| Some(spec.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
     for namespace in services.collect::<BTreeSet<_>>() {
         documents.push(grant_yaml(&permissions_for(RbacFeature::Analyze), namespace, account));
     }
-    documents.push(grant_yaml(&permissions(all.iter().flat_map(purposes_of).collect(), false), "", account));
+    documents.push(grant_yaml(&permissions(specs.iter().flat_map(features_of).collect(), false), "", account));
     documents.join("---\n")
 }

@@ -98,7 +98,7 @@ pub enum Command {
 impl Cli {
     /// Whether the command prints a JSON event stream, which must end with an event even on error.
     pub fn streams_events(&self) -> bool {
-        let is_work = matches!(
+        let is_streaming = matches!(
             self.command,
             Command::Rollout(_)
                 | Command::Resume(_)
@@ -108,7 +108,7 @@ impl Cli {
                 | Command::Evict(_)
                 | Command::Respond(_)
         );
-        is_work && self.output.output.name() == "json"
+        is_streaming && self.output.output.name() == "json"
     }
 }
 
@@ -132,15 +132,15 @@ pub fn command() -> clap::Command {
 /// Parses a command line that starts with the program name.
 pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cli, clap::Error> {
     let words = help::suggestions::with_joined_values(words.into_iter().map(Into::into));
-    let read = |words: &[OsString]| {
+    let try_parse = |words: &[OsString]| {
         let mut command = command();
-        let found = command.try_get_matches_from_mut(words)?;
-        Cli::from_arg_matches(&found).map_err(|error| error.format(&mut command))
+        let matches = command.try_get_matches_from_mut(words)?;
+        Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
     };
-    let first = read(&words);
-    match help::suggestions::without_rollout(&words, first.as_ref()) {
-        Some(others) => read(&others).or(first),
-        None => first,
+    let parsed = try_parse(&words);
+    match help::suggestions::without_rollout(&words, parsed.as_ref()) {
+        Some(rewritten) => try_parse(&rewritten).or(parsed),
+        None => parsed,
     }
 }
 
@@ -205,16 +205,16 @@ pub fn offline_load_context(kube: &KubeFlags) -> CommandResult<SourceScope> {
     use crate::cluster::client::environment::Environment;
     use crate::cluster::client::kubeconfig::{choose, load};
     let options = kube.connect_options();
-    let named = options.context.is_some() || options.cluster.is_some() || options.user.is_some();
-    let is_needed = options.namespace.is_none();
+    let selects_entry = options.context.is_some() || options.cluster.is_some() || options.user.is_some();
+    let needs_kubeconfig = options.namespace.is_none();
     let selected = match load(&options, &Environment::from_process()).map(|loaded| choose(&loaded, &options)) {
-        Err(error) if is_needed => return Err(error.into()),
-        Ok(Err(error)) if is_needed && named => return Err(error.into()),
+        Err(error) if needs_kubeconfig => return Err(error.into()),
+        Ok(Err(error)) if needs_kubeconfig && selects_entry => return Err(error.into()),
         // The kubeconfig is optional here.
         read => read.ok().and_then(Result::ok),
     };
-    let of_context = || selected.as_ref().and_then(|selected| selected.namespace.clone());
-    let namespace = options.namespace.clone().or_else(of_context).unwrap_or_else(|| "default".to_owned());
+    let context_namespace = || selected.as_ref().and_then(|selected| selected.namespace.clone());
+    let namespace = options.namespace.clone().or_else(context_namespace).unwrap_or_else(|| "default".to_owned());
     let context = options.context.clone().or_else(|| selected.and_then(|selected| selected.context));
     Ok(SourceScope { namespace, is_explicit: options.namespace.is_some(), context })
 }
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_tree_is_sound() {
+    fn the_command_tree_is_valid() {
         command().debug_assert();
     }
 

@@ -148,11 +148,12 @@ async fn template(session: &Session, reference: &WorkloadRef) -> CommandResult<T
 }
 
 /// Every kapr policy with its role, grouped by workload.
-async fn policies_with_roles(session: &Session, all: bool) -> CommandResult<Vec<PolicyWithRole>> {
+async fn policies_with_roles(session: &Session, all_namespaces: bool) -> CommandResult<Vec<PolicyWithRole>> {
     let installed = session.cluster.installed(None).await?;
-    let here = |policy: &InstalledPolicy| all || policy.workload.namespace == session.connection.namespace;
+    let is_in_scope =
+        |policy: &InstalledPolicy| all_namespaces || policy.workload.namespace == session.connection.namespace;
     let mut groups = BTreeMap::<WorkloadRef, Vec<InstalledPolicy>>::new();
-    for policy in installed.into_iter().filter(here) {
+    for policy in installed.into_iter().filter(is_in_scope) {
         groups.entry(policy.workload.clone()).or_default().push(policy);
     }
     let mut out = Vec::new();
@@ -229,10 +230,11 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     let template = session.cluster.template(&reference).await?;
     let installed = session.cluster.installed(Some(&reference)).await?;
     let installed = PolicyWithRole::explain(installed, template.as_ref());
-    let delivery = template.as_ref().and_then(|template| template.managed_by);
-    let keeps = installed.iter().any(|policy| matches!(policy.role, PolicyRole::Keeping | PolicyRole::PerhapsKeeping));
-    if let Some(delivery) = delivery.filter(|_| keeps) {
-        write_stderr(&revert_warning(&reference, delivery));
+    let managed_by = template.as_ref().and_then(|template| template.managed_by);
+    let is_keeping_values =
+        installed.iter().any(|policy| matches!(policy.role, PolicyRole::Keeping | PolicyRole::PerhapsKeeping));
+    if let Some(managed_by) = managed_by.filter(|_| is_keeping_values) {
+        write_stderr(&revert_warning(&reference, managed_by));
     }
     let question = confirmation_prompt(&reference, &installed);
     if !installed.is_empty() && !confirm(question, args.yes)? {
@@ -240,15 +242,15 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     }
     let removed = engine::remove_policies(&session.cluster, &reference).await?;
     if let Some(workload) = workload {
-        let known = |record: &Record| Ok(record.compacted.persistence.as_ref().map(|_| Entry::PersistenceCleared));
-        session.append_entry(&workload, known).await?;
+        let entry = |record: &Record| Ok(record.compacted.persistence.as_ref().map(|_| Entry::PersistenceCleared));
+        session.append_entry(&workload, entry).await?;
     }
     for policy in &removed {
         print(&format!("{}/{} removed\n", policy.form.kind().to_lowercase(), policy.name))?;
     }
     let template_revision = template.and_then(|template| template.revision);
     if let (Some(revision), false) = (template_revision, removed.is_empty()) {
-        let until = delivery.map_or("a manifest with other values is applied", ManagedBy::next_sync);
+        let until = managed_by.map_or("a manifest with other values is applied", ManagedBy::next_sync);
         write_stderr(&format!("the template keeps the values of revision {revision} until {until}\n"));
     }
     if removed.is_empty() {
@@ -258,10 +260,10 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
 }
 
 /// The warning that, without the policy, the next sync or upgrade reverts the values.
-fn revert_warning(reference: &WorkloadRef, delivery: ManagedBy) -> String {
-    let (next, source) = (delivery.next_sync(), delivery.source());
+fn revert_warning(reference: &WorkloadRef, managed_by: ManagedBy) -> String {
+    let (next, source) = (managed_by.next_sync(), managed_by.source());
     format!(
-        "Warning: {reference} is managed by {delivery}: without the policy, {next} restores the values in {source} \
+        "Warning: {reference} is managed by {managed_by}: without the policy, {next} restores the values in {source} \
              and replaces all pods, unless {source} has these values by then\n  \
          to avoid this, update {source} and deploy it first; to print the values: kubectl kapr export {reference} -n {}\n",
         reference.namespace

@@ -98,7 +98,7 @@ pub async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult> {
     histories
 }
 
-/// Each namespace may have its own server to discover.
+/// Whether two specs use the same Prometheus. Discovery may find another server for each namespace.
 fn shares_prometheus(first: &RunSpec, other: &RunSpec) -> bool {
     let source = &first.policy.analysis.prometheus;
     let is_same_namespace = first.recommendation.workload.namespace == other.recommendation.workload.namespace;
@@ -118,7 +118,7 @@ pub async fn inspect(
     match history {
         Ok(history) => report.usage_history = history,
         Err(error) if args.history.is_some() => return Err(PreflightFailure::Refused(error)),
-        // Only the run requires the history, and it may reach a Prometheus that this command cannot.
+        // Not an error: the history is required by the run, which may reach a Prometheus that this command cannot.
         Err(error) => report.warnings.push(format!("usage history is unavailable: {error}")),
     }
     if args.dry_run != DryRun::None {

@@ -40,24 +40,24 @@ pub struct RecommendArgs {
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
     /// The period to read, at least 1d
-    #[arg(long, value_name = "DURATION", default_value = "14d", value_parser = history)]
+    #[arg(long, value_name = "DURATION", default_value = "14d", value_parser = parse_history)]
     pub history: Duration,
     /// Headroom above steady usage
-    #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().request, value_parser = percent)]
+    #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().request, value_parser = parse_percent)]
     pub request_margin: u32,
     /// Headroom above peak usage
-    #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().limit, value_parser = percent)]
+    #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().limit, value_parser = parse_percent)]
     pub limit_margin: u32,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,
 }
 
-fn history(text: &str) -> Result<Duration, String> {
+fn parse_history(text: &str) -> Result<Duration, String> {
     let span = parse_duration(text)?;
     if span < MIN_HISTORY { Err("must be at least 1d, to include a daily peak".to_owned()) } else { Ok(span) }
 }
 
-fn percent(text: &str) -> Result<u32, &'static str> {
+fn parse_percent(text: &str) -> Result<u32, &'static str> {
     let percent = text.strip_suffix('%').unwrap_or(text).parse().ok();
     percent.filter(|percent| *percent <= 1000).ok_or("expected a whole percentage from 0 to 1000, such as 15%")
 }
@@ -74,7 +74,7 @@ pub async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputFlags) -
 
 pub fn print_view(session: &Session, view: &RecommendView) -> CommandResult {
     if session.output.output == OutputFormat::Yaml {
-        // The file has only the recommendations, so the rest must not go unseen.
+        // The YAML has only the recommendations, so the other findings go to stderr.
         write_stderr_verbatim(&recommend::findings(view, stderr_columns()));
         print(&documents(view))?;
         return Ok(Exit::Done);
@@ -128,7 +128,7 @@ async fn candidates(args: &RecommendArgs, session: &Session) -> CommandResult<Ve
     let preflight = &session.preflight();
     let candidates = iter(&references).map(|reference| async move {
         match preflight.candidate(reference).await {
-            // Deleted since the list.
+            // The workload was deleted after it was listed.
             Err(PreflightFailure::NotFound(_)) if !is_named => Ok(None),
             result => result.map(Some),
         }

@@ -57,8 +57,8 @@ fn price(text: &str) -> Result<Decimal, String> {
 
 /// Accepts names such as `EUR`, `$` or `€`, which are written into the report unescaped.
 fn currency(text: &str) -> Result<String, String> {
-    let is_part = |c: char| c.is_alphabetic() || "$€£¥₹₩₺₽₴₪".contains(c);
-    let is_name = (1..=8).contains(&text.chars().count()) && text.chars().all(is_part);
+    let is_allowed = |c: char| c.is_alphabetic() || "$€£¥₹₩₺₽₴₪".contains(c);
+    let is_name = (1..=8).contains(&text.chars().count()) && text.chars().all(is_allowed);
     if is_name { Ok(text.to_owned()) } else { Err("expected a short name, such as EUR".to_owned()) }
 }
 
@@ -76,8 +76,8 @@ pub async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
             .hint("write it to a file with `> report.html`, or read it here with `-o markdown`"));
     }
     let report = match args.workload.resolve(&session.connection.namespace)? {
-        Some(reference) => one(args, session, &reference).await?,
-        None => all(args, session).await?,
+        Some(reference) => workload_report(args, session, &reference).await?,
+        None => list_report(args, session).await?,
     };
     let text = match document(format, || report::json(&report))? {
         Some(text) => text,
@@ -88,25 +88,25 @@ pub async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     Ok(Exit::Done)
 }
 
-async fn one(args: &ReportArgs, session: &Session, reference: &WorkloadRef) -> CommandResult<Report> {
+async fn workload_report(args: &ReportArgs, session: &Session, reference: &WorkloadRef) -> CommandResult<Report> {
     if args.all_namespaces {
         return Err(CommandError::usage("-A cannot be used with a workload name"));
     }
     let WorkloadRecord { record, holder } = read_workload_record(session, reference).await?;
     let live = live(session, reference, &record).await;
-    let source = ReportInputs { workload: reference, record: &record, operator: &holder, live: &live };
-    let run_report =
-        RunReport::of(source, args.run, session.clock.now()).map_err(|known| no_run(reference, args.run, &known))?;
+    let inputs = ReportInputs { workload: reference, record: &record, operator: &holder, live: &live };
+    let run_report = RunReport::of(inputs, args.run, session.clock.now())
+        .map_err(|recorded_runs| no_run_error(reference, args.run, &recorded_runs))?;
     Ok(report(args, session, ReportScope::Workload, vec![run_report], Vec::new()))
 }
 
-fn no_run(reference: &WorkloadRef, run: Option<u32>, known: &[u32]) -> CommandError {
+fn no_run_error(reference: &WorkloadRef, run: Option<u32>, recorded_runs: &[u32]) -> CommandError {
     let namespace = &reference.namespace;
     match run {
-        Some(run) if !known.is_empty() => {
-            let known = known.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        Some(run) if !recorded_runs.is_empty() => {
+            let recorded_runs = recorded_runs.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             CommandError::refused(format!(
-                "{reference} in namespace {namespace:?} has no run {run}; recorded runs: {known}"
+                "{reference} in namespace {namespace:?} has no run {run}; recorded runs: {recorded_runs}"
             ))
         }
         _ => CommandError::refused(format!("no run of {reference} in namespace {namespace:?} is recorded"))
@@ -114,32 +114,32 @@ fn no_run(reference: &WorkloadRef, run: Option<u32>, known: &[u32]) -> CommandEr
     }
 }
 
-async fn all(args: &ReportArgs, session: &Session) -> CommandResult<Report> {
+async fn list_report(args: &ReportArgs, session: &Session) -> CommandResult<Report> {
     if args.run.is_some() {
         return Err(CommandError::usage("--run requires a workload, such as deployment/web"));
     }
-    let (mut accounts, mut unread) = (Vec::new(), Vec::new());
-    let mut known = Vec::new();
-    for one in list_records(session, args.all_namespaces).await? {
-        match one.record {
-            Ok(record) => known.push((one.workload, record, one.holder)),
-            Err(why) => unread.push((one.workload, why)),
+    let (mut runs, mut unread) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    for row in list_records(session, args.all_namespaces).await? {
+        match row.record {
+            Ok(record) => records.push((row.workload, record, row.holder)),
+            Err(reason) => unread.push((row.workload, reason)),
         }
     }
-    let read = known.iter().map(|(workload, record, _)| live(session, workload, record));
-    let read = stream::iter(read).buffered(READ_CONCURRENCY).collect::<Vec<_>>().await;
-    for ((workload, record, operator), live) in known.iter().zip(&read) {
-        let source = ReportInputs { workload, record, operator, live };
+    let live_workloads = records.iter().map(|(workload, record, _)| live(session, workload, record));
+    let live_workloads = stream::iter(live_workloads).buffered(READ_CONCURRENCY).collect::<Vec<_>>().await;
+    for ((workload, record, operator), live) in records.iter().zip(&live_workloads) {
+        let inputs = ReportInputs { workload, record, operator, live };
         // A record may have no run, for example only denied revisions.
-        accounts.extend(RunReport::of(source, None, session.clock.now()));
+        runs.extend(RunReport::of(inputs, None, session.clock.now()));
     }
-    if accounts.is_empty() && unread.is_empty() {
+    if runs.is_empty() && unread.is_empty() {
         let refused = CommandError::refused(none_recorded(session, args.all_namespaces));
         return Err(if args.all_namespaces { refused } else { refused.hint("use -A for all namespaces") });
     }
     let namespace = || ReportScope::Namespace(session.connection.namespace.clone());
-    let place = if args.all_namespaces { ReportScope::AllNamespaces } else { namespace() };
-    Ok(report(args, session, place, accounts, unread))
+    let scope = if args.all_namespaces { ReportScope::AllNamespaces } else { namespace() };
+    Ok(report(args, session, scope, runs, unread))
 }
 
 fn report(
@@ -164,10 +164,10 @@ fn report(
 /// The live workload and its pods. A read error is noted in the report and does not fail it.
 async fn live(session: &Session, reference: &WorkloadRef, record: &Record) -> LiveWorkload {
     let read = async {
-        let known = record.run.as_ref().map(|run| &run.started.workload_uid);
+        let recorded_uid = record.run.as_ref().map(|run| &run.started.workload_uid);
         let workload = session.cluster.workload(reference).await?;
         // A workload recreated under the same name is a different one.
-        let Some(workload) = workload.filter(|found| known.is_none_or(|uid| *uid == found.uid)) else {
+        let Some(workload) = workload.filter(|live| recorded_uid.is_none_or(|uid| *uid == live.uid)) else {
             return Ok(LiveWorkload::Gone);
         };
         let pods = session.cluster.pods(&workload).await?.pods.into_iter();

@@ -57,10 +57,10 @@ fn parse_command(text: &str) -> Result<String, &'static str> {
 
 /// Validates a name as `spec.evictionResponders` does.
 fn parse_name(text: &str) -> Result<String, &'static str> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric();
+    let is_alphanumeric = |c: char| c.is_ascii_alphanumeric();
     let is_key = |key: &str| {
-        let has_plain_ends = key.starts_with(is_plain) && key.ends_with(is_plain);
-        has_plain_ends && key.len() <= 63 && key.chars().all(|c| is_plain(c) || "-._".contains(c))
+        let has_alphanumeric_ends = key.starts_with(is_alphanumeric) && key.ends_with(is_alphanumeric);
+        has_alphanumeric_ends && key.len() <= 63 && key.chars().all(|c| is_alphanumeric(c) || "-._".contains(c))
     };
     match text.split_once('/') {
         Some((domain, _)) if ["k8s.io", "kubernetes.io"].iter().any(|reserved| is_within(domain, reserved)) => {
@@ -94,8 +94,8 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     let scope = namespace.as_deref().unwrap_or_default();
     session.preflight().require_permissions(scope, &responder_permissions(), PermissionPurpose::Run).await?;
     let screen = session.screen(reporter);
-    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
-    let signals = tokio::spawn(forward(close, screen.clone()));
+    let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
+    let signals = tokio::spawn(forward_signals(shutdown_sender, screen.clone()));
     let responder = Responder {
         name: &args.name,
         assignments: &KubeAssignments::new(&session.connection),
@@ -117,17 +117,17 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
 }
 
 /// The first signal starts a graceful shutdown, and the second stops running hooks. Returns the first signal.
-async fn forward(close: watch::Sender<ShutdownPhase>, screen: Screen<Event>) -> i32 {
+async fn forward_signals(shutdown_sender: watch::Sender<ShutdownPhase>, screen: Screen<Event>) -> i32 {
     let Ok(mut signals) = Signals::listen() else { return std::future::pending().await };
     let first = signals.next().await;
     let message = "shutting down: waiting for running hooks; a second signal stops them".to_owned();
     screen.report_now(&Event::Notice { level: Level::Info, message });
-    let _ = close.send(ShutdownPhase::Draining);
+    let _ = shutdown_sender.send(ShutdownPhase::Draining);
     tokio::spawn(async move {
         signals.next().await;
-        let _ = close.send(ShutdownPhase::Stopping);
+        let _ = shutdown_sender.send(ShutdownPhase::Stopping);
         // Keep the channel open, or `changed()` would return at once forever.
-        close.closed().await;
+        shutdown_sender.closed().await;
     });
     first
 }
@@ -149,8 +149,8 @@ mod tests {
     #[case("under_score.io/x", false)]
     #[case("k8s.io/x", false)]
     #[case("imperative-eviction.k8s.io/evictor", false)]
-    fn responder_names_are_validated(#[case] name: &str, #[case] is_good: bool) {
-        assert_eq!(parse_name(name).is_ok(), is_good);
+    fn responder_names_are_validated(#[case] name: &str, #[case] is_valid: bool) {
+        assert_eq!(parse_name(name).is_ok(), is_valid);
         assert!(parse_name(&format!("{}/x", "a".repeat(254))).is_err());
     }
 

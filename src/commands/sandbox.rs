@@ -70,20 +70,20 @@ pub async fn run(args: &SandboxArgs) -> CommandResult {
     let monitoring = sandbox.apply_yaml(PROMETHEUS_SERVICE).await;
     monitoring.map_err(|failure| CommandError::from_message(Exit::Unexpected, failure.message))?;
     if args.filename.is_empty() {
-        apply_default_workload(&sandbox).await?;
+        apply_default_workloads(&sandbox).await?;
     }
     for file in &args.filename {
-        let named = |what: String| CommandError::usage(format!("{}: {what}", file.display()));
-        let text = std::fs::read_to_string(file).map_err(|error| named(error.to_string()))?;
-        sandbox.apply_yaml(&text).await.map_err(|failure| named(failure.message))?;
+        let file_error = |message: String| CommandError::usage(format!("{}: {message}", file.display()));
+        let text = std::fs::read_to_string(file).map_err(|error| file_error(error.to_string()))?;
+        sandbox.apply_yaml(&text).await.map_err(|failure| file_error(failure.message))?;
     }
-    let served = sandbox.serve(args.listen).await?;
+    let server = sandbox.serve(args.listen).await?;
     let temporary = std::env::temp_dir().join(format!("kapr-sandbox-{}.yaml", std::process::id()));
     let path = args.write_kubeconfig.as_ref().unwrap_or(&temporary);
-    served.write_kubeconfig(path)?;
-    write_stderr(&startup_message(&format!("http://{}", served.address()), path, args.filename.is_empty()));
+    server.write_kubeconfig(path)?;
+    write_stderr(&startup_message(&format!("http://{}", server.address()), path, args.filename.is_empty()));
     if args.write_kubeconfig.is_none() && !std::io::stdout().is_terminal() {
-        print(&served.kubeconfig())?;
+        print(&server.kubeconfig())?;
     }
     let _ = tokio::signal::ctrl_c().await;
     // A leftover file is harmless.
@@ -91,12 +91,13 @@ pub async fn run(args: &SandboxArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// The workloads without `-f`, and their number of pods.
+/// The default workloads, which are applied if `-f` is not given.
 pub(super) const SHOP: &str = include_str!("sandbox.yaml");
+/// The number of pods of the default workloads.
 pub(super) const SHOP_PODS: usize = 15;
 
 /// Applies the default workloads and waits until their pods are ready to be resized and analyzed.
-async fn apply_default_workload(sandbox: &Sandbox) -> CommandResult<()> {
+async fn apply_default_workloads(sandbox: &Sandbox) -> CommandResult<()> {
     let failed = |what: String| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {what}"));
     sandbox.apply_yaml(SHOP).await.map_err(|failure| failed(format!("refused its workload: {}", failure.message)))?;
     let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == SHOP_PODS).await;
@@ -107,9 +108,9 @@ async fn apply_default_workload(sandbox: &Sandbox) -> CommandResult<()> {
 }
 
 /// The startup message, with commands to try.
-fn startup_message(address: &str, kubeconfig: &Path, has_web: bool) -> String {
+fn startup_message(address: &str, kubeconfig: &Path, has_default_workloads: bool) -> String {
     let kubeconfig = shell_quote(&kubeconfig.to_string_lossy());
-    let next = if has_web {
+    let next = if has_default_workloads {
         "kubectl get pods -n shop\n    kubectl kapr rollout deployment/web -n shop --set requests.cpu=250m --pause 5s\n    \
          kubectl kapr rollout deployment/web -n shop --set limits.memory=160Mi \\\n        \
          --pause 5s --analyze auto --lookback 15s --collection-lag 2s\n    kubectl kapr recommend -n shop"

@@ -55,7 +55,7 @@ const TRACE_VERBOSITY: u8 = 6;
 /// The minimum width for wrapping. A narrower terminal wraps the lines itself.
 const MIN_COLUMNS: usize = 40;
 
-/// The number of workloads from which shared informers are cheaper than a watch for each.
+/// With at least this many workloads, shared informers are cheaper than a watch for each.
 const INFORMER_THRESHOLD: usize = 20;
 
 /// Bounds the retries on write conflicts.
@@ -120,15 +120,15 @@ impl Session {
         }
     }
 
-    /// Starts shared informers for the cluster, and for each namespace, that has many of these workloads.
+    /// Starts the node informer if there are many workloads, and shared informers in each namespace that has many.
     pub fn start_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
         let mut counts = BTreeMap::<&str, usize>::new();
         for workload in workloads {
             *counts.entry(&workload.namespace).or_default() += 1;
         }
-        let all = counts.values().sum();
-        if all >= INFORMER_THRESHOLD {
-            self.cluster.enable_node_informer(all);
+        let total = counts.values().sum();
+        if total >= INFORMER_THRESHOLD {
+            self.cluster.enable_node_informer(total);
         }
         for (namespace, _) in counts.into_iter().filter(|(_, count)| *count >= INFORMER_THRESHOLD) {
             self.store.start_informer(namespace);
@@ -189,7 +189,7 @@ impl Session {
 
     pub fn mode_of(output: &OutputFlags) -> Mode {
         let term = std::env::var("TERM").ok();
-        let around = TerminalEnv {
+        let environment = TerminalEnv {
             stdout_is_tty: io::stdout().is_terminal(),
             stderr_is_tty: io::stderr().is_terminal(),
             is_ci: is_env_set("CI"),
@@ -199,7 +199,7 @@ impl Session {
             is_windows: cfg!(windows),
         };
         let format = if output.output == OutputFormat::Json { OutputFlag::Json } else { OutputFlag::Text };
-        resolve(around, output.progress, format, output.color)
+        resolve(environment, output.progress, format, output.color)
     }
 
     pub fn screen<E: 'static>(&self, reporter: fn(Mode, Streams) -> Box<dyn Reporter<E>>) -> Screen<E> {

@@ -44,8 +44,8 @@ pub async fn drop_injected_sidecars(
     if target.keys().all(|name| view.template.contains_key(name)) {
         return Ok(Some(view));
     }
-    let added = injected(session, &view).await?;
-    let names = target.keys().filter(|name| added.contains_key(*name)).cloned().collect::<Vec<_>>();
+    let sidecars = injected(session, &view).await?;
+    let names = target.keys().filter(|name| sidecars.contains_key(*name)).cloned().collect::<Vec<_>>();
     if names.is_empty() {
         return Ok(Some(view));
     }
@@ -53,7 +53,7 @@ pub async fn drop_injected_sidecars(
     let message = format!(
         "the template of {workload} has no {names}: it is injected into each new pod, for example by a service mesh"
     );
-    target.retain(|name, _| !added.contains_key(name));
+    target.retain(|name, _| !sidecars.contains_key(name));
     if target.is_empty() {
         return Err(CommandError::refused(message).hint("set its resources in the injector's configuration"));
     }

@@ -243,15 +243,15 @@ pub fn child(directory: &str, name: &str) -> String {
 
 /// Resolves a path relative to `folder`; `None` if it leaves the repository.
 pub fn join(folder: &str, path: &str) -> Option<String> {
-    let mut keys = folder.split('/').filter(|key| !key.is_empty()).collect::<Vec<_>>();
-    for key in path.split('/') {
-        match key {
+    let mut components = folder.split('/').filter(|component| !component.is_empty()).collect::<Vec<_>>();
+    for component in path.split('/') {
+        match component {
             "" | "." => {}
             ".." => {
-                keys.pop()?;
+                components.pop()?;
             }
-            key => keys.push(key),
+            component => components.push(component),
         }
     }
-    Some(keys.join("/"))
+    Some(components.join("/"))
 }

@@ -1,4 +1,4 @@
-//! A wrapper around the `git` program, which decides the author, signing and hooks. Knows nothing about manifests.
+//! A wrapper around the `git` program, so that the user's author, signing and hook settings apply.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -46,7 +46,7 @@ impl Git {
 
     /// The tracked files, relative to the root.
     pub async fn files(&self) -> Result<BTreeSet<String>, GitError> {
-        Ok(names(&self.query("ls-files", &["-z"]).await?).map(str::to_owned).collect())
+        Ok(split_nul(&self.query("ls-files", &["-z"]).await?).map(str::to_owned).collect())
     }
 
     /// The files of `HEAD` that were deleted from the work tree or the index, with their committed contents.
@@ -54,7 +54,7 @@ impl Git {
         // This fails in a repository without commits.
         let listed = self.query("diff-index", &["--name-only", "-z", "--diff-filter=D", "HEAD", "--"]).await;
         let mut deleted = BTreeMap::new();
-        for name in names(&listed.unwrap_or_default()) {
+        for name in split_nul(&listed.unwrap_or_default()) {
             let contents = self.query("cat-file", &["blob", &format!("HEAD:{name}")]).await;
             deleted.insert(name.to_owned(), contents.unwrap_or_default());
         }
@@ -84,13 +84,13 @@ impl Git {
         let options = ["--porcelain", "-z", "--no-renames", "--untracked-files=all"];
         // Each entry is a two-letter status, a space and the name.
         let changed = self.query("status", &options).await?;
-        Ok(names(&changed).filter_map(|line| line.get(3..)).map(str::to_owned).collect())
+        Ok(split_nul(&changed).filter_map(|line| line.get(3..)).map(str::to_owned).collect())
     }
 
     /// The contents of a file; `None` if it is missing, a symbolic link or not UTF-8.
     pub fn read(&self, file: &str) -> Option<String> {
         let path = self.root.join(file);
-        let is_file = std::fs::symlink_metadata(&path).is_ok_and(|found| found.is_file());
+        let is_file = std::fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_file());
         is_file.then(|| std::fs::read_to_string(&path).ok()).flatten()
     }
 
@@ -178,8 +178,8 @@ impl Git {
         if subcommand == "status" {
             command.env("GIT_OPTIONAL_LOCKS", "0");
         }
-        // Ctrl-C must only reach commands that may wait for a hook, a filter or a passphrase. A killed query would look
-        // like a git failure, and others find the outcome of a commit and clean up after it.
+        // Only `add` and `commit` receive Ctrl-C, because they may wait for a hook, a filter or a passphrase. The rest
+        // must finish: a killed query would look like a git failure, and cleanup after a commit depends on them.
         #[cfg(unix)]
         if !["add", "commit"].contains(&subcommand) {
             command.process_group(0);
@@ -205,6 +205,6 @@ fn new_files<'a>(writes: &[Write<'a>]) -> Vec<&'a str> {
     writes.iter().filter(|write| write.before.is_none()).map(|write| write.file).collect()
 }
 
-fn names(listed: &str) -> impl Iterator<Item = &str> {
+fn split_nul(listed: &str) -> impl Iterator<Item = &str> {
     listed.split('\0').filter(|name| !name.is_empty())
 }

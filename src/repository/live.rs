@@ -82,7 +82,7 @@ impl GitOpsOwner {
         Some(Self { kind: OwnerKind::of(object)?, namespace, name: json::name(object).to_owned() })
     }
 
-    /// A missing namespace matches any.
+    /// Whether both identify the same owner. A missing namespace matches any.
     pub fn matches(&self, other: &Self) -> bool {
         let same_namespace =
             self.namespace.as_ref().zip(other.namespace.as_ref()).is_none_or(|(left, right)| left == right);
@@ -101,7 +101,7 @@ impl fmt::Display for GitOpsOwner {
     }
 }
 
-/// Not `Debug`: a Helm release may contain secrets.
+/// A live workload with its owners and Helm release. Not `Debug`, because the release may contain secrets.
 #[derive(Clone, Default)]
 pub struct LiveSource {
     /// `null` if the workload no longer exists.

@@ -42,7 +42,7 @@ pub struct Choice {
     /// A manifest, a patch, a kustomization or a directory.
     pub file: Option<String>,
     pub values_file: Option<String>,
-    /// By container, such as `web.resources`.
+    /// The path of each container's resources in `values_file`, such as `web.resources`.
     pub values_paths: BTreeMap<String, String>,
     /// Accept an edit that also changes other environments, or the resources of other containers.
     pub allow_shared: bool,
@@ -90,7 +90,7 @@ impl Repository {
         };
         let known = remembered.chart(&entry).cloned();
         let search = |choice: &Choice| self.search(workload, live, desired, choice);
-        let at = |chart: &Chart| {
+        let search_entry = |chart: &Chart| {
             let (values_file, values_paths) = (Some(chart.values_file.clone()), chart.values_paths.clone());
             search(&Choice { values_file, values_paths, ..choice.clone() })
         };
@@ -99,7 +99,7 @@ impl Repository {
                 entry.values_file.clone_from(file);
                 let earlier = known.filter(|known| known.values_file == *file).map(|known| known.values_paths.clone());
                 entry.values_paths = earlier.into_iter().flatten().chain(choice.values_paths.clone()).collect();
-                let mut placement = at(&entry)?;
+                let mut placement = search_entry(&entry)?;
                 if known != Some(&entry) && !placement.changes.is_empty() {
                     placement.before.extend(text.map(|text| (FILE.to_owned(), text.into_owned())));
                     placement.files.insert(FILE.to_owned(), remembered.with(entry));
@@ -108,19 +108,19 @@ impl Repository {
             }
             (None, None) => search(choice)?,
             (None, Some(known)) if known.cluster.is_some() => {
-                at(known).or_else(|error| search(choice).map_err(|_| error))?
+                search_entry(known).or_else(|error| search(choice).map_err(|_| error))?
             }
             // An entry without an environment may be another cluster's, so it never breaks a tie.
             (None, Some(known)) => match search(choice) {
                 Err(error @ PlacementError::Ambiguous { .. }) => return Err(error),
-                Ok(found)
-                    if found.files.contains_key(&known.values_file)
+                Ok(placement)
+                    if placement.files.contains_key(&known.values_file)
                         || entry.owner.is_some()
                         || live.release.is_some() =>
                 {
-                    found
+                    placement
                 }
-                _ => unscoped(at(known)?, live),
+                _ => mark_unverified_if_unscoped(search_entry(known)?, live),
             },
         };
         match placement.unverified {
@@ -175,8 +175,8 @@ fn check_containers(
     Err(PlacementError::UnknownContainer { workload, container, present: present.into_iter().collect() })
 }
 
-/// Marks a placement whose environment nothing in the cluster confirms.
-fn unscoped(mut placement: Placement, live: &LiveSource) -> Placement {
+/// Marks a placement as unverified if neither an owner nor a Helm release confirms its environment.
+fn mark_unverified_if_unscoped(mut placement: Placement, live: &LiveSource) -> Placement {
     if live.owner().is_none() && live.release.is_none() {
         placement.unverified.get_or_insert_with(|| format!("the entry in {FILE} names no cluster"));
     }

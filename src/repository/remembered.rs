@@ -23,17 +23,17 @@ pub struct Remembered {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Chart {
     pub namespace: String,
-    /// `deployment/web`.
+    /// The workload, such as `deployment/web`.
     pub workload: String,
     /// The UID of the `kube-system` namespace or, if that is not readable, of the workload. Older entries have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// `Application web-prod`.
+    /// The Argo CD or Flux owner, such as `Application web-prod`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     /// Relative to the root of the repository.
     pub values_file: String,
-    /// By container, such as `web.resources`.
+    /// The path of each container's resources in `values_file`, such as `web.resources`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub values_paths: BTreeMap<String, String>,
 }

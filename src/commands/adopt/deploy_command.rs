@@ -15,7 +15,7 @@ use crate::engine::DeployGate;
 use crate::error::{CommandError, CommandResult};
 use crate::render::rollout::wording::changes;
 
-/// How long after the command has ended to report that the manifests are still awaited.
+/// Delay between the end of the command and the notice that the manifests have not arrived.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
 /// A workload that did not have to be held, with the values of its pods.
@@ -49,9 +49,9 @@ impl<'a> DeployCommand<'a> {
     ) -> (Vec<CommandResult>, CommandResult<bool>) {
         let signals =
             tokio::spawn(handle_signals(self.stop.clone(), self.is_running.subscribe(), self.command_line.clone()));
-        let ended = match select(work, Box::pin(self.run_when_held(gates))).await {
+        let outcome = match select(work, Box::pin(self.run_when_held(gates))).await {
             Either::Left((results, deploy)) => {
-                let is_adopted = results.iter().all(|end| matches!(end, Ok(Exit::Done)));
+                let is_adopted = results.iter().all(|result| matches!(result, Ok(Exit::Done)));
                 if *self.is_running.borrow() && !is_adopted {
                     let argv = &self.command_line;
                     warn(&[format!(
@@ -63,10 +63,10 @@ impl<'a> DeployCommand<'a> {
             Either::Right((deployed, work)) => (self.finish_with_notice(work).await, deployed),
         };
         signals.abort();
-        ended
+        outcome
     }
 
-    /// Finishes `work`. Some commands only trigger a sync, so a longer wait is explained.
+    /// Waits for `work`, with a notice if that takes long: some commands only trigger a sync and return.
     async fn finish_with_notice(&self, work: impl Future<Output = Vec<CommandResult>> + Unpin) -> Vec<CommandResult> {
         match select(work, Box::pin(tokio::time::sleep(WAIT_NOTICE_DELAY))).await {
             Either::Left((results, _)) => results,
@@ -82,8 +82,8 @@ impl<'a> DeployCommand<'a> {
         }
     }
 
-    /// Runs the command; `false` if it was skipped. It may wait for the rollout, so it runs concurrently with the
-    /// adoptions.
+    /// Runs the command once all workloads are held, and returns `false` if it was skipped. The command may itself wait
+    /// for the rollout, so it runs concurrently with the adoptions.
     async fn run_when_held(&self, gates: &[DeployGate]) -> CommandResult<bool> {
         let Some((program, arguments)) = self.command.split_first() else { return Ok(true) };
         let all_held = !futures::future::join_all(gates.iter().map(DeployGate::ready)).await.contains(&false);
@@ -92,23 +92,24 @@ impl<'a> DeployCommand<'a> {
             gates.iter().for_each(DeployGate::cancel);
             return Ok(false);
         }
-        // Never killed, which could leave a release half upgraded. Ctrl-C in a terminal reaches it directly.
+        // The command is never killed, which could leave a release half upgraded. It receives Ctrl-C directly.
         self.is_running.send_replace(true);
-        let ended = Process::new(program).args(arguments).status().await;
+        let status = Process::new(program).args(arguments).status().await;
         self.is_running.send_replace(false);
-        let failed = match ended {
+        let message = match status {
             Ok(status) if status.success() => return Ok(true),
             Ok(status) => format!("{program} failed: {status}"),
             Err(error) => format!("cannot run {program}: {error}"),
         };
         gates.iter().for_each(DeployGate::cancel);
-        Err(CommandError::from_message(Exit::Unexpected, failed)
+        Err(CommandError::from_message(Exit::Unexpected, message)
             .hint("check with `kubectl kapr status` what the command applied before it failed")
             .hint("fix the command and run adopt again"))
     }
 
-    /// The command's own exit code. `settled` are the workloads that were not held.
-    pub async fn result(&self, deployed: CommandResult<bool>, settled: &[Unchanged<'_>]) -> CommandResult {
+    /// The exit code that the deploy command contributes. Warns if it changed the resources of an `unchanged` workload,
+    /// which was not held.
+    pub async fn result(&self, deployed: CommandResult<bool>, unchanged: &[Unchanged<'_>]) -> CommandResult {
         // A command that was interrupted together with kapr has not failed.
         if let Some(signal) = *self.stop.borrow() {
             return Ok(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
@@ -121,7 +122,7 @@ impl<'a> DeployCommand<'a> {
             return Ok(Exit::Done);
         }
         let mut exit = Exit::Done;
-        for (session, reference, pods_before) in settled.iter().filter(|_| !self.command.is_empty()) {
+        for (session, reference, pods_before) in unchanged.iter().filter(|_| !self.command.is_empty()) {
             let workload = session.find(reference).await?.filter(|now| !now.new_pods_have(pods_before));
             let Some(workload) = workload else { continue };
             let now = restrict_to_keys(&workload.template, pods_before);
@@ -137,14 +138,14 @@ impl<'a> DeployCommand<'a> {
 
 /// The first signal releases all workloads, but only after the command has ended: a manifest applied later would
 /// replace the pods. The second signal exits at once.
-async fn handle_signals(stop: watch::Sender<Option<i32>>, mut runs: watch::Receiver<bool>, exit_message: String) {
+async fn handle_signals(stop: watch::Sender<Option<i32>>, mut is_running: watch::Receiver<bool>, command_line: String) {
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
-    if *runs.borrow() {
-        write_stderr(&format!("stopping when `{exit_message}` has ended; a second signal stops at once\n"));
+    if *is_running.borrow() {
+        write_stderr(&format!("stopping when `{command_line}` has ended; a second signal stops at once\n"));
     }
-    let ended = async { drop(runs.wait_for(|runs| !runs).await) };
-    let second = match select(Box::pin(ended), Box::pin(signals.next())).await {
+    let command_ended = async { drop(is_running.wait_for(|is_running| !is_running).await) };
+    let second = match select(Box::pin(command_ended), Box::pin(signals.next())).await {
         Either::Left(((), second)) => {
             stop.send_replace(Some(first));
             second.await

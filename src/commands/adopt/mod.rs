@@ -96,8 +96,8 @@ pub struct AdoptArgs {
     pub command: Vec<String>,
 }
 
-/// Preflight checks that run concurrently.
-const PREFLIGHTS: usize = 16;
+/// The number of workloads that are checked concurrently.
+const PREFLIGHT_CONCURRENCY: usize = 16;
 
 /// A workload that is to be adopted.
 struct AdoptTarget<'a> {
@@ -183,7 +183,7 @@ async fn preflight<'a>(
         })?;
         Ok::<_, CommandError>(AdoptTarget { session, label, checked })
     };
-    let mut checks = iter(select(args, sessions).await?).map(check).buffered(PREFLIGHTS);
+    let mut checks = iter(select(args, sessions).await?).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let (mut ready, mut unchanged) = (Vec::new(), Vec::new());
     while let Some(target) = checks.next().await.transpose()? {
         let Adoptable { workload, validated, new_pods, warnings } = &target.checked;
@@ -192,8 +192,11 @@ async fn preflight<'a>(
         let is_adopted =
             workload.new_pods_have(&validated.target) && (validated.is_persisted || validated.new_run.is_some());
         if is_adopted && *new_pods == 0 && args.verify_startup.is_none() {
-            let free = if args.waits_for_manifest() { ", so it is not held" } else { "" };
-            print_wrapped(&format!("{} unchanged: the template has the values of its pods{free}\n", target.label))?;
+            let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
+            print_wrapped(&format!(
+                "{} unchanged: the template has the values of its pods{hold_note}\n",
+                target.label
+            ))?;
             unchanged.push((target.session, workload.reference.clone(), validated.target.clone()));
         } else {
             ready.push(target);
@@ -206,16 +209,16 @@ fn context(session: &Session) -> &str {
     session.connection.context.as_deref().unwrap_or("none")
 }
 
-/// Adds the context and the namespace where the selection may span several.
+/// The name of a workload in the output, with its context and namespace if the selection may span several.
 fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String {
     let context = args.clusters.is_set().then(|| format!("context {}", context(session)));
     let namespace =
         (workload.namespace != session.connection.namespace).then(|| format!("namespace {}", workload.namespace));
-    let place = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
-    if place.is_empty() { full_name(workload) } else { format!("{} ({place})", full_name(workload)) }
+    let scope = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
+    if scope.is_empty() { full_name(workload) } else { format!("{} ({scope})", full_name(workload)) }
 }
 
-/// Fails with the lease holder, if there is one: that explains a refusal best.
+/// Fails if another process holds the lease. That error is more useful than the preflight refusal.
 async fn expect_no_holder(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
     let workload = session.workload(reference).await?;
     let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
@@ -239,7 +242,7 @@ async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<
             None if args.filename.is_empty() && sessions.len() == 1 => {
                 parse_all(&args.workload, &session.connection.namespace)?
             }
-            None => with_a_run(args, session).await?,
+            None => workloads_with_a_run(args, session).await?,
         };
         selected.extend(workloads.into_iter().map(|workload| (session, workload)));
     }
@@ -261,12 +264,12 @@ async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<Wor
     let labelled = session.cluster.list_workloads(Some(&session.connection.namespace), selector).await?;
     let records = super::status::list_records(session, false).await?;
     let is_validated = |record: &Record| record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some();
-    let found = records.into_iter().filter(|row| row.record.as_ref().is_ok_and(is_validated));
-    Ok(found.map(|row| row.workload).filter(|workload| labelled.contains(workload)).collect())
+    let validated = records.into_iter().filter(|row| row.record.as_ref().is_ok_and(is_validated));
+    Ok(validated.map(|row| row.workload).filter(|workload| labelled.contains(workload)).collect())
 }
 
 /// The named workloads that have a run in this cluster. A fleet rollout may have skipped some, and not every cluster has them all.
-async fn with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
+async fn workloads_with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
     let named = if args.filename.is_empty() {
         parse_all(&args.workload, &session.connection.namespace)?
     } else {
@@ -284,15 +287,15 @@ async fn with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<Wo
         let Some(workload) = session.find(&reference).await? else { return Ok((reference, false)) };
         Ok::<_, CommandError>((reference, session.store.read(&RecordOwner::of(&workload)).await?.record.run.is_some()))
     };
-    let (mut checks, mut found) = (iter(named).map(has_run).buffered(PREFLIGHTS), Vec::new());
+    let (mut checks, mut workloads) = (iter(named).map(has_run).buffered(PREFLIGHT_CONCURRENCY), Vec::new());
     while let Some((reference, has_run)) = checks.next().await.transpose()? {
         if has_run {
-            found.push(reference);
+            workloads.push(reference);
         } else {
             warn(&[format!("{} has no run and is skipped", label(args, session, &reference))]);
         }
     }
-    Ok(found)
+    Ok(workloads)
 }
 
 fn prompt(args: &AdoptArgs, ready: &[AdoptTarget<'_>]) -> Prompt {
@@ -305,11 +308,11 @@ fn prompt(args: &AdoptArgs, ready: &[AdoptTarget<'_>]) -> Prompt {
     let distinct = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
     let namespace = distinct(ready.iter().map(|target| target.checked.workload.reference.namespace.as_str()).collect());
     let context = distinct(ready.iter().map(|target| context(target.session)).collect());
-    let held = humantime::format_duration(args.hold_timeout);
+    let hold_timeout = humantime::format_duration(args.hold_timeout);
     let hold = if args.hold {
-        Some(format!("until the manifests are applied, for at most {held}"))
+        Some(format!("until the manifests are applied, for at most {hold_timeout}"))
     } else {
-        args.command.first().map(|program| format!("while {program} applies the manifests, for at most {held}"))
+        args.command.first().map(|program| format!("while {program} applies the manifests, for at most {hold_timeout}"))
     };
     let title = format!(
         "Write validated values into the templates in namespace {namespace} of context {context}, without replacing a pod."
@@ -361,14 +364,14 @@ async fn adopt(
         metrics: None,
         background: None,
     };
-    let end =
+    let exit =
         execute_run_in(session, task, RunEnvironment { screen, deploy_gate, in_flight: None, stop: Some(stop) }).await;
-    let end = end.map(|result| exit_of(result.exit_code));
+    let exit = exit.map(|result| exit_of(result.exit_code));
     // A workload that has the values already needs no hold.
-    let is_done = matches!(end, Ok(Exit::Done));
+    let is_done = matches!(exit, Ok(Exit::Done));
     deploy_gate.set_ready(is_done);
     if !is_done {
         deploy_gate.cancel();
     }
-    end
+    exit
 }

@@ -117,13 +117,13 @@ pub struct PrometheusFlags {
 /// A value parser whose errors omit the input, which may contain a secret. clap's own errors would echo it.
 #[derive(Clone, Copy, Debug)]
 struct NoEchoParser<T> {
-    read: fn(&str) -> Option<T>,
+    parse: fn(&str) -> Option<T>,
     error_message: &'static str,
 }
 
 /// Accepts `NAME=VALUE`, and `NAME: VALUE` as curl does.
 const HEADER: NoEchoParser<(String, String)> = NoEchoParser {
-    read: |text| {
+    parse: |text| {
         let (name, value) = text.split_once(['=', ':'])?;
         Some((name.trim().to_owned(), value.trim().to_owned())).filter(|(name, _)| !name.is_empty())
     },
@@ -131,7 +131,7 @@ const HEADER: NoEchoParser<(String, String)> = NoEchoParser {
 };
 
 const SERVICE: NoEchoParser<ServiceRef> = NoEchoParser {
-    read: |text| text.parse().ok(),
+    parse: |text| text.parse().ok(),
     error_message: "--prometheus-service: expected NAMESPACE/NAME:PORT, prefixed with https: for TLS\n",
 };
 
@@ -139,8 +139,8 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for NoEchoParser<T> {
     type Value = T;
 
     fn parse_ref(&self, command: &Command, _: Option<&Arg>, value: &OsStr) -> Result<T, clap::Error> {
-        let read = value.to_str().and_then(self.read);
-        read.ok_or_else(|| clap::Error::raw(ErrorKind::ValueValidation, self.error_message).with_cmd(command))
+        let parsed = value.to_str().and_then(self.parse);
+        parsed.ok_or_else(|| clap::Error::raw(ErrorKind::ValueValidation, self.error_message).with_cmd(command))
     }
 }
 
@@ -186,12 +186,12 @@ fn parse_pair(text: &str) -> Result<(String, String), String> {
 }
 
 fn parse_promql(text: &str) -> Result<PromqlCheck, String> {
-    let form = "expected NAME>VALUE=QUERY or NAME<VALUE=QUERY, such as 'errors>0.01=sum(rate(…[$window]))'";
-    let at = text.find(['<', '>']).ok_or(form)?;
+    let expected_syntax = "expected NAME>VALUE=QUERY or NAME<VALUE=QUERY, such as 'errors>0.01=sum(rate(…[$window]))'";
+    let at = text.find(['<', '>']).ok_or(expected_syntax)?;
     let (name, rest) = (&text[..at], &text[at + 1..]);
-    let (value, query) = rest.split_once('=').ok_or(form)?;
+    let (value, query) = rest.split_once('=').ok_or(expected_syntax)?;
     if name.is_empty() || query.trim().is_empty() {
-        return Err(form.to_owned());
+        return Err(expected_syntax.to_owned());
     }
     let value = value.trim().parse::<Decimal>().map_err(|error| error.to_string())?;
     let above = text[at..].starts_with('>').then_some(value);

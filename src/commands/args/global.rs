@@ -170,12 +170,12 @@ fn one_of<T: Copy + Send + Sync + 'static>(all: &'static [(&'static str, T)]) ->
 
 /// A parser that maps each possible value to a `T`.
 pub fn choice<T: Copy + Send + Sync + 'static>(
-    all: impl IntoIterator<Item = (PossibleValue, T)>,
+    choices: impl IntoIterator<Item = (PossibleValue, T)>,
 ) -> impl TypedValueParser<Value = T> {
-    let all = all.into_iter().collect::<Vec<_>>();
-    PossibleValuesParser::new(all.iter().map(|(shown, _)| shown.clone())).map(move |given| {
-        let found = all.iter().find(|(shown, _)| shown.matches(&given, true));
-        found.expect("clap accepts only the listed values").1
+    let choices = choices.into_iter().collect::<Vec<_>>();
+    PossibleValuesParser::new(choices.iter().map(|(possible, _)| possible.clone())).map(move |given| {
+        let matching = choices.iter().find(|(possible, _)| possible.matches(&given, true));
+        matching.expect("clap accepts only the listed values").1
     })
 }
 
@@ -199,7 +199,7 @@ pub enum OutputFormat {
 }
 
 /// The formats supported by more than one command.
-const COMMON: [&str; 6] = ["table", "wide", "json", "yaml", "name", JSONPATH];
+const COMMON_FORMATS: [&str; 6] = ["table", "wide", "json", "yaml", "name", JSONPATH];
 
 impl OutputFormat {
     /// The name used in messages.
@@ -219,7 +219,7 @@ impl OutputFormat {
     /// Rejects the formats that only `report` supports.
     pub fn expect_common(&self) -> Result<(), String> {
         match self {
-            Self::Html | Self::Markdown => Err(unknown_format(self.name(), &COMMON)),
+            Self::Html | Self::Markdown => Err(unknown_format(self.name(), &COMMON_FORMATS)),
             Self::Table | Self::Wide | Self::Json | Self::Yaml | Self::Name | Self::JsonPath(_) => Ok(()),
         }
     }
@@ -249,7 +249,7 @@ impl FromStr for OutputFormat {
             "markdown" => Ok(Self::Markdown),
             other => match other.strip_prefix("jsonpath=") {
                 Some(template) => Ok(Self::JsonPath(template.to_owned())),
-                None => Err(unknown_format(other, &COMMON)),
+                None => Err(unknown_format(other, &COMMON_FORMATS)),
             },
         }
     }
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tree_is_consistent() {
+    fn the_flag_definitions_are_valid() {
         Cli::command().debug_assert();
     }
 
@@ -340,7 +340,7 @@ mod tests {
     #[case::before("-n shop --context c -s https://a:1 rollout deploy/web")]
     #[case::after("rollout deploy/web -n shop --context c -s https://a:1")]
     #[case::around("-n shop rollout --context=c deploy/web --server=https://a:1")]
-    fn flags_work_on_both_sides(#[case] line: &str) {
+    fn flags_work_before_and_after_the_subcommand(#[case] line: &str) {
         let options = parse(line).unwrap().kube.connect_options();
         assert_eq!(options.namespace.as_deref(), Some("shop"));
         assert_eq!(options.context.as_deref(), Some("c"));
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_request_timeout_names_the_form() {
+    fn an_invalid_request_timeout_shows_the_expected_syntax() {
         let error = parse("rollout x --request-timeout=soon").unwrap_err().to_string();
         assert!(error.contains("expected a duration with a unit"), "{error}");
     }
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn impersonation_repeats() {
+    fn impersonation_flags_can_be_repeated() {
         let line = "--as bob --as-group a rollout x --as-uid 7";
         let options = parse(line).unwrap().kube.connect_options();
         assert_eq!(options.impersonate.user.as_deref(), Some("bob"));

@@ -80,20 +80,20 @@ pub struct PolicyFlags {
     pub analysis: AnalysisFlags,
 }
 
-const EVICT: &str = "Evict the pod, if the template already has the values";
+const EVICT_HELP: &str = "Evict the pod, if the template already has the values";
 
 fn on_deferred() -> impl TypedValueParser<Value = OnDeferred> {
     choice([
         (PossibleValue::new("fail"), OnDeferred::Fail),
         (PossibleValue::new("skip"), OnDeferred::Skip),
-        (PossibleValue::new("evict").help(EVICT), OnDeferred::Evict),
+        (PossibleValue::new("evict").help(EVICT_HELP), OnDeferred::Evict),
     ])
 }
 
 fn on_infeasible() -> impl TypedValueParser<Value = OnInfeasible> {
     choice([
         (PossibleValue::new("fail"), OnInfeasible::Fail),
-        (PossibleValue::new("evict").help(EVICT), OnInfeasible::Evict),
+        (PossibleValue::new("evict").help(EVICT_HELP), OnInfeasible::Evict),
     ])
 }
 

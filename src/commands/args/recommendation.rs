@@ -89,7 +89,7 @@ impl SourceArgs {
     ) -> CommandResult<Vec<LoadedRecommendation>> {
         let namespace = &scope.namespace;
         let named = if self.workload.is_empty() { None } else { Some(parse(&self.workload, namespace)?) };
-        let mut recommendations = self.read_any(scope, named.as_ref(), session).await?;
+        let mut recommendations = self.load_from_source(scope, named.as_ref(), session).await?;
         recommendations.retain(|loaded| named.as_ref().is_none_or(|named| *named == loaded.recommendation.workload));
         if recommendations.is_empty() {
             let named = named.map(|named| named.to_string()).unwrap_or_default();
@@ -121,7 +121,7 @@ impl SourceArgs {
         if self.quiet { |_| {} } else { |text| write_stderr(&format!("{}\n", sanitize(text))) }
     }
 
-    async fn read_any(
+    async fn load_from_source(
         &self,
         scope: &SourceScope,
         named: Option<&WorkloadRef>,
@@ -202,21 +202,21 @@ async fn with_container_names(
 /// Replays standard input from the start, so that each cluster reads the same recommendations.
 #[derive(Default)]
 struct ReplayedStdin {
-    read: usize,
+    position: usize,
 }
 
 impl Read for ReplayedStdin {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         static BUFFERED: Mutex<Vec<u8>> = Mutex::new(Vec::new());
         let mut buffered = BUFFERED.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = if self.read < buffered.len() {
-            (&buffered[self.read..]).read(into)?
+        let count = if self.position < buffered.len() {
+            (&buffered[self.position..]).read(into)?
         } else {
             let count = io::stdin().read(into)?;
             buffered.extend_from_slice(&into[..count]);
             count
         };
-        self.read += count;
+        self.position += count;
         Ok(count)
     }
 }
@@ -243,13 +243,13 @@ async fn from_cluster(
         CommandError::refused(format!("VerticalPodAutoscaler {name:?} not found in namespace {namespace:?}"))
             .hint(format!("kubectl get vpa -n {namespace}"))
     })?;
-    // Omit the position, which is meaningless in a single line of JSON.
+    // Errors omit the line and column, which are meaningless in a single line of JSON.
     let refused = |reason: &str| CommandError::refused(format!("vpa/{name}: {reason}"));
-    let found = document::read(&format!("vpa/{name}"), &text, namespace);
-    let found = found.map_err(|diagnostic| refused(diagnostic.message()))?;
-    match found.unusable.first() {
+    let parsed = document::read(&format!("vpa/{name}"), &text, namespace);
+    let parsed = parsed.map_err(|diagnostic| refused(diagnostic.message()))?;
+    match parsed.unusable.first() {
         Some(unusable) => Err(refused(&unusable.error.text)),
-        None => Ok(found.recommendations),
+        None => Ok(parsed.recommendations),
     }
 }
 
@@ -263,20 +263,20 @@ pub async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: f
     if recommended.keys().any(|name| !current.contains_key(name)) {
         current.extend(injected(session, &workload).await?);
     }
-    let named = |is_present: bool, all: &ContainerResources| {
+    let recommended_names = |is_present: bool, all: &ContainerResources| {
         let names = recommended.keys().filter(|name| all.contains_key(*name) == is_present).cloned();
         names.collect::<Vec<_>>()
     };
-    let missing = named(false, &current);
+    let missing = recommended_names(false, &current);
     if !missing.is_empty() {
         notify(&format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")));
     }
-    let mut added = named(false, &workload.template);
-    added.retain(|name| current.contains_key(name));
-    if !added.is_empty() {
-        let added = added.join(", ");
+    let mut injected_names = recommended_names(false, &workload.template);
+    injected_names.retain(|name| current.contains_key(name));
+    if !injected_names.is_empty() {
+        let injected_names = injected_names.join(", ");
         notify(&format!(
-            "{added} is injected into the pods of {reference}: new pods get its values from the injector, not the template"
+            "{injected_names} is injected into the pods of {reference}: new pods get its values from the injector, not the template"
         ));
     }
     let mut recommended = recommended.clone();
@@ -309,11 +309,11 @@ async fn skip_hpa_requests(
     recommended: &mut ContainerResources,
     notify: fn(&str),
 ) -> CommandResult<()> {
-    let scalers = list_hpas(&session.connection.read, reference).await.unwrap_or_else(|error| {
+    let hpas = list_hpas(&session.connection.read, reference).await.unwrap_or_else(|error| {
         notify(&format!("cannot check {origin} for conflicts with an HPA of {reference}: {error}"));
         Vec::new()
     });
-    let Some(AutoscaledValues { values, by }) = exclude_autoscaled(&scalers, recommended) else { return Ok(()) };
+    let Some(AutoscaledValues { values, by }) = exclude_autoscaled(&hpas, recommended) else { return Ok(()) };
     let override_hint = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
     let values = format_values(&values);
     if recommended.is_empty() {
@@ -335,15 +335,15 @@ impl RecommendationArgs {
     pub async fn read(&self, scope: &SourceScope, session: Option<&Session>) -> CommandResult<Vec<RunSpec>> {
         let flags = self.policy.patch();
         let recommendations = self.source.read(scope, session).await?;
-        let spec = recommendations.into_iter().map(|loaded| RunSpec {
+        let specs = recommendations.into_iter().map(|loaded| RunSpec {
             policy: flags.apply_to(loaded.policy.apply_to(Policy::default())),
             recommendation: loaded.recommendation,
             origin: loaded.origin.to_string(),
         });
-        let spec = spec.collect::<Vec<_>>();
-        match spec.iter().find_map(|spec| spec.policy.analysis.validation_error()) {
+        let specs = specs.collect::<Vec<_>>();
+        match specs.iter().find_map(|spec| spec.policy.analysis.validation_error()) {
             Some(diagnostic) => Err(CommandError::usage(format!("analysis: {diagnostic}"))),
-            None => Ok(spec),
+            None => Ok(specs),
         }
     }
 }

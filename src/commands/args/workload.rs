@@ -47,14 +47,14 @@ pub fn parse_all(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, 
         [kind, names @ ..] if !names.is_empty() && !kind.contains('/') => (Some(kind), names),
         _ => (None, words),
     };
-    let mut found = Vec::new();
+    let mut workloads = Vec::new();
     for name in names {
-        let one = parse(&kind.into_iter().chain([name]).cloned().collect::<Vec<_>>(), namespace)?;
-        if !found.contains(&one) {
-            found.push(one);
+        let workload = parse(&kind.into_iter().chain([name]).cloned().collect::<Vec<_>>(), namespace)?;
+        if !workloads.contains(&workload) {
+            workloads.push(workload);
         }
     }
-    Ok(found)
+    Ok(workloads)
 }
 
 /// Parses one workload.

@@ -48,14 +48,14 @@ async fn server_checks(connection: &Connection, source: &PrometheusSource) -> Ve
     };
     let now = clock.now();
     let skew = skew(server_time, started_at, now);
-    let clocks = if skew > TOLERATED_SKEW {
+    let reachability = if skew > TOLERATED_SKEW {
         let text = format!("{source} is reachable, but its clock differs from this machine's by {}s", skew.as_secs());
         let hint = "synchronize the clocks: the skew is added to the settle time";
         Check::warn(ID, sanitize(&text).into_owned(), hint)
     } else {
         Check::pass(ID, sanitize(&format!("{source} is reachable")).into_owned())
     };
-    vec![clocks, metrics_check(connection, &server, source, now).await]
+    vec![reachability, metrics_check(connection, &server, source, now).await]
 }
 
 /// Checks which evaluators have the metrics they need for the namespace's pods.

@@ -279,7 +279,7 @@ fn shadow_check(plugins: &BTreeSet<PathBuf>) -> Check {
 
 fn write_table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     for group in &report.groups {
-        // The JSON output keeps the group's original name.
+        // The group is called "rights" in JSON, where names never change.
         let heading = if group.name == "rights" { "permissions" } else { group.name };
         writeln!(out, "{heading}\n{}", "-".repeat(heading.len()))?;
         for check in &group.checks {
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_names_hint_and_id() {
+    fn the_table_shows_each_hint_with_its_id() {
         let checks =
             vec![Check::pass("a", "fine"), Check::warn("b", "odd", "do this"), Check::fail("c", "bad", "do that")];
         let report = Report::new(vec![Group { name: "cluster", checks }], None);

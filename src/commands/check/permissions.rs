@@ -27,29 +27,29 @@ pub(crate) async fn namespace_check(connection: &Connection) -> Option<Check> {
 /// Checks the permissions of every feature. Also returns those that `grant_for` is missing.
 pub(crate) async fn permissions_group(
     connection: &Connection,
-    persistence: bool,
+    supports_persistence: bool,
     grant_for: RbacFeature,
 ) -> (Group, Vec<Permission>) {
-    let mut purposes = vec![RbacFeature::Rollout, RbacFeature::Adopt, RbacFeature::Evict, RbacFeature::VerifyStartup];
-    if persistence {
-        purposes.push(RbacFeature::Persist);
+    let mut features = vec![RbacFeature::Rollout, RbacFeature::Adopt, RbacFeature::Evict, RbacFeature::VerifyStartup];
+    if supports_persistence {
+        features.push(RbacFeature::Persist);
     }
     let mut checks = Vec::new();
     let mut missing = Vec::new();
     let absent = absent_groups(connection).await;
-    for purpose in purposes {
-        let mut permissions = permissions_for(purpose);
+    for feature in features {
+        let mut permissions = permissions_for(feature);
         // Permissions for an API that is not served are irrelevant.
         permissions.retain(|permission| !absent.contains(&permission.group));
         match missing_permissions(&connection.read, &connection.namespace, &permissions).await {
             Ok(denied) => {
-                checks.extend(feature_checks(purpose, &denied, &connection.namespace));
-                if purpose == grant_for {
+                checks.extend(feature_checks(feature, &denied, &connection.namespace));
+                if feature == grant_for {
                     missing.extend(denied);
                 }
             }
             Err(failure) => {
-                let id = format!("rights-{}", feature_name(purpose));
+                let id = format!("rights-{}", feature_name(feature));
                 let hint = "a missing permission will fail the first request that needs it";
                 checks.push(Check::warn(id, failure.to_string(), hint));
             }
@@ -69,8 +69,8 @@ async fn absent_groups(connection: &Connection) -> Vec<&'static str> {
     absent
 }
 
-fn feature_name(purpose: RbacFeature) -> &'static str {
-    match purpose {
+fn feature_name(feature: RbacFeature) -> &'static str {
+    match feature {
         RbacFeature::Rollout => "rollout",
         RbacFeature::Analyze => "analyze",
         RbacFeature::Evict => "evict",
@@ -81,11 +81,11 @@ fn feature_name(purpose: RbacFeature) -> &'static str {
 }
 
 /// For rollout, one check per resource with missing permissions. For an optional feature, a single check.
-fn feature_checks(purpose: RbacFeature, denied: &[Permission], namespace: &str) -> Vec<Check> {
-    let name = feature_name(purpose);
+fn feature_checks(feature: RbacFeature, denied: &[Permission], namespace: &str) -> Vec<Check> {
+    let name = feature_name(feature);
     let id = format!("rights-{name}");
     let required: Vec<Permission> = denied.iter().copied().filter(|permission| permission.required).collect();
-    if purpose == RbacFeature::Rollout {
+    if feature == RbacFeature::Rollout {
         let all = format!("every permission that a rollout in namespace {namespace} needs");
         let mut checks: Vec<Check> = required.is_empty().then(|| Check::pass(id, all)).into_iter().collect();
         checks.extend(by_resource(denied).into_iter().map(|(text, permission)| missing_check(&text, permission)));
@@ -141,8 +141,8 @@ mod tests {
     use super::super::Status;
     use super::*;
 
-    fn permissions_named(purpose: RbacFeature, names: &[&str]) -> Vec<Permission> {
-        permissions_for(purpose)
+    fn permissions_named(feature: RbacFeature, names: &[&str]) -> Vec<Permission> {
+        permissions_for(feature)
             .into_iter()
             .filter(|permission| names.contains(&permission.to_string().as_str()))
             .collect()
@@ -169,10 +169,10 @@ mod tests {
 
     #[test]
     fn optional_features_only_warn() {
-        for (purpose, permission) in
+        for (feature, permission) in
             [(RbacFeature::Evict, "create pods/eviction"), (RbacFeature::Persist, "patch deployments.apps")]
         {
-            let checks = feature_checks(purpose, &permissions_named(purpose, &[permission]), "shop");
+            let checks = feature_checks(feature, &permissions_named(feature, &[permission]), "shop");
             assert_eq!(checks.len(), 1);
             assert_eq!(checks[0].status, Status::Warn);
             assert!(checks[0].text.contains(permission), "{}", checks[0].text);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueHint};
 
-use self::output::{self as commit_result, CommitItem};
+use self::output::CommitItem;
 use self::planner::{Planner, interrupted, interruptible};
 use super::args::formats;
 use super::args::workload::parse_all;
@@ -90,7 +90,7 @@ pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let choice = choice(args, &git)?;
-    let (mut items, some_refused) = selected(args, session).await?;
+    let (mut items, some_refused) = selected_items(args, session).await?;
     if items.is_empty() && some_refused {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
@@ -110,27 +110,27 @@ pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let some_skipped = progress::during(session.mode(), "rendering", total, planning).await?;
     let exit = if some_skipped || some_refused { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
-        commit_result::print(session, &git, &items, || commit_result::diff(&git, &items))?;
+        output::print(session, &git, &items, || output::diff(&git, &items))?;
         return Ok(exit);
     }
     let count = items.iter().filter(|item| !item.placement.changes.is_empty()).count();
     if count == 0 {
-        commit_result::print(session, &git, &items, String::new)?;
+        output::print(session, &git, &items, String::new)?;
         return Ok(exit);
     }
     let branch = git.branch().await;
-    let place = branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |branch| format!("branch {branch}"));
+    let destination = branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |branch| format!("branch {branch}"));
     if !args.yes {
         super::session::write_stderr_verbatim(&items.iter().map(CommitItem::plan).collect::<String>());
-        let question = format!("This makes {} on {place} of {}.", plural(count, "commit"), git.root.display());
+        let question = format!("This makes {} on {destination} of {}.", plural(count, "commit"), git.root.display());
         if !prompt(question, &mut signals).await? {
             return Ok(Exit::Done);
         }
     }
-    let done = commit(session, &git, &planner, &mut items, &mut signals).await;
-    commit_result::print(session, &git, &items, || commit_result::lines(&items))?;
-    done?;
-    write_stderr(&commit_result::next(&items, &args.repo, branch.as_deref(), git.default_branch().await.as_deref()));
+    let committed = commit(session, &git, &planner, &mut items, &mut signals).await;
+    output::print(session, &git, &items, || output::lines(&items))?;
+    committed?;
+    write_stderr(&output::next(&items, &args.repo, branch.as_deref(), git.default_branch().await.as_deref()));
     Ok(exit)
 }
 
@@ -155,7 +155,7 @@ fn choice(args: &CommitArgs, git: &Git) -> CommandResult<Choice> {
         let inside = path.strip_prefix(&root).map_err(|_| {
             CommandError::usage(format!("{} is not in the work tree {}", given.display(), root.display()))
         })?;
-        Ok::<_, CommandError>(slashes(inside))
+        Ok::<_, CommandError>(to_slash_path(inside))
     };
     Ok(Choice {
         file: args.file.as_ref().map(path).transpose()?,
@@ -166,12 +166,12 @@ fn choice(args: &CommitArgs, git: &Git) -> CommandResult<Choice> {
     })
 }
 
-fn slashes(path: &Path) -> String {
-    path.iter().map(|key| key.to_string_lossy()).collect::<Vec<_>>().join("/")
+fn to_slash_path(path: &Path) -> String {
+    path.iter().map(|component| component.to_string_lossy()).collect::<Vec<_>>().join("/")
 }
 
 /// The selected workloads with their validated values, and whether any was skipped.
-async fn selected(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<CommitItem>, bool)> {
+async fn selected_items(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<CommitItem>, bool)> {
     let (mut items, mut some_refused) = (Vec::new(), false);
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
         let record = read_workload_record(session, &workload).await?.record;
@@ -189,7 +189,7 @@ async fn selected(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Co
         some_refused |= result.is_err();
         match result {
             Ok(item) => items.push(item),
-            Err(error) => warn(&[format!("{} is skipped: {:#}", named(&stored.workload), error.error)]),
+            Err(error) => warn(&[format!("{} is skipped: {:#}", workload_label(&stored.workload), error.error)]),
         }
     }
     Ok((items, some_refused))
@@ -213,14 +213,14 @@ async fn item(
         warn(&[refusal.to_string()]);
     }
     let evidence = CommitEvidence::new(workload, &run, record, &unhealthy);
-    let found = drop_injected_sidecars(session, &mut recommendation).await?;
-    if let Some(found) = &found {
+    let live = drop_injected_sidecars(session, &mut recommendation).await?;
+    if let Some(live) = &live {
         // With --allow-unhealthy, the pods need not be readable.
-        let added = add_defaulted_requests(session, found, &mut recommendation).await;
+        let added = add_defaulted_requests(session, live, &mut recommendation).await;
         added.or_else(|error| if args.allow_unhealthy { Ok(()) } else { Err(error) })?;
     }
-    let delivery = found.as_ref().and_then(|found| found.managed_by);
-    let is_adopted = found.is_some_and(|found| found.new_pods_have(recommendation.containers()));
+    let delivery = live.as_ref().and_then(|live| live.managed_by);
+    let is_adopted = live.is_some_and(|live| live.new_pods_have(recommendation.containers()));
     Ok(CommitItem {
         recommendation,
         evidence,
@@ -232,7 +232,7 @@ async fn item(
     })
 }
 
-fn named(workload: &WorkloadRef) -> String {
+fn workload_label(workload: &WorkloadRef) -> String {
     format!("{workload} in {}", workload.namespace)
 }
 
@@ -246,17 +246,17 @@ async fn plan(
     items: &mut Vec<CommitItem>,
     signals: &mut Signals,
 ) -> CommandResult<bool> {
-    let (mut some_skipped, mut elsewhere) = (false, Vec::new());
+    let (mut some_skipped, mut not_in_repository) = (false, Vec::new());
     let dirty = interruptible(signals, git.dirty()).await??;
     for mut item in std::mem::take(items) {
         let (name, placement) =
-            (named(&item.recommendation.workload), planner.place(session, &mut item, signals).await?);
+            (workload_label(&item.recommendation.workload), planner.place(session, &mut item, signals).await?);
         progress::advance();
         let placement = match placement {
             Ok(placement) => reject_dirty(&dirty, &placement).map(|()| placement),
             // A repository need not contain everything that runs in a cluster.
             Err(PlacementError::Absent { .. }) if args.workloads.is_empty() => {
-                elsewhere.push(name);
+                not_in_repository.push(name);
                 continue;
             }
             Err(error) => Err(refusal(error, &item)),
@@ -280,8 +280,8 @@ async fn plan(
             Err(error) => return Err(error),
         }
     }
-    if !elsewhere.is_empty() {
-        write_stderr(&format!("no tracked file produces {}\n", elsewhere.join(", ")));
+    if !not_in_repository.is_empty() {
+        write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
     }
     Ok(some_skipped)
 }
@@ -292,8 +292,8 @@ fn refusal(error: PlacementError, item: &CommitItem) -> CommandError {
     CommandError::from(error).hint(format!("the validated values are {}", values.collect::<Vec<_>>().join("; ")))
 }
 
-/// Refuses uncommitted changes in an edited file, which would become part of the commit, and in any other input of the
-/// render, which would make the result true of the work tree but not of git.
+/// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other
+/// input of the render, because the edit would be verified against contents that git does not have.
 fn reject_dirty(dirty: &[String], placement: &Placement) -> CommandResult<()> {
     let is_used = |file: &&str| placement.files.contains_key(*file) || placement.inputs.contains(*file);
     let dirty = dirty.iter().map(String::as_str).filter(is_used).collect::<Vec<_>>();
@@ -313,7 +313,7 @@ async fn commit(
     planner.update(Repository::reset);
     let mut commits = 0;
     for item in items.iter_mut().filter(|item| !item.placement.changes.is_empty()) {
-        let name = named(&item.recommendation.workload);
+        let name = workload_label(&item.recommendation.workload);
         let failed = move |error: CommandError| {
             let exit = if commits == 0 { error.exit } else { Exit::PartiallyDone };
             CommandError { exit, ..error }.hint(format!("the files of {name} are unchanged"))
@@ -329,13 +329,13 @@ async fn commit(
         let changes = placement.changes.iter().map(|change| format!("{}: {}", change.container, change.describe()));
         let context = session.connection.context.as_deref();
         let message = item.evidence.message(&changes.collect::<Vec<_>>(), context, placement.unverified.as_deref());
-        let (done, signal) = write(git, placement, &message, signals).await;
-        commits += usize::from(done.is_ok());
+        let (result, signal) = commit_placement(git, placement, &message, signals).await;
+        commits += usize::from(result.is_ok());
         if let Some(signal) = signal {
-            item.commit = done.ok();
+            item.commit = result.ok();
             return Err(interrupted(signal, format!("stopped after {}", plural(commits, "commit"))));
         }
-        item.commit = Some(done.map_err(|error| failed(error.into()))?);
+        item.commit = Some(result.map_err(|error| failed(error.into()))?);
         let written = placement.files.keys().map(|file| (file.clone(), git.read(file).unwrap_or_default()));
         planner.update(|repository| repository.apply(written.collect()));
     }
@@ -343,7 +343,7 @@ async fn commit(
 }
 
 /// Runs one commit to completion, and returns any signal that arrived meanwhile.
-async fn write(
+async fn commit_placement(
     git: &Git,
     placement: &Placement,
     message: &str,
@@ -357,6 +357,6 @@ async fn write(
         // If the signal also killed git, report the signal.
         biased;
         signal = signals.next() => (work.await, Some(signal)),
-        done = &mut work => (done, None),
+        result = &mut work => (result, None),
     }
 }

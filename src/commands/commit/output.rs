@@ -139,10 +139,11 @@ pub(crate) fn next(items: &[CommitItem], repo: &Path, branch: Option<&str>, defa
     format!("next  {}\n", lines.join("\n      "))
 }
 
-/// `trigger`: the command that updates the deployed branch.
+/// The `adopt` commands for the items, with those that Argo CD or Flux syncs first. `trigger` is the command that
+/// updates the deployed branch.
 fn deploy_commands(items: &[&CommitItem], trigger: &str) -> Vec<String> {
     let is_synced = |delivery| matches!(delivery, Some(ManagedBy::ArgoCd | ManagedBy::Flux));
-    let mut waiting = BTreeMap::<(bool, &str, &str), Vec<String>>::new();
+    let mut workloads_by_command = BTreeMap::<(bool, &str, &str), Vec<String>>::new();
     for item in items.iter().filter(|item| !item.is_adopted) {
         let workload = &item.recommendation.workload;
         let apply =
@@ -151,20 +152,24 @@ fn deploy_commands(items: &[&CommitItem], trigger: &str) -> Vec<String> {
         let deploy = if is_synced(item.delivery) { trigger } else { deploy };
         if matches!(workload.kind, WorkloadKind::Deployment | WorkloadKind::StatefulSet | WorkloadKind::DaemonSet) {
             let group = (!is_synced(item.delivery), workload.namespace.as_str(), deploy);
-            waiting.entry(group).or_default().push(workload.to_string());
+            workloads_by_command.entry(group).or_default().push(workload.to_string());
         }
     }
-    let synced = waiting.keys().filter(|(is_later, ..)| !is_later).count();
+    let synced_namespaces = workloads_by_command.keys().filter(|(is_manual, ..)| !is_manual).count();
     let mut lines = Vec::new();
-    for ((is_later, namespace, deploy), names) in &waiting {
-        if *is_later && lines.len() == synced && synced != 1 {
+    for ((is_manual, namespace, deploy), names) in &workloads_by_command {
+        if *is_manual && lines.len() == synced_namespaces && synced_namespaces != 1 {
             lines.push(trigger.to_owned());
         }
         let adopt = format!("kubectl kapr adopt {} -n {namespace}", names.join(" "));
         // One push or merge triggers the sync of all namespaces.
-        lines.push(if synced > 1 && !is_later { format!("{adopt} --hold") } else { format!("{adopt} -- {deploy}") });
+        lines.push(if synced_namespaces > 1 && !is_manual {
+            format!("{adopt} --hold")
+        } else {
+            format!("{adopt} -- {deploy}")
+        });
     }
-    if synced != 1 && !lines.iter().any(|line| line == trigger) {
+    if synced_namespaces != 1 && !lines.iter().any(|line| line == trigger) {
         lines.push(trigger.to_owned());
     }
     lines

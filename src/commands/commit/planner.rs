@@ -69,8 +69,8 @@ impl Planner {
         let (root, remotes) = (git.root.clone(), git.remotes().await);
         let renderer = Renderer::new(tools.clone())?;
         let deleted = git.deleted().await;
-        let index = move || Repository::new(Files::read(&root, names).with_deleted(deleted), renderer, &remotes);
-        let repository = blocking(&tools, signals, index).await?;
+        let build_index = move || Repository::new(Files::read(&root, names).with_deleted(deleted), renderer, &remotes);
+        let repository = blocking(&tools, signals, build_index).await?;
         let cluster = owners::cluster_id(&session.connection).await;
         Ok(Self { repository: Arc::new(Mutex::new(repository)), choice, tools, cluster })
     }
@@ -79,7 +79,7 @@ impl Planner {
         change(&mut self.repository.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// The outer error ends the command; the inner one concerns only this workload.
+    /// Finds the edit for a workload. The outer error ends the command; the inner one concerns only this workload.
     pub async fn place(
         &self,
         session: &Session,
@@ -88,7 +88,7 @@ impl Planner {
     ) -> CommandResult<Result<Placement, PlacementError>> {
         let live = tokio::select! {
             signal = signals.next() => return Err(interrupted(signal, "interrupted")),
-            live = self.live(session, &item.recommendation.workload) => live?,
+            live = self.live_source(session, &item.recommendation.workload) => live?,
         };
         item.synced_branch = live.synced_branch().map(str::to_owned);
         let (repository, desired, choice) = (self.repository.clone(), item.recommendation.clone(), self.choice.clone());
@@ -99,7 +99,7 @@ impl Planner {
         blocking(&self.tools, signals, work).await
     }
 
-    async fn live(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<LiveSource> {
+    async fn live_source(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<LiveSource> {
         let text = session.cluster.manifest(workload).await?.unwrap_or_default();
         let object = serde_json::from_str::<Value>(&text).unwrap_or_default();
         let uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
@@ -114,15 +114,17 @@ impl Planner {
             }
         }
         // Flux stores a release in the namespace of its HelmRelease, and Helm in the release's own.
-        let storage = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
-        let annotated = live.workload["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str();
-        let flux = owner
+        let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
+        let release_namespace = live.workload["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str();
+        let owner_namespace = owner
             .as_ref()
             .filter(|owner| owner.kind == OwnerKind::HelmRelease)
             .and_then(|owner| owner.namespace.as_deref());
         // A workload that moved to Argo CD or a Flux Kustomization may keep the annotations of a stale release.
         let is_helm = owner.as_ref().is_none_or(|owner| owner.kind == OwnerKind::HelmRelease);
-        if let Some((name, namespace)) = live.release_name().zip(storage.or(flux).or(annotated)).filter(|_| is_helm) {
+        if let Some((name, namespace)) =
+            live.release_name().zip(storage_namespace.or(owner_namespace).or(release_namespace)).filter(|_| is_helm)
+        {
             live.release = owners::helm_release(&session.connection, namespace, name).await;
         }
         Ok(live)

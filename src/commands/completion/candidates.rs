@@ -77,10 +77,10 @@ fn set_completions(input: &str, containers: &[String]) -> Vec<String> {
     let container = if begins_with_key { None } else { input.find('=') };
     let start = input.rfind(',').or(container).map_or(0, |at| at + 1);
     let (before, partial) = input.split_at(start);
-    let free = keys.into_iter().filter(|key| !before.contains(&format!("{key}=")) && key.starts_with(partial));
+    let unused_keys = keys.into_iter().filter(|key| !before.contains(&format!("{key}=")) && key.starts_with(partial));
     let container_names =
         containers.iter().map(String::as_str).filter(|name| name.starts_with(partial)).collect::<Vec<_>>();
-    let next = if container_names.is_empty() { free.collect() } else { container_names };
+    let next = if container_names.is_empty() { unused_keys.collect() } else { container_names };
     next.into_iter().map(|next| format!("{before}{next}=")).collect()
 }
 
@@ -88,17 +88,19 @@ fn set_completions(input: &str, containers: &[String]) -> Vec<String> {
 /// discard candidates with a different prefix.
 fn matching_prefix(names: Vec<String>, prefix: &str) -> Vec<CompletionCandidate> {
     let kind = prefix.split('/').next().unwrap_or_default();
-    let is_meant = |full: &str| match WorkloadKind::parse(kind) {
+    let is_alias_of = |full: &str| match WorkloadKind::parse(kind) {
         Some(kind) => kind.singular() == full,
         None => full == "pod" && ["po", "pods"].contains(&kind),
     };
-    let spell = |name: String| match name.split_once('/') {
-        Some((full, rest)) if !full.starts_with(kind) && is_meant(full) || prefix.contains('/') && is_meant(full) => {
+    let with_typed_kind = |name: String| match name.split_once('/') {
+        Some((full, rest))
+            if !full.starts_with(kind) && is_alias_of(full) || prefix.contains('/') && is_alias_of(full) =>
+        {
             format!("{kind}/{rest}")
         }
         _ => name,
     };
-    candidates(names.into_iter().map(spell).filter(|name| name.starts_with(prefix)).collect())
+    candidates(names.into_iter().map(with_typed_kind).filter(|name| name.starts_with(prefix)).collect())
 }
 
 fn candidates(names: Vec<String>) -> Vec<CompletionCandidate> {
@@ -106,7 +108,7 @@ fn candidates(names: Vec<String>) -> Vec<CompletionCandidate> {
 }
 
 fn from_kubeconfig(select: impl FnOnce(MergedKubeconfig) -> KubeconfigEntries) -> Vec<CompletionCandidate> {
-    let loaded = kubeconfig::load(&typed(std::env::args()), &Environment::from_process());
+    let loaded = kubeconfig::load(&connect_options_from(std::env::args()), &Environment::from_process());
     candidates(loaded.map(select).unwrap_or_default().names().map(str::to_owned).collect())
 }
 
@@ -118,7 +120,7 @@ fn from_cluster<F: Future<Output = Vec<String>>>(query: impl FnOnce(Connection) 
     let lookup = async {
         let invocation = Invocation { command: "kubectl kapr completion".to_owned(), ..Invocation::default() };
         let environment = Environment { plugin_terminal: PluginTerminal::Silent, ..Environment::from_process() };
-        match Connection::open(typed(std::env::args()), environment, invocation).await {
+        match Connection::open(connect_options_from(std::env::args()), environment, invocation).await {
             Ok(connection) => query(connection).await,
             Err(_) => Vec::new(),
         }
@@ -130,7 +132,7 @@ fn from_cluster<F: Future<Output = Vec<String>>>(query: impl FnOnce(Connection) 
 }
 
 /// Parses the connection flags from a partial command line.
-fn typed(line: impl Iterator<Item = String>) -> ConnectOptions {
+fn connect_options_from(line: impl Iterator<Item = String>) -> ConnectOptions {
     let command = KubeFlags::augment_args(Command::new("kubectl-kapr").ignore_errors(true));
     let args = only_flags_of(&command, line.skip_while(|arg| arg != "--").skip(2));
     let flags = command
@@ -168,8 +170,8 @@ mod tests {
     #[case("kubectl-kapr -- kubectl-kapr rollout --context c -n shop dep")]
     #[case("kubectl-kapr -- kubectl-kapr --context=c rollout deploy/x --steps 1 -nshop --unknown y")]
     #[case("kubectl-kapr -- kubectl-kapr --context c -n shop rollout --from vpa --user")]
-    fn flags_on_the_line_are_found(#[case] line: &str) {
-        let options = typed(line.split(' ').map(ToOwned::to_owned));
+    fn connection_flags_are_read_from_a_partial_line(#[case] line: &str) {
+        let options = connect_options_from(line.split(' ').map(ToOwned::to_owned));
         assert_eq!(options.context.as_deref(), Some("c"), "{line}");
         assert_eq!(options.namespace.as_deref(), Some("shop"), "{line}");
     }
@@ -183,7 +185,7 @@ mod tests {
     #[case("sts", &["sts/db"])]
     #[case("po/", &["po/web-1"])]
     #[case("job/", &[])]
-    fn names_are_offered_as_they_are_being_typed(#[case] prefix: &str, #[case] want: &[&str]) {
+    fn candidates_keep_the_typed_alias(#[case] prefix: &str, #[case] want: &[&str]) {
         let names = ["deployment/web", "statefulset/db", "pod/web-1"].map(str::to_owned).to_vec();
         let offered =
             matching_prefix(names, prefix).iter().map(|candidate| candidate.get_value().to_owned()).collect::<Vec<_>>();
@@ -218,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_line_has_none() {
-        assert!(typed(std::iter::once("kubectl-kapr".to_owned())).context.is_none());
+    fn an_empty_line_has_no_context() {
+        assert!(connect_options_from(std::iter::once("kubectl-kapr".to_owned())).context.is_none());
     }
 }

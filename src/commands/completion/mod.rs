@@ -19,8 +19,8 @@ pub const BINARY: &str = "kubectl-kapr";
 /// What kubectl runs to complete the arguments of `kubectl kapr`.
 pub const SHIM: &str = "kubectl_complete-kapr";
 /// The environment variable that puts the binary in completion mode.
-const VARIABLE: &str = "COMPLETE";
-/// Errors are discarded, because they would garble the command line. `:4` disables file completion.
+const COMPLETE_VARIABLE: &str = "COMPLETE";
+/// The contents of the shim. It discards errors, which would garble the command line; `:4` disables file completion.
 pub const SHIM_SCRIPT: &str = "#!/bin/sh\n\
     # Written by `kubectl kapr completion install`; `kubectl kapr completion install --uninstall` removes it.\n\
     COMPLETE=kubectl kubectl-kapr -- kubectl-kapr \"$@\" 2>/dev/null || echo :4\n";
@@ -79,8 +79,8 @@ pub fn run(args: &CompletionArgs, out: &mut dyn Write) -> Result<(), CompletionE
             let folder = std::env::split_paths(&path)
                 .find(|folder| folder.join(BINARY).is_file())
                 .ok_or(CompletionError::NotOnPath)?;
-            let done = if uninstall { remove_shim(&folder)? } else { write_shim(&folder)? };
-            writeln!(out, "{done}").map_err(CompletionError::Output)
+            let message = if uninstall { remove_shim(&folder)? } else { write_shim(&folder)? };
+            writeln!(out, "{message}").map_err(CompletionError::Output)
         }
     }
 }
@@ -99,12 +99,12 @@ fn script(shell: &str, out: &mut dyn Write) -> Result<(), CompletionError> {
 pub fn registration(shell: &str) -> io::Result<String> {
     let mut text = Vec::new();
     let shell = SHELLS.completer(shell).expect("the shell is supported");
-    shell.write_registration(VARIABLE, BINARY, BINARY, BINARY, &mut text)?;
+    shell.write_registration(COMPLETE_VARIABLE, BINARY, BINARY, BINARY, &mut text)?;
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Whether the shim exists. Fails if a file of that name was not written by kapr.
-fn is_ours(path: &Path) -> Result<bool, CompletionError> {
+fn shim_exists(path: &Path) -> Result<bool, CompletionError> {
     match std::fs::read_to_string(path) {
         Ok(content) if content.contains("kubectl kapr completion install") => Ok(true),
         Ok(_) => Err(CompletionError::Foreign { path: path.to_owned() }),
@@ -115,7 +115,7 @@ fn is_ours(path: &Path) -> Result<bool, CompletionError> {
 
 fn write_shim(folder: &Path) -> Result<String, CompletionError> {
     let path = folder.join(SHIM);
-    is_ours(&path)?;
+    shim_exists(&path)?;
     let failed = |source| CompletionError::File { verb: "write", path: path.clone(), source };
     std::fs::write(&path, SHIM_SCRIPT).map_err(failed)?;
     make_executable(&path).map_err(failed)?;
@@ -124,7 +124,7 @@ fn write_shim(folder: &Path) -> Result<String, CompletionError> {
 
 fn remove_shim(folder: &Path) -> Result<String, CompletionError> {
     let path = folder.join(SHIM);
-    if !is_ours(&path)? {
+    if !shim_exists(&path)? {
         return Ok(format!("{} does not exist", path.display()));
     }
     let failed = |source| CompletionError::File { verb: "remove", path: path.clone(), source };
@@ -156,7 +156,7 @@ mod tests {
             let mut out = Vec::new();
             run(&CompletionArgs { action: action.clone() }, &mut out).unwrap();
             let text = String::from_utf8(out).unwrap();
-            assert!(text.contains(BINARY) && text.contains(VARIABLE), "{action:?}: {text}");
+            assert!(text.contains(BINARY) && text.contains(COMPLETE_VARIABLE), "{action:?}: {text}");
         }
     }
 

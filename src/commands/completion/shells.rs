@@ -115,7 +115,7 @@ mod tests {
     #[rstest]
     #[case("deployment/web\tready\n", 36)]
     #[case("app=\nlog=\n", 38)]
-    fn a_space_follows_what_is_complete(#[case] candidates: &str, #[case] want: u8) {
+    fn only_a_complete_candidate_is_followed_by_a_space(#[case] candidates: &str, #[case] want: u8) {
         assert_eq!(directive(candidates), want);
     }
 

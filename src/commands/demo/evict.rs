@@ -73,7 +73,7 @@ impl Hook for ScriptedHook {
 pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let behaviour = Behaviour { stop_delay: Duration::from_secs(1), ..Behaviour::default() };
     let config = SandboxConfig { lifecycle: Lifecycle::Controllers, behaviour, ..SandboxConfig::default() };
-    let stage = DemoCluster::open(config, WEB, 3, "deployment/web").await?;
+    let cluster = DemoCluster::open(config, WEB, 3, "deployment/web").await?;
     write_stderr(
         "\nThis demo evicts three pods. Their template lists two responders that run \
          first: a backup, then a traffic drain. A PodDisruptionBudget keeps two pods available.\n\n\
@@ -81,25 +81,25 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
          and the responders would run somewhere else:\n\n    \
          kubectl kapr respond -n shop --name backup.acme.io/web \\\n        --exec './backup \"$KAPR_POD_NAME\"'\n\n",
     );
-    let session = stage.session(output).await?;
-    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let session = cluster.session(output).await?;
+    let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let eviction = async {
         let args = EvictArgs {
             what: vec!["deployment/web".to_owned()],
-            // The embedded cluster has controllers.
+            // The embedded cluster runs the eviction controllers.
             mode: ModeFlag::Request,
             max_unavailable: 1,
             yes: true,
             ..EvictArgs::default()
         };
         let exit = Box::pin(evict::run(&args, &session)).await;
-        let _ = close.send(ShutdownPhase::Stopping);
+        let _ = shutdown_sender.send(ShutdownPhase::Stopping);
         exit
     };
     let (exit, (), ()) = tokio::join!(
         eviction,
-        respond(&session, "backup.acme.io/web", ScriptedHook(BACKUP), closing.clone()),
-        respond(&session, "traffic.acme.io/web", ScriptedHook(TRAFFIC), closing.clone()),
+        respond(&session, "backup.acme.io/web", ScriptedHook(BACKUP), shutdown.clone()),
+        respond(&session, "traffic.acme.io/web", ScriptedHook(TRAFFIC), shutdown.clone()),
     );
     let epilogue = "Each pod was evicted after both responders completed, and the next eviction waited \
                     until its replacement was ready.";
@@ -107,7 +107,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
 }
 
 /// Runs a responder without output; the eviction view shows its status.
-async fn respond(session: &Session, name: &str, hook: ScriptedHook, closing: watch::Receiver<ShutdownPhase>) {
+async fn respond(session: &Session, name: &str, hook: ScriptedHook, shutdown: watch::Receiver<ShutdownPhase>) {
     let responder = Responder {
         name,
         assignments: &KubeAssignments::new(&session.connection),
@@ -118,5 +118,5 @@ async fn respond(session: &Session, name: &str, hook: ScriptedHook, closing: wat
         selector: String::new(),
         context: None,
     };
-    Box::pin(responder.respond(closing, &|_, _| {})).await;
+    Box::pin(responder.respond(shutdown, &|_, _| {})).await;
 }

@@ -18,19 +18,19 @@ use crate::sandbox::SandboxConfig;
 
 const WORKLOADS: usize = 12;
 /// The index of the workload that crashes.
-const BAD: usize = 7;
+const CRASHING_INDEX: usize = 7;
 
 pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let (manifest, report, pods) = manifests();
-    let stage = DemoCluster::open(SandboxConfig::default(), &manifest, pods, "12 deployments").await?;
-    let file = stage.folder().join("report.yaml");
+    let cluster = DemoCluster::open(SandboxConfig::default(), &manifest, pods, "12 deployments").await?;
+    let file = cluster.folder().join("report.yaml");
     std::fs::write(&file, report)?;
     write_stderr(
         "\nA recommender reports that twelve deployments request twice the CPU they need. One of them crashes with less.\n\n\
          On a real cluster you would run:\n\n    \
          kubectl kapr rollout -f report.yaml --parallel 4 --max-failed 1 \\\n        --steps 50%,100% --pause 1s --min-ready 3s\n\n",
     );
-    let session = stage.session(output).await?;
+    let session = cluster.session(output).await?;
     let policy = PolicyFlags {
         steps: "50%,100%".parse().ok(),
         pause: Some(Duration::from_secs(1).into()),
@@ -59,7 +59,7 @@ fn manifests() -> (String, String, usize) {
     for number in 0..WORKLOADS {
         let replicas = 2 + number % 4;
         pods += replicas;
-        let annotations = if number == BAD { "{sandbox.kapr.dev/crash-after-resize: 1s}" } else { "{}" };
+        let annotations = if number == CRASHING_INDEX { "{sandbox.kapr.dev/crash-after-resize: 1s}" } else { "{}" };
         let _ = write!(
             manifest,
             "---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: web-{number}, namespace: shop}}\nspec:\n  replicas: \

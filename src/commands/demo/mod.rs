@@ -11,8 +11,6 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use self::evict as demo_evict;
-use self::fleet as demo_fleet;
 use self::scenarios::{BATCH, Scenario, Script, WEB};
 use super::args::analysis::AnalysisFlags;
 use super::args::global::{KubeFlags, OutputFlags};
@@ -51,13 +49,13 @@ const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
     tokio::spawn(signals::exit_demo_on_signal());
     if args.scenario == Scenario::Fleet {
-        return demo_fleet::run(output).await;
+        return fleet::run(output).await;
     }
     if args.scenario == Scenario::Recommend {
         return recommend::run(output).await;
     }
-    let Some(script) = args.scenario.script() else { return demo_evict::run(output).await };
-    let stage = DemoCluster::build(&script, args.scenario).await?;
+    let Some(script) = args.scenario.script() else { return evict::run(output).await };
+    let cluster = DemoCluster::build(&script, args.scenario).await?;
     write_stderr(&format!(
         "\n{}\n\nOn a real cluster you would run:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
         script.intro,
@@ -73,41 +71,41 @@ pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
         }
     ));
     if args.scenario.analyses() {
-        stage.gather_metrics().await;
+        cluster.gather_metrics().await;
     }
-    let clusters = super::pipeline::Clusters::single(stage.session(output).await?);
+    let clusters = super::pipeline::Clusters::single(cluster.session(output).await?);
     if args.scenario == Scenario::Deferred {
-        tokio::spawn(free_capacity(stage.sandbox.clone()));
+        tokio::spawn(free_capacity(cluster.sandbox.clone()));
     }
     if args.scenario == Scenario::NoData {
-        tokio::spawn(stop_scraping(stage.sandbox.clone()));
+        tokio::spawn(stop_scraping(cluster.sandbox.clone()));
     }
-    let before = stage.pods();
+    let pods_before = cluster.pod_uids();
     let exit = rollout::run_in(&rollout_args(&script, args.scenario), &clusters).await?;
     if args.scenario == Scenario::Persist && exit == Exit::Done {
-        stage.deploy().await?;
+        cluster.deploy().await?;
         let workload = OptionalWorkloadArg { workload: vec!["deployment/web".to_owned()] };
         status::run(&StatusArgs { workload, ..StatusArgs::default() }, &clusters.sessions[0]).await?;
     }
     if args.scenario == Scenario::Adopt && exit == Exit::Done {
-        stage.apply_again(&before).await?;
+        cluster.apply_again(&pods_before).await?;
     }
     finish_demo("rollout", script.epilogue, exit, script.expected)
 }
 
 /// Prints the epilogue and checks the exit code against the expected one.
-pub(super) fn finish_demo(what: &str, epilogue: &str, exit: Exit, expected: Exit) -> CommandResult {
+pub(super) fn finish_demo(command: &str, epilogue: &str, exit: Exit, expected: Exit) -> CommandResult {
     let scenarios = Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value);
     let scenarios = scenarios.map(|value| value.get_name().to_owned()).collect::<Vec<_>>().join(", ");
     write_stderr(&format!(
-        "\n{epilogue}\nThe exit code of `{what}` was {}. The embedded cluster has shut down. Try the commands above on your own cluster, or on \
+        "\n{epilogue}\nThe exit code of `{command}` was {}. The embedded cluster has shut down. Try the commands above on your own cluster, or on \
          `kubectl kapr sandbox`. Other scenarios (--scenario NAME):\n{scenarios}.\n",
         exit.code()
     ));
     if exit == expected {
         return Ok(Exit::Done);
     }
-    let message = format!("the {what} exited with {}, expected {}", exit.code(), expected.code());
+    let message = format!("the {command} exited with {}, expected {}", exit.code(), expected.code());
     Err(CommandError::from_message(Exit::Unexpected, message))
 }
 
@@ -165,27 +163,34 @@ impl DemoCluster {
         if scenario.analyses() {
             manifest.extend(["---", PROMETHEUS_SERVICE]);
         }
-        let (pods, what) = if scenario == Scenario::Deferred { (16, "2 deployments") } else { (11, "deployment/web") };
-        Self::open(config, &manifest, pods, what).await
+        let (pods, workloads) =
+            if scenario == Scenario::Deferred { (16, "2 deployments") } else { (11, "deployment/web") };
+        Self::open(config, &manifest, pods, workloads).await
     }
 
     /// Starts a cluster and waits until `pods` pods are ready.
-    pub(super) async fn open(config: SandboxConfig, manifest: &str, pods: usize, what: &str) -> CommandResult<Self> {
-        let failed = |what: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {what}"));
+    pub(super) async fn open(
+        config: SandboxConfig,
+        manifest: &str,
+        pods: usize,
+        workloads: &str,
+    ) -> CommandResult<Self> {
+        let failed =
+            |problem: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {problem}"));
         let sandbox = Sandbox::start(config).await;
         sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
         sandbox.apply_yaml(manifest).await.map_err(|error| failed(&format!("refused its manifest: {error:?}")))?;
         let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == pods).await;
         ready.map_err(|_| failed("did not get its pods ready"))?;
-        let served = sandbox.serve(([127, 0, 0, 1], 0).into()).await?;
+        let server = sandbox.serve(([127, 0, 0, 1], 0).into()).await?;
         let folder = std::env::temp_dir().join(format!("kapr-demo-{}", std::process::id()));
         std::fs::create_dir_all(&folder)?;
-        served.write_kubeconfig(&folder.join("kubeconfig"))?;
+        server.write_kubeconfig(&folder.join("kubeconfig"))?;
         write_stderr(&format!(
-            "An embedded cluster is up at http://{}, with {pods} pods of {what} in namespace shop.\n",
-            served.address()
+            "An embedded cluster is up at http://{}, with {pods} pods of {workloads} in namespace shop.\n",
+            server.address()
         ));
-        Ok(Self { sandbox, _server: served, folder })
+        Ok(Self { sandbox, _server: server, folder })
     }
 
     pub(super) fn folder(&self) -> &std::path::Path {
@@ -199,8 +204,7 @@ impl DemoCluster {
         tokio::time::sleep(wait).await;
     }
 
-    /// The UIDs of the pods.
-    fn pods(&self) -> BTreeSet<String> {
+    fn pod_uids(&self) -> BTreeSet<String> {
         let view = self.sandbox.view();
         let pods = view.list("pods", "shop").into_iter();
         pods.filter_map(|pod| pod["metadata"]["uid"].as_str().map(str::to_owned)).collect()
@@ -214,7 +218,7 @@ impl DemoCluster {
         );
         self.patch(r#"{"name":"app","resources":{"requests":{"cpu":"250m"}}}"#).await?;
         tokio::time::sleep(PAUSE).await;
-        if self.pods() != *before {
+        if self.pod_uids() != *before {
             return Err(CommandError::from_message(Exit::Unexpected, "the embedded cluster has replaced pods"));
         }
         write_stderr("Nothing rolls out: these are still the 11 pods from the beginning, and none was restarted.\n");
@@ -238,7 +242,8 @@ impl DemoCluster {
              kubectl apply -f web.yaml\n\n",
         );
         self.patch(r#"{"name":"app","image":"example.com/web:2","resources":{"requests":{"cpu":"100m"}}}"#).await?;
-        let failed = |what: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {what}"));
+        let failed =
+            |problem: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {problem}"));
         let rolled = self.sandbox.wait_until(Duration::from_mins(1), |view| {
             let pods = view.list("pods", "shop");
             let new = pods.iter().filter(|pod| pod["spec"]["containers"][0]["image"] == "example.com/web:2").count();

@@ -21,11 +21,11 @@ use crate::sandbox::{PROMETHEUS_SERVICE, SandboxConfig};
 
 pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let manifest = format!("{SHOP}---{PROMETHEUS_SERVICE}");
-    let stage = DemoCluster::open(SandboxConfig::default(), &manifest, SHOP_PODS, "4 deployments").await?;
+    let cluster = DemoCluster::open(SandboxConfig::default(), &manifest, SHOP_PODS, "4 deployments").await?;
     write_stderr(
         "\nIts Prometheus has two weeks of usage. What do the pods need?\n\n    kubectl kapr recommend -n shop\n\n",
     );
-    let (session, margins) = (stage.session(output).await?, Margins::default());
+    let (session, margins) = (cluster.session(output).await?, Margins::default());
     let args = RecommendArgs {
         history: Duration::from_hours(14 * 24),
         request_margin: margins.request,
@@ -37,14 +37,14 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     if output.output.name() != "json" {
         recommend::print_view(&session, &view)?;
     }
-    let file = stage.folder().join("shop.yaml");
+    let file = cluster.folder().join("shop.yaml");
     std::fs::write(&file, recommend::documents(&view))?;
     write_stderr(
         "\nNow the values are saved and rolled out, here with shorter steps:\n\n    \
          kubectl kapr recommend -n shop -o yaml > shop.yaml\n    \
          kubectl kapr rollout -f shop.yaml --analyze auto --verify-startup \\\n        --parallel 3\n\n",
     );
-    stage.gather_metrics().await;
+    cluster.gather_metrics().await;
     let policy = PolicyFlags {
         steps: "1,100%".parse().ok(),
         pause: Some(Duration::from_secs(1).into()),

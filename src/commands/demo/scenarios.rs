@@ -70,7 +70,7 @@ impl Scenario {
 
     /// `None` for scenarios that have their own module.
     pub(crate) fn script(self) -> Option<Script> {
-        let usual = Script {
+        let defaults = Script {
             intro: "",
             values: "app=requests.cpu=250m",
             nodes: vec![NodeConfig::new("node-a", "8", "32Gi"), NodeConfig::new("node-b", "8", "32Gi")],
@@ -87,7 +87,7 @@ impl Scenario {
                 values: "app=requests.cpu=250m,limits.memory=256Mi",
                 epilogue: "Every pod's status shows the new values, no pod was restarted, and no \
                            template was touched.",
-                ..usual
+                ..defaults
             },
             Self::Infeasible => Script {
                 intro: "A recommendation requests 64 CPUs, more than any node of this cluster has.",
@@ -95,7 +95,7 @@ impl Scenario {
                 expected: Exit::RolledBack,
                 epilogue: "The revision is on the deny-list of this workload: the same rollout is refused with \
                            exit code 7 until `kubectl kapr allow` lifts it.",
-                ..usual
+                ..defaults
             },
             Self::Deferred => Script {
                 intro: "The only node is nearly full. Another workload will be scaled down while the \
@@ -104,7 +104,7 @@ impl Scenario {
                 nodes: vec![NodeConfig::new("node-a", "4", "32Gi")],
                 epilogue: "Deferred is not a failure: the kubelet retries the resize until it fits, and the \
                            run waits as long as --deferred-timeout allows.",
-                ..usual
+                ..defaults
             },
             Self::Crash => Script {
                 intro: "The application cannot tolerate the new values: it crashes two seconds after its \
@@ -113,7 +113,7 @@ impl Scenario {
                 expected: Exit::RolledBack,
                 epilogue: "Only the pods of the first step were touched, and each was verified to be back at its old \
                            values.",
-                ..usual
+                ..defaults
             },
             Self::Startup => Script {
                 intro: "The 11 pods use little memory, so a limit of 140Mi looks safe. But the application \
@@ -123,15 +123,15 @@ impl Scenario {
                 expected: Exit::RolledBack,
                 epilogue: "The trial pod was OOM-killed with the new limit and started with the old one. No live \
                            pod was changed, and the revision is denied.",
-                ..usual
+                ..defaults
             },
-            Self::Throttled | Self::NoData => self.analysis_script(usual),
-            Self::Adopt | Self::Persist => self.persistence_script(usual),
+            Self::Throttled | Self::NoData => self.analysis_script(defaults),
+            Self::Adopt | Self::Persist => self.persistence_script(defaults),
         })
     }
 
     /// The scenarios that persist the values.
-    fn persistence_script(self, usual: Script) -> Script {
+    fn persistence_script(self, defaults: Script) -> Script {
         if self == Self::Adopt {
             return Script {
                 intro: "The 11 pods need 250m of CPU, and so does every pod created later. \
@@ -139,7 +139,7 @@ impl Scenario {
                 epilogue: "Where git, Argo CD, Flux or Helm owns the manifest, `kubectl kapr commit` writes the \
                            values there, and `kubectl kapr adopt … -- COMMAND` keeps the pods while they are \
                            delivered. `rollback` also reverts the template.",
-                ..usual
+                ..defaults
             };
         }
         Script {
@@ -148,13 +148,13 @@ impl Scenario {
             epilogue: "No controller was installed: an admission policy in the API server did this. `kubectl kapr \
                        persist status` explains it, `persist clear` removes it, and `kubectl kapr export` \
                        prints the values for the manifest in Git.",
-            ..usual
+            ..defaults
         }
     }
 
     /// The scenarios that query Prometheus.
-    fn analysis_script(self, usual: Script) -> Script {
-        let usual = Script { cpu_limit: "400m", annotations: METRICS_ANNOTATIONS, ..usual };
+    fn analysis_script(self, defaults: Script) -> Script {
+        let defaults = Script { cpu_limit: "400m", annotations: METRICS_ANNOTATIONS, ..defaults };
         if self == Self::NoData {
             return Script {
                 intro: "The limit is raised, which does no harm. But Prometheus stops scraping the pods \
@@ -163,7 +163,7 @@ impl Scenario {
                 expected: Exit::Inconclusive,
                 epilogue: "Missing data is never a pass, but it does not deny the revision either. The run is held \
                            until you run `resume`, `resume --skip-analysis` or `rollback`.",
-                ..usual
+                ..defaults
             };
         }
         Script {
@@ -173,7 +173,7 @@ impl Scenario {
             expected: Exit::RolledBack,
             epilogue: "The throttling was above the threshold, far above the pods that were not resized, \
                        and seen in two non-overlapping windows, so the analysis failed. The revision is denied.",
-            ..usual
+            ..defaults
         }
     }
 }

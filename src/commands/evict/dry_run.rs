@@ -67,13 +67,13 @@ async fn rows(
     dry_run: DryRun,
 ) -> Result<Vec<Row>, ClusterError> {
     let namespace = &session.connection.namespace;
-    let all = PdbList::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
+    let pdbs = PdbList::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
     let mut rows = Vec::new();
     for target in &selected.targets {
         let Some(pod) = selected.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
         let declared = if mode == Mode::Api { &[][..] } else { &pod.responders };
         let responders = in_order(declared);
-        let budgets = all.as_ref().map(|all| all.covering(&pod.labels)).map_err(Clone::clone);
+        let budgets = pdbs.as_ref().map(|pdbs| pdbs.covering(&pod.labels)).map_err(Clone::clone);
         let answer = match dry_run {
             DryRun::Server => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
             DryRun::None | DryRun::Client => None,
@@ -93,7 +93,7 @@ fn table(rows: &[Row], wide: bool, columns: usize) -> String {
 }
 
 impl Row {
-    fn answer_text(&self) -> String {
+    fn response_text(&self) -> String {
         match &self.answer {
             None => String::new(),
             Some(EvictResponse::Accepted) => "would be deleted".to_owned(),
@@ -110,13 +110,13 @@ impl Row {
         let answer = match &self.answer {
             // The BUDGETS column already explains the rejection.
             Some(EvictResponse::Refused { .. }) if is_exhausted && !wide => "blocked".to_owned(),
-            _ => or_dash(self.answer_text()),
+            _ => or_dash(self.response_text()),
         };
         [self.pod.target.name.to_string(), node, responders, self.budget_text(), answer]
     }
 
     fn budget_text(&self) -> String {
-        let word = |budget: &BudgetView| {
+        let describe = |budget: &BudgetView| {
             let BudgetView { name, healthy, needed, allowed, sync_error, .. } = budget;
             if !sync_error.is_empty() {
                 return format!("{name}: {sync_error}");
@@ -124,7 +124,7 @@ impl Row {
             format!("{name}: {allowed} allowed, {healthy} healthy of {needed} needed")
         };
         match &self.budgets {
-            Ok(budgets) => budgets.iter().map(word).collect::<Vec<_>>().join("; "),
+            Ok(budgets) => budgets.iter().map(describe).collect::<Vec<_>>().join("; "),
             Err(message) => format!("not known: {message}"),
         }
     }
@@ -137,7 +137,7 @@ impl Row {
             "responders": self.responders,
             "budgets": self.budgets.as_ref().ok(),
             "budgetsUnknown": self.budgets.as_ref().err(),
-            "answer": self.answer.as_ref().map(|_| self.answer_text()),
+            "answer": self.answer.as_ref().map(|_| self.response_text()),
         })
     }
 }
@@ -191,9 +191,9 @@ mod tests {
         let plain = names.map(|name| row(name, &[], Ok(vec![web()]), None));
         let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
         let answer = Some(EvictResponse::Refused { message, retry_after: None });
-        let moves = Responder { name: "a.example.com/move".into(), priority: 1000 };
+        let responder = Responder { name: "a.example.com/move".into(), priority: 1000 };
         let with_response =
-            [row(names[0], &[moves], Ok(vec![web()]), answer), row(names[1], &[], Ok(Vec::new()), None)];
+            [row(names[0], &[responder], Ok(vec![web()]), answer), row(names[1], &[], Ok(Vec::new()), None)];
         let unknown = [row(names[0], &[], Err("cannot list PodDisruptionBudgets: forbidden".to_owned()), None)];
         let shown = [
             table(&plain, false, 80),

@@ -1,4 +1,5 @@
-//! Warnings about what an eviction loses for good: `emptyDir` data, bare pods and Jobs.
+//! Warnings about permanent losses from an eviction: `emptyDir` data, pods without a controller, and Jobs that would
+//! fail.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +16,13 @@ pub(crate) const MAX_NAMES: usize = 5;
 pub(crate) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<String> {
     let running = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
     let mut out = pod_warnings(&running);
-    let mut of_jobs = BTreeMap::<&str, Vec<&TargetPod>>::new();
+    let mut pods_by_job = BTreeMap::<&str, Vec<&TargetPod>>::new();
     for pod in running {
         if let Some(job) = &pod.job {
-            of_jobs.entry(job).or_default().push(pod);
+            pods_by_job.entry(job).or_default().push(pod);
         }
     }
-    for (name, pods) in of_jobs {
+    for (name, pods) in pods_by_job {
         match jobs::read(&session.connection.read, &session.connection.namespace, name).await {
             Ok(job) => out.extend(job.and_then(|job| job_failure_warning(name, &job, &pods))),
             Err(error) => out.push(format!("Cannot determine whether job/{name} will fail: {error}.")),
@@ -35,15 +36,15 @@ pub(crate) fn names(pods: &[&TargetPod]) -> String {
 }
 
 fn pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
-    let names_where = |is_meant: fn(&TargetPod) -> bool| {
-        let matching = pods.iter().copied().filter(|pod| is_meant(pod)).collect::<Vec<_>>();
+    let names_where = |predicate: fn(&TargetPod) -> bool| {
+        let matching = pods.iter().copied().filter(|pod| predicate(pod)).collect::<Vec<_>>();
         (!matching.is_empty()).then(|| names(&matching))
     };
-    let scratch = names_where(|pod| !pod.empty_dirs.is_empty())
+    let empty_dir_warning = names_where(|pod| !pod.empty_dirs.is_empty())
         .map(|names| format!("The data in emptyDir volumes is lost: {names}."));
-    let unmanaged = names_where(|pod| pod.owner_uid.is_none())
+    let bare_pod_warning = names_where(|pod| pod.owner_uid.is_none())
         .map(|names| format!("These pods have no controller and will not be recreated: {names}."));
-    scratch.into_iter().chain(unmanaged).collect()
+    empty_dir_warning.into_iter().chain(bare_pod_warning).collect()
 }
 
 fn job_failure_warning(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option<String> {

@@ -13,10 +13,7 @@ use jiff::Timestamp;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::budget_warnings as evict_budgets;
-use self::cleanup as evict_leftovers;
-use self::loss_warnings as evict_losses;
-use self::selection::{self as evict_choice, SelectedPods};
+use self::selection::SelectedPods;
 use super::args::formats;
 use super::pipeline::execute::exit_of;
 use super::rollout::DryRun;
@@ -55,7 +52,7 @@ pub struct EvictArgs {
     #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::pods))]
     pub what: Vec<String>,
     /// Label selector of the pods to evict
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "what", value_parser = evict_choice::selector)]
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "what", value_parser = selection::selector)]
     pub selector: Option<String>,
     /// Only pods not at the last run's values
     ///
@@ -112,21 +109,21 @@ pub enum ModeFlag {
 pub async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "evict")?;
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
-    let way = resolve_mode(args.mode, session, &lifecycle).await?;
-    let mut selected = evict_choice::select_pods(args, session, &lifecycle, way.mode).await?;
-    selected.warnings.extend(evict_losses::warnings(session, &selected.pods).await);
-    selected.warnings.extend(evict_budgets::warnings(session, &selected.pods, way.mode).await);
+    let resolved = resolve_mode(args.mode, session, &lifecycle).await?;
+    let mut selected = selection::select_pods(args, session, &lifecycle, resolved.mode).await?;
+    selected.warnings.extend(loss_warnings::warnings(session, &selected.pods).await);
+    selected.warnings.extend(budget_warnings::warnings(session, &selected.pods, resolved.mode).await);
     if args.dry_run != DryRun::None {
         warn(&selected.warnings);
-        return self::dry_run::print_plan(session, &lifecycle, &selected, way.mode, args.dry_run).await;
+        return self::dry_run::print_plan(session, &lifecycle, &selected, resolved.mode, args.dry_run).await;
     }
     if selected.targets.is_empty() {
-        if way.mode != Mode::Api {
-            evict_leftovers::delete_orphaned_requests(session, &lifecycle, &[]).await;
+        if resolved.mode != Mode::Api {
+            cleanup::delete_orphaned_requests(session, &lifecycle, &[]).await;
         }
         // JSON consumers expect a result event.
         if session.output.output.name() == "json" {
-            return execute(args, session, &lifecycle, way, selected).await;
+            return execute(args, session, &lifecycle, resolved, selected).await;
         }
         warn(&selected.warnings);
         write_stderr("no pod to evict\n");
@@ -138,10 +135,10 @@ pub async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     if !confirm(confirmation_prompt(args, session, &selected), args.yes)? {
         return Ok(Exit::Done);
     }
-    if way.mode != Mode::Api {
-        evict_leftovers::delete_orphaned_requests(session, &lifecycle, &selected.targets).await;
+    if resolved.mode != Mode::Api {
+        cleanup::delete_orphaned_requests(session, &lifecycle, &selected.targets).await;
     }
-    execute(args, session, &lifecycle, way, selected).await
+    execute(args, session, &lifecycle, resolved, selected).await
 }
 
 /// The initial mode, and whether drive mode is available as a fallback.
@@ -170,8 +167,11 @@ async fn resolve_mode(
     let namespace = &session.connection.namespace;
     session.preflight().require_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
     if flag != ModeFlag::Auto || mode != Mode::Request {
-        let leaves_it = || Err("--mode request does not fall back to drive mode".to_owned());
-        return Ok(ResolvedEvictMode { mode, fallback: if flag == ModeFlag::Request { leaves_it() } else { Ok(()) } });
+        let no_fallback = || Err("--mode request does not fall back to drive mode".to_owned());
+        return Ok(ResolvedEvictMode {
+            mode,
+            fallback: if flag == ModeFlag::Request { no_fallback() } else { Ok(()) },
+        });
     }
     let missing = missing_permissions(&session.connection.read, namespace, &permissions_to_evict(Mode::Drive)).await?;
     let mode = Mode::initial(is_served, session.version.minor, missing.is_empty());
@@ -201,14 +201,14 @@ async fn execute(
     args: &EvictArgs,
     session: &Session,
     lifecycle: &KubeLifecycle,
-    way: ResolvedEvictMode,
+    resolved: ResolvedEvictMode,
     selected: SelectedPods,
 ) -> CommandResult {
     let screen = session.screen(reporter);
     let (send, stops) = mpsc::unbounded_channel();
     let operator = session.holder.operator.clone();
     let requests = selected.targets.iter().map(|target| PodEviction::new(target.clone(), &operator).request_name);
-    let abort_message = match way.mode {
+    let abort_message = match resolved.mode {
         Mode::Api => "stopped at once".to_owned(),
         Mode::Request | Mode::Drive => {
             let command = withdraw_command(&session.connection, &requests.collect::<Vec<_>>());
@@ -220,7 +220,7 @@ async fn execute(
     let stop = move |signal| drop(send.send(EvictStopReason::Interrupted { signal }));
     let signals = tokio::spawn(signals::forward(screen.clone(), notice, stop, abort_message));
     let clock = ServerClock(session.connection.clone());
-    let by = EvictionRunner {
+    let runner = EvictionRunner {
         lifecycle,
         clock: &clock,
         namespace: session.connection.namespace.clone(),
@@ -229,14 +229,14 @@ async fn execute(
     };
     let spec = EvictionSpec {
         targets: selected.targets,
-        mode: way.mode,
-        fallback: way.fallback,
+        mode: resolved.mode,
+        fallback: resolved.fallback,
         max_unavailable: usize::try_from(args.max_unavailable).ok(),
         deadline: args.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
         stops,
     };
     let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
-    let result = screen.during(Box::pin(by.evict(spec, &mut events))).await;
+    let result = screen.during(Box::pin(runner.evict(spec, &mut events))).await;
     signals.abort();
     screen.finish()?;
     Ok(exit_of(result.exit_code))

@@ -55,12 +55,12 @@ pub(crate) async fn select_pods(
     if let Some(selector) = &args.selector {
         let selection = TargetPodFilter { labels: selector.clone(), name: None };
         let pods = lifecycle.targets(&session.connection.namespace, &selection).await?;
-        let of = format!("the selector {selector}");
+        let description = format!("the selector {selector}");
         let targets = selection::all(&pods);
-        let warnings = warnings_about(session, &pods, &targets).await;
-        return Ok(SelectedPods::new(targets, pods, of, warnings));
+        let warnings = owner_warnings(session, &pods, &targets).await;
+        return Ok(SelectedPods::new(targets, pods, description, warnings));
     }
-    match names(&args.what)? {
+    match pod_names(&args.what)? {
         Some(names) if args.off_target => {
             let message = format!("--off-target requires a workload, not pod/{}", names.join(", pod/"));
             Err(CommandError::usage(message))
@@ -74,13 +74,13 @@ pub(crate) async fn select_pods(
                 return Err(CommandError::usage(format!("{kind:?} is not a supported resource type: {known}")));
             }
             let reference = workload::parse(&args.what, &session.connection.namespace)?;
-            of_workload(args, &reference, session, lifecycle).await
+            by_workload(args, &reference, session, lifecycle).await
         }
     }
 }
 
 /// Parses `pod/NAME…` and `pod NAME…`. Returns `None` if the arguments name a workload.
-fn names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
+fn pod_names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
     let is_pod = |kind: &str| ["pod", "pods", "po"].contains(&kind.to_ascii_lowercase().as_str());
     let Some(first) = words.first() else {
         return Err(CommandError::usage("specify the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME"));
@@ -123,7 +123,7 @@ async fn by_name(
                 CommandError::refused(message).hint(format!("kubectl get pods -n {namespace}"))
             },
         )?;
-    let mut warnings = warnings_about(session, &pods, &targets).await;
+    let mut warnings = owner_warnings(session, &pods, &targets).await;
     warnings.extend(replaced.iter().map(|pod| {
         let name = &pod.name;
         format!("the pod {name} of the interrupted eviction is gone; a new pod has its name and is skipped: run the command again to evict it")
@@ -131,7 +131,7 @@ async fn by_name(
     Ok(SelectedPods::new(targets, pods, format!("{} named", names.len()), warnings))
 }
 
-async fn of_workload(
+async fn by_workload(
     args: &EvictArgs,
     reference: &WorkloadRef,
     session: &Session,
@@ -140,8 +140,8 @@ async fn of_workload(
     let workload = session.workload(reference).await?;
     let selection = TargetPodFilter { labels: workload.selector.clone(), name: None };
     let pods = lifecycle.targets(&reference.namespace, &selection).await?;
-    let own = |pod: &TargetPod| pod.owner_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner));
-    let pods = pods.into_iter().filter(own).collect::<Vec<_>>();
+    let is_owned = |pod: &TargetPod| pod.owner_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner));
+    let pods = pods.into_iter().filter(is_owned).collect::<Vec<_>>();
     let mut targets = selection::all(&pods);
     if !args.off_target {
         let warnings = warnings(session, &workload, &targets).await;
@@ -164,19 +164,19 @@ async fn of_workload(
             .hint(command(next, reference)));
     }
     // Values that an admission policy sets on new pods do not depend on the template.
-    let is_given = record.new_pod_overrides().is_some_and(|given| contains_values(given, &run.target));
+    let is_set_by_policy = record.new_pod_overrides().is_some_and(|overrides| contains_values(overrides, &run.target));
     if !targets.is_empty()
-        && !is_given
+        && !is_set_by_policy
         && let Some(error) = stale_template_error(&workload)
     {
         return Err(error.into());
     }
-    let of = format!("{reference} that are not at revision {}", run.revision);
-    Ok(SelectedPods::new(targets, pods, of, Vec::new()))
+    let description = format!("{reference} that are not at revision {}", run.revision);
+    Ok(SelectedPods::new(targets, pods, description, Vec::new()))
 }
 
 /// [`warnings`] for the workloads that own the selected pods.
-async fn warnings_about(session: &Session, pods: &[TargetPod], selected: &[Target]) -> Vec<String> {
+async fn owner_warnings(session: &Session, pods: &[TargetPod], selected: &[Target]) -> Vec<String> {
     let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     let workload = |pod: &'_ TargetPod| match &pod.controller {
         Some(ControllerRef::Workload(workload)) => Some(workload.clone()),

@@ -1,4 +1,4 @@
-//! Applies the rules of an approval gate to the workloads of a `resume`.
+//! Checks for resuming a fleet that uses manual approval.
 
 use futures::stream::{StreamExt as _, iter};
 
@@ -12,22 +12,23 @@ use crate::core::fleet::approval::{self, Incomplete};
 use crate::error::CommandResult;
 use crate::render::control;
 
-/// If any workload uses manual approval, refuses those whose rollout is incomplete. Returns whether a run is rolling
-/// back: it is resumed, but must not count as a success.
+/// If any workload uses manual approval, refuses those whose rollout is incomplete. Returns whether any run is rolling
+/// back. Such a run is resumed, but must not count as a success.
 pub(super) async fn check(all: &mut [Surveyed<'_>]) -> bool {
-    if !all.iter().any(|one| one.member.uses_approval) {
+    if !all.iter().any(|surveyed| surveyed.member.uses_approval) {
         return false;
     }
-    let assessments = iter(&*all).map(|one| assess(&one.target)).buffered(CONCURRENCY).collect::<Vec<_>>().await;
+    let assessments =
+        iter(&*all).map(|surveyed| assess(&surveyed.target)).buffered(CONCURRENCY).collect::<Vec<_>>().await;
     let mut is_rolling_back = false;
-    for (one, assessment) in all.iter_mut().zip(assessments).filter(|(one, _)| one.refusal().is_none()) {
+    for (surveyed, assessment) in all.iter_mut().zip(assessments).filter(|(surveyed, _)| surveyed.refusal().is_none()) {
         match assessment {
-            Err(error) => one.outcome = Some(failed(&error)),
+            Err(error) => surveyed.outcome = Some(failed(&error)),
             Ok(None) => {}
             Ok(Some(Incomplete::RollingBack)) => is_rolling_back = true,
             Ok(Some(incomplete)) => {
                 let (label, reason) = control::incomplete(incomplete);
-                one.outcome = Some(WorkloadOutcome::new(Exit::Refused, label, reason));
+                surveyed.outcome = Some(WorkloadOutcome::new(Exit::Refused, label, reason));
             }
         }
     }

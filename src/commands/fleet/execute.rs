@@ -47,7 +47,7 @@ impl Reporter for MemberReporter {
 }
 
 pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
-    let (started, is_dry) = (options.started(&all), options.is_dry_run);
+    let (started, is_dry_run) = (options.started(&all), options.is_dry_run);
     let Some(first) = all.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
@@ -56,9 +56,9 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
     let waves = options.waves.map_or_else(|| vec![0; all.len()], |waves| waves.of(&contexts));
     let clusters = contexts.iter().collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>();
     let cluster = |context| clusters.iter().position(|known| **known == context).unwrap_or_default();
-    let places =
+    let slots =
         waves.iter().zip(&contexts).map(|(wave, context)| ScheduleSlot { wave: *wave, cluster: cluster(*context) });
-    let mut fleet = FleetScheduler::new(places, started.parallel, started.max_failed.of(all.len()));
+    let mut scheduler = FleetScheduler::new(slots, started.parallel, started.max_failed.of(all.len()));
     screen.report_now(&FleetEvent::Started(started));
     let mut outcomes = all.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
     for member in 0..all.len() {
@@ -68,28 +68,28 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
     }
     for (member, outcome) in outcomes.iter().enumerate() {
         if let Some(outcome) = outcome {
-            fleet.ended(member, exit_of(outcome.exit_code));
+            scheduler.ended(member, exit_of(outcome.exit_code));
             screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         }
     }
-    if !is_dry {
-        screen.during(schedule(&all, &waves, &mut fleet, &screen, &mut outcomes)).await;
+    if !is_dry_run {
+        screen.during(schedule(&all, &waves, &mut scheduler, &screen, &mut outcomes)).await;
     }
     let not_run = |member: &FleetMember| {
-        let (exit, label) = if is_dry { (Exit::ChangesPending, "planned") } else { (Exit::Refused, "not tried") };
-        WorkloadOutcome::new(exit, label, member.main_warning().filter(|_| is_dry).unwrap_or_default())
+        let (exit, label) = if is_dry_run { (Exit::ChangesPending, "planned") } else { (Exit::Refused, "not tried") };
+        WorkloadOutcome::new(exit, label, member.main_warning().filter(|_| is_dry_run).unwrap_or_default())
     };
     let items = all.into_iter().zip(outcomes);
     let items = items.map(|(surveyed, outcome)| {
         let outcome = outcome.unwrap_or_else(|| not_run(&surveyed.member));
-        let counts = is_dry || outcome.exit_code == 0;
-        let requests_delta = if counts { surveyed.member.requests_delta } else { RequestsDelta::default() };
+        let includes_delta = is_dry_run || outcome.exit_code == 0;
+        let requests_delta = if includes_delta { surveyed.member.requests_delta } else { RequestsDelta::default() };
         FleetItem { member: FleetMember { requests_delta, ..surveyed.member }, outcome }
     });
     let items = items.collect::<Vec<_>>();
     let requests_delta = items.iter().fold(RequestsDelta::default(), |sum, item| sum.plus(item.member.requests_delta));
-    let exit = match fleet.exit() {
-        _ if is_dry => Exit::Done,
+    let exit = match scheduler.exit() {
+        _ if is_dry_run => Exit::Done,
         Exit::Done if options.is_partial => Exit::PartiallyDone,
         exit => exit,
     };
@@ -102,7 +102,7 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
 async fn schedule(
     all: &[Surveyed<'_>],
     waves: &[usize],
-    fleet: &mut FleetScheduler,
+    scheduler: &mut FleetScheduler,
     screen: &Screen<FleetEvent>,
     outcomes: &mut [Option<WorkloadOutcome>],
 ) {
@@ -118,9 +118,9 @@ async fn schedule(
     let last_wave = waves.iter().max().copied().unwrap_or_default();
     loop {
         if let Some(signal) = *stopped.borrow() {
-            fleet.stop(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
+            scheduler.stop(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
         }
-        while let Some(member) = fleet.start_next() {
+        while let Some(member) = scheduler.start_next() {
             let wave = waves[member];
             if last_wave > 0 && current_wave.replace(wave) != Some(wave) {
                 let size = waves.iter().filter(|other| **other == wave).count();
@@ -142,16 +142,17 @@ async fn schedule(
             });
         }
         let Some((member, outcome)) = running.next().await else { break };
-        fleet.ended(member, exit_of(outcome.exit_code));
+        scheduler.ended(member, exit_of(outcome.exit_code));
         screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         outcomes[member] = Some(outcome);
-        if fleet.is_budget_exceeded() && !std::mem::replace(&mut is_budget_reported, true) {
+        if scheduler.is_budget_exceeded() && !std::mem::replace(&mut is_budget_reported, true) {
             screen.report_now(&FleetEvent::BudgetExceeded);
         }
     }
     signals.abort();
 }
 
+/// With waves of contexts, the outcome of a workload that an earlier wave blocks.
 fn promotion_blocker(
     member: usize,
     all: &[Surveyed<'_>],
@@ -170,7 +171,7 @@ fn promotion_blocker(
 /// How long a workload that has not started waits for an unreachable API server.
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Runs preflight only now, because the survey may be hours old.
+/// Runs one workload. Preflight is repeated first, because the survey may be hours old.
 async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSignal) -> CommandResult<WorkloadOutcome> {
     let (session, deadline) = (target.session, Instant::now() + OUTAGE_TIMEOUT);
     let screen = Screen::new(Box::new(reporter), session.clock);
@@ -199,8 +200,9 @@ async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSig
     // The fleet's prompt names no lease holder, so only --supersede takes over.
     let confirmation = target.consent().resolve(true, None);
     let gate = DeployGate::default();
-    let stage = RunEnvironment { screen, deploy_gate: &gate, in_flight: Some(&session.in_flight), stop: Some(stop) };
-    let result = Box::pin(execute_run_in(session, RunTask { confirmation, ..task }, stage)).await;
+    let environment =
+        RunEnvironment { screen, deploy_gate: &gate, in_flight: Some(&session.in_flight), stop: Some(stop) };
+    let result = Box::pin(execute_run_in(session, RunTask { confirmation, ..task }, environment)).await;
     session.in_flight.set(target.workload(), BTreeMap::new());
     Ok(WorkloadOutcome::of(&result?))
 }

@@ -27,7 +27,7 @@ use crate::render::rollout::checks::fleet_warnings;
 use crate::render::term::text::plural;
 
 /// The number of refused workloads that the prompt names.
-const MAX_NAMED: usize = 3;
+const MAX_LISTED_REFUSALS: usize = 3;
 
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Many workloads at once")]
@@ -82,10 +82,10 @@ pub struct Options<'a> {
     /// The first words of the prompt.
     action: &'static str,
     /// The prompt's description of workloads that need no change.
-    unchanged: &'static str,
+    unchanged_label: &'static str,
     yes: bool,
     is_dry_run: bool,
-    /// The exit code is 8 even if every workload succeeds, such as when a cluster was skipped.
+    /// Exit with 8 even if every workload succeeds, for example because a cluster was skipped.
     is_partial: bool,
 }
 
@@ -96,7 +96,7 @@ impl<'a> Options<'a> {
             max_failed: args.fleet.max_failed.unwrap_or_default(),
             waves: args.fleet.waves.as_ref(),
             action: "Resize",
-            unchanged: "already at the values",
+            unchanged_label: "already at the values",
             yes: args.yes,
             is_dry_run: args.dry_run != DryRun::None,
             is_partial,
@@ -114,7 +114,7 @@ impl<'a> Options<'a> {
                 ControlAction::RollBack => "Roll back",
                 ControlAction::Abort => "Abort the runs on",
             },
-            unchanged: "with nothing to do",
+            unchanged_label: "with nothing to do",
             yes: request.args.yes,
             is_dry_run: false,
             is_partial: false,
@@ -124,8 +124,8 @@ impl<'a> Options<'a> {
     /// The first event of the fleet.
     fn started(self, all: &[Surveyed<'_>]) -> FleetStarted {
         FleetStarted {
-            members: all.iter().map(|one| one.member.clone()).collect(),
-            parallel: self.parallel.of(all.iter().filter(|one| one.is_pending()).count()),
+            members: all.iter().map(|surveyed| surveyed.member.clone()).collect(),
+            parallel: self.parallel.of(all.iter().filter(|surveyed| surveyed.is_pending()).count()),
             max_failed: self.max_failed,
         }
     }
@@ -136,8 +136,9 @@ pub async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options
     let is_partial = approval::check(&mut all).await || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut all);
     if let Some(Waves::Shares(_)) = options.waves {
-        // A rerun keeps the workloads of its first waves. One that failed is replaced, so that the wave still tests something.
-        all.sort_by_key(|one| !one.member.is_started);
+        // A rerun puts the same workloads in its first waves, except failed ones, so that each wave still tests
+        // something.
+        all.sort_by_key(|surveyed| !surveyed.member.is_started);
     }
     let has_work = !options.is_dry_run && all.iter().any(Surveyed::is_pending);
     if has_work && !confirm(prompt(&all, options), options.yes)? {
@@ -149,9 +150,9 @@ pub async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options
 /// Prints the plans as one table, highest risk first.
 pub async fn plan(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult<PlanSummary> {
     let mut all = survey(targets, clusters).await;
-    all.sort_by_key(|one| Reverse(one.member.risk()));
+    all.sort_by_key(|surveyed| Reverse(surveyed.member.risk()));
     let summary = PlanSummary {
-        is_refused: options.is_partial || all.iter().any(|one| one.refusal().is_some()),
+        is_refused: options.is_partial || all.iter().any(|surveyed| surveyed.refusal().is_some()),
         has_changes: all.iter().any(Surveyed::is_pending),
     };
     execute(all, options).await?;
@@ -162,12 +163,12 @@ pub async fn plan(targets: Vec<Target<'_>>, clusters: &Clusters, options: Option
 pub async fn pending(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
     let mut all = survey(targets, clusters).await;
     sort_for_execution(&mut all);
-    let warnings = all.iter().filter_map(|one| {
-        let workload = &one.member.workload;
-        Some(format!("skipped: {workload} in {}: {}", workload.namespace, one.refusal()?))
+    let warnings = all.iter().filter_map(|surveyed| {
+        let workload = &surveyed.member.workload;
+        Some(format!("skipped: {workload} in {}: {}", workload.namespace, surveyed.refusal()?))
     });
     let warnings = warnings.collect();
-    let specs = all.into_iter().filter(Surveyed::is_pending).filter_map(|one| match one.target.operation {
+    let specs = all.into_iter().filter(Surveyed::is_pending).filter_map(|surveyed| match surveyed.target.operation {
         Operation::Rollout(_, spec) => Some(*spec),
         Operation::Control(..) => None,
     });
@@ -179,17 +180,19 @@ fn sort_for_execution(all: &mut [Surveyed<'_>]) {
 }
 
 fn prompt(all: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
-    let pending = all.iter().filter(|one| one.is_pending()).map(|one| &one.member).collect::<Vec<_>>();
+    let pending =
+        all.iter().filter(|surveyed| surveyed.is_pending()).map(|surveyed| &surveyed.member).collect::<Vec<_>>();
     let distinct = |of: fn(&FleetMember) -> Option<&str>| {
         let names = pending.iter().filter_map(|member| of(member)).collect::<BTreeSet<_>>();
         names.into_iter().collect::<Vec<_>>().join(", ")
     };
-    let refused = all.iter().filter_map(|one| Some(format!("{}: {}", one.member.workload, one.refusal()?)));
+    let refused =
+        all.iter().filter_map(|surveyed| Some(format!("{}: {}", surveyed.member.workload, surveyed.refusal()?)));
     let refused = refused.collect::<Vec<_>>();
     let unchanged = all.len() - pending.len() - refused.len();
     let budget = match options.max_failed {
         MaxFailed::Percent(100) => String::new(),
-        most => format!("; no further workload starts once more than {most} have failed"),
+        max_failed => format!("; no further workload starts once more than {max_failed} have failed"),
     };
     let title = format!(
         "{} {} of {} in {} of context {}{}.",
@@ -202,10 +205,14 @@ fn prompt(all: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
             pending.iter().fold(RequestsDelta::default(), |sum, member| sum.plus(member.requests_delta))
         ),
     );
-    let more = (refused.len() > MAX_NAMED).then(|| format!("and {} more", refused.len() - MAX_NAMED));
+    let more =
+        (refused.len() > MAX_LISTED_REFUSALS).then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS));
     Prompt::new(title)
         .field("parallel", format!("{} at a time{budget}", options.parallel.of(pending.len())))
-        .fields("skipped", (unchanged > 0).then(|| format!("{} {}", plural(unchanged, "workload"), options.unchanged)))
-        .fields("refused", refused.into_iter().take(MAX_NAMED).chain(more))
+        .fields(
+            "skipped",
+            (unchanged > 0).then(|| format!("{} {}", plural(unchanged, "workload"), options.unchanged_label)),
+        )
+        .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more))
         .warnings(fleet_warnings(pending.iter().copied()))
 }

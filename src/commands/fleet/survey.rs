@@ -46,7 +46,9 @@ enum Status {
 /// Surveys the targets in their order. With several clusters, a workload may be missing from some of them.
 pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) -> Vec<Surveyed<'a>> {
     for session in &clusters.sessions {
-        session.start_informers(targets.iter().filter(|one| std::ptr::eq(one.session, session)).map(Target::workload));
+        session.start_informers(
+            targets.iter().filter(|target| std::ptr::eq(target.session, session)).map(Target::workload),
+        );
     }
     let (total, histories) = (targets.len(), plan::read_histories(&targets).await);
     let inspect = |(target, history): (Target<'a>, HistoryResult)| async move {

@@ -11,7 +11,7 @@ use clap::{Arg, Command};
 use super::args::formats;
 
 /// The help template, with examples before usage and flags.
-const PAGE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
+const HELP_TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
 /// The flags that `-h` shows for commands with too many for one screen. `--help` shows all.
 const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
@@ -47,11 +47,12 @@ pub fn with_help_layout(command: Command) -> Command {
 }
 
 fn apply_layout(command: Command, path: &str, output: Option<&Arg>) -> Command {
-    let mut command = examples_first(command).help_template(PAGE).args(output.map(|arg| output_flag(arg, path)));
+    let mut command =
+        examples_first(command).help_template(HELP_TEMPLATE).args(output.map(|arg| output_flag(arg, path)));
     if let Some((_, short_flags)) = SHORT_HELP_FLAGS.iter().find(|(name, _)| *name == path) {
         command = command.mut_args(|arg| {
-            let is_rare = !short_flags.contains(&arg.get_id().as_str());
-            arg.hide_short_help(is_rare)
+            let is_hidden = !short_flags.contains(&arg.get_id().as_str());
+            arg.hide_short_help(is_hidden)
         });
     }
     command.mut_subcommands(|subcommand| {

@@ -13,7 +13,7 @@ use crate::commands::completion;
 use crate::core::exit;
 
 /// The man page directory.
-const MANUAL: &str = "docs/man";
+const MAN_DIR: &str = "docs/man";
 
 /// Regenerate the repository's generated files
 #[derive(Args, Clone, Debug)]
@@ -39,12 +39,12 @@ pub fn run(args: &ReferenceArgs, command: Command) -> io::Result<Vec<PathBuf>> {
         std::fs::write(&path, content)?;
         written.push(path);
     }
-    completion::make_executable(&args.dir.join(COMPLETIONS).join(completion::SHIM))?;
+    completion::make_executable(&args.dir.join(COMPLETIONS_DIR).join(completion::SHIM))?;
     Ok(written)
 }
 
 /// The completion script directory.
-const COMPLETIONS: &str = "completions";
+const COMPLETIONS_DIR: &str = "completions";
 
 /// The generated files, by path relative to the repository root.
 pub fn generated(command: Command) -> io::Result<BTreeMap<PathBuf, String>> {
@@ -52,15 +52,15 @@ pub fn generated(command: Command) -> io::Result<BTreeMap<PathBuf, String>> {
         (PathBuf::from("docs/reference/cli.md"), cli_reference(command.clone())),
         (PathBuf::from("docs/reference/exit-codes.md"), exit::reference()),
         (PathBuf::from("docs/rbac.yaml"), reference_yaml()),
-        (Path::new(COMPLETIONS).join(completion::SHIM), completion::SHIM_SCRIPT.to_owned()),
+        (Path::new(COMPLETIONS_DIR).join(completion::SHIM), completion::SHIM_SCRIPT.to_owned()),
     ]);
     for shell in ["bash", "zsh", "fish"] {
-        let name = Path::new(COMPLETIONS).join(format!("{}.{shell}", completion::BINARY));
+        let name = Path::new(COMPLETIONS_DIR).join(format!("{}.{shell}", completion::BINARY));
         files.insert(name, completion::registration(shell)?);
     }
     let mut command = command.disable_help_subcommand(true);
     command.build();
-    add_pages(&command, &mut files)?;
+    add_man_pages(&command, &mut files)?;
     Ok(files)
 }
 
@@ -79,21 +79,21 @@ pub fn stale(command: Command, root: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Man pages of commands that no longer exist.
 fn obsolete_pages(files: &BTreeMap<PathBuf, String>, root: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(root.join(MANUAL)).into_iter().flatten().flatten();
-    let paths = entries.map(|entry| Path::new(MANUAL).join(entry.file_name()));
+    let entries = std::fs::read_dir(root.join(MAN_DIR)).into_iter().flatten().flatten();
+    let paths = entries.map(|entry| Path::new(MAN_DIR).join(entry.file_name()));
     paths.filter(|path| !files.contains_key(path)).map(|path| root.join(path)).collect()
 }
 
-fn add_pages(command: &Command, files: &mut BTreeMap<PathBuf, String>) -> io::Result<()> {
+fn add_man_pages(command: &Command, files: &mut BTreeMap<PathBuf, String>) -> io::Result<()> {
     // clap_mangen omits the help of options that are hidden from `-h`.
     let examples = command.get_before_long_help().cloned();
     let page = command.clone().mut_args(|arg| arg.hide_short_help(false)).after_help(Resettable::from(examples));
     let page = clap_mangen::Man::new(page);
     let mut text = Vec::new();
     page.render(&mut text)?;
-    let name = Path::new(MANUAL).join(page.get_filename());
+    let name = Path::new(MAN_DIR).join(page.get_filename());
     files.insert(name, String::from_utf8_lossy(&text).into_owned());
-    visible_subcommands(command).try_for_each(|subcommand| add_pages(subcommand, files))
+    visible_subcommands(command).try_for_each(|subcommand| add_man_pages(subcommand, files))
 }
 
 fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
@@ -108,7 +108,7 @@ pub fn cli_reference(command: Command) -> String {
         "# Command reference\n\nGenerated from the program; do not edit. `cargo run -- reference` regenerates it.\n",
     );
     add_section(&command, 2, &mut text);
-    let globals: Vec<&Arg> = visible(&command).filter(|arg| arg.is_global_set()).collect();
+    let globals: Vec<&Arg> = visible_arguments(&command).filter(|arg| arg.is_global_set()).collect();
     if !globals.is_empty() {
         text.push_str("\n## Global flags\n\nThese flags may appear before or after the subcommand.\n\n");
         for arg in globals {
@@ -126,7 +126,7 @@ fn add_section(command: &Command, level: usize, text: &mut String) {
     }
     let usage = command.clone().render_usage().to_string();
     push(text, format_args!("```\n{}\n```\n", usage.trim_start_matches("Usage: ")));
-    let own: Vec<&Arg> = visible(command).filter(|arg| !arg.is_global_set()).collect();
+    let own: Vec<&Arg> = visible_arguments(command).filter(|arg| !arg.is_global_set()).collect();
     if !own.is_empty() {
         text.push('\n');
         for arg in own {
@@ -144,14 +144,14 @@ fn add_section(command: &Command, level: usize, text: &mut String) {
     }
 }
 
-fn visible(command: &Command) -> impl Iterator<Item = &Arg> {
+fn visible_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_id() != "help" && arg.get_id() != "version")
 }
 
 fn add_argument(arg: &Arg, text: &mut String) {
-    push(text, format_args!("- `{}`", form(arg)));
+    push(text, format_args!("- `{}`", syntax(arg)));
     if let Some(help) = arg.get_long_help().or_else(|| arg.get_help()) {
-        push(text, format_args!(": {}", sentences(&help.to_string())));
+        push(text, format_args!(": {}", join_paragraphs(&help.to_string())));
     }
     let values: Vec<String> = arg
         .get_possible_values()
@@ -170,13 +170,13 @@ fn add_argument(arg: &Arg, text: &mut String) {
 }
 
 /// Joins a help text's paragraphs into one line. The first paragraph has no final period.
-fn sentences(help: &str) -> String {
+fn join_paragraphs(help: &str) -> String {
     let paragraphs = help.split("\n\n").map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "));
     paragraphs.collect::<Vec<_>>().join(". ")
 }
 
 /// `-n, --namespace NAME`, or `<WORKLOAD>...` for a positional argument.
-fn form(arg: &Arg) -> String {
+fn syntax(arg: &Arg) -> String {
     let names: Vec<String> = arg
         .get_short()
         .map(|short| format!("-{short}"))
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_written_and_then_fresh() {
+    fn generated_files_are_stale_until_written() {
         let dir = tempfile::tempdir().unwrap();
         let expected = [
             "completions/kubectl-kapr.bash",

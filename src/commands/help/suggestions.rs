@@ -1,4 +1,5 @@
-//! Suggestions for verbs from other tools. Edit distance alone would suggest `sandbox` for `undo`.
+//! Accepts familiar kubectl syntax, and suggests commands for the verbs of other tools. Edit distance alone would
+//! suggest `sandbox` for `undo`.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,4 @@
-//! The check before local credentials are sent to a Prometheus that a record or a downloaded recommendation names.
+//! Asks for consent before local credentials are sent to a Prometheus from a record or a downloaded recommendation.
 
 use std::sync::LazyLock;
 

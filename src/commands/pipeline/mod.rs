@@ -182,7 +182,7 @@ impl Target<'_> {
         Ok(exit)
     }
 
-    /// A JSON stream ends with its result, and a CI job may have an unattended terminal.
+    /// No prompt with JSON output, which must end with its result, or in CI, where a terminal may be unattended.
     fn prompts_for_approval(&self) -> bool {
         can_prompt() && self.session.mode().output == OutputFlag::Text && !is_env_set("CI")
     }
@@ -212,8 +212,8 @@ impl Target<'_> {
     }
 }
 
-/// Runs the targets one after another, and stops at the first that does not succeed. Without a prompt, a target that awaits
-/// approval does not block the others, so that one `resume -f` approves a step of each.
+/// Runs the targets one after another, and stops at the first that does not succeed. If approval cannot be prompted
+/// for, a paused target does not block the others, so that one `resume -f` approves a step of each.
 pub async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
     let mut worst = Exit::Done;
     for target in targets {

@@ -32,7 +32,7 @@ pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandR
     Ok(())
 }
 
-/// Returns once the source has changed and the run has been told to stop.
+/// Polls the source. Returns once it has changed and the run has been told to stop.
 async fn follow(args: &RolloutArgs, session: &Session, current: &RunSpec, newer: &NewerRecommendation, run: RunHandle) {
     let mut last_error = String::new();
     loop {
@@ -63,9 +63,9 @@ async fn poll_source(args: &RolloutArgs, session: &Session, current: &RunSpec) -
     // No prompt may interrupt the run.
     let mut args = RolloutArgs { yes: true, ..args.clone() };
     args.recommendation.source.quiet = true;
-    let all = args.load(session).await?;
+    let specs = args.load(session).await?;
     let workload = &current.recommendation.workload;
-    let next = all.into_iter().find(|one| one.recommendation.workload == *workload);
+    let next = specs.into_iter().find(|spec| spec.recommendation.workload == *workload);
     let Some(next) = next.filter(|next| next.recommendation != current.recommendation) else { return Ok(None) };
     // Do not stop a healthy run for a recommendation that would be rejected.
     let report = session.preflight().check(&next, PreflightDepth::Run).await?;

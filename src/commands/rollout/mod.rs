@@ -1,4 +1,4 @@
-//! `kubectl kapr rollout`.
+//! `kubectl kapr rollout`: its arguments, preflight and confirmation prompt. `pipeline` executes the run.
 
 pub mod follow;
 
@@ -7,7 +7,6 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use tokio::time::Instant;
 
-use self::follow as commands_follow;
 use super::args::formats;
 use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
 use super::args::recommendation::RecommendationArgs;
@@ -133,7 +132,7 @@ pub async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> 
 pub async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
     let (targets, is_partial) = args.resolve(clusters).await?;
     if args.follow {
-        commands_follow::expect_followable(args, targets.len())?;
+        follow::expect_followable(args, targets.len())?;
     }
     match &targets[..] {
         _ if args.fleet.is_set() => {
@@ -141,7 +140,7 @@ pub async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
         }
         _ if args.dry_run != DryRun::None => plan::print_each(&targets).await.map(|_| Exit::Done),
         [Target { session, operation: Operation::Rollout(_, spec) }] if args.follow => {
-            commands_follow::run(args, session, (**spec).clone()).await
+            follow::run(args, session, (**spec).clone()).await
         }
         _ => run_in_sequence(&targets).await,
     }

@@ -50,15 +50,15 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
     let now = session.clock.now();
     let mut entries = history_entries(&record, &holder, now);
     if let Some(number) = args.run {
-        let known = entries.iter().map(|entry| entry.summary.started.run.to_string()).collect::<Vec<_>>();
+        let recorded_runs = entries.iter().map(|entry| entry.summary.started.run.to_string()).collect::<Vec<_>>();
         entries.retain(|entry| entry.summary.started.run == number);
         if entries.is_empty() {
-            let kept = if known.is_empty() {
+            let detail = if recorded_runs.is_empty() {
                 "none is recorded".to_owned()
             } else {
-                format!("recorded runs are {}", known.join(", "))
+                format!("recorded runs are {}", recorded_runs.join(", "))
             };
-            return Err(CommandError::refused(format!("{reference} has no run {number}: {kept}")));
+            return Err(CommandError::refused(format!("{reference} has no run {number}: {detail}")));
         }
     }
     let table = |wide: bool, columns| match (args.run, entries.first()) {
@@ -66,9 +66,9 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
             write_stderr(&format!("no run of {reference} is recorded\n"));
             String::new()
         }
-        (Some(_), Some(one)) => {
+        (Some(_), Some(entry)) => {
             let columns = if wide { usize::MAX } else { columns };
-            history::detail(&reference, one, &record, columns, now)
+            history::detail(&reference, entry, &record, columns, now)
         }
         (None, Some(_)) => session.output.list(history::table(&entries, wide, columns, now)),
     };
@@ -110,8 +110,8 @@ pub struct WorkloadRecord {
 pub async fn read_workload_record(session: &Session, reference: &WorkloadRef) -> CommandResult<WorkloadRecord> {
     let Some(workload) = session.find(reference).await? else {
         let records = session.store.list(Some(&reference.namespace)).await?;
-        let left = records.into_iter().find(|(owner, _)| owner.workload == *reference);
-        let Some((_, stored)) = left else { return Err(not_found(session, reference).await) };
+        let orphaned = records.into_iter().find(|(owner, _)| owner.workload == *reference);
+        let Some((_, stored)) = orphaned else { return Err(not_found(session, reference).await) };
         write_stderr(&format!("{reference} was deleted; showing its remaining record\n"));
         return Ok(WorkloadRecord { record: stored?.record, holder: LeaseHolder::Vacant });
     };

@@ -9,7 +9,6 @@ use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
 
 use self::contexts::{combined_exit, warn_failed};
-use self::watch as status_watch;
 use super::args::formats;
 use super::args::global::OutputFormat;
 use super::args::workload::{OptionalWorkloadArg, full_name};
@@ -51,7 +50,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "status")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
         return if args.watch {
-            status_watch::watch_records(session, args.all_namespaces).await
+            watch::watch_records(session, args.all_namespaces).await
         } else {
             list(args, std::slice::from_ref(session)).await
         };
@@ -67,7 +66,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     };
     let status = reader.get(&workload).await?;
     if args.watch && status.record.active().is_some() {
-        return status_watch::watch_workload(session, &reader, workload).await;
+        return watch::watch_workload(session, &reader, workload).await;
     }
     print_status(session, &status)
 }
@@ -108,17 +107,17 @@ fn name_line(workload: &WorkloadRef) -> String {
 pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
     let first = &sessions[0];
     formats::expect(&first.output.output, "status")?;
-    let (mut all, mut failed) = (Vec::new(), Vec::new());
+    let (mut records, mut failed) = (Vec::new(), Vec::new());
     let results = join_all(sessions.iter().map(|session| async {
         let mut rows = list_records(session, args.all_namespaces).await?;
         read_managers(session, &mut rows).await;
         CommandResult::Ok(rows)
     }))
     .await;
-    for (session, found) in sessions.iter().zip(results) {
+    for (session, result) in sessions.iter().zip(results) {
         let context = session.connection.context.clone().filter(|_| sessions.len() > 1);
-        match found {
-            Ok(found) => all.extend(found.into_iter().map(|row| StatusRow { context: context.clone(), ..row })),
+        match result {
+            Ok(rows) => records.extend(rows.into_iter().map(|row| StatusRow { context: context.clone(), ..row })),
             Err(error) if sessions.len() > 1 => {
                 warn_failed(session, &error);
                 failed.push(error);
@@ -127,7 +126,6 @@ pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
         }
     }
     let exit = combined_exit(failed, sessions)?;
-    let records = all;
     let text = |_, _| {
         if first.output.output == OutputFormat::Name {
             return records.iter().map(|row| name_line(&row.workload)).collect();
@@ -143,19 +141,20 @@ pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
 }
 
 /// The message for an empty list.
-pub fn none_recorded(session: &Session, all: bool) -> String {
-    let place = if all { String::new() } else { format!(" in namespace {:?}", session.connection.namespace) };
-    format!("no runs are recorded{place}")
+pub fn none_recorded(session: &Session, all_namespaces: bool) -> String {
+    let scope =
+        if all_namespaces { String::new() } else { format!(" in namespace {:?}", session.connection.namespace) };
+    format!("no runs are recorded{scope}")
 }
 
-pub fn table(session: &Session, records: &[StatusRow], all: bool) -> String {
+pub fn table(session: &Session, records: &[StatusRow], all_namespaces: bool) -> String {
     let wide = session.output.output.name() == "wide";
-    session.output.list(list::table(records, all, wide, columns(), session.clock.now()))
+    session.output.list(list::table(records, all_namespaces, wide, columns(), session.clock.now()))
 }
 
 /// Every record, with the lease of those that have an unfinished run.
-pub async fn list_records(session: &Session, all: bool) -> CommandResult<Vec<StatusRow>> {
-    let namespace = (!all).then_some(session.connection.namespace.as_str());
+pub async fn list_records(session: &Session, all_namespaces: bool) -> CommandResult<Vec<StatusRow>> {
+    let namespace = (!all_namespaces).then_some(session.connection.namespace.as_str());
     let records = session.store.list(namespace).await?;
     let rows = records.into_iter().map(|(owner, stored)| async move {
         let is_active = stored.as_ref().is_ok_and(|stored| stored.record.active().is_some());
@@ -176,7 +175,7 @@ pub async fn list_records(session: &Session, all: bool) -> CommandResult<Vec<Sta
 /// The number of workloads that are read concurrently.
 const CONCURRENCY: usize = 16;
 
-/// Reads the workloads for which the list would suggest `adopt`, which is refused if another tool manages the manifest.
+/// Sets `managed_by` in the rows that would suggest `adopt`, which is refused if another tool manages the manifest.
 pub async fn read_managers(session: &Session, rows: &mut [StatusRow]) {
     let suggests_adopt = |row: &&mut StatusRow| {
         let run = row.record.as_ref().ok().and_then(|record| record.run.as_ref());

@@ -43,7 +43,7 @@ pub async fn watch_workload(session: &Session, reader: &KubeReader<'_>, workload
 async fn watch_as_documents(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
     let (context, yaml) = (session.connection.context.as_deref(), session.output.output == OutputFormat::Yaml);
     let mut printed = None;
-    let mut failed = None;
+    let mut print_error = None;
     let mut show = |status: &Status, now: Timestamp, _: Option<&WorkloadView>| {
         let view = StatusView { context, status, now };
         let mut compared = json::json(&view);
@@ -58,14 +58,14 @@ async fn watch_as_documents(session: &Session, reader: &KubeReader<'_>, workload
                 Ok(value.to_compact_json())
             };
             if let Err(error) = text.and_then(|text| print(&text)) {
-                failed = Some(error);
+                print_error = Some(error);
                 return ControlFlow::Break(());
             }
         }
         if status.record.active().is_none() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
     let ended = until_interrupt(Box::pin(reader.watch(workload, &mut show))).await?;
-    failed.map_or(Ok(ended), Err)
+    print_error.map_or(Ok(ended), Err)
 }
 
 /// Shows the same view as the process that drives the run.
@@ -93,8 +93,8 @@ async fn watch_as_events(session: &Session, reader: &KubeReader<'_>, workload: W
     };
     let ended = screen.during(until_interrupt(Box::pin(reader.watch(workload, &mut show)))).await;
     let finished = screen.finish();
-    if let Some(why) = gone_reason {
-        write_stderr(&format!("{}\n", crate::render::term::text::sanitize(&why)));
+    if let Some(reason) = gone_reason {
+        write_stderr(&format!("{}\n", crate::render::term::text::sanitize(&reason)));
     }
     let exit = ended?;
     finished?;
@@ -123,7 +123,7 @@ async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine
 /// Lists the records of one or all namespaces, then prints each one that changes.
 pub async fn watch_records(session: &Session, all_namespaces: bool) -> CommandResult {
     let mut printed = std::collections::BTreeMap::new();
-    let (mut first, mut is_waiting) = (true, false);
+    let (mut needs_header, mut is_waiting) = (true, false);
     loop {
         let mut records = super::list_records(session, all_namespaces).await?;
         records.retain(|row| {
@@ -131,15 +131,15 @@ pub async fn watch_records(session: &Session, all_namespaces: bool) -> CommandRe
             printed.insert(row.workload.clone(), value.clone()) != Some(value)
         });
         super::read_managers(session, &mut records).await;
-        if first && records.is_empty() && !std::mem::replace(&mut is_waiting, true) {
+        if needs_header && records.is_empty() && !std::mem::replace(&mut is_waiting, true) {
             write_stderr(&format!(
                 "{}; waiting for one (Ctrl-C to stop)\n",
                 super::none_recorded(session, all_namespaces)
             ));
         }
         if !records.is_empty() {
-            print(&rows(session, &records, all_namespaces, first)?)?;
-            first = false;
+            print(&rows(session, &records, all_namespaces, needs_header)?)?;
+            needs_header = false;
         }
         tokio::select! {
             () = tokio::time::sleep(LIST_INTERVAL) => {}
@@ -148,7 +148,12 @@ pub async fn watch_records(session: &Session, all_namespaces: bool) -> CommandRe
     }
 }
 
-fn rows(session: &Session, records: &[list::StatusRow], all_namespaces: bool, first: bool) -> CommandResult<String> {
+fn rows(
+    session: &Session,
+    records: &[list::StatusRow],
+    all_namespaces: bool,
+    needs_header: bool,
+) -> CommandResult<String> {
     match session.output.output {
         OutputFormat::Json => Ok(records.iter().flat_map(|row| [list::item(row).to_string(), "\n".into()]).collect()),
         OutputFormat::Yaml => Err(CommandError::usage("-w without a workload requires -o table, wide or json")),
@@ -159,7 +164,11 @@ fn rows(session: &Session, records: &[list::StatusRow], all_namespaces: bool, fi
         | OutputFormat::Html
         | OutputFormat::Markdown => {
             let table = super::table(session, records, all_namespaces);
-            Ok(if first || session.output.no_headers { table } else { table.split_inclusive('\n').skip(1).collect() })
+            Ok(if needs_header || session.output.no_headers {
+                table
+            } else {
+                table.split_inclusive('\n').skip(1).collect()
+            })
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::render::format::jsonpath;
 use crate::render::term::text::{sanitize, sanitize_json, wrap_hanging_lines};
 
 /// Prints `value` in the selected format, or `text` for table formats. `text` receives whether `-o wide` is set and the
-/// terminal width. If there is nothing to show, it reports that on stderr and returns an empty string.
+/// terminal width. If there is nothing to show, `text` must say so on stderr and return an empty string.
 pub fn show<'a, D: Into<Document<'a>>>(
     session: &Session,
     value: impl FnOnce() -> D,
@@ -30,7 +30,7 @@ pub fn document<'a, D: Into<Document<'a>>>(
     value: impl FnOnce() -> D,
 ) -> CommandResult<Option<String>> {
     match format {
-        OutputFormat::Json => Ok(Some(escaped(&value().into()))),
+        OutputFormat::Json => Ok(Some(escaped_json(&value().into()))),
         OutputFormat::Yaml => yaml(&value().into()).map(Some),
         OutputFormat::JsonPath(template) => {
             let text = jsonpath::print(template, &value().into().to_value());
@@ -50,7 +50,7 @@ fn escape_controls(text: &str) -> String {
 }
 
 /// Serializes as JSON with terminal control characters escaped.
-fn escaped(value: &Document<'_>) -> String {
+fn escaped_json(value: &Document<'_>) -> String {
     let text = value.to_pretty_json();
     if let Cow::Owned(escaped) = sanitize_json(&text) { escaped } else { text }
 }
@@ -59,7 +59,7 @@ pub fn yaml(value: &Document<'_>) -> CommandResult<String> {
     let text = serde_saphyr::to_string(value).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     // If the YAML contains control characters, print escaped JSON, which is also valid YAML.
     let plain = text.lines().all(|line| sanitize(line) == line);
-    Ok(if plain { text } else { escaped(value) })
+    Ok(if plain { text } else { escaped_json(value) })
 }
 
 /// The writer for a run's summary. Lines are wrapped only on a terminal.

@@ -69,7 +69,7 @@ pub fn update(done: usize, total: usize) {
     }
 }
 
-/// Removes the bar, as before a prompt.
+/// Removes the bar, for example before a prompt.
 pub fn clear() {
     current().take();
 }

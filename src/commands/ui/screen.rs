@@ -27,7 +27,7 @@ impl<E: 'static> Screen<E> {
         Self { reporter: Arc::new(Mutex::new(reporter)), clock, is_embedded: false }
     }
 
-    /// Marks the cluster as ending with this process.
+    /// Sets whether the cluster runs inside this process.
     #[must_use]
     pub fn embedded(self, is_embedded: bool) -> Self {
         Self { is_embedded, ..self }
@@ -37,7 +37,7 @@ impl<E: 'static> Screen<E> {
         self.is_embedded
     }
 
-    /// Locks the reporter. Poisoning is ignored, because it must still restore the terminal after a panic.
+    /// Locks the reporter. Poisoning is ignored, because the reporter must still restore the terminal after a panic.
     pub fn lock(&self) -> MutexGuard<'_, Box<dyn Reporter<E>>> {
         self.reporter.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -61,9 +61,9 @@ impl<E: 'static> Screen<E> {
                 screen.lock().tick(screen.clock.now());
             }
         });
-        let done = work.await;
+        let result = work.await;
         ticking.abort();
-        done
+        result
     }
 
     pub fn finish(&self) -> io::Result<()> {

@@ -13,12 +13,12 @@ pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
     if screen.is_embedded() {
-        end(&screen, first, EMBEDDED_EXIT_MESSAGE);
+        finish_and_exit(&screen, first, EMBEDDED_EXIT_MESSAGE);
     }
     screen.report_now(&notice);
     stop(first);
     let second = signals.next().await;
-    end(&screen, second, &exit_message)
+    finish_and_exit(&screen, second, &exit_message)
 }
 
 /// The exit message for an embedded cluster, where a graceful stop has nothing to save.
@@ -34,14 +34,14 @@ pub async fn exit_demo_on_signal() {
     exit_with_signal(signal, EMBEDDED_EXIT_MESSAGE)
 }
 
-fn end<E: 'static>(screen: &Screen<E>, signal: i32, exit_message: &str) -> ! {
+fn finish_and_exit<E: 'static>(screen: &Screen<E>, signal: i32, exit_message: &str) -> ! {
     // Hold the lock, so that nothing draws over the exit message.
     let mut reporter = screen.lock();
     let _ = reporter.finish();
     exit_with_signal(signal, exit_message)
 }
 
-/// Prints a message and exits with the signal's exit code.
+/// Prints a message and exits with 128 plus the signal number. SIGHUP counts as SIGTERM.
 pub(crate) fn exit_with_signal(signal: i32, exit_message: &str) -> ! {
     write_stderr(&format!("{}\n", sanitize(exit_message)));
     std::process::exit(128 + if signal == 1 { 15 } else { signal })
@@ -52,13 +52,13 @@ const DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// A debounced stream of termination signals.
 pub(crate) struct Signals {
-    source: Source,
+    source: SignalSource,
     last: Option<Instant>,
 }
 
 impl Signals {
     pub(crate) fn listen() -> std::io::Result<Self> {
-        Ok(Self { source: Source::listen()?, last: None })
+        Ok(Self { source: SignalSource::listen()?, last: None })
     }
 
     /// Waits for the next signal and returns its number.
@@ -79,14 +79,14 @@ fn is_new(last: Option<Instant>, now: Instant) -> bool {
 }
 
 #[cfg(unix)]
-struct Source {
+struct SignalSource {
     interrupt: tokio::signal::unix::Signal,
     terminate: tokio::signal::unix::Signal,
     hangup: tokio::signal::unix::Signal,
 }
 
 #[cfg(unix)]
-impl Source {
+impl SignalSource {
     fn listen() -> std::io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
         Ok(Self {
@@ -106,10 +106,10 @@ impl Source {
 }
 
 #[cfg(not(unix))]
-struct Source;
+struct SignalSource;
 
 #[cfg(not(unix))]
-impl Source {
+impl SignalSource {
     fn listen() -> std::io::Result<Self> {
         Ok(Self)
     }

@@ -10,7 +10,7 @@ use crate::render::term::live::RESTORE;
 pub struct Terminal(Arc<Mutex<State>>);
 
 struct State {
-    to: Box<dyn Write + Send>,
+    writer: Box<dyn Write + Send>,
     /// Whether a view is on screen.
     drawn: bool,
     suspended: bool,
@@ -18,13 +18,13 @@ struct State {
 
 impl Default for Terminal {
     fn default() -> Self {
-        Self::over(Box::new(io::stderr()))
+        Self::with_writer(Box::new(io::stderr()))
     }
 }
 
 impl Terminal {
-    fn over(to: Box<dyn Write + Send>) -> Self {
-        Self(Arc::new(Mutex::new(State { to, drawn: false, suspended: false })))
+    fn with_writer(writer: Box<dyn Write + Send>) -> Self {
+        Self(Arc::new(Mutex::new(State { writer, drawn: false, suspended: false })))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -36,7 +36,7 @@ impl Terminal {
         let mut state = self.lock();
         if is_suspended && state.drawn {
             // Write errors mean that the terminal is gone, so there is nothing to restore.
-            let _ = state.to.write_all(RESTORE.as_bytes()).and_then(|()| state.to.flush());
+            let _ = state.writer.write_all(RESTORE.as_bytes()).and_then(|()| state.writer.flush());
             state.drawn = false;
         }
         state.suspended = is_suspended;
@@ -48,14 +48,14 @@ impl Write for Terminal {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         let mut state = self.lock();
         if !state.suspended {
-            state.to.write_all(text)?;
+            state.writer.write_all(text)?;
             state.drawn = text != RESTORE.as_bytes();
         }
         Ok(text.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.lock().to.flush()
+        self.lock().writer.flush()
     }
 }
 
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn the_view_is_suspended_for_a_prompt_and_redrawn_below_it() {
         let mut screen = Screen(Arc::new(Mutex::new(vt100::Parser::new(10, 80, 0))));
-        let terminal = Terminal::over(Box::new(screen.clone()));
+        let terminal = Terminal::with_writer(Box::new(screen.clone()));
         let mut live = Live::new(Sink::new(Box::new(terminal.clone())), Box::new(|| Some((80, 10))), false);
         let mut now = jiff::Timestamp::UNIX_EPOCH;
         let reason = WaitReason::Lease { workload: "deployment/web".to_owned(), holder: "eve".to_owned() };

@@ -24,9 +24,9 @@ pub fn expand(files: &Files, set: &Value) -> Vec<Value> {
     let template = &set["spec"]["template"];
     let mut application = json!({"apiVersion": set["apiVersion"], "kind": "Application", "spec": template["spec"]});
     application["metadata"] = json!({"name": template["metadata"]["name"], "namespace": set["metadata"]["namespace"]});
-    let all = items(&set["spec"]["generators"]).iter().flat_map(|generator| generate(files, generator));
-    // Owners are identified by name, so each stand-in needs its own.
-    let all = all.enumerate().map(|(index, mut parameters)| {
+    let applications = items(&set["spec"]["generators"]).iter().flat_map(|generator| generate(files, generator));
+    // Owners are identified by name, so each stand-in cluster gets a unique one.
+    let applications = applications.enumerate().map(|(index, mut parameters)| {
         let names = parameters.values_mut().filter(|value| index > 0 && *value == OTHER_CLUSTER);
         names.for_each(|name| *name = format!("{OTHER_CLUSTER}-{index}"));
         substitute(&application, &parameters)
@@ -37,7 +37,7 @@ pub fn expand(files: &Files, set: &Value) -> Vec<Value> {
             .iter()
             .all(|part| !part.to_string().contains("{{"))
     };
-    all.filter(is_complete).collect()
+    applications.filter(is_complete).collect()
 }
 
 fn generate(files: &Files, generator: &Value) -> Vec<Parameters> {
@@ -75,7 +75,8 @@ fn merged(files: &Files, merge: &Value) -> Vec<Parameters> {
     let keys = items(&merge["mergeKeys"]).iter().map(string).collect::<Vec<_>>();
     let mut generated = items(&merge["generators"]).iter().map(|generator| generate(files, generator));
     let (bases, overrides) = (generated.next().unwrap_or_default(), generated.flatten().collect::<Vec<_>>());
-    // A cluster with overrides of its own is found through its live Application. Equal overrides mean shared files.
+    // An override that several clusters have may select shared files, so it needs a stand-in. A cluster with a unique
+    // override is found through its live Application.
     let without_keys = |entry: &Parameters| {
         entry.clone().into_iter().filter(|(name, _)| !keys.contains(&name.as_str())).collect::<Parameters>()
     };

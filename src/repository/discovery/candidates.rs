@@ -57,7 +57,7 @@ impl Lookup<'_> {
                 failures.retain(|failure| failure.builds.iter().any(|build| build.label() == file));
             }
         }
-        self.closest(sources, &failures)
+        self.select_closest(sources, &failures)
     }
 
     /// The candidates that produce the workload or whose chart is unavailable, and those with an incomplete render.
@@ -98,7 +98,7 @@ impl Lookup<'_> {
         (sources, failures)
     }
 
-    fn closest(
+    fn select_closest(
         &self,
         mut sources: Vec<SelectedSource>,
         failures: &[RenderFailure],
@@ -109,7 +109,7 @@ impl Lookup<'_> {
         keep_closest(&mut sources, |source| {
             source.rendered.as_ref().map_or(0, |rendered| workload_distance(rendered, &self.live.workload))
         });
-        // A named file that all candidates read is the same edit for each of them.
+        // If the user named a file that all candidates read, the edit is the same for each of them.
         let is_one_edit = self.choice.path().is_some_and(|path| self.snapshot.has(path) && !is_kustomization(path));
         if is_one_edit && self.choice.allow_shared {
             return Ok(sources.swap_remove(0));
@@ -126,13 +126,14 @@ impl Lookup<'_> {
         Err(PlacementError::Unconfirmed { workload, origin: selected.pipeline.label(), reason })
     }
 
-    /// A candidate that may have lost only because its render failed. Two approximations are comparable.
+    /// A candidate that may have been ruled out only because its render failed. If both it and the selected one are
+    /// approximations, they were compared fairly.
     fn unresolved_alternative<'f>(
         &self,
         selected: &Pipeline,
         failures: &'f [RenderFailure],
     ) -> Option<&'f RenderFailure> {
-        // The builds of a live owner that the repository does not declare are all its own.
+        // A live owner that the repository does not declare lists its own builds, so there is no alternative.
         if selected.hops.is_empty() && !self.live.owners.is_empty() {
             return None;
         }
@@ -155,7 +156,7 @@ impl Lookup<'_> {
     }
 }
 
-/// Keeps the candidates with a property, if there are any. Returns whether there are.
+/// Keeps only the candidates that satisfy `is_better`, unless none does. Returns whether any does.
 fn prefer<T>(candidates: &mut Vec<T>, is_better: impl Fn(&T) -> bool) -> bool {
     let has_better = candidates.iter().any(&is_better);
     if has_better {

@@ -180,7 +180,7 @@ impl Catalog {
         self.definitions.iter().filter(|(key, _)| fits(key)).flat_map(|(_, files)| files).map(String::as_str).collect()
     }
 
-    /// A chart with its defaults, and with each values file beside them.
+    /// The builds of a chart: one with only its defaults, and one for each values file beside them.
     pub fn chart_builds(&self, chart: &str, release: &str, namespace: &str) -> Vec<Build> {
         let variants = values_variants(&self.files, chart).into_iter().map(|file| vec![file.to_owned()]);
         let build = |files| {
@@ -207,7 +207,8 @@ impl Catalog {
         self.files.under(chart).filter(is_candidate).filter(|file| self.may_be_values(file)).collect()
     }
 
-    /// The files outside any chart with `values` in their path. If there are several charts, the path must name this one.
+    /// The files outside any chart with `values` in their path. If there are several charts, the path must also contain
+    /// the name of `chart`.
     pub fn values_outside_chart(&self, chart: &str) -> Vec<&str> {
         let is_only_chart = self.charts(|_| true).iter().all(|other| other.starts_with(chart));
         let named = self.files.texts().map(|(file, _)| file).filter(|file| file.contains("values"));

@@ -7,7 +7,8 @@ use crate::manifest::path::{Segment, dotted};
 use crate::repository::json::{self, differences, leaves};
 use crate::repository::render::build::Build;
 
-/// Fields that move from one environment to the next, or that git may have ahead of the cluster. They identify nothing.
+/// Whether a field cannot identify an environment, because it is promoted between environments or may be newer in git
+/// than in the cluster.
 pub fn is_volatile(path: &[Segment]) -> bool {
     is_resource(path) || mentions(path, &["image", "version", "replica", "checksum", "helm.sh/chart"])
 }

@@ -18,7 +18,8 @@ pub struct Sources {
     objects: Vec<Value>,
     /// The repository names of the git remotes.
     remotes: BTreeSet<String>,
-    /// A manifest refers to one of the remotes, so other URLs are other repositories and not forks or mirrors.
+    /// Whether a manifest refers to one of the remotes. If so, any other URL is another repository, not a fork or
+    /// mirror.
     references_own_remote: bool,
 }
 
@@ -40,7 +41,7 @@ impl Sources {
         Self { objects: objects(texts().filter(has_source).flat_map(json_documents)), remotes, references_own_remote }
     }
 
-    /// Whether the work tree has remotes and none of them is this repository.
+    /// Whether `url` matches none of the remotes. `false` if the work tree has no remotes.
     pub fn is_other_repository(&self, url: &str) -> bool {
         !url.is_empty() && !self.remotes.is_empty() && !self.remotes.contains(&repository_name(url))
     }
@@ -104,7 +105,7 @@ impl Sources {
         }
         let path = join("", source["path"].as_str()?)?;
         if self.is_foreign(&source["repoURL"]) || files.under(&path).next().is_none() {
-            // Its values may still be here: inline, or in `$values/` files.
+            // The source is in another repository, but its values may be in this one: inline, or in `$values/` files.
             return source["helm"].is_object().then(|| argo_helm(owner, source, ChartSource::Unknown));
         }
         let source = &mut source.clone();

@@ -69,12 +69,12 @@ impl Pipeline {
         }
     }
 
-    /// `None` if a stage does not render the owner of the next one.
+    /// Renders the parent stages. `None` if a stage does not render the owner of the next one.
     pub fn resolve(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Option<ResolvedPipeline> {
         self.try_resolve(catalog, snapshot).ok()
     }
 
-    /// Like `resolve`. The error is the reason why that stage's render is incomplete, if it is.
+    /// Like `resolve`, but the error says why the failing stage's render is incomplete, if it is.
     pub fn try_resolve(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Result<ResolvedPipeline, Option<String>> {
         let (mut parents, mut build) = (Vec::new(), self.root.clone());
         for hop in &self.hops {
@@ -99,7 +99,7 @@ pub fn generated_owners(files: &Files, objects: &[Value]) -> impl Iterator<Item 
 }
 
 impl ParentStage {
-    /// The objects other than the owner and the ConfigMaps that only it takes values from.
+    /// The rendered objects, except the owner and the ConfigMaps that only the owner takes values from.
     pub fn siblings(&self, files: &Files) -> Vec<Value> {
         let (objects, identity) = (&self.output.objects, GitOpsOwner::identity(&self.owner));
         let is_owner = |object: &Value| identity.as_ref().is_some_and(|identity| identity.is(object));

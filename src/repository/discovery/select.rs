@@ -51,7 +51,7 @@ impl<'a> Lookup<'a> {
                     ..selected
                 });
             }
-            // Flags locate a source that cannot be followed from its owner.
+            // With --file or --values-file, continue even if the source cannot be traced from the owner.
             Err(PlacementError::Unrenderable { reason, .. }) if has_flags => Some(reason),
             Err(PlacementError::Absent { .. }) if has_flags || !is_declared => {
                 owner.map(|owner| format!("the source of {owner} was not found"))
@@ -65,7 +65,8 @@ impl<'a> Lookup<'a> {
         if let (Build::Helm(_), Some(rendered), None, false) =
             (&selected.resolved.leaf, &selected.rendered, &self.live.release, has_flags)
         {
-            // Without the installed values, equal resources are the only sign that nothing overrides this chart's files.
+            // Without the installed values, only equal resources suggest that nothing overrides the files of this
+            // chart.
             let reason = "the values that the chart was installed with are not readable".to_owned();
             let resources = |workload| {
                 json::containers(workload)
@@ -95,7 +96,7 @@ impl<'a> Lookup<'a> {
         Some(InstalledValues { snapshot: self.snapshot, config: &self.live.release.as_ref()?["config"] })
     }
 
-    /// The refusal for a release whose values are only partly in each of some files.
+    /// The refusal for a release whose values are spread over several files.
     fn split_values(&self) -> Option<PlacementError> {
         let installed = self.installed_values().filter(|installed| installed.matching_files().is_empty())?;
         let files = installed.suppliers(&installed.stable_paths()).into_iter().map(str::to_owned).collect::<Vec<_>>();
@@ -132,6 +133,7 @@ impl<'a> Lookup<'a> {
         self.catalog.definitions(self.workload.kind.name(), &self.workload.name)
     }
 
+    /// Why the result is unverified if Argo CD syncs from another repository.
     fn other_repository(&self) -> Option<String> {
         let url = string(&self.live.owners.first()?["spec"]["source"]["repoURL"]);
         let is_git = self.live.owners.first()?["spec"]["source"]["chart"].is_null();
@@ -139,7 +141,8 @@ impl<'a> Lookup<'a> {
             .then(|| format!("Argo CD syncs from {}, which is not a remote of this work tree", repository_name(url)))
     }
 
-    /// A `HelmRelease` of the same name may belong to another cluster if the one that deploys ours reads another source.
+    /// Why the result is unverified if the owner of the live `HelmRelease` has no source here: a `HelmRelease` of the
+    /// same name in this repository may belong to another cluster.
     fn missing_parent(&self) -> Option<String> {
         let parent = GitOpsOwner::identity(self.live.owners.get(1)?)?;
         self.owned_by(&parent).is_empty().then(|| format!("the source of {parent} was not found"))
@@ -158,7 +161,8 @@ impl<'a> Lookup<'a> {
             .then(|| format!("the installed release has other values than {file}"))
     }
 
-    /// A base can be applied directly, in which case its overlays are other environments.
+    /// Names a base that matches the live workload better than the selected overlay. The base may have been applied
+    /// directly, in which case its overlays are other environments.
     fn closer_base(&self, selected: &SelectedSource) -> Option<String> {
         let overlay = selected.rendered.as_ref().filter(|_| self.live.workload["spec"].is_object())?;
         let (inputs, label) = (self.catalog.inputs(&selected.resolved.leaf), selected.resolved.leaf.label());
@@ -172,7 +176,7 @@ impl<'a> Lookup<'a> {
         Some(format!("the live workload is closer to {base}"))
     }
 
-    /// A kustomization that renders other pod labels than the live ones may belong to another environment.
+    /// Reports a kustomization whose pod labels differ from the live ones, since it may belong to another environment.
     fn label_mismatch(&self, selected: &SelectedSource) -> Option<String> {
         let origin = Some(selected.resolved.leaf.label()).filter(|origin| is_kustomization(origin))?;
         let [rendered, live] = [selected.rendered.as_ref()?, &self.live.workload]
@@ -187,7 +191,7 @@ impl<'a> Lookup<'a> {
         if owner.kind == OwnerKind::HelmRelease {
             let mut parents = live.and_then(GitOpsOwner::of).map(|parent| self.owned_by(&parent)).unwrap_or_default();
             if parents.is_empty() {
-                parents = self.deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));
+                parents = self.pipelines_deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));
             }
             return parents.iter().map(|parent| parent.then(owner.clone(), 0)).collect();
         }
@@ -209,7 +213,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The declared owners that deploy one of the files, and the outermost kustomizations that none deploys.
-    fn deploying(&self, files: &BTreeSet<&str>) -> Vec<Pipeline> {
+    fn pipelines_deploying(&self, files: &BTreeSet<&str>) -> Vec<Pipeline> {
         let owners =
             self.catalog.owners.iter().filter(|owner| files.iter().any(|file| owner.deploys(file))).collect::<Vec<_>>();
         let roots = files.iter().flat_map(|file| self.catalog.roots(file)).collect::<BTreeSet<_>>();
@@ -221,12 +225,12 @@ impl<'a> Lookup<'a> {
     /// The candidates for a workload without a known Argo CD or Flux owner.
     fn unowned(&self) -> Vec<Pipeline> {
         if let Some(file) = &self.choice.values_file {
-            return self.reading_values(file);
+            return self.pipelines_reading_values(file);
         }
         let mut pipelines = Vec::new();
         // A manifest with the name of a workload that Helm installed is a sample or a leftover.
         if self.live.release_name().is_none() || self.choice.file.is_some() {
-            pipelines = self.deploying(&self.definitions());
+            pipelines = self.pipelines_deploying(&self.definitions());
         }
         let named =
             self.choice.file.as_ref().filter(|path| !pipelines.iter().any(|pipeline| pipeline.root.label() == **path));
@@ -241,11 +245,11 @@ impl<'a> Lookup<'a> {
     }
 
     /// The pipelines that read a values file, or else a Helm build of it.
-    fn reading_values(&self, file: &str) -> Vec<Pipeline> {
+    fn pipelines_reading_values(&self, file: &str) -> Vec<Pipeline> {
         let releases = objects(self.snapshot.documents(file));
         let releases =
             releases.iter().filter_map(GitOpsOwner::identity).filter(|owner| owner.kind == OwnerKind::HelmRelease);
-        let parents = self.deploying(&[file].into());
+        let parents = self.pipelines_deploying(&[file].into());
         let mut pipelines = releases
             .flat_map(|release| parents.iter().map(move |parent| parent.then(release.clone(), 0)))
             .collect::<Vec<_>>();
@@ -283,10 +287,10 @@ impl<'a> Lookup<'a> {
 
     /// The workload's release with one values file.
     fn helm_build(&self, file: &str) -> Build {
-        let (around, named) = (self.snapshot.files.chart_of(file), self.local_charts());
-        let chart = around.filter(|chart| named.is_empty() || named.contains(chart));
-        let chart = chart.or_else(|| named.first().copied().filter(|_| named.len() == 1));
-        let is_default = chart == around && self.snapshot.files.is_default_values(file);
+        let (enclosing, same_name) = (self.snapshot.files.chart_of(file), self.local_charts());
+        let chart = enclosing.filter(|chart| same_name.is_empty() || same_name.contains(chart));
+        let chart = chart.or_else(|| same_name.first().copied().filter(|_| same_name.len() == 1));
+        let is_default = chart == enclosing && self.snapshot.files.is_default_values(file);
         Build::Helm(HelmBuild {
             chart: chart.map_or(ChartSource::Unknown, |chart| ChartSource::Local(chart.to_owned())),
             release: self.release_name().to_owned(),

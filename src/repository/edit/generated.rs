@@ -7,7 +7,7 @@ use regex::Regex;
 
 use crate::repository::files::{Snapshot, ancestors, base_name, child, folder, is_yaml, join};
 
-/// The lines at the top of a file that may mark it as generated.
+/// The number of leading lines that are searched for a generated-file marker.
 const HEADER_LINES: usize = 10;
 
 static VARIABLE: LazyLock<Regex> =
@@ -32,11 +32,12 @@ impl Generators {
                 if line.trim_start().starts_with('#') || line.contains("curl ") || line.contains("wget ") {
                     continue;
                 }
-                let paths = targets(line).into_iter().flat_map(|path| [join("", &path), join(folder(script), &path)]);
+                let paths =
+                    output_paths(line).into_iter().flat_map(|path| [join("", &path), join(folder(script), &path)]);
                 let paths = paths.chain([computed_target(line, &text).map(|name| child("*", name))]);
                 let location = || format!("line {} of {script}", number + 1);
                 outputs.extend(paths.flatten().map(|path| (path, location())));
-                patterns.extend(computed_name(line).map(|pattern| (pattern, location())));
+                patterns.extend(computed_name_pattern(line).map(|pattern| (pattern, location())));
             }
         }
         outputs.remove("");
@@ -65,7 +66,8 @@ impl Generators {
 /// Whether a comment at the top of the text forbids edits.
 pub fn has_generated_header(text: &str) -> bool {
     let first = text.lines().take(HEADER_LINES).filter(|line| line.starts_with('#')).map(str::to_lowercase);
-    // The notice may follow a license. That far down, a comment may also describe the first key.
+    // The notice may follow a license. Below `HEADER_LINES`, a comment may describe the first key instead, so only an
+    // explicit notice counts there.
     let leading = text.lines().take_while(|line| line.starts_with('#') || ["", "---"].contains(&line.trim()));
     let is_notice = |comment: &String| comment.contains("this file") || comment.contains("do not edit");
     let mut comments = first.chain(leading.map(str::to_lowercase).filter(is_notice));
@@ -105,7 +107,7 @@ fn computed_target<'a>(line: &'a str, script: &'a str) -> Option<&'a str> {
 }
 
 /// The paths that `generator > $NAME.patch.yaml` may write. The name needs a fixed part besides the extension.
-fn computed_name(line: &str) -> Option<Regex> {
+fn computed_name_pattern(line: &str) -> Option<Regex> {
     let converts = |command: &str| command.split_whitespace().any(|word| ["yq", "jq", "istioctl"].contains(&word));
     let (command, target) =
         line.rsplit_once('>').filter(|(command, _)| runs_generator(command) || converts(command))?;
@@ -119,7 +121,7 @@ fn computed_name(line: &str) -> Option<Regex> {
 }
 
 /// The files and directories that a command line writes: after `>`, or after an output flag of a generator.
-fn targets(line: &str) -> Vec<String> {
+fn output_paths(line: &str) -> Vec<String> {
     let is_generator = runs_generator(line);
     let line = line.replace(">>", " append ").replace('>', " > ").replace('=', " ");
     let tokens = line.split_whitespace().map(|token| token.trim_matches(['"', '\'', ';', ')'])).collect::<Vec<_>>();
@@ -147,6 +149,6 @@ mod tests {
     #[case("kubectl get pods -o yaml", &[])]
     #[case("echo done >> apps/web.yaml", &[])]
     fn output_paths_of_a_command(#[case] line: &str, #[case] want: &[&str]) {
-        assert_eq!(targets(line), want);
+        assert_eq!(output_paths(line), want);
     }
 }

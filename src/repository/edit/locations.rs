@@ -19,9 +19,9 @@ const VALUES_KEYS: [&str; 3] = ["helmValues", "values", "valuesObject"];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Preference {
-    /// It already sets the resources.
+    /// The location already sets the resources.
     Existing,
-    /// It configures this workload.
+    /// The location has other settings of this workload.
     Nearby,
     /// A new section or patch.
     New,
@@ -57,7 +57,7 @@ impl SourceDocument {
         EditLocation::new(&self.file, [&self.path, path].concat(), shape, preference)
     }
 
-    /// Whether it is a manifest of the object, or a patch that a `target` may point at it.
+    /// Whether this is the manifest of `object`, or a patch that a kustomize `target` may apply to it.
     fn may_define(&self, object: &Value) -> bool {
         let spec = &self.value["spec"];
         let is_patch = ["selector", "interval", "project"].iter().all(|field| spec[field].is_null());
@@ -70,42 +70,42 @@ fn documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<S
     let manifests = builds.iter().filter(|build| matches!(build, Build::Manifests(_)));
     let files =
         manifests.flat_map(|build| lookup.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
-    let mut found = Vec::new();
+    let mut collected = Vec::new();
     for file in files.filter(|file| is_yaml(file) && lookup.snapshot.files.link(file).is_none()) {
         let text = lookup.snapshot.yaml(&file);
         if keywords.iter().any(|keyword| text.contains(keyword)) {
-            let start = found.len();
-            collect(&file, &[], &text, &mut found);
-            found[start..].reverse();
+            let start = collected.len();
+            collect(&file, &[], &text, &mut collected);
+            collected[start..].reverse();
         }
     }
-    found
+    collected
 }
 
-fn collect(file: &str, prefix: &[Segment], text: &str, found: &mut Vec<SourceDocument>) {
+fn collect(file: &str, prefix: &[Segment], text: &str, documents: &mut Vec<SourceDocument>) {
     for (index, value) in json_documents(text).into_iter().enumerate() {
         let mut path = [prefix, &[Segment::Document(index)]].concat();
         json::walk(&value, &mut path, &mut |path, node| {
             let is_patch = last_key(path) == "patch" || last_key(&path[..path.len() - 1]) == "patchesStrategicMerge";
             if let Some(text) = node.as_str().filter(|_| is_patch) {
-                collect(file, path, text, found);
+                collect(file, path, text, documents);
             }
         });
-        found.push(SourceDocument { file: file.to_owned(), path, value });
+        documents.push(SourceDocument { file: file.to_owned(), path, value });
     }
 }
 
 /// The values of the JSON patch operations that set `target`, a part of it, or something that contains it.
 fn in_json_patch(document: &SourceDocument, target: &[Segment], shape: Shape) -> Vec<EditLocation> {
     let segment = |part: &str| part.parse().map_or_else(|_| key(part), Segment::Index);
-    let mut found = Vec::new();
+    let mut locations = Vec::new();
     for (index, operation) in
         items(&document.value).iter().enumerate().rev().filter(|(_, operation)| operation["op"] != "test")
     {
         let pointer = string(&operation["path"]).split('/').skip(1).map(segment).collect::<Vec<_>>();
         let mut add = |path: &[Segment], shape| {
             if let Some(rest) = path.strip_prefix(pointer.as_slice()).filter(|_| !operation["value"].is_null()) {
-                found.push(document.location(
+                locations.push(document.location(
                     &[&[Segment::Index(index), key("value")], rest].concat(),
                     shape,
                     Preference::Existing,
@@ -120,7 +120,7 @@ fn in_json_patch(document: &SourceDocument, target: &[Segment], shape: Shape) ->
             }
         }
     }
-    found
+    locations
 }
 
 /// Locations for a container of a workload that comes from manifests.
@@ -136,9 +136,9 @@ pub fn in_manifests(
     let documents = documents(lookup, &builds, &["ontainers"]);
     let is_match = |(_, entry): &(JsonPath, &Value)| entry["name"] == container;
     let target = json::resources_path(workload, container);
-    let mut found = Vec::new();
+    let mut locations = Vec::new();
     for document in &documents {
-        found.extend(in_json_patch(document, target.as_deref().unwrap_or_default(), Shape::Block));
+        locations.extend(in_json_patch(document, target.as_deref().unwrap_or_default(), Shape::Block));
         let appended = items(&document.value)
             .iter()
             .enumerate()
@@ -155,11 +155,11 @@ pub fn in_manifests(
                 (true, false) => Preference::Nearby,
                 (true, true) => Preference::LastResort,
             };
-            found.push(document.location(&path, Shape::Container, preference));
+            locations.push(document.location(&path, Shape::Container, preference));
         }
     }
     if lookup.workload.kind.merges_containers() {
-        // Kustomize moves the containers that a patch names to the front, so it also names those before them.
+        // Kustomize moves patched containers to the front. To keep the order, the patch also lists the earlier ones.
         let mut spec = json!({});
         for list in ["containers", "initContainers"] {
             let all = items(&workload["spec"]["template"]["spec"][list]);
@@ -169,12 +169,13 @@ pub fn in_manifests(
             spec["template"]["spec"][list] = all[..=last].iter().map(|entry| json!({"name": entry["name"]})).collect();
         }
         let path = target.as_ref().map(|path| &path[..path.len() - 1]).unwrap_or_default();
-        found.extend(new_patches(lookup, &leaf, &documents, workload, &spec, path, Shape::Container));
+        locations.extend(new_patches(lookup, &leaf, &documents, workload, &spec, path, Shape::Container));
     }
-    found
+    locations
 }
 
-/// A new strategic merge patch in the deployed kustomization, once for each identity that the object may have there.
+/// Locations in a new strategic merge patch of the deployed kustomization, one for each name and namespace that the
+/// object may have there.
 fn new_patches(
     lookup: &Lookup<'_>,
     build: &Build,
@@ -186,14 +187,14 @@ fn new_patches(
 ) -> Vec<EditLocation> {
     let Build::Manifests(manifests) = build else { return Vec::new() };
     let definitions = lookup.catalog.definitions(string(&object["kind"]), json::name(object));
-    let mut found = Vec::new();
+    let mut locations = Vec::new();
     for file in manifests.entries.iter().filter(|entry| is_kustomization(entry)) {
         let (inputs, text) = (lookup.catalog.inputs(&Build::of_file(file)), lookup.snapshot.yaml(file));
-        let Ok(read) = kustomization::read(&text) else { continue };
+        let Ok(parsed) = kustomization::read(&text) else { continue };
         if !inputs.has_remote && !definitions.iter().any(|definition| inputs.files.contains(*definition)) {
             continue;
         }
-        let name = json::name(object).strip_prefix(&read.prefix).and_then(|name| name.strip_suffix(&read.suffix));
+        let name = json::name(object).strip_prefix(&parsed.prefix).and_then(|name| name.strip_suffix(&parsed.suffix));
         let name = name.unwrap_or_else(|| json::name(object));
         let defined = documents
             .iter()
@@ -208,7 +209,7 @@ fn new_patches(
                 .map(|n| if n == 1 { format!("{name}-resources.yaml") } else { format!("{name}-resources-{n}.yaml") });
             let patch =
                 names.take(100).find(|patch| !lookup.snapshot.has(&child(folder(file), patch))).unwrap_or_default();
-            let Ok(listed) = kustomization::with_patch(&text, &patch) else { continue };
+            let Ok(updated_kustomization) = kustomization::with_patch(&text, &patch) else { continue };
             let mut skeleton =
                 json!({"apiVersion": object["apiVersion"], "kind": object["kind"], "metadata": {"name": name}});
             if let Some(namespace) = namespace {
@@ -219,10 +220,13 @@ fn new_patches(
             }
             let patch = child(folder(file), &patch);
             let location = EditLocation::new(&patch, [&[Segment::Document(0)], path].concat(), shape, Preference::New);
-            found.push(EditLocation { setup: [(file.clone(), listed), (patch, yaml(&skeleton))].into(), ..location });
+            locations.push(EditLocation {
+                setup: [(file.clone(), updated_kustomization), (patch, yaml(&skeleton))].into(),
+                ..location
+            });
         }
     }
-    found
+    locations
 }
 
 /// Locations for the key at `path` in the Helm values of a pipeline.
@@ -233,7 +237,7 @@ pub fn in_values(
     shape: Shape,
 ) -> Vec<EditLocation> {
     let Build::Helm(helm) = &resolved.leaf else { return Vec::new() };
-    let mut layers = Layers { lookup, path, shape, found: Vec::new() };
+    let mut layers = Layers { lookup, path, shape, locations: Vec::new() };
     if let Some((parent, upstream)) = resolved.parents.split_last() {
         match &parent.build {
             Build::Helm(root) => layers.app_of_apps(root, &parent.owner, &helm.values),
@@ -251,7 +255,7 @@ pub fn in_values(
             }
         }
     }
-    layers.found
+    layers.locations
 }
 
 /// The existing values files of a build, highest precedence first.
@@ -269,7 +273,7 @@ struct Layers<'a> {
     lookup: &'a Lookup<'a>,
     path: &'a [Segment],
     shape: Shape,
-    found: Vec<EditLocation>,
+    locations: Vec<EditLocation>,
 }
 
 impl Layers<'_> {
@@ -288,7 +292,7 @@ impl Layers<'_> {
             (false, true) => Preference::Nearby,
             (false, false) => Preference::Existing,
         };
-        self.found.push(EditLocation::new(file, [prefix, self.path].concat(), self.shape, preference));
+        self.locations.push(EditLocation::new(file, [prefix, self.path].concat(), self.shape, preference));
     }
 
     fn file(&mut self, file: &str, is_defaults: bool) {
@@ -296,7 +300,7 @@ impl Layers<'_> {
         let index = documents.iter().rposition(|values| !json::get(values, self.path).is_null());
         let index = index.or_else(|| documents.iter().rposition(Value::is_object)).unwrap_or_default();
         self.add(file, &[Segment::Document(index)], documents.get(index).unwrap_or(&Value::Null));
-        if let Some(last) = self.found.last_mut().filter(|_| is_defaults) {
+        if let Some(last) = self.locations.last_mut().filter(|_| is_defaults) {
             last.preference = Preference::LastResort;
         }
     }
@@ -311,7 +315,7 @@ impl Layers<'_> {
         let prefixes = values_prefixes(owner);
         for document in &documents {
             for prefix in &prefixes {
-                self.found.extend(in_json_patch(document, &[prefix, self.path].concat(), self.shape));
+                self.locations.extend(in_json_patch(document, &[prefix, self.path].concat(), self.shape));
                 if document.may_define(owner) {
                     self.parameters(document, &prefix[..prefix.len() - 1]);
                     self.add(
@@ -339,7 +343,15 @@ impl Layers<'_> {
         }
         if OwnerKind::of(owner) == Some(OwnerKind::HelmRelease) {
             let path = [&segments("spec.values"), self.path].concat();
-            self.found.extend(new_patches(lookup, &parent.build, &documents, owner, &Value::Null, &path, self.shape));
+            self.locations.extend(new_patches(
+                lookup,
+                &parent.build,
+                &documents,
+                owner,
+                &Value::Null,
+                &path,
+                self.shape,
+            ));
         }
     }
 
@@ -352,7 +364,7 @@ impl Layers<'_> {
                 ResourceKey::ALL.into_iter().filter(|key| [Shape::Block, Shape::Quantity(*key)].contains(&self.shape));
             for resource in keys.filter(|key| parameter["name"] == name(*key)) {
                 let path = [helm, &[key("parameters"), Segment::Index(index), key("value")]].concat();
-                self.found.push(document.location(&path, Shape::Quantity(resource), Preference::Existing));
+                self.locations.push(document.location(&path, Shape::Quantity(resource), Preference::Existing));
             }
         }
     }

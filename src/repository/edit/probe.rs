@@ -14,13 +14,13 @@ use crate::repository::json::{self, JsonPath, key, last_key};
 use crate::repository::render::build::{Build, HelmBuild};
 use crate::repository::render::helm::{effective_values, template_texts};
 
-/// The first marker, in millicores or MiB. No real chart default is this odd.
+/// The first marker, in millicores or MiB. No real chart has such a default.
 const FIRST_MARKER: usize = 70_001;
 
 /// The most candidates that are rendered one by one if a chart rejects them together.
 const MAX_SINGLE_PROBES: usize = 12;
 
-static REFERENCE: LazyLock<Regex> =
+static VALUES_REFERENCE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\.Values((?:\.\w+)+)").expect("the pattern is valid"));
 
 /// A values path, and whether it holds a resources block or a single CPU or memory quantity.
@@ -31,13 +31,19 @@ pub fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desired: &R
     let release = lookup.live.release.as_ref();
     let values = effective_values(lookup.snapshot, helm, release);
     let inputs = lookup.catalog.inputs(&Build::Helm(helm.clone()));
-    let mut known = existing(&values);
-    known.extend(template_texts(lookup.snapshot, &inputs.ordered, release).iter().flat_map(|text| referenced(text)));
-    known.retain(|(path, shape)| *shape != Shape::Block || is_map_or_absent(&values, path));
-    let all = known.iter().cloned().chain(guessed(&values, &lookup.workload.name)).collect::<BTreeSet<_>>();
-    let singles = known.iter().take(MAX_SINGLE_PROBES).map(|candidate| BTreeSet::from([candidate.clone()]));
-    let mut attempts = [all, known.clone()].into_iter().chain(singles);
-    let found = attempts.find_map(|candidates| {
+    let mut declared = candidates_in_values(&values);
+    declared.extend(
+        template_texts(lookup.snapshot, &inputs.ordered, release).iter().flat_map(|text| candidates_in_template(text)),
+    );
+    declared.retain(|(path, shape)| *shape != Shape::Block || is_map_or_absent(&values, path));
+    let all = declared
+        .iter()
+        .cloned()
+        .chain(conventional_candidates(&values, &lookup.workload.name))
+        .collect::<BTreeSet<_>>();
+    let singles = declared.iter().take(MAX_SINGLE_PROBES).map(|candidate| BTreeSet::from([candidate.clone()]));
+    let mut attempts = [all, declared.clone()].into_iter().chain(singles);
+    let effective = attempts.find_map(|candidates| {
         let candidates = candidates.into_iter().collect::<Vec<_>>();
         let build = Build::Helm(with_markers(helm, &values, &candidates));
         let output = lookup.catalog.renderer.render(lookup.snapshot, &build, release);
@@ -48,11 +54,11 @@ pub fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desired: &R
             let (path, shape) = candidates[index].clone();
             Some((path, if shape == Shape::Block { shape } else { Shape::Quantity(key) }))
         };
-        let found = desired.present().filter_map(|(key, _)| source(key)).collect::<BTreeSet<_>>();
-        // If several candidates rendered and none arrived, fewer of them will not arrive either.
-        (!found.is_empty() || candidates.len() > 1).then_some(found)
+        let effective = desired.present().filter_map(|(key, _)| source(key)).collect::<BTreeSet<_>>();
+        // If a render with several candidates put no marker in the container, a subset will not either.
+        (!effective.is_empty() || candidates.len() > 1).then_some(effective)
     });
-    found.unwrap_or_default().into_iter().collect()
+    effective.unwrap_or_default().into_iter().collect()
 }
 
 fn marker(index: usize, key: ResourceKey) -> Value {
@@ -93,7 +99,7 @@ fn names_block(key: &str) -> bool {
     key.to_lowercase().ends_with("resources")
 }
 
-/// The resource that a flat key is named after, as one of its keys.
+/// The resource that a key such as `cpuRequests` is named after, represented by its request key.
 fn flat_resource(path: &[Segment]) -> Option<ResourceKey> {
     let name = dotted(&path[path.len().saturating_sub(2)..]).to_lowercase();
     [("cpu", ResourceKey::RequestsCpu), ("mem", ResourceKey::RequestsMemory)]
@@ -102,58 +108,61 @@ fn flat_resource(path: &[Segment]) -> Option<ResourceKey> {
         .map(|(_, key)| key)
 }
 
-fn mentions_bound(path: &[Segment]) -> bool {
+fn mentions_request_or_limit(path: &[Segment]) -> bool {
     let name = dotted(path).to_lowercase();
     ["request", "limit", "resource"].iter().any(|token| name.contains(token))
 }
 
-fn existing(values: &Value) -> BTreeSet<Candidate> {
-    let mut found = BTreeSet::new();
+fn candidates_in_values(values: &Value) -> BTreeSet<Candidate> {
+    let mut candidates = BTreeSet::new();
     json::walk(values, &mut Vec::new(), &mut |path, value| {
         let is_in_block = path.len() > 2 && ["requests", "limits"].contains(&last_key(&path[..path.len() - 1]));
         if !path.is_empty() && (is_block(value) || names_block(last_key(path))) {
-            found.insert((path.to_vec(), Shape::Block));
+            candidates.insert((path.to_vec(), Shape::Block));
         } else if let Some(key) = flat_resource(path).filter(|_| !is_in_block) {
             let is_quantity = json::quantity(key, value).is_some();
             if is_quantity && value.is_string()
-                || mentions_bound(path) && (is_quantity || value.is_null() || value == "")
+                || mentions_request_or_limit(path) && (is_quantity || value.is_null() || value == "")
             {
-                found.insert((path.to_vec(), Shape::Quantity(key)));
+                candidates.insert((path.to_vec(), Shape::Quantity(key)));
             }
         }
     });
-    found
+    candidates
 }
 
 /// The keys that a template reads, which need not have a default.
-fn referenced(template: &str) -> Vec<Candidate> {
+fn candidates_in_template(template: &str) -> Vec<Candidate> {
     let candidate = |reference: &str| {
         let path = segments(reference);
         let is_part = |depth: usize| ["requests", "limits"].contains(&last_key(&path[..=depth]));
         match (1..path.len()).find(|depth| is_part(*depth)) {
             Some(depth) => Some((path[..depth].to_vec(), Shape::Block)),
             None if names_block(last_key(&path)) => Some((path, Shape::Block)),
-            None => flat_resource(&path).filter(|_| mentions_bound(&path)).map(|key| (path, Shape::Quantity(key))),
+            None => flat_resource(&path)
+                .filter(|_| mentions_request_or_limit(&path))
+                .map(|key| (path, Shape::Quantity(key))),
         }
     };
-    REFERENCE.captures_iter(template).filter_map(|captures| candidate(&captures[1])).collect()
+    VALUES_REFERENCE.captures_iter(template).filter_map(|captures| candidate(&captures[1])).collect()
 }
 
 /// By convention, `resources` is at the top level, beside an `image`, or in the entry that the workload is named after.
-fn guessed(values: &Value, workload: &str) -> Vec<Candidate> {
-    let mut found = Vec::new();
+fn conventional_candidates(values: &Value, workload: &str) -> Vec<Candidate> {
+    let mut candidates = Vec::new();
     json::walk(values, &mut Vec::new(), &mut |path, value| {
         let name = value["name"].as_str().unwrap_or_else(|| last_key(path));
         let is_entry = value.is_object() && workload.ends_with(&format!("-{name}"));
         if (path.is_empty() || is_entry || !value["image"].is_null()) && value["resources"].is_null() {
-            found.push(([path, &[key("resources")]].concat(), Shape::Block));
+            candidates.push(([path, &[key("resources")]].concat(), Shape::Block));
         }
     });
-    found
+    candidates
 }
 
-/// For a chart that cannot be rendered: the one resources block whose quantities are those of the live container.
-/// Its path must contain what the workload's name adds to those of the release and chart, or other workloads may read it too.
+/// For a chart that cannot be rendered: the one resources block whose quantities are those of the live container. The
+/// block's path must contain every part of the workload's name that is not in the release or chart name, because other
+/// workloads may read a more general block.
 pub fn matching_block(
     lookup: &Lookup<'_>,
     release: &str,

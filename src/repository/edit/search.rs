@@ -31,7 +31,7 @@ pub struct Placement {
     pub files: Edits,
     /// The contents that `files` replace. New files are absent.
     pub before: Edits,
-    /// The files that the source was rendered from. The result holds for git only if they are committed.
+    /// The files that the source was rendered from. The verification is valid only if they have no uncommitted changes.
     pub inputs: BTreeSet<String>,
     pub changes: Vec<InjectedChange>,
     /// Why the result is not verified by rendering.
@@ -91,7 +91,7 @@ pub fn place(
     }
     let edits = lookup.snapshot.edits.clone();
     let mut search = Search { verifier, generators, desired, edits, current, shared_with: BTreeSet::new(), unverified };
-    desired.keys().try_for_each(|container| search.container(container))?;
+    desired.keys().try_for_each(|container| search.place_container(container))?;
     let Search { edits: mut files, shared_with, unverified, .. } = search;
     files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
     let before =
@@ -103,7 +103,8 @@ pub fn place(
     Ok(Placement { files, before, inputs, changes, unverified, shared_with, is_kustomization })
 }
 
-/// Without running a plugin, the only evidence that it passes resources through is that git has the live or desired ones.
+/// Refuses a source behind an Argo CD plugin unless git has the live or the desired resources. Plugins are never run,
+/// so that is the only evidence that the plugin leaves resources unchanged.
 fn reject_plugin_mismatch(
     lookup: &Lookup<'_>,
     leaf: &Build,
@@ -143,7 +144,7 @@ fn block_path(
         // The given path starts at the top of the file, which may be above the values.
         let layers = in_values(lookup, &selected.resolved, &[], Shape::Block);
         let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.choice.path());
-        let path = layers.filter_map(|layer| below(&layer.path, given)).min_by_key(Vec::len);
+        let path = layers.filter_map(|layer| path_below_layer(&layer.path, given)).min_by_key(Vec::len);
         let holds_block =
             |node: &Value| node.is_null() || is_block(node) || node.as_object().is_some_and(serde_json::Map::is_empty);
         let path = path.filter(|path| holds_block(json::get(object, path)));
@@ -153,18 +154,20 @@ fn block_path(
             is_hard_coded: false,
         });
     }
-    let usual = segments(&if desired.len() == 1 { "resources".to_owned() } else { format!("{container}.resources") });
-    let usual = (lookup.choice.values_file.is_some() && json::get(object, &usual).is_object()).then_some(usual);
+    let conventional =
+        segments(&if desired.len() == 1 { "resources".to_owned() } else { format!("{container}.resources") });
+    let conventional =
+        (lookup.choice.values_file.is_some() && json::get(object, &conventional).is_object()).then_some(conventional);
     let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release.as_str() } else { "" };
-    let found = matching_block(lookup, release, object, container, &desired[container]).or(usual);
-    found.ok_or_else(|| PlacementError::UnknownKey {
+    let path = matching_block(lookup, release, object, container, &desired[container]).or(conventional);
+    path.ok_or_else(|| PlacementError::UnknownKey {
         container: name,
         reason: incomplete_reason.unwrap_or_default().to_owned(),
     })
 }
 
 /// The rest of a `--values-path` after the path of a values layer.
-fn below(layer: &[Segment], given: &str) -> Option<JsonPath> {
+fn path_below_layer(layer: &[Segment], given: &str) -> Option<JsonPath> {
     segments(given).strip_prefix(segments(&dotted(layer)).as_slice()).filter(|rest| !rest.is_empty()).map(<[_]>::to_vec)
 }
 
@@ -173,7 +176,7 @@ impl Search<'_> {
         self.desired[container].changes_from(&self.current[container])
     }
 
-    fn container(&mut self, container: &str) -> Result<(), PlacementError> {
+    fn place_container(&mut self, container: &str) -> Result<(), PlacementError> {
         if self.remaining(container).is_empty() {
             return Ok(());
         }
@@ -183,7 +186,7 @@ impl Search<'_> {
             match self.attempt(&location, container) {
                 // A patch on top of generated output would hide later changes to its source.
                 Err(error @ PlacementError::Generated { generator: Some(_), .. }) => return Err(error),
-                // The block was another container's, with equal resources.
+                // This literal block belongs to another container that has the same resources.
                 Err(PlacementError::SideEffect { file, .. }) if self.is_chart_template(&file) => {}
                 Err(error) if error.rank() > refusal.rank() => refusal = error,
                 Ok(()) if self.remaining(container).is_empty() => return Ok(()),
@@ -222,13 +225,16 @@ impl Search<'_> {
         let (selected, choice) = (self.verifier.selected, self.verifier.lookup.choice);
         let snapshot = Snapshot { edits: &self.edits, ..self.verifier.lookup.snapshot };
         let (lookup, resolved) = (&Lookup { snapshot, ..self.verifier.lookup }, &selected.resolved);
-        let mut found =
+        let mut candidates =
             match (&resolved.leaf, &selected.rendered, choice.values_paths.get(container).zip(choice.path())) {
                 (_, None, _) => in_values(lookup, resolved, &self.verifier.blocks[container], Shape::Block),
                 (_, _, Some((given, file))) => {
                     let layers = in_values(lookup, resolved, &[], Shape::Block).into_iter();
                     let layers = layers.filter_map(|layer| {
-                        Some(EditLocation { path: [layer.path.clone(), below(&layer.path, given)?].concat(), ..layer })
+                        Some(EditLocation {
+                            path: [layer.path.clone(), path_below_layer(&layer.path, given)?].concat(),
+                            ..layer
+                        })
                     });
                     let path = |index| [vec![Segment::Document(index)], segments(given)].concat();
                     let documents = 0..snapshot.documents(file).len().max(1);
@@ -252,13 +258,13 @@ impl Search<'_> {
             };
         // `--file` may also just select the environment, by naming a file that holds no resources.
         if let Some(file) = choice.path().filter(|file| !is_kustomization(file))
-            && (choice.values_file.is_some() || found.iter().any(|location| location.file == file))
+            && (choice.values_file.is_some() || candidates.iter().any(|location| location.file == file))
         {
-            found.retain(|location| location.file == file);
+            candidates.retain(|location| location.file == file);
         }
-        found.sort_by_key(|location| location.preference);
+        candidates.sort_by_key(|location| location.preference);
         let mut unique = Vec::<EditLocation>::new();
-        for location in found {
+        for location in candidates {
             let is_same =
                 |other: &EditLocation| EditLocation { preference: other.preference, ..location.clone() } == *other;
             if !unique.iter().any(is_same) && (unique.len() < MAX_LOCATIONS || !location.setup.is_empty()) {
@@ -356,8 +362,9 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Compares the replaced values with those of a release whose other files and `--set` flags are unknown. If they
-    /// differ, a later layer may override the edit: that is an error, or for a named file a reason to mark it unverified.
+    /// Compares the values to be replaced with those of the installed release, whose other files and `--set` flags are
+    /// unknown. If they differ, a later layer may override the edit. That is an error, unless the user named the file
+    /// and no other file has the installed values: then the reason to mark the edit as unverified is returned.
     fn reject_overridden(&self, location: &EditLocation, values: &Resources) -> Result<Option<String>, PlacementError> {
         let Verifier { lookup, selected, .. } = &self.verifier;
         let (Some(installed), Build::Helm(helm)) = (lookup.installed_values(), &selected.resolved.leaf) else {

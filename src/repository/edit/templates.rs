@@ -19,7 +19,7 @@ fn matching_blocks(text: &str, current: &Resources) -> Vec<usize> {
     matching.map(|(index, _)| index).collect()
 }
 
-/// Whether a template of the build's chart, local or stored in the release, spells out these resources.
+/// Whether a template of the build's chart, local or stored in the release, has these resources as literals.
 pub fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resources) -> bool {
     let inputs = lookup.catalog.inputs(build);
     let texts = template_texts(lookup.snapshot, &inputs.ordered, lookup.live.release.as_ref());
@@ -36,13 +36,13 @@ pub fn in_templates(lookup: &Lookup<'_>, resolved: &ResolvedPipeline, current: &
     if !resolved.parents.last().map_or(values_files.is_empty(), |parent| is_application(&parent.owner)) {
         return Vec::new();
     }
-    let (files, mut found) = (lookup.snapshot.files, Vec::new());
+    let (files, mut locations) = (lookup.snapshot.files, Vec::new());
     let is_unlinked = |file: &&str| files.link(file).is_none() && files.links_to(file).is_empty();
     for file in files.under(&child(chart, "templates")).filter(is_unlinked) {
         for index in matching_blocks(&lookup.snapshot.text(file).unwrap_or_default(), current) {
             let path = vec![Segment::Document(index), key("resources")];
-            found.push(EditLocation::new(file, path, Shape::Block, Preference::LastResort));
+            locations.push(EditLocation::new(file, path, Shape::Block, Preference::LastResort));
         }
     }
-    found
+    locations
 }

@@ -27,7 +27,7 @@ pub struct Verifier<'a> {
 }
 
 pub enum Verdict {
-    /// The resources that each container now has, and another field that `--allow-shared` lets change with them.
+    /// The resources of each container after the edit, and any other changed field that `--allow-shared` permits.
     Clean(ContainerResources, Option<String>),
     /// The edit breaks the render, or removes the workload from it.
     Broken,
@@ -58,12 +58,12 @@ impl Verifier<'_> {
             if old.output.incomplete_reason != new.output.incomplete_reason {
                 return Verdict::Broken;
             }
-            let again = || {
+            let rerender = || {
                 let output = Arc::new(catalog.renderer.render_again(before, &old.build, None, &old.output));
                 ParentStage { output, ..old.clone() }.siblings(before.files)
             };
             if let Some(field) =
-                first_change(&old.siblings(before.files), &new.siblings(before.files), |_, _| false, again)
+                first_change(&old.siblings(before.files), &new.siblings(before.files), |_, _| false, rerender)
             {
                 return Verdict::SideEffect(field);
             }
@@ -75,7 +75,7 @@ impl Verifier<'_> {
             return Verdict::Broken;
         };
         let is_expected = |index, path: &[Segment]| index == position && self.is_at_goal(&new.objects[position], path);
-        let again = || match self.selected.rendered {
+        let rerender = || match self.selected.rendered {
             Some(_) => {
                 catalog.renderer.render_again(before, &builds[0], self.lookup.live.release.as_ref(), &old).objects
             }
@@ -84,9 +84,9 @@ impl Verifier<'_> {
         let is_quantity =
             |_, path: &[Segment]| ResourceKey::ALL.into_iter().any(|key| path.ends_with(&json::key_path(key)));
         let is_allowed = || {
-            self.lookup.choice.allow_shared && first_change(&old.objects, &new.objects, is_quantity, again).is_none()
+            self.lookup.choice.allow_shared && first_change(&old.objects, &new.objects, is_quantity, rerender).is_none()
         };
-        match first_change(&old.objects, &new.objects, is_expected, again) {
+        match first_change(&old.objects, &new.objects, is_expected, rerender) {
             Some(field) if !is_allowed() => Verdict::SideEffect(field),
             field => Verdict::Clean(self.resources(&new.objects[position]), field),
         }
@@ -98,14 +98,14 @@ impl Verifier<'_> {
 
     /// Whether `path` is a request or limit that has its final value.
     fn is_at_goal(&self, object: &Value, path: &[Segment]) -> bool {
-        let has = |goal: &Resources, key: ResourceKey| {
+        let has_goal_value = |goal: &Resources, key: ResourceKey| {
             goal.get(key).is_some() && json::quantity(key, json::get(object, path)) == goal.get(key)
         };
         self.blocks.iter().any(|(name, block)| {
             let key = ResourceKey::ALL
                 .into_iter()
                 .find(|key| path.strip_prefix(block.as_slice()) == Some(&json::key_path(*key)));
-            key.zip(self.goal.get(name)).is_some_and(|(key, goal)| has(goal, key))
+            key.zip(self.goal.get(name)).is_some_and(|(key, goal)| has_goal_value(goal, key))
         })
     }
 
@@ -131,7 +131,7 @@ impl Verifier<'_> {
         let ours = &self.selected.pipeline;
         let others =
             self.lookup.catalog.owners.iter().filter(|owner| owner.reads(file) && !ours.starts_with(&owner.pipeline));
-        // The owner that deploys our own Application or Kustomization is part of this environment, if there is only one.
+        // If exactly one owner deploys our Application or Kustomization, that owner belongs to this environment.
         let root = ours.root.label();
         let (upstream, mut others) =
             others.partition::<Vec<_>, _>(|owner| !ours.hops.is_empty() && owner.deploys(&root));
@@ -173,10 +173,10 @@ impl Verifier<'_> {
         }
         let build = narrow(catalog, old, edited);
         let [old, new] = [before, after].map(|snapshot| catalog.renderer.render(snapshot, &build, None));
-        let again = || catalog.renderer.render_again(before, &build, None, &old).objects;
+        let rerender = || catalog.renderer.render_again(before, &build, None, &old).objects;
         match old.incomplete_reason.as_ref().or(new.incomplete_reason.as_ref()) {
             Some(reason) => Err(reason.clone()),
-            None => Ok(first_change(&old.objects, &new.objects, |_, _| false, again).is_some()),
+            None => Ok(first_change(&old.objects, &new.objects, |_, _| false, rerender).is_some()),
         }
     }
 
@@ -189,12 +189,12 @@ impl Verifier<'_> {
             resolved.builds().any(|build| builds_kustomization(build, file))
                 || declared.any(|inputs| inputs.kustomizations.contains(file))
         };
-        // Where the environments are known, an undeployed overlay on top of ours is meant to follow it.
-        let trusts_catalog = !self.selected.pipeline.hops.is_empty()
+        // If the environments are known, an undeployed overlay of our kustomization is meant to inherit its changes.
+        let are_environments_known = !self.selected.pipeline.hops.is_empty()
             || self.lookup.choice.file.is_some() && self.lookup.live.owner().is_some();
         let is_downstream = |reader: &str| {
             let mut entries = resolved.builds().map(Build::label).filter(|label| is_kustomization(label));
-            trusts_catalog && entries.any(|entry| builds_kustomization(&Build::of_file(reader), &entry))
+            are_environments_known && entries.any(|entry| builds_kustomization(&Build::of_file(reader), &entry))
         };
         let overlays = catalog.readers(file).filter(|reader| !is_declared(reader) && !is_downstream(reader));
         let mut builds = overlays.map(Build::of_file).collect::<Vec<_>>();
@@ -246,13 +246,13 @@ impl Verifier<'_> {
     }
 }
 
-/// The first unexpected difference between two renders. Fields that also differ in `again`, a second render of `old`,
-/// are random and ignored.
+/// The first unexpected difference between two renders. Fields that also differ in `rerender`, a second render of
+/// `old`, are random and ignored.
 fn first_change(
     old: &[Value],
     new: &[Value],
     is_expected: impl Fn(usize, &[Segment]) -> bool,
-    again: impl FnOnce() -> Vec<Value>,
+    rerender: impl FnOnce() -> Vec<Value>,
 ) -> Option<String> {
     if old.len() != new.len() {
         return Some("the number of rendered objects".to_owned());
@@ -266,8 +266,8 @@ fn first_change(
     let mut unexpected: BTreeSet<_> = changes(new);
     unexpected.retain(|(index, path)| !is_expected(*index, path));
     unexpected.first()?;
-    let again = again();
-    let random = if again.len() == old.len() { changes(&again) } else { BTreeSet::new() };
+    let rerender = rerender();
+    let random = if rerender.len() == old.len() { changes(&rerender) } else { BTreeSet::new() };
     let (index, path) = unexpected.difference(&random).next()?;
     Some(match string(&old[*index]["kind"]) {
         "" => format!("the value {}", dotted(path)),

@@ -156,13 +156,13 @@ impl Inputs {
             self.add(files, target);
         }
         let text = files.text(file).unwrap_or_default();
-        let read = kustomization::read(text).unwrap_or_default();
+        let parsed = kustomization::read(text).unwrap_or_default();
         self.has_transformers |= ["patches", "replacements", "transformers", "namePrefix", "nameSuffix"]
             .iter()
             .any(|field| text.contains(field));
-        let included = read.resources.iter().chain(&read.components);
+        let included = parsed.resources.iter().chain(&parsed.components);
         for (entry, is_included) in
-            included.map(|entry| (entry, true)).chain(read.strings.iter().map(|entry| (entry, false)))
+            included.map(|entry| (entry, true)).chain(parsed.strings.iter().map(|entry| (entry, false)))
         {
             // A generator names its files as KEY=PATH.
             let reference = entry.split_once('=').map_or(entry.as_str(), |(_, path)| path);

@@ -60,7 +60,7 @@ pub struct Renderer {
 impl Renderer {
     pub fn new(tools: Tools) -> io::Result<Self> {
         let mut builder = tempfile::Builder::new();
-        // It may hold the values of a Helm release.
+        // The scratch directory may hold the values of a Helm release, which can be secret.
         #[cfg(unix)]
         builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
         let scratch = builder.prefix("kapr-render-").tempdir()?;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-const POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Phrases in a renderer's error, and the cause that is reported for each. The error itself is never shown: it can quote
 /// secret literals, values and URLs with credentials.
@@ -27,7 +27,7 @@ const CAUSES: [(&str, &str); 8] = [
 pub struct Tools {
     pub kubectl: OsString,
     pub helm: OsString,
-    /// For each invocation.
+    /// The timeout of each invocation.
     pub timeout: Duration,
     /// Do not download charts or remote bases.
     pub is_offline: bool,
@@ -82,9 +82,9 @@ impl Tools {
         directory: &Path,
         args: &[&str],
     ) -> Result<String, ToolError> {
-        let what = format!("{name} {}", args.first().copied().unwrap_or_default());
+        let invocation = format!("{name} {}", args.first().copied().unwrap_or_default());
         if self.cancelled.load(Ordering::Relaxed) {
-            return Err(ToolError::Stopped(what));
+            return Err(ToolError::Stopped(invocation));
         }
         // Unlike pipes, files need no reader thread and are not held open by an orphaned `git fetch`.
         let mut streams = [tempfile::tempfile_in(directory)?, tempfile::tempfile_in(directory)?];
@@ -104,9 +104,9 @@ impl Tools {
             if started.elapsed() >= self.timeout || self.cancelled.load(Ordering::Relaxed) {
                 let _ = child.kill();
                 let _ = child.wait();
-                return Err(ToolError::Stopped(what));
+                return Err(ToolError::Stopped(invocation));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         };
         let (stream, mut bytes) = (&mut streams[usize::from(!status.success())], Vec::new());
         stream.rewind()?;
@@ -116,8 +116,8 @@ impl Tools {
             return Ok(text);
         }
         Err(match CAUSES.into_iter().find(|(phrase, _)| text.contains(phrase)) {
-            Some((_, cause)) => ToolError::InvalidInput(what, cause),
-            None => ToolError::Failed(what, status),
+            Some((_, cause)) => ToolError::InvalidInput(invocation, cause),
+            None => ToolError::Failed(invocation, status),
         })
     }
 }

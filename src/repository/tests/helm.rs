@@ -1,4 +1,4 @@
-//! Charts, judged by the real `helm template`.
+//! Placement in Helm charts, verified with the real `helm template`.
 
 use base64::Engine as _;
 use rstest::rstest;
@@ -212,7 +212,7 @@ async fn a_remote_chart_is_downloaded_unless_offline() {
     assert_eq!((&helm["valuesObject"]["resources"]["requests"]["cpu"], placement.unverified), (&json!("250m"), None));
 }
 
-const BIG: &str = "resources: {requests: {cpu: 150m}}\n";
+const LARGER_RESOURCES: &str = "resources: {requests: {cpu: 150m}}\n";
 
 /// A chart and values files, installed by `helm install` with these merged values.
 fn installed(files: &[(&str, &str)], config: &str) -> WorkTree {
@@ -227,9 +227,9 @@ fn installed(files: &[(&str, &str)], config: &str) -> WorkTree {
 fn a_tag_from_the_command_line_does_not_select_the_file_that_pins_one() {
     let files = [
         ("chart/values-prod.yaml", "image: {tag: v1}\nresources: {requests: {cpu: 2}}\n"),
-        ("chart/values-test.yaml", BIG),
+        ("chart/values-test.yaml", LARGER_RESOURCES),
     ];
-    let mut tree = installed(&files, &format!("{BIG}image: {{tag: abc}}\n"));
+    let mut tree = installed(&files, &format!("{LARGER_RESOURCES}image: {{tag: abc}}\n"));
     assert!(tree.refusal().ends_with("several sources: chart/values-prod.yaml, chart/values-test.yaml"));
     tree.choice.values_file = Some("chart/values-test.yaml".to_owned());
     tree.assert_edit(&[FILE, "chart/values-test.yaml"], |tree| tree.render(TEST), &[PROD]);
@@ -262,7 +262,7 @@ fn a_file_that_the_release_does_not_confirm_is_refused(
 #[test]
 #[ignore = "needs helm"]
 fn a_named_file_that_a_later_file_overrides_is_refused() {
-    let (common, prod) = (format!("team: shop\n{RESOURCES}"), format!("env: prod\n{BIG}"));
+    let (common, prod) = (format!("team: shop\n{RESOURCES}"), format!("env: prod\n{LARGER_RESOURCES}"));
     let mut tree = installed(&[("common.yaml", &common), ("prod.yaml", &prod)], &format!("team: shop\n{prod}"));
     tree.choice.values_file = Some("common.yaml".to_owned());
     assert!(tree.refusal().ends_with("the installed release has the resources from prod.yaml"));
@@ -279,7 +279,7 @@ fn a_named_file_that_a_later_file_overrides_is_refused() {
 fn chart_defaults_are_edited_only_if_other_values_files_override_them(#[case] file: &str) {
     let mut tree = installed(&[(file, "env: prod\n")], "");
     assert_eq!(tree.refusal(), format!("editing chart/values.yaml would also change {file}"));
-    tree.put(file, BIG);
+    tree.put(file, LARGER_RESOURCES);
     let other = format!("helm template web chart -f {file}");
     tree.assert_edit(&["chart/values.yaml"], |tree| tree.render("helm template web chart"), &[&other]);
 }
@@ -290,7 +290,7 @@ fn chart_defaults_are_edited_only_if_other_values_files_override_them(#[case] fi
 #[case::chain("current")]
 #[ignore = "needs helm"]
 fn values_behind_a_linked_directory_are_shared(#[case] target: &str) {
-    let tree = chart(BLOCK, RESOURCES).argo("web-prod").with(&[("envs/prod/values.yaml", BIG)]);
+    let tree = chart(BLOCK, RESOURCES).argo("web-prod").with(&[("envs/prod/values.yaml", LARGER_RESOURCES)]);
     let mut tree = tree.link("envs/current", "prod").link("envs/dr", target);
     for name in ["prod", "dr"] {
         let source = format!("{{path: chart, helm: {{releaseName: web, valueFiles: [../envs/{name}/values.yaml]}}}}");
@@ -370,7 +370,7 @@ fn an_app_of_apps_environment_that_fails_to_render_is_not_ruled_out() {
 fn a_lower_layer_is_edited_only_if_the_files_beside_it_override_it(#[case] lower: &str, #[case] upper: &str) {
     let mut tree = installed(&[(lower, "team: a\n"), (upper, "env: test\n")], "team: a\n");
     assert_eq!(tree.refusal(), format!("editing {lower} would also change {upper}"));
-    tree.put(upper, BIG);
+    tree.put(upper, LARGER_RESOURCES);
     let ours = format!("helm template web chart -f {lower}");
     tree.assert_edit(&[lower], |tree| tree.render(&ours), &[&format!("{ours} -f {upper}")]);
 }
@@ -379,7 +379,8 @@ fn a_lower_layer_is_edited_only_if_the_files_beside_it_override_it(#[case] lower
 #[test]
 #[ignore = "needs helm"]
 fn a_link_for_chart_testing_is_not_an_environment() {
-    let mut tree = environments(BLOCK, RESOURCES, BIG).link("chart/ci/prod-values.yaml", "../values-prod.yaml");
+    let mut tree =
+        environments(BLOCK, RESOURCES, LARGER_RESOURCES).link("chart/ci/prod-values.yaml", "../values-prod.yaml");
     tree = tree.link("chart/ci/test-values.yaml", "../values-test.yaml");
     assert!(!tree.edit(&["chart/values-prod.yaml"]).inputs.contains("chart/values-test.yaml"));
 }

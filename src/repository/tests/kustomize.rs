@@ -1,4 +1,4 @@
-//! Kustomizations, judged by the real `kubectl kustomize`.
+//! Placement in kustomizations, verified with the real `kubectl kustomize`.
 
 use rstest::rstest;
 

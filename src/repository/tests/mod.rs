@@ -1,4 +1,4 @@
-//! Placement in small repositories. The ignored tests need kubectl and helm, and judge by running them on the edited tree:
+//! Placement in small repositories. The ignored tests run kubectl and helm on the edited tree, and need both installed:
 //! `cargo test --lib repository:: -- --ignored`.
 
 mod helm;
