@@ -61,7 +61,7 @@ impl Reporter for AdoptReporter {
                         self.stderr.write(&format!("    {}\n", text::sanitize(&command(verb, &result.workload))));
                     }
                 }
-                // The values did not come from a manifest.
+                // `commit` is suggested only if the values did not come from a manifest.
                 if let Some(commit) = result.next.iter().find(|next| next.starts_with("kubectl kapr commit ")) {
                     self.log(
                         "applying a manifest with the old values would replace the pods. If git does not have the new ones yet:",

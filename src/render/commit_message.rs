@@ -46,25 +46,32 @@ impl CommitEvidence {
 
     pub fn subject(&self) -> String {
         let short = format!("Set resources of {}", self.workload);
-        let whole = format!("{short} in {}", self.workload.namespace);
-        let subject = if text::width(&whole) <= COLUMNS { whole } else { short };
+        let with_namespace = format!("{short} in {}", self.workload.namespace);
+        let subject = if text::width(&with_namespace) <= COLUMNS { with_namespace } else { short };
         text::truncate_middle(&subject, COLUMNS).into_owned()
     }
 
-    /// The whole message. `changes`: one line per container; `context`: the kubeconfig context; `unverified`: why the edit
-    /// was not verified by rendering.
+    /// The whole message. `changes` has one line per container, and `unverified` is the reason why the edit was not
+    /// verified by rendering.
     pub fn message(&self, changes: &[String], context: Option<&str>, unverified: Option<&str>) -> String {
         let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::sanitize(context)));
-        let proof = format!("Validated on the running pods by run {} ({}){cluster}:", self.run, self.revision);
-        let end = format!("Validated at {} by {}.", text::time(self.at), self.by);
+        let evidence_heading =
+            format!("Validated on the running pods by run {} ({}){cluster}:", self.run, self.revision);
+        let footer = format!("Validated at {} by {}.", text::time(self.at), self.by);
         let checks = checks::lines(self.checks).map(|line| format!("- {line}"));
         let rendering = unverified.map_or_else(
             || "The edit was verified by rendering.".to_owned(),
             |reason| format!("The edit was not verified: {}", text::sanitize(reason)),
         );
-        let lines =
-            [changes, &[rendering, String::new(), proof], &self.steps, &["Checks:".to_owned()], &checks, &[end]]
-                .concat();
+        let lines = [
+            changes,
+            &[rendering, String::new(), evidence_heading],
+            &self.steps,
+            &["Checks:".to_owned()],
+            &checks,
+            &[footer],
+        ]
+        .concat();
         let lines = lines.iter().map(|line| text::wrap_hanging(line, COLUMNS)).collect::<Vec<_>>();
         format!("{}\n\n{}\n", self.subject(), lines.join("\n"))
     }
@@ -73,11 +80,11 @@ impl CommitEvidence {
 fn step_lines(share: &str, step: &StepRecord) -> Vec<String> {
     let passed = step.passed.map(|at| format!(", passed after {}", text::age_at(step.started, at)));
     let mut lines = vec![format!("- {share}{}{}", text::plural(step.pods, "pod"), passed.unwrap_or_default())];
-    for (at, look) in step.measurements.iter().enumerate() {
+    for (index, measured) in step.measurements.iter().enumerate() {
         // Show only the last measurement of each evaluator.
-        if step.measurements[at + 1..].iter().all(|later| later.evaluator != look.evaluator) {
-            let name = text::sanitize(&look.evaluator);
-            lines.push(format!("  {name} {}; {}", measurement::verdict(look), measurement::values(look)));
+        if step.measurements[index + 1..].iter().all(|later| later.evaluator != measured.evaluator) {
+            let name = text::sanitize(&measured.evaluator);
+            lines.push(format!("  {name} {}; {}", measurement::verdict(measured), measurement::values(measured)));
         }
     }
     lines
@@ -98,8 +105,8 @@ mod tests {
         }
         builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let run = builder.record.validated().unwrap();
-        let proof = CommitEvidence::new(&record_fixtures::reference(), &run, &builder.record, &[]);
-        insta::assert_snapshot!(proof.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod"), None), @"
+        let evidence = CommitEvidence::new(&record_fixtures::reference(), &run, &builder.record, &[]);
+        insta::assert_snapshot!(evidence.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod"), None), @"
         Set resources of deployment/payments in shop
 
         app: requests.cpu 20m -> 25m

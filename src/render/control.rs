@@ -64,9 +64,9 @@ fn next_step(run: &Run, step: usize) -> Option<String> {
 /// What the rollback of an adopted run does to the pod template.
 pub fn template_note(workload: &WorkloadView) -> String {
     match workload.managed_by {
-        Some(delivery) => format!(
+        Some(tool) => format!(
             "the template stays as {} has it; revert the change there and deploy it with `kubectl kapr adopt` to keep the pods",
-            delivery.source()
+            tool.source()
         ),
         None => {
             "the template is restored too; applying a manifest with the new values would replace the pods".to_owned()
@@ -74,7 +74,7 @@ pub fn template_note(workload: &WorkloadView) -> String {
     }
 }
 
-/// The label and the reason for a workload that an approval gate does not pass.
+/// The outcome label and the reason for a workload whose rollout `resume` cannot complete.
 pub fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
     let (label, reason) = match incomplete {
         Incomplete::NotStarted => {

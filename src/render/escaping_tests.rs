@@ -50,21 +50,21 @@ fn hostile() -> impl Strategy<Value = String> {
     proptest::collection::vec(piece, 1..6).prop_map(|pieces| pieces.concat())
 }
 
-/// `lines` must accept every output line.
+/// Asserts that the output has no forbidden sequence or forged line, and that every line is valid.
 #[track_caller]
-fn check(label: &str, output: &str, lines: impl Fn(&str) -> bool) {
-    for never in FORBIDDEN {
-        assert!(!output.contains(never), "{label}: {never:?} in {output:?}");
+fn check(label: &str, output: &str, is_valid_line: impl Fn(&str) -> bool) {
+    for sequence in FORBIDDEN {
+        assert!(!output.contains(sequence), "{label}: {sequence:?} in {output:?}");
     }
     let control_char =
         output.chars().find(|c| !matches!(c, '\n' | '\r' | '\x1b') && text::sanitize(&c.to_string()) != c.to_string());
     assert_eq!(control_char, None, "{label}: {output:?}");
     for line in output.lines() {
-        assert!(!line.starts_with("FORGED") && lines(line), "{label}: {line:?}");
+        assert!(!line.starts_with("FORGED") && is_valid_line(line), "{label}: {line:?}");
     }
 }
 
-/// Also forbids all escape sequences.
+/// Like `check`, but forbids all escape sequences.
 #[track_caller]
 fn check_plain(label: &str, output: &str) {
     assert!(!output.contains(['\x1b', '\r']), "{label}: {output:?}");
@@ -157,11 +157,12 @@ fn poison_event(event: &mut Event, payload: &str) {
             started.workload.namespace = payload.into();
             started.context = Some(payload.into());
             started.operator = payload.into();
-            for refused in &mut started.ineligible {
-                (refused.name, refused.message) = (payload.into(), payload.into());
+            for ineligible in &mut started.ineligible {
+                (ineligible.name, ineligible.message) = (payload.into(), payload.into());
             }
-            for blocks in [&mut started.target, &mut started.template].into_iter().chain(&mut started.baselines) {
-                *blocks = std::mem::take(blocks).into_values().map(|block| (payload.to_owned(), block)).collect();
+            for containers in [&mut started.target, &mut started.template].into_iter().chain(&mut started.baselines) {
+                *containers =
+                    std::mem::take(containers).into_values().map(|resources| (payload.to_owned(), resources)).collect();
             }
         }
         Event::StepStarted { pods, .. } => pods.iter_mut().for_each(|pod| *pod = payload.into()),
@@ -193,7 +194,7 @@ fn poison_event(event: &mut Event, payload: &str) {
             }
             result.new_pod_values = std::mem::take(&mut result.new_pod_values)
                 .into_values()
-                .map(|block| (payload.to_owned(), block))
+                .map(|resources| (payload.to_owned(), resources))
                 .collect();
             result.next.iter_mut().for_each(|next| *next = format!("kubectl kapr status deployment/{payload}"));
         }
@@ -201,7 +202,7 @@ fn poison_event(event: &mut Event, payload: &str) {
     }
 }
 
-fn endings(payload: &str) -> Vec<Conclusion> {
+fn conclusions(payload: &str) -> Vec<Conclusion> {
     vec![
         Conclusion::Stopped(StopReason::Refused { message: payload.into() }),
         Conclusion::Stopped(StopReason::LostLease { holder: payload.into(), takeover: Some(payload.into()) }),
@@ -218,7 +219,7 @@ fn poisoned(payload: &str) -> Vec<EventScript> {
         event_fixtures::rolled_back(),
         event_fixtures::many(40),
     ];
-    for conclusion in endings(payload) {
+    for conclusion in conclusions(payload) {
         let mut script = EventScript::begin(2, "100%");
         script.good_step(0);
         script.result(conclusion, 7, &["kubectl kapr resume"]);
@@ -383,11 +384,11 @@ proptest! {
         late in any::<bool>(),
     ) {
         let (mut builder, pods) = record_fixtures::deferred(5, record_fixtures::ONE);
-        for (at, put) in changes {
+        for (at, replacement) in changes {
             let mut value = serde_json::to_value(&builder.written).unwrap();
-            let mut found = Vec::new();
-            every_path(&value, "", &mut found);
-            *value.pointer_mut(&found[at.index(found.len())]).unwrap() = put;
+            let mut paths = Vec::new();
+            every_path(&value, "", &mut paths);
+            *value.pointer_mut(&paths[at.index(paths.len())]).unwrap() = replacement;
             // Keep the change only if the record is still valid.
             if let Ok(written) = serde_json::from_value::<Vec<Append>>(value)
                 && Record::replay(CompactedHistory::default(), written.clone()).is_ok()
@@ -400,8 +401,8 @@ proptest! {
     }
 
     #[test]
-    fn reporters_escape_untrusted_text(bad in hostile()) {
-        for script in poisoned(&bad) {
+    fn reporters_escape_untrusted_text(payload in hostile()) {
+        for script in poisoned(&payload) {
             let (summary, plain) = render_streams(&script, Progress::Plain, OutputFlag::Text, false);
             check_plain("summary", &summary);
             check_plain("plain", &plain);
@@ -417,17 +418,17 @@ proptest! {
     }
 
     #[test]
-    fn pages_escape_untrusted_text(bad in hostile()) {
+    fn pages_escape_untrusted_text(payload in hostile()) {
         let (builder, pods) = record_fixtures::deferred(11, record_fixtures::ONE);
         let now = record_fixtures::at(builder.now);
-        for (what, page) in pages(&builder, pods, &bad, now) {
-            check_plain(what, &page);
+        for (label, page) in pages(&builder, pods, &payload, now) {
+            check_plain(label, &page);
         }
     }
 
     #[test]
-    fn json_escaping_preserves_the_value(bad in hostile()) {
-        let value = json!({ "a": bad, bad.clone(): [bad] });
+    fn json_escaping_preserves_the_value(payload in hostile()) {
+        let value = json!({ "a": payload, payload.clone(): [payload] });
         let shown = text::sanitize_json(&value.to_string()).into_owned();
         check_plain("json", &shown);
         prop_assert_eq!(serde_json::from_str::<Value>(&shown).unwrap(), value);

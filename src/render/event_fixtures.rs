@@ -252,7 +252,7 @@ pub fn rolled_back() -> EventScript {
     script
 }
 
-/// Many pods, at most 32 in flight; stops in the middle of the last step with one failed and two deferred.
+/// Many pods, at most 32 in flight. Ends halfway through the last step, with one pod failed and two deferred.
 pub fn many(pods: usize) -> EventScript {
     let mut script = EventScript::begin(pods, "10%,100%");
     script.good_step(0);
@@ -260,11 +260,11 @@ pub fn many(pods: usize) -> EventScript {
     let last = script.step(1);
     for pod in last.clone().take(last.len() / 2) {
         script.pod(pod, PodState::Pending, "");
-        let wave = pod - last.start;
-        if wave >= 32 {
-            script.pod(pod - 32, if wave.is_multiple_of(3) { PodState::Applied } else { PodState::Ready }, "");
+        let position = pod - last.start;
+        if position >= 32 {
+            script.pod(pod - 32, if position.is_multiple_of(3) { PodState::Applied } else { PodState::Ready }, "");
         }
-        if wave % 32 == 31 {
+        if position % 32 == 31 {
             script.advance(1);
         }
     }

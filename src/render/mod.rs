@@ -1,7 +1,7 @@
 //! Output rendering. The live view, plain lines, JSON Lines and the summary all consume the same event stream.
 //!
 //! Nothing here reads the cluster, the environment or the clock, or makes decisions about a run. Text from the cluster
-//! must pass through `term::text::clean` before it reaches a terminal.
+//! must pass through `term::text::sanitize` before it reaches a terminal.
 
 pub mod adopt;
 pub mod analysis;
@@ -110,26 +110,26 @@ impl<E> Reporter<E> for TeeReporter<E> {
 mod tests {
     use rstest::rstest;
 
-    use super::event_fixtures::{self as render_event_fixtures, EventScript, SharedBuffer};
+    use super::event_fixtures::{self, EventScript, SharedBuffer};
     use super::*;
 
     #[rstest]
-    #[case("healthy", &render_event_fixtures::healthy())]
-    #[case("deferred", &render_event_fixtures::deferred())]
-    #[case("rolled_back", &render_event_fixtures::rolled_back())]
-    #[case("many", &render_event_fixtures::many(500))]
+    #[case("healthy", &event_fixtures::healthy())]
+    #[case("deferred", &event_fixtures::deferred())]
+    #[case("rolled_back", &event_fixtures::rolled_back())]
+    #[case("many", &event_fixtures::many(500))]
     fn plain(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
-        render_event_fixtures::replay_events(script, &mut Plain::new(Sink::new(Box::new(buffer.clone()))));
+        event_fixtures::replay_events(script, &mut Plain::new(Sink::new(Box::new(buffer.clone()))));
         insta::assert_snapshot!(format!("plain_{name}"), buffer.text());
     }
 
     #[rstest]
-    #[case("deferred", &render_event_fixtures::deferred())]
-    #[case("rolled_back", &render_event_fixtures::rolled_back())]
+    #[case("deferred", &event_fixtures::deferred())]
+    #[case("rolled_back", &event_fixtures::rolled_back())]
     fn json(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
-        render_event_fixtures::replay_events(script, &mut Json::new(Sink::new(Box::new(buffer.clone()))));
+        event_fixtures::replay_events(script, &mut Json::new(Sink::new(Box::new(buffer.clone()))));
         for line in buffer.text().lines() {
             let value: serde_json::Value = serde_json::from_str(line).unwrap();
             assert!(value["at"].is_string() && value["kind"].is_string(), "{line}");
@@ -138,24 +138,24 @@ mod tests {
     }
 
     #[rstest]
-    #[case("healthy", &render_event_fixtures::healthy())]
-    #[case("deferred", &render_event_fixtures::deferred())]
-    #[case("rolled_back", &render_event_fixtures::rolled_back())]
+    #[case("healthy", &event_fixtures::healthy())]
+    #[case("deferred", &event_fixtures::deferred())]
+    #[case("rolled_back", &event_fixtures::rolled_back())]
     fn summary(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
-        render_event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+        event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
         insta::assert_snapshot!(format!("summary_{name}"), buffer.text());
     }
 
     /// Every line fits the terminal, except commands, which must stay copyable.
     #[rstest]
-    #[case::healthy("healthy", &render_event_fixtures::healthy())]
-    #[case::interrupted("interrupted", &render_event_fixtures::deferred())]
-    #[case::failed("failed", &render_event_fixtures::rolled_back())]
-    #[case::many("many", &render_event_fixtures::many_ended(500))]
+    #[case::healthy("healthy", &event_fixtures::healthy())]
+    #[case::interrupted("interrupted", &event_fixtures::deferred())]
+    #[case::failed("failed", &event_fixtures::rolled_back())]
+    #[case::many("many", &event_fixtures::many_ended(500))]
     fn last_words(#[case] name: &str, #[case] script: &EventScript, #[values(80, 140)] columns: usize) {
         let buffer = SharedBuffer::default();
-        render_event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+        event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
         let text = term::text::wrap_hanging_lines(&buffer.text(), columns);
         let wide = text.lines().filter(|line| term::text::width(line) > columns && !line.contains("  kubectl "));
         assert_eq!(wide.collect::<Vec<_>>(), [""; 0]);
@@ -167,7 +167,7 @@ mod tests {
         let (buffer, started) = (SharedBuffer::default(), Timestamp::UNIX_EPOCH);
         let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
         plain.tick(started);
-        plain.event(started, &render_event_fixtures::held_by("ann@laptop (pid 7)", started));
+        plain.event(started, &event_fixtures::held_by("ann@laptop (pid 7)", started));
         for second in 1..=59 {
             plain.tick(started + jiff::SignedDuration::from_secs(second));
         }
@@ -190,7 +190,7 @@ mod tests {
             size: Box::new(|| None),
             watching: false,
         };
-        render_event_fixtures::replay_events(&render_event_fixtures::healthy(), &mut *reporter(mode, streams));
+        event_fixtures::replay_events(&event_fixtures::healthy(), &mut *reporter(mode, streams));
         assert!(
             stdout.text().starts_with("✔ 11 pods now have 250m CPU and a memory limit of 256Mi\n"),
             "{}",
@@ -206,7 +206,7 @@ mod tests {
             size: Box::new(|| None),
             watching: false,
         };
-        render_event_fixtures::replay_events(&render_event_fixtures::healthy(), &mut *reporter(mode, streams));
+        event_fixtures::replay_events(&event_fixtures::healthy(), &mut *reporter(mode, streams));
         let last: serde_json::Value = serde_json::from_str(stdout.text().lines().last().unwrap()).unwrap();
         assert_eq!((&last["kind"], &last["outcome"]), (&"Result".into(), &"ValidatedWithoutPersistence".into()));
         assert_eq!(stderr.text(), "");

@@ -20,7 +20,7 @@ pub struct PolicyWithRole {
 }
 
 impl PolicyWithRole {
-    /// The policies of one workload.
+    /// Pairs each policy of one workload with its role.
     pub fn explain(installed: Vec<InstalledPolicy>, template: Option<&TemplateResources>) -> Vec<Self> {
         let roles = PolicyRole::of_all(&installed, template);
         installed.into_iter().zip(roles).map(|(installed, role)| Self { installed, role }).collect()
@@ -56,7 +56,7 @@ pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
     for PolicyWithRole { installed, role } in &view.policies {
         let age = installed.created_at.map_or_else(String::new, |at| format!(", {} ago", text::age_at(at, view.now)));
         let (name, by) = (text::sanitize(&installed.name), text::sanitize(&installed.by));
-        let (label, revision) = (form(installed.form), text::sanitize(&installed.revision));
+        let (label, revision) = (policy_type_name(installed.form), text::sanitize(&installed.revision));
         page.gap();
         page.field("policy", &format!("{name} ({label}), revision {revision}, by {by}{age}"));
         page.field("", role.description());
@@ -90,7 +90,7 @@ fn state(view: &PersistView<'_>) -> String {
     }
 }
 
-const fn form(policy_type: PolicyType) -> &'static str {
+const fn policy_type_name(policy_type: PolicyType) -> &'static str {
     match policy_type {
         PolicyType::Template => "template",
         PolicyType::Pods => "pods",
@@ -118,7 +118,7 @@ pub fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timest
         table.row([
             installed.workload.namespace.clone(),
             installed.workload.to_string(),
-            form(installed.form).to_owned(),
+            policy_type_name(installed.form).to_owned(),
             installed.revision.clone(),
             role.name().to_owned(),
             if role.is_inert() { "yes" } else { "no" }.to_owned(),
@@ -141,7 +141,7 @@ fn policy_json(policy: &PolicyWithRole) -> Value {
     json!({
         "name": installed.name,
         "kind": installed.form.kind(),
-        "for": form(installed.form),
+        "for": policy_type_name(installed.form),
         "workload": installed.workload,
         "uid": installed.uid,
         "revision": installed.revision,

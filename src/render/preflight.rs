@@ -88,7 +88,7 @@ const OMIT_ADOPT: &str = "omit --persist=adopt to validate the values without pe
 const USE_REPLACE: &str =
     "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
 
-/// The next steps.
+/// The suggested next steps for an error.
 pub fn hints(error: &PreflightError) -> Vec<String> {
     use PreflightError as E;
     let single = |hint: &str| vec![hint.to_owned()];
@@ -156,7 +156,10 @@ fn eviction_fallback_message(error: &EvictionFallbackError) -> String {
             "the template of {workload} does not have the new values: an evicted pod would be recreated without them"
         ),
         E::TemplateNotRolledOut(workload) => {
-            format!("{workload} {}: an evicted pod would be recreated from an older template", held_back(workload).0)
+            format!(
+                "{workload} {}: an evicted pod would be recreated from an older template",
+                rollout_blocker(workload).0
+            )
         }
     }
 }
@@ -166,7 +169,7 @@ fn eviction_fallback_hints(error: &EvictionFallbackError) -> Vec<String> {
     match error {
         E::EvictsDaemonSetPod(_) | E::EvictsJobPod(_) => vec![OMIT_EVICT.to_owned()],
         E::TemplateLacksValues(_) => vec![format!("put the values into the template first, or {OMIT_EVICT}")],
-        E::TemplateNotRolledOut(workload) => vec![held_back(workload).1],
+        E::TemplateNotRolledOut(workload) => vec![rollout_blocker(workload).1],
     }
 }
 
@@ -346,8 +349,8 @@ fn prometheus_hints(candidates: &[String]) -> Vec<String> {
     std::iter::once(flags).chain(candidates).collect()
 }
 
-/// Why the workload does not roll out its template, and the command that helps.
-fn held_back(workload: &WorkloadRef) -> (&'static str, String) {
+/// Why the workload does not roll out its template, and the command that unblocks it.
+fn rollout_blocker(workload: &WorkloadRef) -> (&'static str, String) {
     let namespace = &workload.namespace;
     match workload.kind {
         WorkloadKind::StatefulSet => {

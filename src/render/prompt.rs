@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 use super::term::text::{pad, sanitize, wrap_hanging};
 
 /// The width of the label column, including the indent and the gap.
-const LABEL: usize = 13;
+const LABEL_WIDTH: usize = 13;
 
 /// What the user is asked to confirm. `Display` is the single-line form for errors.
 #[derive(Clone, Debug, Default)]
@@ -40,10 +40,10 @@ impl Prompt {
         self
     }
 
-    /// The sanitized text, wrapped to `columns`. It ends where the question starts.
+    /// The sanitized text, wrapped to `columns`. The caller appends the yes/no question.
     pub fn render(&self, columns: usize) -> String {
         let line = |label: &str, value: &str| wrap_hanging(&format!("{label}{}", sanitize(value)), columns) + "\n";
-        let fields = self.fields.iter().map(|(label, value)| line(&pad(&format!("  {label}  "), LABEL), value));
+        let fields = self.fields.iter().map(|(label, value)| line(&pad(&format!("  {label}  "), LABEL_WIDTH), value));
         let warnings = self.warnings.iter().map(|warning| line("Warning: ", warning));
         let mut sections = vec![line("", &self.title), fields.collect::<String>()];
         sections.extend(warnings);

@@ -21,11 +21,11 @@ pub struct RecommendView {
     pub until: Timestamp,
     /// Largest saving first.
     pub workloads: Vec<WorkloadRecommendation>,
-    /// Only for a single workload, by container.
+    /// The usage history of each container. Set only if there is a single workload.
     pub charts: Vec<UsageHistory>,
     /// The workloads may be in several namespaces.
     pub has_namespaces: bool,
-    /// The user named Prometheus, so a rollout may not be able to discover it.
+    /// Prometheus was given by flags, which a rollout may need too.
     pub has_prometheus_flags: bool,
 }
 
@@ -63,7 +63,7 @@ impl RecommendView {
     fn notes(&self, workload: &WorkloadRecommendation) -> Vec<String> {
         let usage = || workload.containers.iter().map(|container| container.usage);
         let covered = usage().map(|usage| usage.covered).min().filter(|covered| !is_fully_covered(*covered, self.span));
-        let short = covered
+        let partial_coverage = covered
             .map(|covered| format!("the data covers {} of {}", short_duration(covered), short_duration(self.span)));
         let unknown_kills = usage().any(|usage| usage.oom_kills.is_none());
         let unknown_kills =
@@ -72,7 +72,7 @@ impl RecommendView {
             container.current.get(ResourceKey::LimitsCpu).is_some() && container.usage.throttled_percent.is_none()
         });
         let unknown_throttling = unknown_throttling.then(|| "Prometheus has no CPU throttling metrics".to_owned());
-        workload.notes.iter().cloned().chain(short).chain(unknown_kills).chain(unknown_throttling).collect()
+        workload.notes.iter().cloned().chain(partial_coverage).chain(unknown_kills).chain(unknown_throttling).collect()
     }
 }
 
@@ -167,10 +167,10 @@ pub fn table(view: &RecommendView, wide: bool, columns: usize) -> Table {
     table
 }
 
-/// `500m→120m`; `None` if the value stays.
+/// `500m→120m`; `None` if the value is unchanged.
 fn change(container: &ContainerRecommendation, key: ResourceKey, arrow: &str) -> Option<String> {
     let (before, after) = key.display_pair(container.current.get(key)?, container.recommended.get(key)?);
-    // Equal if only some pods have the value already.
+    // The two are equal if some pods, but not all, already have the value.
     Some(if before == after { after } else { format!("{before}{arrow}{after}") })
 }
 

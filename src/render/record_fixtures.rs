@@ -68,9 +68,9 @@ pub fn pods(count: usize) -> Vec<PodView> {
 
 /// Sets the target in the pod's spec and status.
 pub fn bring_to_target(pod: &mut PodView, target: &[(&str, &str)]) {
-    for (name, block) in testing::containers(target) {
+    for (name, resources) in testing::containers(target) {
         let container = pod.containers.get_mut(name.as_str()).unwrap();
-        container.desired = container.desired.overlaid(&block);
+        container.desired = container.desired.overlaid(&resources);
         container.actual = Some(container.desired);
         container.allocated = Some(container.desired.requests);
     }
@@ -126,8 +126,8 @@ impl RecordBuilder {
     }
 
     pub fn select(&mut self, step: usize, pods: &[PodView]) {
-        let names = self.record.run.as_ref().unwrap().started.target.clone();
-        let baselines = vec![pods[0].desired_of(names.keys())];
+        let target = self.record.run.as_ref().unwrap().started.target.clone();
+        let baselines = vec![pods[0].desired_of(target.keys())];
         let selected = pods.iter().map(|pod| SelectedPod {
             uid: pod.uid.clone(),
             name: pod.name.clone(),
@@ -138,7 +138,7 @@ impl RecordBuilder {
         self.write(vec![Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }]);
     }
 
-    /// A successful step.
+    /// Records a successful step.
     pub fn step(&mut self, step: usize, pods: &[PodView], at_target: usize) {
         self.select(step, pods);
         self.advance(12);
@@ -208,7 +208,6 @@ pub fn build_status(record: Record, pods: Vec<PodView>, holder: LeaseHolder, now
     status(reference(), record.into(), holder, 37, &observation, &BTreeMap::new())
 }
 
-/// Builds `ContainerResources`.
 pub fn containers(list: &[(&str, &str)]) -> ContainerResources {
     testing::containers(list)
 }

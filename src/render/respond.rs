@@ -20,19 +20,19 @@ pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     };
     let stderr = Sink::new(streams.stderr);
     let progress: Option<Box<dyn Reporter<Event>>> = match mode.progress {
-        Progress::Live | Progress::Plain => Some(Box::new(Plain { to: stderr })),
+        Progress::Live | Progress::Plain => Some(Box::new(Plain { sink: stderr })),
         Progress::Json => Some(Box::new(Json::new(stderr))),
         Progress::Quiet => None,
     };
     match (progress, output) {
         (Some(progress), Some(output)) => Box::new(TeeReporter(progress, output)),
-        (Some(subject), None) | (None, Some(subject)) => subject,
-        (None, None) => Box::new(Plain { to: Sink::new(Box::new(io::sink())) }),
+        (Some(only), None) | (None, Some(only)) => only,
+        (None, None) => Box::new(Plain { sink: Sink::new(Box::new(io::sink())) }),
     }
 }
 
 struct Plain {
-    to: Sink,
+    sink: Sink,
 }
 
 impl Reporter<Event> for Plain {
@@ -50,11 +50,11 @@ impl Reporter<Event> for Plain {
             Event::Result(totals) => ("result", totals_message(totals)),
         };
         let line = text::sanitize(&line);
-        self.to.write(&text::log_line(at, label, &line));
+        self.sink.write(&text::log_line(at, label, &line));
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.to.finish()
+        self.sink.finish()
     }
 }
 
@@ -67,7 +67,7 @@ fn task_message(event: &ResponderTaskEvent) -> String {
         ResponderTaskState::Declined => "declined",
         ResponderTaskState::Stopped => "stopped",
     };
-    // The message may already start with this word.
+    // The message may already start with the label.
     let label = if event.message.starts_with(label) { "" } else { label };
     let parts = [label, &event.message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
     format!("{}/{}: {parts}", event.namespace, event.target.name)

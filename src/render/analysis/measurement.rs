@@ -32,17 +32,17 @@ pub fn why(measurement: &Measurement) -> Option<String> {
     }
 }
 
-/// `canary 0.81 (2 pods, 2 above), control 0.02 (9 pods), threshold 0.25, 1 unknown (NoSeries)`.
+/// `canary 0.81 (2 pods, 2 fail), control 0.02 (9 pods), threshold 0.25, unknown: 1 NoSeries`.
 pub fn values(measurement: &Measurement) -> String {
     let (mut parts, unit) = (Vec::new(), measurement.unit());
     if measurement.canary.pods > 0 {
-        let above = if measurement.canary.failing > 0 {
+        let failing = if measurement.canary.failing > 0 {
             format!(", {} fail", measurement.canary.failing)
         } else {
             String::new()
         };
         parts.push(format!(
-            "canary {} ({}{above})",
+            "canary {} ({}{failing})",
             mean(&measurement.canary, unit),
             text::plural(measurement.canary.pods, "pod")
         ));
@@ -71,11 +71,11 @@ fn mean(stats: &GroupStats, unit: Unit) -> String {
 pub fn pod(pod: &PodMeasurement, unit: Unit) -> String {
     let mut out =
         format!("{} {}", text::sanitize(&pod.sample.name), text::sanitize(&unit.format_state(&pod.sample.state)));
-    if let Some(line) = pod.cutoff {
-        let _ = write!(out, ", cutoff {}", unit.format(line));
+    if let Some(cutoff) = pod.cutoff {
+        let _ = write!(out, ", cutoff {}", unit.format(cutoff));
     }
-    if let Some(past) = pod.baseline {
-        let _ = write!(out, ", before {}", unit.format(past));
+    if let Some(baseline) = pod.baseline {
+        let _ = write!(out, ", before {}", unit.format(baseline));
     }
     if pod.capped {
         out.push_str(", uses all of its new limit");
@@ -94,14 +94,14 @@ pub fn log_lines(measurement: &Measurement) -> Vec<String> {
         MeasurementOutcome::Error { .. } => format!("{evaluator} Error{why}"),
         MeasurementOutcome::Judged(_) => format!("{evaluator} {}{why}; {}", verdict(measurement), values(measurement)),
     }];
-    // Include undecided pods, with the cutoff that each must stay below.
+    // List the pods that fail or may fail, each with its cutoff.
     out.extend(
         measurement
             .pods
             .iter()
             .filter(|pod| pod.fails != Fails::No)
             .take(MAX_PODS)
-            .map(|undecided| pod(undecided, measurement.unit())),
+            .map(|suspect| pod(suspect, measurement.unit())),
     );
     out.extend(measurement.remarks.iter().map(|remark| text::sanitize(remark).into_owned()));
     out

@@ -1,7 +1,5 @@
 //! A run's measurements over time: each verdict, and a bar with its cutoff for each recorded pod.
 
-use jiff::Timestamp;
-
 use super::measurement;
 use crate::core::analysis::compare::Fails;
 use crate::core::analysis::decimal::Decimal;
@@ -58,7 +56,7 @@ fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<Strin
     let why = measurement::why(measurement).map_or(String::new(), |why| format!(": {why}"));
     let mut out = vec![format!(
         "  {}  {}{why}; {}",
-        clock(measurement.at),
+        text::time(measurement.at),
         measurement::verdict(measurement),
         measurement::values(measurement)
     )];
@@ -66,16 +64,12 @@ fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<Strin
         let mark = if pod.fails == Fails::Yes { "✖" } else { " " };
         format!("  {} {mark} {}", bar(pod, max_value), measurement::pod(pod, measurement.unit()))
     }));
-    let left = measurement.canary.pods.saturating_sub(measurement.pods.len());
-    if left > 0 && !measurement.pods.is_empty() {
-        let more = text::plural(left, "more pod");
+    let unrecorded = measurement.canary.pods.saturating_sub(measurement.pods.len());
+    if unrecorded > 0 && !measurement.pods.is_empty() {
+        let more = text::plural(unrecorded, "more pod");
         out.push(format!("  {:1$}   {more} measured but not recorded", "", CELL_COLUMNS));
     }
     out
-}
-
-fn clock(at: Timestamp) -> String {
-    text::time(at)
 }
 
 fn value(pod: &PodMeasurement) -> Option<Decimal> {
@@ -90,11 +84,11 @@ fn bar(pod: &PodMeasurement, max_value: Decimal) -> String {
         let cells = (u128::from(value) * u128::from(CELLS) / u128::from(max_value)).min(u128::from(CELLS));
         u64::try_from(cells).unwrap_or(CELLS)
     };
-    let (full, line) = (value(pod).map_or(0, cell), pod.cutoff.map(cell));
+    let (filled, cutoff) = (value(pod).map_or(0, cell), pod.cutoff.map(cell));
     let unknown = value(pod).is_none();
     let glyph = |at: u64| match at {
-        at if line == Some(at) => '┃',
-        at if at < full => '█',
+        at if cutoff == Some(at) => '┃',
+        at if at < filled => '█',
         _ if unknown => '?',
         _ => '·',
     };
@@ -104,6 +98,8 @@ fn bar(pod: &PodMeasurement, max_value: Decimal) -> String {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use jiff::Timestamp;
 
     use super::*;
     use crate::core::analysis::expected::AnalysisGroup;

@@ -16,7 +16,7 @@ use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
 pub struct Plain {
-    to: Sink,
+    sink: Sink,
     pods: BTreeMap<PodUid, PodEvent>,
     last_line: Option<Timestamp>,
 }
@@ -27,14 +27,14 @@ const WAIT_LOG_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 const MAX_NAMES: usize = 5;
 
 impl Plain {
-    pub const fn new(to: Sink) -> Self {
-        Self { to, pods: BTreeMap::new(), last_line: None }
+    pub const fn new(sink: Sink) -> Self {
+        Self { sink, pods: BTreeMap::new(), last_line: None }
     }
 
     /// `message` must be sanitized.
     fn line(&mut self, at: Timestamp, label: &str, message: &str) {
         self.last_line = Some(at);
-        self.to.write(&text::log_line(at, label, message));
+        self.sink.write(&text::log_line(at, label, message));
     }
 
     fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
@@ -53,7 +53,7 @@ impl Plain {
     }
 }
 
-/// The rollout notice for an eviction event, if any.
+/// The notice that a rollout shows when it evicts a pod, if the event needs one.
 pub fn notice(event: &Event) -> Option<String> {
     match event {
         Event::Pod(pod) if pod.state == PodState::Blocked && pod.blocked.as_ref()?.budgets.is_empty() => None,
@@ -134,6 +134,6 @@ impl Reporter<Event> for Plain {
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.to.finish()
+        self.sink.finish()
     }
 }

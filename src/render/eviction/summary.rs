@@ -19,7 +19,7 @@ use crate::render::term::text;
 
 /// Collects events and prints only the result.
 pub struct Summary {
-    to: Sink,
+    sink: Sink,
     colored: bool,
     context: Option<String>,
     started_at: Option<Timestamp>,
@@ -33,11 +33,18 @@ pub struct Summary {
 const MAX_PODS: usize = 20;
 
 impl Summary {
-    pub const fn new(to: Sink, colored: bool) -> Self {
-        Self { to, colored, context: None, started_at: None, blockers: BTreeMap::new(), unresponsive: BTreeMap::new() }
+    pub const fn new(sink: Sink, colored: bool) -> Self {
+        Self {
+            sink,
+            colored,
+            context: None,
+            started_at: None,
+            blockers: BTreeMap::new(),
+            unresponsive: BTreeMap::new(),
+        }
     }
 
-    fn block(&self, at: Timestamp, result: &EvictResult) -> String {
+    fn render(&self, at: Timestamp, result: &EvictResult) -> String {
         let (symbol, style) = match result.outcome {
             Outcome::Evicted => (GOOD, TextStyle::Good),
             Outcome::PartlyEvicted => (WARNING, TextStyle::Attention),
@@ -56,13 +63,13 @@ impl Summary {
                 .get(&pod.uid)
                 .map(|(name, since)| format!("no response from {name} for {}", text::age_at(*since, at)));
             let blocker = self.blockers.get(&pod.uid).or(responder_note.as_ref());
-            lines.push(self::pod(if index == 0 { "pods" } else { "" }, pod, blocker));
+            lines.push(pod_line(if index == 0 { "pods" } else { "" }, pod, blocker));
         }
         if result.pods.len() > MAX_PODS {
             let more = result.pods.len() - MAX_PODS;
             lines.push(field("", format!("{} {more} more: -o json lists all", text::ELLIPSIS)));
         }
-        lines.extend(self.next(result));
+        lines.extend(self.next_commands(result));
         lines.iter().fold(String::new(), |mut out, line| {
             let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
             out
@@ -83,9 +90,9 @@ impl Summary {
     }
 
     /// Suggested commands for pods that were not evicted because a responder was unresponsive.
-    fn next(&self, result: &EvictResult) -> Vec<Line> {
-        let stays = result.pods.iter().filter(|pod| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. }));
-        let names = stays.filter_map(|pod| self.unresponsive.get(&pod.uid)).map(|(name, _)| name);
+    fn next_commands(&self, result: &EvictResult) -> Vec<Line> {
+        let not_evicted = result.pods.iter().filter(|pod| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. }));
+        let names = not_evicted.filter_map(|pod| self.unresponsive.get(&pod.uid)).map(|(name, _)| name);
         let names = names.collect::<BTreeSet<_>>();
         let respond =
             |name: &&String| format!("kubectl kapr respond -n {} --name {name} --exec COMMAND", result.namespace);
@@ -105,13 +112,13 @@ fn field(name: &'static str, value: String) -> Line {
     Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}  "), 13)).with(TextStyle::Plain, value)
 }
 
-fn pod(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
+fn pod_line(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
     let state = match pod.outcome {
         PodEvictionOutcome::Evicted | PodEvictionOutcome::Terminated { .. } => PodState::Evicted,
         PodEvictionOutcome::Terminating { .. } => PodState::Terminating,
         PodEvictionOutcome::NotEvicted { .. } | PodEvictionOutcome::Refused { .. } => PodState::Stays,
     };
-    let (symbol, style, word) = wording::pod_style(state);
+    let (symbol, style, label) = wording::pod_style(state);
     let message = text::sanitize(&pod.outcome.message()).into_owned();
     let blocker = blocker.filter(|_| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. })).map(String::as_str);
     let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
@@ -119,7 +126,7 @@ fn pod(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
     let tail = if tail.is_empty() { tail } else { format!(": {tail}") };
     field(name, String::new())
         .with(style, symbol)
-        .with(TextStyle::Plain, format!(" {}  {word}{tail}", text::sanitize(&pod.name)))
+        .with(TextStyle::Plain, format!(" {}  {label}{tail}", text::sanitize(&pod.name)))
 }
 
 /// The headline of the result.
@@ -164,8 +171,8 @@ impl Reporter<Event> for Summary {
                 self.started_at = Some(at);
             }
             Event::Result(result) => {
-                let block = self.block(at, result);
-                self.to.write(&block);
+                let summary = self.render(at, result);
+                self.sink.write(&summary);
             }
             Event::Pod(pod) => {
                 self.track_unresponsive(pod);
@@ -185,6 +192,6 @@ impl Reporter<Event> for Summary {
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.to.finish()
+        self.sink.finish()
     }
 }

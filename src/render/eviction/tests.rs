@@ -71,7 +71,7 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
             ..BudgetView::default()
         }],
     });
-    let silence = "no eviction controller responds: switching to drive mode".to_owned();
+    let mode_message = "no eviction controller responds: switching to drive mode".to_owned();
     let pods = [
         ("db-0", PodEvictionOutcome::Evicted),
         ("web-1", PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".to_owned() }),
@@ -89,7 +89,7 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
     vec![
         (at(0), Event::Started(started)),
         (at(0), Event::Pod(Box::new(pod("web-2", PodState::Queued, 0, Vec::new())))),
-        (at(5), Event::Mode { mode: Mode::Drive, message: silence }),
+        (at(5), Event::Mode { mode: Mode::Drive, message: mode_message }),
         (at(5), Event::Pod(Box::new(db))),
         (at(10), Event::Pod(Box::new(web))),
         (at(90), Event::Result(Box::new(result))),
@@ -195,9 +195,9 @@ fn an_unresponsive_responder_is_reported() {
         pods: vec![PodResult { name: "db-0".into(), uid: PodUid::new("db-0"), node: None, outcome }],
     };
     let events = [Event::Started(started), Event::Pod(Box::new(blocked)), Event::Result(Box::new(result))];
-    let (lines, last) = (SharedBuffer::default(), SharedBuffer::default());
-    let mut plain = Plain::new(Sink::new(Box::new(lines.clone())));
-    let mut summary = Summary::new(Sink::new(Box::new(last.clone())), false);
+    let (log_output, summary_output) = (SharedBuffer::default(), SharedBuffer::default());
+    let mut plain = Plain::new(Sink::new(Box::new(log_output.clone())));
+    let mut summary = Summary::new(Sink::new(Box::new(summary_output.clone())), false);
     let mut tree = Tree::default();
     for (second, event) in [0, 0, 45].into_iter().zip(&events) {
         plain.tick(at(second));
@@ -208,7 +208,7 @@ fn an_unresponsive_responder_is_reported() {
         }
     }
     let live = [20, 45].map(|second| tree.lines(80, 10, at(second), false).join("\n"));
-    insta::assert_snapshot!("unanswered", [live.join("\n\n"), lines.text(), last.text()].join("\n\n"));
+    insta::assert_snapshot!("unanswered", [live.join("\n\n"), log_output.text(), summary_output.text()].join("\n\n"));
 }
 
 #[rstest::rstest]

@@ -33,7 +33,7 @@ const MAX_RESPONDER_WIDTH: usize = 40;
 const RESPONDER_LINE_OVERHEAD: usize = 23;
 
 impl Tree {
-    fn head(&self, at: Timestamp, started: &Started, now: Timestamp) -> Vec<Line> {
+    fn header_lines(&self, at: Timestamp, started: &Started, now: Timestamp) -> Vec<Line> {
         let pods = text::plural(started.pods.len(), "pod");
         let mut line = Line::new().with(TextStyle::Strong, format!("evict {pods}"));
         line.add(TextStyle::Plain, format!("  namespace {}", text::sanitize(&started.namespace)));
@@ -47,7 +47,7 @@ impl Tree {
     }
 
     /// The lines for a pod and, while it is being evicted, its responders.
-    fn pod(pod: &PodEvent, now: Timestamp, (name_width, columns): (usize, usize), is_last: bool) -> Vec<Line> {
+    fn pod_lines(pod: &PodEvent, now: Timestamp, (name_width, columns): (usize, usize), is_last: bool) -> Vec<Line> {
         let (symbol, style, label) = wording::pod_style(pod.state);
         let name = text::pad(&text::sanitize(&pod.name), name_width);
         let (branch, trunk) = if is_last { ("└─ ", "   ") } else { ("├─ ", "│  ") };
@@ -96,7 +96,7 @@ fn height(pod: &PodEvent) -> usize {
     1 + if has_responders(pod) { pod.responders.len() } else { 0 }
 }
 
-/// Indexes of the highest-ranked pods that fit. They keep their original order so that rows do not jump.
+/// Indexes of the most important pods that fit. They keep their original order so that rows do not jump.
 fn visible_pods(pods: &[&PodEvent], available: usize) -> BTreeSet<usize> {
     let mut by_rank = (0..pods.len()).collect::<Vec<_>>();
     by_rank.sort_by_key(|index| rank(pods[*index].state));
@@ -108,7 +108,7 @@ fn visible_pods(pods: &[&PodEvent], available: usize) -> BTreeSet<usize> {
     by_rank.into_iter().take_while(fits).collect()
 }
 
-/// Display priority when not all pods fit; lowest first.
+/// Display priority when not all pods fit. Rank 0 is the most important.
 const fn rank(state: PodState) -> u8 {
     match state {
         PodState::Blocked | PodState::Stays => 0,
@@ -141,7 +141,7 @@ impl LiveView for Tree {
 
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
         let Some((at, started)) = &self.started else { return Vec::new() };
-        let mut lines = self.head(*at, started, now);
+        let mut lines = self.header_lines(*at, started, now);
         let mut footer = Vec::new();
         if let Some(notice) = &self.notice {
             footer.push(Line::new().with(TextStyle::Attention, "⚠").with(TextStyle::Plain, format!(" {notice}")));
@@ -152,7 +152,7 @@ impl LiveView for Tree {
         let available = height.saturating_sub(lines.len() + footer.len() + 1);
         let visible = visible_pods(&pods, available);
         for index in &visible {
-            lines.extend(Self::pod(
+            lines.extend(Self::pod_lines(
                 pods[*index],
                 now,
                 (name_width, width),

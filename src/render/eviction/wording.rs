@@ -1,4 +1,4 @@
-//! Text shared by the eviction views. Every returned string is sanitized (`text::clean`).
+//! Text shared by the eviction views. Every returned string is sanitized (`text::sanitize`).
 
 use std::fmt::Write as _;
 
@@ -98,8 +98,8 @@ fn explain(blocked: &Blocked, describe: impl Fn(&BudgetView) -> String) -> Strin
         let names = blocked.budgets.iter().map(|budget| text::sanitize(&budget.name)).collect::<Vec<_>>().join(", ");
         return format!("cannot evict a pod with more than one PodDisruptionBudget: {names}");
     }
-    let tight = blocked.budgets.iter().filter(|budget| budget.allowed <= 0).map(describe).collect::<Vec<_>>();
-    if tight.is_empty() { text::sanitize(&blocked.message).into_owned() } else { tight.join("; ") }
+    let exhausted = blocked.budgets.iter().filter(|budget| budget.allowed <= 0).map(describe).collect::<Vec<_>>();
+    if exhausted.is_empty() { text::sanitize(&blocked.message).into_owned() } else { exhausted.join("; ") }
 }
 
 /// `next try in 12s, blocked for 1m15s`.
@@ -133,19 +133,19 @@ fn unresponsive_since(active: &ResponderView) -> Option<Timestamp> {
     active.started_at.filter(|_| is_silent && active.state == ResponderState::Active)
 }
 
-/// A responder's message, expected completion and last heartbeat. The heartbeat is dropped if it exceeds `max_width`
-/// columns.
+/// A responder's message, expected completion and last heartbeat. The heartbeat is omitted if the text would
+/// exceed `max_width` columns.
 pub(super) fn report(responder: &ResponderView, now: Timestamp, max_width: usize) -> String {
     let mut progress = text::sanitize(&responder.message).into_owned();
     if responder.state != ResponderState::Active {
         return progress;
     }
     if let Some(end) = responder.expected_at.filter(|end| *end > now) {
-        let gap = if progress.is_empty() { "" } else { ", " };
-        let _ = write!(progress, "{gap}done in {}", text::age(end.duration_since(now)));
+        let separator = if progress.is_empty() { "" } else { ", " };
+        let _ = write!(progress, "{separator}done in {}", text::age(end.duration_since(now)));
     }
     let Some(last) = responder.last_heartbeat() else { return progress };
-    let sign = match unresponsive_since(responder).map(|since| now.duration_since(since)) {
+    let liveness = match unresponsive_since(responder).map(|since| now.duration_since(since)) {
         Some(silence) if silence >= UNRESPONSIVE_AFTER => {
             progress = format!("no response for {}", text::age(silence));
             format!("times out in {}", text::age(after(last, HEARTBEAT_DEADLINE).duration_since(now)))
@@ -154,8 +154,8 @@ pub(super) fn report(responder: &ResponderView, now: Timestamp, max_width: usize
         None => format!("heartbeat {} ago", text::age_at(last, now)),
     };
     if progress.is_empty() {
-        return sign;
+        return liveness;
     }
-    let combined = format!("{progress}, {sign}");
+    let combined = format!("{progress}, {liveness}");
     if text::width(&combined) <= max_width { combined } else { progress }
 }

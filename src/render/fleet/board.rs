@@ -69,7 +69,7 @@ impl Row {
         self.since.is_some() && self.ended.is_none()
     }
 
-    fn took(&self) -> Option<SignedDuration> {
+    fn duration(&self) -> Option<SignedDuration> {
         Some(self.ended.as_ref()?.0.duration_since(self.since?))
     }
 }
@@ -77,11 +77,12 @@ impl Row {
 impl Board {
     /// `██████░░░░ 120 of 200 workloads · 10 running · 3 not done · about 12m left`.
     fn bar(&self, started: &FleetStarted) -> Line {
-        let (all, over) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
-        let full = (BAR_WIDTH * over).checked_div(all).unwrap_or(BAR_WIDTH);
-        let mut line =
-            Line::new().with(TextStyle::Good, "█".repeat(full)).with(TextStyle::Faint, "░".repeat(BAR_WIDTH - full));
-        line.add(TextStyle::Strong, format!(" {over} of {}", text::plural(all, "workload")));
+        let (all, ended) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
+        let filled = (BAR_WIDTH * ended).checked_div(all).unwrap_or(BAR_WIDTH);
+        let mut line = Line::new()
+            .with(TextStyle::Good, "█".repeat(filled))
+            .with(TextStyle::Faint, "░".repeat(BAR_WIDTH - filled));
+        line.add(TextStyle::Strong, format!(" {ended} of {}", text::plural(all, "workload")));
         let running = self.rows.iter().filter(|row| row.is_running()).count();
         line.add(TextStyle::Plain, format!(" · {running} running"));
         let failed = self.unsuccessful().count();
@@ -97,14 +98,15 @@ impl Board {
 
     /// Estimates the remaining time from the mean duration of finished workloads.
     fn time_left(&self, started: &FleetStarted) -> Option<SignedDuration> {
-        let took = self.rows.iter().filter_map(Row::took).map(|took| took.as_secs()).collect::<Vec<_>>();
-        let mean = took.iter().sum::<i64>() / i64::try_from(took.len()).ok().filter(|count| *count > 0)?;
+        let durations =
+            self.rows.iter().filter_map(Row::duration).map(|duration| duration.as_secs()).collect::<Vec<_>>();
+        let mean = durations.iter().sum::<i64>() / i64::try_from(durations.len()).ok().filter(|count| *count > 0)?;
         let waiting = self.rows.iter().filter(|row| row.since.is_none() && row.ended.is_none()).count();
         let running = self.rows.iter().filter(|row| row.is_running()).count();
         // Assume that running workloads are half done.
-        let halves = i64::try_from(2 * waiting + running).ok()?;
-        let half_slots = i64::try_from(2 * started.parallel.min(self.rows.len())).ok()?;
-        (halves > 0).then(|| SignedDuration::from_secs((mean * halves / half_slots).max(1)))
+        let remaining_halves = i64::try_from(2 * waiting + running).ok()?;
+        let halves_per_round = i64::try_from(2 * started.parallel.min(self.rows.len())).ok()?;
+        (remaining_halves > 0).then(|| SignedDuration::from_secs((mean * remaining_halves / halves_per_round).max(1)))
     }
 
     /// Workloads that ended with a non-zero exit code.
@@ -115,7 +117,7 @@ impl Board {
         })
     }
 
-    fn running_line(&self, started: &FleetStarted, index: usize, width: usize, now: Timestamp) -> Line {
+    fn running_line(&self, started: &FleetStarted, index: usize, name_width: usize, now: Timestamp) -> Line {
         let row = &self.rows[index];
         let (symbol, style) = if row.is_rolling_back {
             (state_style::BAD, TextStyle::Bad)
@@ -123,12 +125,12 @@ impl Board {
             (state_style::IN_FLIGHT, TextStyle::InFlight)
         };
         let age = row.since.map_or(String::new(), |since| text::age_at(since, now));
-        let name =
-            text::truncate_middle(&name(&started.members[index], has_contexts(&started.members)), width).into_owned();
+        let name = text::truncate_middle(&name(&started.members[index], has_contexts(&started.members)), name_width)
+            .into_owned();
         let step = format!("step {}/{}", row.step, row.steps);
         let (selected, pods) = (row.selected, row.pods);
         let details =
-            format!(" {}  {age:>5}  {step:<8}  {selected}/{pods} pods  {}", text::pad(&name, width), row.status);
+            format!(" {}  {age:>5}  {step:<8}  {selected}/{pods} pods  {}", text::pad(&name, name_width), row.status);
         Line::new().with(style, symbol).with(TextStyle::Plain, details)
     }
 }
@@ -163,19 +165,22 @@ impl LiveView for Board {
         let running = (0..self.rows.len()).filter(|index| self.rows[*index].is_running()).collect::<Vec<_>>();
         let failed = self.unsuccessful().collect::<Vec<_>>();
         // Keep failures visible, newest last; running workloads get the remaining lines.
-        let for_bad = failed.len().min((free_lines / 3).max(free_lines.saturating_sub(running.len())));
+        let failure_count = failed.len().min((free_lines / 3).max(free_lines.saturating_sub(running.len())));
         let has_contexts = has_contexts(&started.members);
         let names = running.iter().chain(failed.iter().map(|(index, _)| index));
-        let column = names.map(|index| text::width(&name(&started.members[*index], has_contexts))).max().unwrap_or(0);
-        let column = column.min(MAX_NAME_WIDTH).min(width / 2);
-        let running_lines =
-            running.iter().take(free_lines - for_bad).map(|index| self.running_line(started, *index, column, now));
+        let name_width =
+            names.map(|index| text::width(&name(&started.members[*index], has_contexts))).max().unwrap_or(0);
+        let name_width = name_width.min(MAX_NAME_WIDTH).min(width / 2);
+        let running_lines = running
+            .iter()
+            .take(free_lines - failure_count)
+            .map(|index| self.running_line(started, *index, name_width, now));
         lines.extend(running_lines);
-        lines.extend(failed.iter().skip(failed.len() - for_bad).map(|(index, outcome)| {
+        lines.extend(failed.iter().skip(failed.len() - failure_count).map(|(index, outcome)| {
             let name = name(&started.members[*index], has_contexts);
             let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
             let details = text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned();
-            let name = text::pad(&text::truncate_middle(&name, column), column);
+            let name = text::pad(&text::truncate_middle(&name, name_width), name_width);
             Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, format!(" {name}  {details}"))
         }));
         lines.push(footer);

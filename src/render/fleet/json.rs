@@ -11,13 +11,13 @@ use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
 pub struct Json {
-    to: Sink,
+    sink: Sink,
     members: Vec<FleetMember>,
 }
 
 impl Json {
-    pub fn new(to: Sink) -> Self {
-        Self { to, members: Vec::new() }
+    pub fn new(sink: Sink) -> Self {
+        Self { sink, members: Vec::new() }
     }
 
     fn value(&mut self, event: &FleetEvent) -> Value {
@@ -57,10 +57,10 @@ impl Reporter<FleetEvent> for Json {
     fn event(&mut self, at: Timestamp, event: &FleetEvent) {
         let mut line = self.value(event);
         line["at"] = json!(at);
-        self.to.write(&format!("{}\n", text::sanitize_json(&line.to_string())));
+        self.sink.write(&format!("{}\n", text::sanitize_json(&line.to_string())));
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.to.finish()
+        self.sink.finish()
     }
 }

@@ -60,9 +60,9 @@ pub(super) fn delta_cells(delta: RequestsDelta) -> [String; 2] {
 }
 
 /// `, requests +1500m CPU, -3Gi memory`, or nothing.
-pub fn requests_delta_text(sum: RequestsDelta) -> String {
-    let [cpu, memory] = delta_cells(sum);
+pub fn requests_delta_text(delta: RequestsDelta) -> String {
+    let [cpu, memory] = delta_cells(delta);
     let changed = [(cpu, "CPU"), (memory, "memory")].into_iter().filter(|(amount, _)| amount != "-");
-    let changed = changed.map(|(amount, of)| format!("{amount} {of}")).collect::<Vec<_>>();
+    let changed = changed.map(|(amount, resource)| format!("{amount} {resource}")).collect::<Vec<_>>();
     if changed.is_empty() { String::new() } else { format!(", requests {}", changed.join(", ")) }
 }

@@ -16,7 +16,7 @@ use crate::render::term::text;
 use crate::render::term::text::log_line;
 
 pub struct Plain {
-    to: Sink,
+    sink: Sink,
     members: Vec<FleetMember>,
     /// The number of steps in each workload's run.
     steps: Vec<usize>,
@@ -25,8 +25,8 @@ pub struct Plain {
 }
 
 impl Plain {
-    pub fn new(to: Sink) -> Self {
-        Self { to, members: Vec::new(), steps: Vec::new(), disconnected: BTreeSet::new() }
+    pub fn new(sink: Sink) -> Self {
+        Self { sink, members: Vec::new(), steps: Vec::new(), disconnected: BTreeSet::new() }
     }
 
     /// Logs waits for a lease, and an API server outage once per cluster.
@@ -103,10 +103,10 @@ impl Reporter<FleetEvent> for Plain {
         };
         let Some((label, line)) = reported else { return };
         let prefix = member.map(|member| format!("{}: ", name(&self.members[member], has_contexts(&self.members))));
-        self.to.write(&log_line(at, label, &format!("{}{line}", prefix.unwrap_or_default())));
+        self.sink.write(&log_line(at, label, &format!("{}{line}", prefix.unwrap_or_default())));
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.to.finish()
+        self.sink.finish()
     }
 }

@@ -41,14 +41,14 @@ const PLANNED: &str = "planned";
 const MAX_REASONS: usize = 20;
 
 pub struct Summary {
-    to: Sink,
+    sink: Sink,
     columns: usize,
     colored: bool,
 }
 
 impl Summary {
-    pub fn new(to: Sink, columns: usize, colored: bool) -> Self {
-        Self { to, columns, colored }
+    pub fn new(sink: Sink, columns: usize, colored: bool) -> Self {
+        Self { sink, columns, colored }
     }
 
     fn text(&self, total: &FleetTotals) -> String {
@@ -72,7 +72,7 @@ impl Summary {
                 let _ = writeln!(text, "and {more} more: see -o json or kubectl kapr history for all reasons");
             }
         }
-        // Downtime matters only beforehand; untested startup also afterwards.
+        // A plan shows every startup warning. After a successful run, only the one about untested startup applies.
         let still_applies = |item: &&FleetItem| {
             item.outcome.outcome == PLANNED
                 || item.outcome.exit_code == 0 && item.member.startup_warning.as_deref() == Some(NOT_TESTED)
@@ -80,11 +80,11 @@ impl Summary {
         for warning in fleet_warnings(total.items.iter().filter(still_applies).map(|item| &item.member)) {
             let _ = writeln!(text, "Warning: {warning}");
         }
-        text + &self.last_line(total) + "\n" + &next_commands(total, has_contexts)
+        text + &self.totals_line(total) + "\n" + &next_commands(total, has_contexts)
     }
 
-    fn last_line(&self, total: &FleetTotals) -> String {
-        let good = total.items.iter().filter(|item| item.outcome.exit_code == 0).count();
+    fn totals_line(&self, total: &FleetTotals) -> String {
+        let succeeded = total.items.iter().filter(|item| item.outcome.exit_code == 0).count();
         let all = text::plural(total.items.len(), "workload");
         let (symbol, style) = match total.exit_code {
             0 => (state_style::GOOD, TextStyle::Good),
@@ -93,10 +93,10 @@ impl Summary {
             }
             _ => (state_style::BAD, TextStyle::Bad),
         };
-        let mut words = match good {
+        let mut message = match succeeded {
             _ if total.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{all} checked"),
-            _ if good == total.items.len() => format!("{all} done"),
-            _ => format!("{good} of {all} done"),
+            _ if succeeded == total.items.len() => format!("{all} done"),
+            _ => format!("{succeeded} of {all} done"),
         };
         let mut counts = Vec::<(&str, usize)>::new();
         for item in total.items.iter().filter(|item| item.outcome.exit_code != 0) {
@@ -106,10 +106,10 @@ impl Summary {
             }
         }
         for (outcome, count) in counts {
-            let _ = write!(words, ", {count} {}", text::sanitize(outcome));
+            let _ = write!(message, ", {count} {}", text::sanitize(outcome));
         }
-        words += &requests_delta_text(total.requests_delta);
-        Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {words}")).render(usize::MAX, self.colored)
+        message += &requests_delta_text(total.requests_delta);
+        Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {message}")).render(usize::MAX, self.colored)
     }
 }
 
@@ -121,15 +121,15 @@ fn next_commands(total: &FleetTotals, has_contexts: bool) -> String {
         context.map_or(String::new(), |context| format!(" --context {context}"))
     };
     let mut text = String::new();
-    let mut add = |what: &str, how: &str| {
-        let _ = writeln!(text, "{what:<19}  {}", text::sanitize(how));
+    let mut add = |label: &str, suggestion: &str| {
+        let _ = writeln!(text, "{label:<19}  {}", text::sanitize(suggestion));
     };
     for (outcome, label, verb) in [("validated", "to keep the values", "adopt"), ("paused", "to approve", "resume")] {
         let mut groups = BTreeMap::<_, Vec<&FleetItem>>::new();
         for item in total.items.iter().filter(|item| item.outcome.outcome == outcome) {
             let (workload, context) = (&item.member.workload, &item.member.context);
             let next = item.outcome.next.clone().unwrap_or_else(|| command(verb, workload));
-            // Only these commands take several workloads.
+            // Merge the commands that accept several workloads; print any other command on its own.
             match [verb, "commit"].into_iter().find(|verb| command(verb, workload) == next) {
                 Some(verb) => groups.entry((context, &workload.namespace, verb)).or_default().push(item),
                 None => add(label, &(next + &context_flag(item))),
@@ -141,8 +141,8 @@ fn next_commands(total: &FleetTotals, has_contexts: bool) -> String {
             add(label, &first.replacen(&names[0], &names.join(" "), 1));
         }
     }
-    let odd = first(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
-    if let Some(item) = odd.filter(|item| item.outcome.exit_code != 0) {
+    let failure = first(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
+    if let Some(item) = failure.filter(|item| item.outcome.exit_code != 0) {
         add("to see why", &(command("history", &item.member.workload) + &context_flag(item)));
     }
     if first(&["not tried", "interrupted", "out of time"]).is_some() {
@@ -184,11 +184,11 @@ impl Reporter<FleetEvent> for Summary {
     fn event(&mut self, _: Timestamp, event: &FleetEvent) {
         if let FleetEvent::Total(total) = event {
             let text = self.text(total);
-            self.to.write(&text);
+            self.sink.write(&text);
         }
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.to.finish()
+        self.sink.finish()
     }
 }

@@ -24,11 +24,11 @@ impl From<Value> for Document<'_> {
 }
 
 impl<'a> Document<'a> {
-    /// An object that also has `pods`.
+    /// The object `fields` plus a `pods` array, whose items are built on demand by `pod_json`.
     pub fn with_pods<P>(mut fields: Value, pods: &'a [P], pod_json: impl Fn(&P) -> Value + 'a) -> Self {
         // The placeholder keeps the key in its sorted position.
         fields[PODS] = Value::Null;
-        Self { fields, pods: Some(Pods { count: pods.len(), pod_at: Box::new(move |at| pod_json(&pods[at])) }) }
+        Self { fields, pods: Some(Pods { count: pods.len(), pod_at: Box::new(move |index| pod_json(&pods[index])) }) }
     }
 
     /// Compact JSON on one line.
@@ -48,11 +48,11 @@ impl<'a> Document<'a> {
 }
 
 impl Serialize for Document<'_> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (Some(pods), Some(fields)) = (&self.pods, self.fields.as_object()) else {
-            return self.fields.serialize(to);
+            return self.fields.serialize(serializer);
         };
-        let mut map = to.serialize_map(Some(fields.len()))?;
+        let mut map = serializer.serialize_map(Some(fields.len()))?;
         for (name, value) in fields {
             if name == PODS { map.serialize_entry(name, pods) } else { map.serialize_entry(name, value) }?;
         }
@@ -61,8 +61,8 @@ impl Serialize for Document<'_> {
 }
 
 impl Serialize for Pods<'_> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq((0..self.count).map(&self.pod_at))
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq((0..self.count).map(&self.pod_at))
     }
 }
 

@@ -11,12 +11,12 @@ use crate::render::term::text;
 
 /// Writes every event in full, with terminal control characters escaped.
 pub struct Json {
-    to: Sink,
+    sink: Sink,
 }
 
 impl Json {
-    pub fn new(to: Sink) -> Self {
-        Self { to }
+    pub fn new(sink: Sink) -> Self {
+        Self { sink }
     }
 }
 
@@ -32,10 +32,10 @@ impl<E: Serialize> Reporter<E> for Json {
     fn event(&mut self, at: Timestamp, event: &E) {
         let mut line = serde_json::to_string(&Line { at, event }).expect("an event has string keys and finite numbers");
         line.push('\n');
-        self.to.write(&text::sanitize_json(&line));
+        self.sink.write(&text::sanitize_json(&line));
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.to.finish()
+        self.sink.finish()
     }
 }

@@ -33,12 +33,12 @@ pub fn print(template: &str, document: &Value) -> Result<String, String> {
     let braced = format!("{{{template}}}");
     let template = if template.contains('{') { template } else { &braced };
     let mut tokens = tokenize(template)?.into_iter();
-    let (parts, ended) = parse_nodes(&mut tokens)?;
-    if ended {
+    let (nodes, has_end) = parse_nodes(&mut tokens)?;
+    if has_end {
         return Err("{end} without {range}".to_owned());
     }
     let mut out = String::new();
-    write(&parts, document, &mut out);
+    write(&nodes, document, &mut out);
     Ok(out)
 }
 
@@ -49,14 +49,15 @@ enum TemplateToken {
 }
 
 fn tokenize(template: &str) -> Result<Vec<TemplateToken>, String> {
-    let (mut parts, mut rest) = (Vec::new(), template);
+    let (mut tokens, mut rest) = (Vec::new(), template);
     while let Some((text, remainder)) = rest.split_once('{') {
         let end = find_unquoted(remainder, '}').ok_or_else(|| format!("{{{remainder:?} has no closing brace"))?;
-        parts.extend([TemplateToken::Text(text.to_owned()), TemplateToken::Braces(remainder[..end].trim().to_owned())]);
+        tokens
+            .extend([TemplateToken::Text(text.to_owned()), TemplateToken::Braces(remainder[..end].trim().to_owned())]);
         rest = &remainder[end + 1..];
     }
-    parts.push(TemplateToken::Text(rest.to_owned()));
-    Ok(parts)
+    tokens.push(TemplateToken::Text(rest.to_owned()));
+    Ok(tokens)
 }
 
 /// The position of the first unquoted `delimiter`.
@@ -73,27 +74,27 @@ fn find_unquoted(text: &str, delimiter: char) -> Option<usize> {
     })
 }
 
-/// Parses up to the end of input or an `{end}`. Returns `true` in the latter case.
+/// Parses up to the end of input or an `{end}`. The flag is `true` if an `{end}` was found.
 fn parse_nodes(tokens: &mut impl Iterator<Item = TemplateToken>) -> Result<(Vec<TemplateNode>, bool), String> {
-    let mut segments = Vec::new();
+    let mut nodes = Vec::new();
     while let Some(token) = tokens.next() {
-        segments.push(match token {
+        nodes.push(match token {
             TemplateToken::Text(text) => TemplateNode::Text(text),
-            TemplateToken::Braces(inner) if inner == "end" => return Ok((segments, true)),
+            TemplateToken::Braces(inner) if inner == "end" => return Ok((nodes, true)),
             TemplateToken::Braces(inner) => match (inner.strip_prefix("range "), unquoted(&inner)) {
                 (Some(list), _) => {
-                    let (inside, ended) = parse_nodes(tokens)?;
-                    if !ended {
+                    let (body, has_end) = parse_nodes(tokens)?;
+                    if !has_end {
                         return Err(format!("{{{inner}}} has no {{end}}"));
                     }
-                    TemplateNode::Range(path(list.trim())?, inside)
+                    TemplateNode::Range(path(list.trim())?, body)
                 }
                 (None, Some(text)) => TemplateNode::Text(text),
                 (None, None) => TemplateNode::Path(path(&inner)?),
             },
         });
     }
-    Ok((segments, false))
+    Ok((nodes, false))
 }
 
 /// Removes quotes and expands escapes.
@@ -104,20 +105,20 @@ fn unquoted(text: &str) -> Option<String> {
 }
 
 fn path(text: &str) -> Result<Vec<PathSegment>, String> {
-    let unknown = || format!("{text:?} is not a valid path: use a form such as .items[0].name or .items[*].name");
+    let invalid = || format!("{text:?} is not a valid path: use a form such as .items[0].name or .items[*].name");
     let mut rest = text.trim_start_matches(['$', '@']);
     let mut segments = Vec::new();
     while !rest.is_empty() {
         if let Some(remainder) = rest.strip_prefix('[') {
-            let end = find_unquoted(remainder, ']').ok_or_else(unknown)?;
-            segments.push(bracket(&remainder[..end]).ok_or_else(unknown)?);
+            let end = find_unquoted(remainder, ']').ok_or_else(invalid)?;
+            segments.push(bracket(&remainder[..end]).ok_or_else(invalid)?);
             rest = &remainder[end + 1..];
         } else {
-            let remainder = rest.strip_prefix('.').ok_or_else(unknown)?;
+            let remainder = rest.strip_prefix('.').ok_or_else(invalid)?;
             let (name, next) = field(remainder);
             match name.as_str() {
                 "" if next.starts_with('[') || next.is_empty() => {}
-                "" => return Err(unknown()),
+                "" => return Err(invalid()),
                 "*" => segments.push(PathSegment::All),
                 _ => segments.push(PathSegment::Field(name)),
             }
@@ -160,10 +161,11 @@ fn bracket(inner: &str) -> Option<PathSegment> {
 }
 
 fn find<'a>(value: &'a Value, path: &[PathSegment]) -> Vec<&'a Value> {
-    path.iter().fold(vec![value], |values, segment| values.into_iter().flat_map(|value| next(value, segment)).collect())
+    path.iter()
+        .fold(vec![value], |values, segment| values.into_iter().flat_map(|value| select(value, segment)).collect())
 }
 
-fn next<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
+fn select<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
     let children = || match value {
         Value::Array(items) => items.iter().collect(),
         Value::Object(fields) => fields.values().collect(),
@@ -190,17 +192,17 @@ fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-fn write(parts: &[TemplateNode], document: &Value, out: &mut String) {
-    for part in parts {
-        match part {
+fn write(nodes: &[TemplateNode], document: &Value, out: &mut String) {
+    for node in nodes {
+        match node {
             TemplateNode::Text(text) => out.push_str(text),
             TemplateNode::Path(path) => {
                 let values = find(document, path).into_iter().filter(|value| !value.is_null()).map(text);
                 out.push_str(&values.collect::<Vec<_>>().join(" "));
             }
-            TemplateNode::Range(path, inside) => {
+            TemplateNode::Range(path, body) => {
                 for value in find(document, path) {
-                    write(inside, value, out);
+                    write(body, value, out);
                 }
             }
         }
@@ -227,7 +229,7 @@ mod tests {
     #[case("{.notes.kapr\\.dev/revision} {.notes['kapr.dev/revision']}", "ab12 ab12")]
     #[case("run {.run}, {.nothing.there}.", "run 3, .")]
     #[case("{.pods[0]}", r#"{"name":"web-1","ready":true}"#)]
-    fn as_kubectl_prints_it(#[case] template: &str, #[case] want: &str) {
+    fn output_matches_kubectl(#[case] template: &str, #[case] want: &str) {
         let pods = json!([{"name": "web-1", "ready": true}, {"name": "web-2", "ready": false}]);
         let document = json!({"state": "Done", "run": 3, "pods": pods, "notes": {"kapr.dev/revision": "ab12"}});
         assert_eq!(print(template, &document).as_deref(), Ok(want));

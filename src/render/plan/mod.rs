@@ -29,7 +29,7 @@ pub const MANUAL_PAUSE: &str = "each step after the first needs approval";
 
 /// The maximum rows without `-o wide`.
 pub const MAX_ROWS: usize = 40;
-/// Pods named in a message.
+/// Maximum pod names in a message.
 const MAX_NAMED_PODS: usize = 3;
 
 const COLUMNS: &[Column] = &[
@@ -48,7 +48,7 @@ const NOTE: usize = 6;
 /// The plan as text, wrapped to `columns`.
 pub fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { columns });
-    head(view, &mut page);
+    header(view, &mut page);
     usage::show(&view.preflight.usage_history, wide, &mut page);
     page.gap();
     let (shown, hidden) = rows(&view.preflight.plan, wide);
@@ -75,7 +75,7 @@ pub fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     page.into_text()
 }
 
-fn head(view: &PlanView<'_>, page: &mut Page) {
+fn header(view: &PlanView<'_>, page: &mut Page) {
     if let Some(context) = view.context {
         page.field("context", &text::sanitize(context));
     }
@@ -92,9 +92,9 @@ fn head(view: &PlanView<'_>, page: &mut Page) {
     if let Some(mode) = view.spec.policy.verify_startup {
         page.field("startup", description(mode));
     }
-    let least = view.preflight.plan.min_duration(&view.spec.policy);
-    if view.preflight.plan.to_change() > 0 && !least.is_zero() {
-        page.field("time", &format!("at least {}", humantime::format_duration(least)));
+    let min_duration = view.preflight.plan.min_duration(&view.spec.policy);
+    if view.preflight.plan.to_change() > 0 && !min_duration.is_zero() {
+        page.field("time", &format!("at least {}", humantime::format_duration(min_duration)));
     }
     for warning in view.spec.policy.steps.warnings(view.preflight.plan.eligible().count()) {
         page.field("note", &warning);
@@ -115,15 +115,15 @@ fn head(view: &PlanView<'_>, page: &mut Page) {
 
 /// One line per container, such as `app: requests.cpu 20m → 25m`. All distinct old values are listed.
 pub fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
-    let line = |(name, wanted): (&String, &crate::core::model::resources::Resources)| {
-        let values = wanted.present().map(|(key, value)| {
-            let before = before(plan, name, key);
-            let shown = key.display(value);
+    let line = |(name, resources): (&String, &crate::core::model::resources::Resources)| {
+        let values = resources.present().map(|(key, value)| {
+            let before = current_values(plan, name, key);
+            let new = key.display(value);
             if before.iter().all(|old| *old == Some(value)) {
-                return format!("{key} {shown}");
+                return format!("{key} {new}");
             }
             let before = before.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
-            format!("{key} {} → {shown}", before.collect::<Vec<_>>().join(" or "))
+            format!("{key} {} → {new}", before.collect::<Vec<_>>().join(" or "))
         });
         format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
     };
@@ -134,8 +134,8 @@ pub fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
 fn pod_level_changes(plan: &Plan) -> BTreeSet<String> {
     let changing =
         plan.eligible().filter(|(_, eligible)| !eligible.at_target).filter_map(|(pod, _)| pod.pod_level.as_deref());
-    let line = |own: &BeforeAfter| {
-        let values = own.after.present().map(|(key, value)| match own.before.get(key) {
+    let line = |change: &BeforeAfter| {
+        let values = change.after.present().map(|(key, value)| match change.before.get(key) {
             Some(old) if old != value => {
                 let (old, new) = key.display_pair(old, value);
                 format!("{key} {old} → {new}")
@@ -148,11 +148,11 @@ fn pod_level_changes(plan: &Plan) -> BTreeSet<String> {
 }
 
 /// The current values of the pods that change, or of all pods if none changes.
-fn before(plan: &Plan, container: &str, key: ResourceKey) -> BTreeSet<Option<u64>> {
-    let of = |pod: &PodPlan| Some(pod.before.get(container)?.get(key));
-    let change = plan.eligible().filter(|(_, eligible)| !eligible.at_target).filter_map(|(pod, _)| of(pod));
-    let change = change.collect::<BTreeSet<_>>();
-    if change.is_empty() { plan.pods.iter().filter_map(of).collect() } else { change }
+fn current_values(plan: &Plan, container: &str, key: ResourceKey) -> BTreeSet<Option<u64>> {
+    let value_of = |pod: &PodPlan| Some(pod.before.get(container)?.get(key));
+    let changing = plan.eligible().filter(|(_, eligible)| !eligible.at_target).filter_map(|(pod, _)| value_of(pod));
+    let changing = changing.collect::<BTreeSet<_>>();
+    if changing.is_empty() { plan.pods.iter().filter_map(value_of).collect() } else { changing }
 }
 
 /// The rows to show and the number omitted. In a large workload, ineligible pods only appear in the notes.
@@ -189,9 +189,9 @@ const fn verdict(pod: &PodPlan) -> &'static str {
 
 /// `requests.cpu 20m→25m`; the container is named where there are several.
 fn change(pod: &PodPlan, changes: &ContainerResources) -> String {
-    let one = |(name, block): (&String, &crate::core::model::resources::Resources)| {
+    let container_change = |(name, resources): (&String, &crate::core::model::resources::Resources)| {
         let before = pod.before.get(name).copied().unwrap_or_default();
-        let values = block.present().map(|(key, value)| {
+        let values = resources.present().map(|(key, value)| {
             let (old, new) = match before.get(key) {
                 Some(old) => key.display_pair(old, value),
                 None => ("none".to_owned(), key.display(value)),
@@ -201,7 +201,7 @@ fn change(pod: &PodPlan, changes: &ContainerResources) -> String {
         let values = values.collect::<Vec<_>>().join(", ");
         if pod.before.len() > 1 { format!("{name}: {values}") } else { values }
     };
-    changes.iter().map(one).collect::<Vec<_>>().join("; ")
+    changes.iter().map(container_change).collect::<Vec<_>>().join("; ")
 }
 
 /// The codes of the pod's notes, or their full messages with `-o wide`.
@@ -215,19 +215,19 @@ fn note(pod: &PodPlan, wide: bool) -> String {
     codes.join(",")
 }
 
-/// The category of a note.
+/// The category of a note about a pod.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum NoteKind {
     Refused(&'static str),
     OneWay,
     Restarts,
-    Concern(&'static str),
+    Warning(&'static str),
 }
 
 impl NoteKind {
     const fn code(self) -> &'static str {
         match self {
-            Self::Refused(code) | Self::Concern(code) => code,
+            Self::Refused(code) | Self::Warning(code) => code,
             Self::OneWay => "one-way",
             Self::Restarts => "restart",
         }
@@ -238,7 +238,7 @@ impl NoteKind {
             Self::Refused(_) => "refused",
             Self::OneWay => "one way",
             Self::Restarts => "restarts",
-            Self::Concern(_) => "note",
+            Self::Warning(_) => "note",
         }
     }
 }
@@ -246,7 +246,7 @@ impl NoteKind {
 fn pod_notes(pod: &PodPlan) -> Vec<(NoteKind, String)> {
     let mut out = Vec::new();
     match &pod.eligibility {
-        Err(refusal) => out.push((NoteKind::Refused(refusal.code()), refusal.to_string())),
+        Err(reason) => out.push((NoteKind::Refused(reason.code()), reason.to_string())),
         Ok(eligible) => {
             out.extend(
                 pod.one_way
@@ -254,7 +254,9 @@ fn pod_notes(pod: &PodPlan) -> Vec<(NoteKind, String)> {
                     .map(|one_way| (NoteKind::OneWay, format!("{one_way}; `rollout` requires --allow-one-way"))),
             );
             out.extend(eligible.restart_warning().map(|message| (NoteKind::Restarts, message)));
-            out.extend(eligible.warnings.iter().map(|c| (NoteKind::Concern(c.code()), c.to_string())));
+            out.extend(
+                eligible.warnings.iter().map(|warning| (NoteKind::Warning(warning.code()), warning.to_string())),
+            );
         }
     }
     out
@@ -268,26 +270,28 @@ fn notes(view: &PlanView<'_>, page: &mut Page) {
             groups.entry((kind, message)).or_default().push(&pod.name);
         }
     }
-    let mut last = "";
+    let mut last_label = "";
     for ((kind, message), pods) in &groups {
-        let label = if kind.label() == last { "" } else { kind.label() };
-        last = kind.label();
+        let label = if kind.label() == last_label { "" } else { kind.label() };
+        last_label = kind.label();
         let message = text::sanitize(message);
         let line = match kind {
-            NoteKind::Refused(code) => format!("{} ({code}): {message}", named(pods, view.preflight.plan.pods.len())),
-            NoteKind::OneWay | NoteKind::Restarts | NoteKind::Concern(_) => {
-                format!("{}: {message}", named(pods, view.preflight.plan.pods.len()))
+            NoteKind::Refused(code) => {
+                format!("{} ({code}): {message}", describe_pods(pods, view.preflight.plan.pods.len()))
+            }
+            NoteKind::OneWay | NoteKind::Restarts | NoteKind::Warning(_) => {
+                format!("{}: {message}", describe_pods(pods, view.preflight.plan.pods.len()))
             }
         };
         page.field(label, &line);
     }
-    for (at, (asked, refusal)) in view.preflight.dry_run_rejections().enumerate() {
+    for (at, (dry_run, refusal)) in view.preflight.dry_run_rejections().enumerate() {
         let label = if at == 0 { "server" } else { "" };
-        let others = asked.pods.len().saturating_sub(1);
-        let alike = if others > 0 { format!(" (and {others} more)") } else { String::new() };
+        let others = dry_run.pods.len().saturating_sub(1);
+        let more = if others > 0 { format!(" (and {others} more)") } else { String::new() };
         page.field(
             label,
-            &format!("pod {}{alike}: {}", text::sanitize(&asked.pod), text::sanitize(&refusal.to_string())),
+            &format!("pod {}{more}: {}", text::sanitize(&dry_run.pod), text::sanitize(&refusal.to_string())),
         );
     }
     if let Some(message) = view.preflight.too_large_warning(view.spec) {
@@ -316,7 +320,7 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
 }
 
 /// `all 11 pods`, or `2 pods, web-1 and …`.
-fn named(pods: &[&str], all: usize) -> String {
+fn describe_pods(pods: &[&str], all: usize) -> String {
     if pods.len() == all && all > 1 {
         return format!("all {all} pods");
     }
@@ -326,7 +330,7 @@ fn named(pods: &[&str], all: usize) -> String {
 fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     let plan = &view.preflight.plan;
     let (eligible, refused) = (plan.eligible().count(), plan.ineligible().count());
-    let (change, beyond) = (plan.to_change(), plan.unselected());
+    let (to_change, unselected) = (plan.to_change(), plan.unselected());
     let waiting = plan.waiting();
     let mut warnings = Vec::new();
     if too_large > 0 {
@@ -338,17 +342,17 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
         warnings.push(format!("{deferred} without node capacity"));
     }
     let warnings = if warnings.is_empty() { String::new() } else { format!(" ({})", warnings.join(", ")) };
-    let at_target = eligible - change - beyond - waiting;
-    let mut line = format!("{change} to change{warnings}, {at_target} at target, {refused} refused");
+    let at_target = eligible - to_change - unselected - waiting;
+    let mut line = format!("{to_change} to change{warnings}, {at_target} at target, {refused} refused");
     if waiting > 0 {
         let _ = write!(line, ", {waiting} with a pending resize");
     }
-    if beyond > 0 {
-        let _ = write!(line, ", {beyond} in no step");
+    if unselected > 0 {
+        let _ = write!(line, ", {unselected} in no step");
     }
-    let by_server = view.preflight.dry_run_rejections().map(|(asked, _)| asked.pods.len()).sum::<usize>();
-    if by_server > 0 {
-        let _ = write!(line, "; the API server would refuse {by_server} of those to change");
+    let server_rejected = view.preflight.dry_run_rejections().map(|(dry_run, _)| dry_run.pods.len()).sum::<usize>();
+    if server_rejected > 0 {
+        let _ = write!(line, "; the API server would refuse {server_rejected} of those to change");
     } else if !view.preflight.errors(view.spec).is_empty() {
         line.push_str("; a rollout of this is refused");
     }
@@ -359,8 +363,8 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
 pub fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
     let plan = &view.preflight.plan;
     let eligible = plan.eligible().count();
-    let refused = view.preflight.dry_run_rejections().map(|(asked, refusal)| {
-        json!({"pod": asked.pod, "pods": asked.pods.len(), "code": refusal.code(), "message": refusal.to_string()})
+    let refused = view.preflight.dry_run_rejections().map(|(dry_run, refusal)| {
+        json!({"pod": dry_run.pod, "pods": dry_run.pods.len(), "code": refusal.code(), "message": refusal.to_string()})
     });
     let revision = view.spec.revision();
     let fields = json!({
@@ -370,13 +374,13 @@ pub fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
         "revision": revision,
         "target": view.spec.recommendation.containers(),
         "policy": view.preflight.policy(view.spec).for_record(),
-        "steps": plan.steps.iter().map(|s| json!({"share": s.share, "pods": s.pods})).collect::<Vec<_>>(),
-        "oneWay": plan.one_way().into_iter().map(|o| with_message(json!(o), o)).collect::<Vec<_>>(),
+        "steps": plan.steps.iter().map(|step| json!({"share": step.share, "pods": step.pods})).collect::<Vec<_>>(),
+        "oneWay": plan.one_way().into_iter().map(|one_way| with_message(json!(one_way), one_way)).collect::<Vec<_>>(),
         "denied": view.preflight.record.denial(&revision),
         "serverRefused": refused.collect::<Vec<_>>(),
         "tooLarge": view.preflight.too_large_warning(view.spec).into_iter().collect::<Vec<_>>(),
         "tooFull": view.preflight.shortages().iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "objections": view.preflight.errors(view.spec).into_iter().map(|one| one.to_string()).collect::<Vec<_>>(),
+        "objections": view.preflight.errors(view.spec).into_iter().map(|error| error.to_string()).collect::<Vec<_>>(),
         "notes": view.preflight.notes(view.spec),
         "history": view.preflight.usage_history,
         "owner": owner::operator_owner(&view.preflight.workload),
@@ -402,10 +406,10 @@ fn pod_json(pod: &PodPlan) -> Value {
         "node": pod.node,
         "step": pod.step,
         "before": pod.before,
-        "oneWay": pod.one_way.iter().map(|o| with_message(json!(o), o)).collect::<Vec<_>>(),
+        "oneWay": pod.one_way.iter().map(|one_way| with_message(json!(one_way), one_way)).collect::<Vec<_>>(),
     });
-    if let Some(own) = &pod.pod_level {
-        out["podResources"] = json!(own);
+    if let Some(pod_level) = &pod.pod_level {
+        out["podResources"] = json!(pod_level);
     }
     match &pod.eligibility {
         Ok(eligible) => {
@@ -417,7 +421,7 @@ fn pod_json(pod: &PodPlan) -> Value {
             .into();
             out["changes"] = json!(eligible.changes);
             out["restarts"] = json!(eligible.restarts);
-            out["concerns"] = eligible.warnings.iter().map(|c| with_message(json!(c), c)).collect();
+            out["concerns"] = eligible.warnings.iter().map(|warning| with_message(json!(warning), warning)).collect();
         }
         Err(refusal) => {
             out["verdict"] = "refused".into();
@@ -427,9 +431,9 @@ fn pod_json(pod: &PodPlan) -> Value {
     out
 }
 
-fn runtime_json(found: &runtime::HeapCheck) -> Value {
-    let mut value = json!(found);
-    value["verdict"] = json!(found.verdict());
+fn runtime_json(heap_check: &runtime::HeapCheck) -> Value {
+    let mut value = json!(heap_check);
+    value["verdict"] = json!(heap_check.verdict());
     value
 }
 

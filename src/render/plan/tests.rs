@@ -10,7 +10,7 @@ use crate::core::rollout::types::observation::ResizePatchResult;
 use crate::core::testing;
 use crate::render::record_fixtures;
 
-fn view(
+fn render_plan(
     count: usize,
     target: &[(&str, &str)],
     refused: &[DryRunResult],
@@ -33,22 +33,22 @@ fn view(
     show(&PlanView { context: Some("kind-shop"), spec: &spec, preflight: &report })
 }
 
-const ADDS: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m,limits.memory=128Mi")];
+const ADDS_A_LIMIT: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m,limits.memory=128Mi")];
 
 #[rstest]
 #[case("one_11x80", 11, record_fixtures::ONE, 80)]
 #[case("one_500x80", 500, record_fixtures::ONE, 80)]
-#[case("adds_11x80", 11, ADDS, 80)]
-#[case("adds_11x140", 11, ADDS, 140)]
+#[case("adds_11x80", 11, ADDS_A_LIMIT, 80)]
+#[case("adds_11x140", 11, ADDS_A_LIMIT, 140)]
 fn tables(#[case] name: &str, #[case] pods: usize, #[case] target: &[(&str, &str)], #[case] columns: usize) {
-    let text = view(pods, target, &[], |view| table(view, false, columns));
+    let text = render_plan(pods, target, &[], |view| table(view, false, columns));
     record_fixtures::assert_fits(&text, columns);
     insta::assert_snapshot!(format!("plan_{name}"), text);
 }
 
 #[test]
-fn wide_has_every_pod_and_its_sentences() {
-    let text = view(500, record_fixtures::ONE, &[], |view| table(view, true, 80));
+fn wide_output_lists_every_pod_with_full_notes() {
+    let text = render_plan(500, record_fixtures::ONE, &[], |view| table(view, true, 80));
     assert_eq!(text.lines().filter(|line| line.starts_with("payments-")).count(), 500);
     assert!(text.contains("HorizontalPodAutoscaler \"payments\" targets 80% of requests.cpu"), "{text}");
 }
@@ -57,10 +57,11 @@ fn wide_has_every_pod_and_its_sentences() {
 fn server_rejections_are_shown_and_sanitized() {
     let response = ResizePatchResult::NamespaceLimit { message: "\x1b[2Jexceeded quota".into() };
     let refused = DryRunResult { pod: "payments-0".into(), pods: (0..9).collect(), response };
-    let text = view(11, record_fixtures::ONE, std::slice::from_ref(&refused), |view| table(view, false, usize::MAX));
+    let text =
+        render_plan(11, record_fixtures::ONE, std::slice::from_ref(&refused), |view| table(view, false, usize::MAX));
     assert!(text.contains("server     pod payments-0 (and 8 more): a ResourceQuota forbids it: \\x1b[2J"), "{text}");
     assert!(text.ends_with("8 to change (8 too large for the node), 1 at target, 2 refused; the API server would refuse 9 of those to change\n"));
-    let json = view(11, record_fixtures::ONE, &[refused], |view| json(view).to_compact_json());
+    let json = render_plan(11, record_fixtures::ONE, &[refused], |view| json(view).to_compact_json());
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["serverRefused"][0]["code"], "resource-quota");
     assert_eq!(json["counts"]["toChange"], 8);

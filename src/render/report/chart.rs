@@ -37,7 +37,9 @@ pub struct Chart {
     /// Segments between adjacent measurements that both have a value.
     pub canary_lines: Vec<[Dot; 2]>,
     pub control_lines: Vec<[Dot; 2]>,
+    /// The values of individual pods.
     pub single: Vec<Dot>,
+    /// The x positions of measurements without a canary value.
     pub blanks: Vec<String>,
     /// Whether there was a control group.
     pub is_compared: bool,
@@ -64,12 +66,12 @@ struct Scale {
 
 impl Scale {
     fn y(&self, value: Decimal) -> i64 {
-        let part = i128::from(value.get_millionths() - self.low) * i128::from(BOTTOM - TOP);
-        let down = part / i128::from((self.high - self.low).max(1));
-        (BOTTOM - i64::try_from(down).unwrap_or(0)).clamp(TOP - 8, BOTTOM)
+        let scaled = i128::from(value.get_millionths() - self.low) * i128::from(BOTTOM - TOP);
+        let height = scaled / i128::from((self.high - self.low).max(1));
+        (BOTTOM - i64::try_from(height).unwrap_or(0)).clamp(TOP - 8, BOTTOM)
     }
 
-    /// At most five round numbers.
+    /// The values of the grid lines: at most five round numbers.
     fn grid(&self) -> Vec<i64> {
         let mut step = 1_i64;
         let factors = [2, 5, 10];
@@ -89,11 +91,11 @@ impl Scale {
 
 /// The x position in tenths of a percent.
 fn x_position(at: Timestamp, [from, to]: [Timestamp; 2], margin: i64) -> i64 {
-    let whole = to.as_second() - from.as_second();
-    if whole <= 0 {
+    let span = to.as_second() - from.as_second();
+    if span <= 0 {
         return 500;
     }
-    margin + (at.as_second() - from.as_second()).clamp(0, whole) * (1000 - 2 * margin) / whole
+    margin + (at.as_second() - from.as_second()).clamp(0, span) * (1000 - 2 * margin) / span
 }
 
 fn percent(tenths: i64) -> String {
@@ -101,8 +103,8 @@ fn percent(tenths: i64) -> String {
 }
 
 impl Chart {
-    pub fn of(signal: &EvaluatorMeasurements, run: &RunReport, words: ReportWording) -> Option<Self> {
-        let measurements = &signal.measurements;
+    pub fn of(series: &EvaluatorMeasurements, run: &RunReport, wording: ReportWording) -> Option<Self> {
+        let measurements = &series.measurements;
         let (from, to) = (measurements.first()?.1.at, measurements.last()?.1.at);
         let threshold = measurements.last()?.1.threshold;
         let x = |at: Timestamp| percent(x_position(at, [from, to], MARGIN));
@@ -110,10 +112,11 @@ impl Chart {
             .iter()
             .flat_map(|(_, measurement)| [measurement.canary.mean, measurement.control.mean])
             .flatten();
-        let singles = measurements.iter().flat_map(|(_, measurement)| {
+        let pod_values = measurements.iter().flat_map(|(_, measurement)| {
             measurement.pods.iter().filter_map(move |pod| Some((measurement.at, pod.sample.state.measured()?.value)))
         });
-        let all = means.chain(singles.clone().map(|(_, value)| value)).chain([threshold]).map(Decimal::get_millionths);
+        let all =
+            means.chain(pod_values.clone().map(|(_, value)| value)).chain([threshold]).map(Decimal::get_millionths);
         let (low, high) = all.fold((0, 0), |(low, high), value| (value.min(low), value.max(high)));
         let scale = Scale { low, high: high.saturating_add((high - low) / 8).max(low + 10_000) };
         let dots = |value: fn(&GroupStats) -> Option<Decimal>, is_canary: bool| {
@@ -123,14 +126,14 @@ impl Chart {
             stats.map(|(at, stats)| value(stats).map(|mean| Dot { x: x(at), y: scale.y(mean) })).collect::<Vec<_>>()
         };
         let (canary, control) = (dots(|stats| stats.mean, true), dots(|stats| stats.mean, false));
-        let name = &signal.evaluator;
+        let name = &series.evaluator;
         let (title, about) = evaluator_description(name).map_or_else(
-            || ((words.quote)(name), "The result of your custom query.".to_owned()),
+            || ((wording.quote)(name), "The result of your custom query.".to_owned()),
             |(title, about)| (title.to_owned(), about.to_owned()),
         );
         let grid = scale.grid().into_iter().map(Decimal::millionths);
         Some(Self {
-            text: text(signal, &title),
+            text: alt_text(series, &title),
             title,
             about,
             grid: grid.map(|value| (scale.y(value), format_value(name, value))).collect(),
@@ -145,20 +148,20 @@ impl Chart {
                 .collect(),
             canary: canary.into_iter().flatten().collect(),
             control: control.into_iter().flatten().collect(),
-            single: singles.map(|(at, value)| Dot { x: x(at), y: scale.y(value) }).collect(),
-            steps: steps(signal, run, from, to),
+            single: pod_values.map(|(at, value)| Dot { x: x(at), y: scale.y(value) }).collect(),
+            steps: step_labels(series, run, from, to),
             from: minute(from),
-            to: end(from, to),
+            to: end_label(from, to),
             rows: measurements
                 .iter()
-                .map(|(step, measurement)| row(signal, measurement, share(run, *step), words))
+                .map(|(step, measurement)| row(series, measurement, share(run, *step), wording))
                 .collect(),
         })
     }
 }
 
 /// The label for the end of the time axis; omits the date if it is the same day.
-fn end(from: Timestamp, to: Timestamp) -> String {
+fn end_label(from: Timestamp, to: Timestamp) -> String {
     let day = |at: Timestamp| at.strftime("%Y-%m-%d").to_string();
     match to {
         _ if to == from => String::new(),
@@ -168,17 +171,22 @@ fn end(from: Timestamp, to: Timestamp) -> String {
 }
 
 /// Labels at each step's first measurement, skipping those that would overlap.
-fn steps(signal: &EvaluatorMeasurements, run: &RunReport, from: Timestamp, to: Timestamp) -> Vec<(String, String)> {
-    let (mut found, mut last, mut free) = (Vec::new(), None, i64::MIN);
-    for (step, measurement) in &signal.measurements {
+fn step_labels(
+    series: &EvaluatorMeasurements,
+    run: &RunReport,
+    from: Timestamp,
+    to: Timestamp,
+) -> Vec<(String, String)> {
+    let (mut labels, mut last_step, mut next_free_x) = (Vec::new(), None, i64::MIN);
+    for (step, measurement) in &series.measurements {
         let at = x_position(measurement.at, [from, to], MARGIN);
-        if last != Some(*step) && at >= free {
-            found.push((percent(at), share(run, *step)));
-            free = at + 120;
+        if last_step != Some(*step) && at >= next_free_x {
+            labels.push((percent(at), share(run, *step)));
+            next_free_x = at + 120;
         }
-        last = Some(*step);
+        last_step = Some(*step);
     }
-    found
+    labels
 }
 
 fn lines(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
@@ -192,41 +200,41 @@ pub fn share(run: &RunReport, step: usize) -> String {
     shares.get(step).map_or_else(|| (step + 1).to_string(), ToString::to_string)
 }
 
-fn value(signal: &EvaluatorMeasurements, stats: &GroupStats) -> String {
+fn value(series: &EvaluatorMeasurements, stats: &GroupStats) -> String {
     match stats.mean {
         _ if stats.is_empty() => "no pods".to_owned(),
-        Some(mean) => format!("{} ({})", format_value(&signal.evaluator, mean), plural(stats.pods, "pod")),
+        Some(mean) => format!("{} ({})", format_value(&series.evaluator, mean), plural(stats.pods, "pod")),
         None if stats.states.contains_key("Idle") => "idle".to_owned(),
         None => "unknown".to_owned(),
     }
 }
 
 fn row(
-    signal: &EvaluatorMeasurements,
+    series: &EvaluatorMeasurements,
     measurement: &crate::core::analysis::measurement::Measurement,
     step: String,
-    words: ReportWording,
+    wording: ReportWording,
 ) -> MeasurementRow {
     MeasurementRow {
         time: measurement.at.strftime("%H:%M:%S").to_string(),
         step,
         verdict: measurement::verdict(measurement),
-        why: measurement::why(measurement).map(|why| (words.quote)(&why)).unwrap_or_default(),
-        canary: value(signal, &measurement.canary),
-        control: value(signal, &measurement.control),
+        why: measurement::why(measurement).map(|why| (wording.quote)(&why)).unwrap_or_default(),
+        canary: value(series, &measurement.canary),
+        control: value(series, &measurement.control),
     }
 }
 
-fn text(signal: &EvaluatorMeasurements, title: &str) -> String {
-    let Some((_, last)) = signal.measurements.last() else { return String::new() };
+fn alt_text(series: &EvaluatorMeasurements, title: &str) -> String {
+    let Some((_, last)) = series.measurements.last() else { return String::new() };
     let failed =
-        signal.measurements.iter().filter(|(_, measurement)| measurement::verdict(measurement) == "Fail").count();
+        series.measurements.iter().filter(|(_, measurement)| measurement::verdict(measurement) == "Fail").count();
     format!(
         "{title} in {}. In the last one, pods with the new values: {}; unchanged pods: {}; threshold: {}. {failed} of them failed. The table below lists them all.",
-        plural(signal.measurements.len(), "measurement"),
-        value(signal, &last.canary),
-        value(signal, &last.control),
-        format_value(&signal.evaluator, last.threshold),
+        plural(series.measurements.len(), "measurement"),
+        value(series, &last.canary),
+        value(series, &last.control),
+        format_value(&series.evaluator, last.threshold),
     )
 }
 
@@ -235,7 +243,9 @@ pub struct Bar {
     pub label: String,
     pub y: i64,
     pub x: String,
+    /// The width of the resize phase.
     pub changing: String,
+    /// The start and width of the observation phase.
     pub watching_x: String,
     pub watching: String,
     pub began: String,
@@ -244,7 +254,7 @@ pub struct Bar {
 }
 
 /// Height of a bar including its label.
-const BAR: i64 = 40;
+const BAR_HEIGHT: i64 = 40;
 
 /// The timeline of the run's steps.
 pub fn bars(run_report: &RunReport) -> Vec<Bar> {
@@ -254,8 +264,8 @@ pub fn bars(run_report: &RunReport) -> Vec<Bar> {
     let mut y = 0;
     for step in &run.steps {
         let x = |at: Option<Timestamp>| x_position(at.unwrap_or(to), [from, to], 0);
-        let (begin, there, end) = (x(Some(step.started)), x(step.at_target), x(step.passed));
-        let end = if step.at_target.is_some() { end } else { there };
+        let (begin, at_target, end) = (x(Some(step.started)), x(step.at_target), x(step.passed));
+        let end = if step.at_target.is_some() { end } else { at_target };
         let after = |at: Option<Timestamp>| {
             at.map_or_else(|| "no".to_owned(), |at| format!("after {}", age_at(step.started, at)))
         };
@@ -263,14 +273,14 @@ pub fn bars(run_report: &RunReport) -> Vec<Bar> {
             label: format!("{}: {}", share(run_report, step.step), plural(step.pods, "pod")),
             y,
             x: percent(begin),
-            changing: percent((there - begin).max(4)),
-            watching_x: percent(there),
-            watching: percent((end - there).max(0)),
+            changing: percent((at_target - begin).max(4)),
+            watching_x: percent(at_target),
+            watching: percent((end - at_target).max(0)),
             began: step.started.strftime("%H:%M:%S").to_string(),
             at_target: after(step.at_target),
             passed: after(step.passed),
         });
-        y += BAR;
+        y += BAR_HEIGHT;
     }
     bars
 }

@@ -43,13 +43,13 @@ pub struct Figure {
 
 impl Figure {
     pub fn cpu(change: &RequestsChange) -> Self {
-        let of = |amount: Option<Millicores>| amount.map(Millicores::get);
-        Self::new("CPU", [of(change.before.cpu), of(change.after.cpu)], change.cpu(), cores)
+        let raw = |amount: Option<Millicores>| amount.map(Millicores::get);
+        Self::new("CPU", [raw(change.before.cpu), raw(change.after.cpu)], change.cpu(), cores)
     }
 
     pub fn memory(change: &RequestsChange) -> Self {
-        let of = |amount: Option<Bytes>| amount.map(Bytes::get);
-        Self::new("Memory", [of(change.before.memory), of(change.after.memory)], change.memory(), memory)
+        let raw = |amount: Option<Bytes>| amount.map(Bytes::get);
+        Self::new("Memory", [raw(change.before.memory), raw(change.after.memory)], change.memory(), memory)
     }
 
     fn new(name: &'static str, sides: [Option<u64>; 2], delta: Option<i64>, show: fn(u64) -> String) -> Self {
@@ -139,8 +139,8 @@ mod tests {
     #[case(10_000, "10 cores")]
     #[case(5, "0.005 cores")]
     #[case(0, "0 cores")]
-    fn cpu_in_cores(#[case] millicores: u64, #[case] want: &str) {
-        assert_eq!(cores(millicores), want);
+    fn cpu_in_cores(#[case] millicores: u64, #[case] expected: &str) {
+        assert_eq!(cores(millicores), expected);
     }
 
     #[rstest]
@@ -148,12 +148,12 @@ mod tests {
     #[case(3 << 29, "1.5 GiB")]
     #[case(100 << 30, "100 GiB")]
     #[case(0, "0 MiB")]
-    fn memory_in_gib(#[case] bytes: u64, #[case] want: &str) {
-        assert_eq!(memory(bytes), want);
+    fn memory_in_gib(#[case] bytes: u64, #[case] expected: &str) {
+        assert_eq!(memory(bytes), expected);
     }
 
     #[test]
-    fn a_share_is_never_rounded_to_nothing() {
+    fn a_share_is_never_rounded_to_zero() {
         assert_eq!((share(-1, 1000), share(250, 1000)), ("−<1 %".to_owned(), "+25 %".to_owned()));
     }
 }

@@ -25,7 +25,7 @@ pub fn json(report: &Report) -> Value {
             "unchanged": totals.unchanged,
             "unknown": totals.unknown,
         },
-        "workloads": report.runs.iter().map(|one| run_json(one, report)).collect::<Vec<_>>(),
+        "workloads": report.runs.iter().map(|run| run_json(run, report)).collect::<Vec<_>>(),
         "unread": report.unread.iter().map(|(workload, why)| json!({"workload": workload, "reason": why})).collect::<Vec<_>>(),
     })
 }
@@ -46,52 +46,54 @@ fn change(change: &RequestsChange, report: &Report) -> Value {
 }
 
 fn run_json(run_report: &RunReport, report: &Report) -> Value {
-    let words = ReportWording { quote: plain };
+    let wording = ReportWording { quote: plain };
     let run = &run_report.history_entry.summary;
     json!({
-            "workload": run_report.workload,
-            "run": run.started.run,
-            "revision": run.started.revision,
-            "state": run_report.history_entry.state,
-            "summary": words.outcome(run_report),
-            "cause": run_report.history_entry.cause(),
-            "startedAt": run.at,
-            "endedAt": run_report.history_entry.ended,
-            "by": run.by,
-            "takeovers": run.takeovers,
-            "reason": run.started.reason,
-            "origin": run.started.origin,
-            "change": run_report.effect.change().map(|one| change(one, report)),
-            "noChange": match &run_report.effect {
-                RunEffect::Changed(_) => None,
-                RunEffect::Unchanged => Some("unchanged".to_owned()),
-    RunEffect::Lost => Some(LOST.to_owned()),
-                RunEffect::Unknown(why) => Some(reason(*why)),
-            },
-            "target": run.started.target,
-            "steps": run.steps,
-            "checks": run_report.checks,
-            "unhealthy": run_report.unhealthy,
-            "pods": pods(run_report),
-            "preempted": run.preempted,
-            "notObserved": run_report.gaps.iter().map(|gap| words.gap(gap, run_report)).collect::<Vec<_>>(),
-            "keep": match &run_report.new_pods {
-                NewPodValues::OnThesePodsOnly { keep, .. } => Some(keep),
-                NewPodValues::NotApplicable | NewPodValues::NotKnown | NewPodValues::InTemplate | NewPodValues::WithNextDeploy => None,
-            },
+        "workload": run_report.workload,
+        "run": run.started.run,
+        "revision": run.started.revision,
+        "state": run_report.history_entry.state,
+        "summary": wording.outcome(run_report),
+        "cause": run_report.history_entry.cause(),
+        "startedAt": run.at,
+        "endedAt": run_report.history_entry.ended,
+        "by": run.by,
+        "takeovers": run.takeovers,
+        "reason": run.started.reason,
+        "origin": run.started.origin,
+        "change": run_report.effect.change().map(|requests| change(requests, report)),
+        "noChange": match &run_report.effect {
+            RunEffect::Changed(_) => None,
+            RunEffect::Unchanged => Some("unchanged".to_owned()),
+            RunEffect::Lost => Some(LOST.to_owned()),
+            RunEffect::Unknown(why) => Some(reason(*why)),
+        },
+        "target": run.started.target,
+        "steps": run.steps,
+        "checks": run_report.checks,
+        "unhealthy": run_report.unhealthy,
+        "pods": pods(run_report),
+        "preempted": run.preempted,
+        "notObserved": run_report.gaps.iter().map(|gap| wording.gap(gap, run_report)).collect::<Vec<_>>(),
+        "keep": match &run_report.new_pods {
+            NewPodValues::OnThesePodsOnly { keep, .. } => Some(keep),
+            NewPodValues::NotApplicable | NewPodValues::NotKnown
+            | NewPodValues::InTemplate | NewPodValues::WithNextDeploy => None,
+        },
         "resume": run_report.resume,
-            "undo": match &run_report.undo {
-                RollbackOption::Command(command) => Some(command),
-                RollbackOption::Nothing | RollbackOption::LaterRun(_) | RollbackOption::WorkloadGone | RollbackOption::InTemplate => None,
-            },
-        })
+        "undo": match &run_report.undo {
+            RollbackOption::Command(command) => Some(command),
+            RollbackOption::Nothing | RollbackOption::LaterRun(_)
+            | RollbackOption::WorkloadGone | RollbackOption::InTemplate => None,
+        },
+    })
 }
 
 /// `null` if the record has no per-pod data.
 fn pods(run: &RunReport) -> Value {
     let ReportPods::Listed(rows) = &run.pods else { return Value::Null };
-    let values = |of: &[Option<u64>]| {
-        let named = run.targets.iter().zip(of).map(|(target, value)| {
+    let values = |amounts: &[Option<u64>]| {
+        let named = run.targets.iter().zip(amounts).map(|(target, value)| {
             json!({"container": target.container, "key": target.key, "value": value.map(|value| target.key.display(value))})
         });
         named.collect::<Vec<_>>()

@@ -12,15 +12,20 @@ use crate::core::report::{Report, ReportScope};
 use crate::render::term::text::plural;
 
 pub fn markdown(report: &Report) -> String {
-    let words = ReportWording { quote: code };
-    let accounts = report.runs.iter().enumerate();
-    let sections = accounts.map(|(id, run)| Section::new(id, run, report, words)).collect::<Vec<_>>();
+    let wording = ReportWording { quote: code };
+    let runs = report.runs.iter().enumerate();
+    let sections = runs.map(|(id, run)| Section::new(id, run, report, wording)).collect::<Vec<_>>();
     let totals = report.totals();
-    let mut out = format!("## {}\n\n{}\n\n", words.title(report), words.summary(report));
+    let mut out = format!("## {}\n\n{}\n\n", wording.title(report), wording.summary(report));
     let figures = figures(&totals);
     if !figures.is_empty() {
-        let rows = figures.iter().map(|one| {
-            [one.name.to_owned(), one.before.clone(), one.after.clone(), format!("{} {}", one.difference, one.share)]
+        let rows = figures.iter().map(|figure| {
+            [
+                figure.name.to_owned(),
+                figure.before.clone(),
+                figure.after.clone(),
+                format!("{} {}", figure.difference, figure.share),
+            ]
         });
         table(&mut out, &["", "Before", "After", "Difference"], rows);
     }
@@ -32,17 +37,17 @@ pub fn markdown(report: &Report) -> String {
     }
     if report.scope == ReportScope::Workload {
         for section in &sections {
-            add(&mut out, section, 3);
+            write_section(&mut out, section, 3);
         }
     } else {
         overview(&mut out, &sections);
         for (workload, why) in &report.unread {
-            let _ = writeln!(out, "Not read: {}\n", unread(workload, why, words));
+            let _ = writeln!(out, "Not read: {}\n", unread(workload, why, wording));
         }
         for section in &sections {
             let _ = writeln!(out, "### {}, {}\n\n{}\n", section.name, section.place, section.outcome);
             out.push_str("<details><summary>Details</summary>\n\n");
-            add(&mut out, section, 4);
+            write_section(&mut out, section, 4);
             out.push_str("</details>\n\n");
         }
     }
@@ -68,8 +73,8 @@ fn overview(out: &mut String, sections: &[Section]) {
     table(out, &["Workload", "Outcome", "Pods", "CPU", "Memory"], rows);
 }
 
-fn add(out: &mut String, section: &Section, level: usize) {
-    let head = |out: &mut String, title: &str| heading(out, title, level);
+fn write_section(out: &mut String, section: &Section, level: usize) {
+    let subheading = |out: &mut String, title: &str| heading(out, title, level);
     if let Some(cause) = &section.cause {
         let _ = writeln!(out, "Why: {cause}\n");
     }
@@ -81,10 +86,10 @@ fn add(out: &mut String, section: &Section, level: usize) {
     if let Some((message, command)) = &section.lasting {
         sentence_with_command(out, message, command.as_deref());
     }
-    for past in &section.past {
-        head(out, "Usage history");
-        let lines = std::iter::once(past.title.as_str()).chain(past.sentences.iter().map(String::as_str));
-        for line in lines.chain(past.picture.lines()) {
+    for usage in &section.past {
+        subheading(out, "Usage history");
+        let lines = std::iter::once(usage.title.as_str()).chain(usage.sentences.iter().map(String::as_str));
+        for line in lines.chain(usage.picture.lines()) {
             let _ = writeln!(out, "    {line}");
         }
         out.push('\n');
@@ -92,28 +97,29 @@ fn add(out: &mut String, section: &Section, level: usize) {
     for chart in &section.charts {
         measurements_table(out, chart, level);
     }
-    head(out, "Steps");
+    subheading(out, "Steps");
     let rows = section.bars.iter();
     let rows = rows.map(|bar| [bar.label.clone(), bar.began.clone(), bar.at_target.clone(), bar.passed.clone()]);
     table(out, &["Step", "Began (UTC)", "At new values", "Passed"], rows);
     if !section.rows.is_empty() {
-        head(out, "Pods");
+        subheading(out, "Pods");
         pods(out, section);
     }
-    head(out, "What was not observed");
+    subheading(out, "What was not observed");
     for gap in &section.gaps {
         let _ = writeln!(out, "- {gap}");
     }
     out.push('\n');
-    head(out, "How to undo it");
+    subheading(out, "How to undo it");
     sentence_with_command(out, &section.undo.0, section.undo.1.as_deref());
-    head(out, "The run");
+    subheading(out, "The run");
     for (name, value) in &section.facts {
         let _ = writeln!(out, "- {name}: {value}");
     }
     out.push('\n');
     let others = section.others.iter();
-    let others = others.map(|one| [one.run.to_string(), one.began.clone(), one.word.to_owned(), one.effect.clone()]);
+    let others =
+        others.map(|other| [other.run.to_string(), other.began.clone(), other.word.to_owned(), other.effect.clone()]);
     table(out, &["Other run", "Began", "Outcome", "What it changed"], others);
 }
 
@@ -134,9 +140,9 @@ fn measurements_table(out: &mut String, chart: &Chart, level: usize) {
 
 fn pods(out: &mut String, section: &Section) {
     let _ = writeln!(out, "<details><summary>{}</summary>\n", plural(section.rows.len(), "pod"));
-    let mut heads = vec!["Pod", "Step"];
-    heads.extend(section.settings.iter().map(String::as_str));
-    heads.push("Restarts since");
+    let mut headers = vec!["Pod", "Step"];
+    headers.extend(section.settings.iter().map(String::as_str));
+    headers.push("Restarts since");
     let rows = section.rows.iter().map(|row| {
         let note = if row.note.is_empty() { String::new() } else { format!(", {}", row.note) };
         let mut cells = vec![format!("{}{note}", row.name), row.step.clone()];
@@ -144,7 +150,7 @@ fn pods(out: &mut String, section: &Section) {
         cells.push(row.restarts.clone());
         cells
     });
-    table(out, &heads, rows);
+    table(out, &headers, rows);
     out.push_str("</details>\n\n");
 }
 
@@ -156,7 +162,7 @@ fn sentence_with_command(out: &mut String, message: &str, command: Option<&str>)
     }
 }
 
-fn table<R: AsRef<[String]>>(out: &mut String, heads: &[&str], rows: impl Iterator<Item = R>) {
+fn table<R: AsRef<[String]>>(out: &mut String, headers: &[&str], rows: impl Iterator<Item = R>) {
     let mut rows = rows.peekable();
     if rows.peek().is_none() {
         return;
@@ -166,8 +172,8 @@ fn table<R: AsRef<[String]>>(out: &mut String, heads: &[&str], rows: impl Iterat
         let cells = cells.iter().map(|cell| cell.trim().replace('|', "\\|"));
         format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
     };
-    out.push_str(&line(&heads.iter().map(|head| (*head).to_owned()).collect::<Vec<_>>()));
-    let _ = writeln!(out, "|{}", "---|".repeat(heads.len()));
+    out.push_str(&line(&headers.iter().map(|header| (*header).to_owned()).collect::<Vec<_>>()));
+    let _ = writeln!(out, "|{}", "---|".repeat(headers.len()));
     for row in rows {
         out.push_str(&line(row.as_ref()));
     }
@@ -179,6 +185,6 @@ fn code(text: &str) -> String {
     let text = plain(text);
     let longest_run = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest_run + 1);
-    let gap = if text.starts_with('`') || text.ends_with('`') || text.is_empty() { " " } else { "" };
-    format!("{fence}{gap}{text}{gap}{fence}")
+    let padding = if text.starts_with('`') || text.ends_with('`') || text.is_empty() { " " } else { "" };
+    format!("{fence}{padding}{text}{padding}{fence}")
 }

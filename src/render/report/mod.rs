@@ -43,9 +43,10 @@ struct Page<'a> {
     /// Set if the report is about a single workload.
     only: Option<&'a Section>,
     sections: &'a [Section],
+    /// The column headers of the overview, and whether each column is numeric.
     heads: Vec<(&'static str, bool)>,
     has_money: bool,
-    /// Over all workloads.
+    /// The totals over all workloads.
     figures: Vec<Figure>,
     money: Option<String>,
     changed: String,
@@ -56,9 +57,9 @@ struct Page<'a> {
 
 /// Renders the HTML report.
 pub fn html(report: &Report) -> Result<String, askama::Error> {
-    let words = ReportWording { quote: plain };
-    let accounts = report.runs.iter().enumerate();
-    let sections = accounts.map(|(id, run)| Section::new(id, run, report, words)).collect::<Vec<_>>();
+    let wording = ReportWording { quote: plain };
+    let runs = report.runs.iter().enumerate();
+    let sections = runs.map(|(id, run)| Section::new(id, run, report, wording)).collect::<Vec<_>>();
     let totals = report.totals();
     let has_money = report.prices.is_some();
     let mut heads = vec![("Workload", false), ("Outcome", false), ("Pods", true), ("CPU", true), ("Memory", true)];
@@ -70,8 +71,8 @@ pub fn html(report: &Report) -> Result<String, askama::Error> {
         script: SCRIPT,
         made: minute(report.generated_at),
         context: report.context.as_deref().map(plain),
-        title: words.title(report),
-        summary: words.summary(report),
+        title: wording.title(report),
+        summary: wording.summary(report),
         only: sections.first().filter(|_| report.scope == ReportScope::Workload),
         sections: &sections,
         heads,
@@ -81,7 +82,7 @@ pub fn html(report: &Report) -> Result<String, askama::Error> {
         changed: plural(totals.changed, "workload"),
         pods: totals.change.pods,
         notes: notes(report, &totals),
-        unread: report.unread.iter().map(|(workload, why)| unread(workload, why, words)).collect(),
+        unread: report.unread.iter().map(|(workload, why)| unread(workload, why, wording)).collect(),
     }
     .render()
 }
@@ -110,8 +111,8 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
             "Totals are the capacity that the scheduler reserves for the running pods that still have the new values, including their init containers and sidecars."
                 .to_owned(),
         );
-    } else if let (ReportScope::Workload, [one]) = (&report.scope, &report.runs[..]) {
-        notes.push(match &one.effect {
+    } else if let (ReportScope::Workload, [run]) = (&report.scope, &report.runs[..]) {
+        notes.push(match &run.effect {
             RunEffect::Unknown(why) => format!("No total: {}.", reason(*why)),
             RunEffect::Lost => format!("No total: {LOST}."),
             RunEffect::Changed(_) | RunEffect::Unchanged => "The pods' requests are unchanged.".to_owned(),
@@ -123,21 +124,21 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
         notes.push("Only the last run of each workload is counted. Earlier runs are in its details.".to_owned());
     }
     if report.scope != ReportScope::Workload && totals.unknown > 0 {
-        notes.push(format!("{} not in the totals; see the table for the reason.", was(totals.unknown)));
+        notes.push(format!("{} not in the totals; see the table for the reason.", workloads_are(totals.unknown)));
     }
     notes.extend(report.prices.as_ref().map(prices_note));
     notes
 }
 
-fn was(workloads: usize) -> String {
+fn workloads_are(workloads: usize) -> String {
     if workloads == 1 { "1 workload is".to_owned() } else { format!("{workloads} workloads are") }
 }
 
-fn unread(workload: &crate::core::model::workload::WorkloadRef, why: &str, words: ReportWording) -> String {
+fn unread(workload: &crate::core::model::workload::WorkloadRef, why: &str, wording: ReportWording) -> String {
     format!(
         "{} in {}: {}",
-        (words.quote)(&workload.to_string()),
-        (words.quote)(&workload.namespace),
-        (words.quote)(why)
+        (wording.quote)(&workload.to_string()),
+        (wording.quote)(&workload.namespace),
+        (wording.quote)(why)
     )
 }

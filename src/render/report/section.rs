@@ -37,9 +37,12 @@ pub struct Section {
     pub past: Vec<UsageSection>,
     pub charts: Vec<Chart>,
     pub bars: Vec<Bar>,
+    /// The headers of the value columns in the pod table.
     pub settings: Vec<String>,
     pub rows: Vec<Row>,
+    /// What the run did not observe.
     pub gaps: Vec<String>,
+    /// Whether new pods get the values, or how to resume an unfinished run.
     pub lasting: Option<Advice>,
     pub undo: Advice,
     pub facts: Vec<(&'static str, String)>,
@@ -62,7 +65,7 @@ pub struct UsageSection {
     pub picture: String,
 }
 
-/// A pod.
+/// One row of the pod table.
 pub struct Row {
     pub name: String,
     pub step: String,
@@ -81,21 +84,21 @@ pub struct OtherRunRow {
 }
 
 impl Section {
-    pub fn new(id: usize, run_report: &RunReport, report: &Report, words: ReportWording) -> Self {
-        let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| (words.quote)(&crashes));
-        let shown = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
-        let (symbol, word) = status_badge(shown);
+    pub fn new(id: usize, run_report: &RunReport, report: &Report, wording: ReportWording) -> Self {
+        let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| (wording.quote)(&crashes));
+        let status = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
+        let (symbol, word) = status_badge(status);
         let run = &run_report.history_entry.summary;
         let change = run_report.effect.change();
         Self {
             id,
-            name: (words.quote)(&run_report.workload.name),
-            place: place(run_report, report, words),
+            name: (wording.quote)(&run_report.workload.name),
+            place: place(run_report, report, wording),
             symbol,
             word,
-            class: class(shown),
-            outcome: words.outcome(run_report),
-            cause: words.cause(run_report).or(crashes),
+            class: class(status),
+            outcome: wording.outcome(run_report),
+            cause: wording.cause(run_report).or(crashes),
             pods: change.map_or_else(|| run_report.history_entry.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
             money: change.and_then(|change| money(report.prices.as_ref(), change)),
@@ -103,26 +106,26 @@ impl Section {
                 .and_then(|change| report.prices.as_ref()?.saved(change))
                 .map_or(0, |saved| -saved.get_millionths()),
             unknown: unknown(&run_report.effect),
-            values: values(run_report, words),
-            past: run.started.history.iter().map(past).collect(),
-            charts: run_report.signals.iter().filter_map(|signal| Chart::of(signal, run_report, words)).collect(),
+            values: values(run_report, wording),
+            past: run.started.history.iter().map(usage_section).collect(),
+            charts: run_report.signals.iter().filter_map(|series| Chart::of(series, run_report, wording)).collect(),
             bars: bars(run_report),
-            settings: settings(run_report, words),
+            settings: settings(run_report, wording),
             rows: match &run_report.pods {
-                ReportPods::Listed(rows) => rows.iter().map(|row| pod(row, run_report, words)).collect(),
+                ReportPods::Listed(rows) => rows.iter().map(|row| pod(row, run_report, wording)).collect(),
                 ReportPods::Counted(_) => Vec::new(),
             },
-            gaps: run_report.gaps.iter().map(|gap| words.gap(gap, run_report)).collect(),
-            lasting: words.lasting(&run_report.new_pods).or_else(|| resume(run_report)),
+            gaps: run_report.gaps.iter().map(|gap| wording.gap(gap, run_report)).collect(),
+            lasting: wording.lasting(&run_report.new_pods).or_else(|| resume(run_report)),
             undo: undo(&run_report.undo),
-            facts: facts(run_report, report.generated_at, words),
+            facts: facts(run_report, report.generated_at, wording),
             others: others(run_report),
         }
-        .with_steps_of(run.started.policy.steps.shares().len())
+        .with_step_count(run.started.policy.steps.shares().len())
     }
 
     /// Adds the total number of steps if not all were started.
-    fn with_steps_of(mut self, all: usize) -> Self {
+    fn with_step_count(mut self, all: usize) -> Self {
         if self.bars.len() < all {
             self.facts.push(("Steps", format!("{} of {all} started", self.bars.len())));
         }
@@ -143,10 +146,10 @@ const fn class(status: ReportStatus) -> &'static str {
     }
 }
 
-fn place(run: &RunReport, report: &Report, words: ReportWording) -> String {
+fn place(run: &RunReport, report: &Report, wording: ReportWording) -> String {
     let kind = run.workload.kind.singular();
     match report.scope {
-        ReportScope::AllNamespaces => format!("{kind} in {}", (words.quote)(&run.workload.namespace)),
+        ReportScope::AllNamespaces => format!("{kind} in {}", (wording.quote)(&run.workload.namespace)),
         ReportScope::Workload | ReportScope::Namespace(_) => kind.to_owned(),
     }
 }
@@ -166,61 +169,61 @@ fn unknown(effect: &RunEffect) -> Option<String> {
     }
 }
 
-fn values(run: &RunReport, words: ReportWording) -> Vec<ValueRow> {
-    let one = |target: &TargetValue| {
+fn values(run: &RunReport, wording: ReportWording) -> Vec<ValueRow> {
+    let value_row = |target: &TargetValue| {
         let after = match run.status {
             ReportStatus::RolledBack => format!("as before; {} was tried", target.key.display(target.value)),
             _ => target.key.display(target.value),
         };
         ValueRow {
-            container: (words.quote)(&target.container),
+            container: (wording.quote)(&target.container),
             setting: setting(target.key),
             before: before(target),
             after,
         }
     };
-    run.targets.iter().map(one).collect()
+    run.targets.iter().map(value_row).collect()
 }
 
-fn past(found: &UsageHistory) -> UsageSection {
+fn usage_section(history: &UsageHistory) -> UsageSection {
     UsageSection {
-        title: format!("{} in the {} before the run", sanitize(&found.container), short_duration(found.span)),
-        sentences: found.findings().iter().map(|(_, message)| sanitize(message).into_owned()).collect(),
-        picture: charts(found).join("\n"),
+        title: format!("{} in the {} before the run", sanitize(&history.container), short_duration(history.span)),
+        sentences: history.findings().iter().map(|(_, message)| sanitize(message).into_owned()).collect(),
+        picture: charts(history).join("\n"),
     }
 }
 
-fn settings(run: &RunReport, words: ReportWording) -> Vec<String> {
+fn settings(run: &RunReport, wording: ReportWording) -> Vec<String> {
     let several = run.history_entry.summary.started.target.len() > 1;
-    let one = |target: &TargetValue| {
-        let container = if several { format!("{}: ", (words.quote)(&target.container)) } else { String::new() };
+    let label = |target: &TargetValue| {
+        let container = if several { format!("{}: ", (wording.quote)(&target.container)) } else { String::new() };
         format!("{container}{}", setting(target.key))
     };
-    run.targets.iter().map(one).collect()
+    run.targets.iter().map(label).collect()
 }
 
-fn pod(row: &PodRow, run: &RunReport, words: ReportWording) -> Row {
-    let (step, left) = match row.disposition {
+fn pod(row: &PodRow, run: &RunReport, wording: ReportWording) -> Row {
+    let (step, note) = match row.disposition {
         PodDisposition::Selected { step } => (share(run, step), ""),
         PodDisposition::Superseded => ("–".to_owned(), "released by this run"),
         PodDisposition::Skipped => ("–".to_owned(), "skipped: not enough node capacity"),
         PodDisposition::Evicted => ("–".to_owned(), "evicted and replaced"),
         PodDisposition::Foreign => ("–".to_owned(), "excluded: changed by another client"),
     };
-    let show = |at: usize, value: Option<u64>| {
-        value.map_or_else(|| "none".to_owned(), |value| run.targets[at].key.display(value))
+    let show = |index: usize, value: Option<u64>| {
+        value.map_or_else(|| "none".to_owned(), |value| run.targets[index].key.display(value))
     };
-    let both = |at: usize, old: Option<u64>| match &row.now {
-        CurrentPod::Present { values, .. } if values[at] == old => format!("{}, as before", show(at, old)),
-        CurrentPod::Present { values, .. } => format!("{} → {}", show(at, old), show(at, values[at])),
-        CurrentPod::Gone | CurrentPod::Unreadable => format!("{} before", show(at, old)),
+    let before_and_after = |index: usize, old: Option<u64>| match &row.now {
+        CurrentPod::Present { values, .. } if values[index] == old => format!("{}, as before", show(index, old)),
+        CurrentPod::Present { values, .. } => format!("{} → {}", show(index, old), show(index, values[index])),
+        CurrentPod::Gone | CurrentPod::Unreadable => format!("{} before", show(index, old)),
     };
-    let values = row.before.iter().enumerate().map(|(at, old)| both(at, *old));
+    let values = row.before.iter().enumerate().map(|(index, old)| before_and_after(index, *old));
     Row {
-        name: (words.quote)(&row.name),
+        name: (wording.quote)(&row.name),
         step,
-        note: if left.is_empty() && row.now == CurrentPod::Gone { "since deleted" } else { left },
-        values: settings(run, words).into_iter().zip(values).collect(),
+        note: if note.is_empty() && row.now == CurrentPod::Gone { "since deleted" } else { note },
+        values: settings(run, wording).into_iter().zip(values).collect(),
         restarts: match &row.now {
             CurrentPod::Present { restarts: 0, .. } => "none".to_owned(),
             CurrentPod::Present { restarts, .. } => restarts.to_string(),
@@ -229,7 +232,7 @@ fn pod(row: &PodRow, run: &RunReport, words: ReportWording) -> Row {
     }
 }
 
-fn facts(run_report: &RunReport, now: Timestamp, words: ReportWording) -> Vec<(&'static str, String)> {
+fn facts(run_report: &RunReport, now: Timestamp, wording: ReportWording) -> Vec<(&'static str, String)> {
     let run = &run_report.history_entry.summary;
     let took = age(run_report.history_entry.duration(now));
     let ended = run_report
@@ -237,26 +240,28 @@ fn facts(run_report: &RunReport, now: Timestamp, words: ReportWording) -> Vec<(&
         .first_ended()
         .map_or_else(|| "not yet".to_owned(), |at| format!("{}, after {took}", minute(at)));
     let mut facts = vec![
-        ("Workload", (words.quote)(&run_report.workload.to_string())),
+        ("Workload", (wording.quote)(&run_report.workload.to_string())),
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
         ("Started", minute(run.at)),
         ("Ended", ended),
         ("Checks", checks::lines(run_report.checks).join(", ")),
-        ("By", (words.quote)(&run.by)),
+        ("By", (wording.quote)(&run.by)),
     ];
     facts.extend(
-        run.takeovers.iter().map(|next| ("Taken over", format!("{}, {}", (words.quote)(&next.by), minute(next.at)))),
+        run.takeovers
+            .iter()
+            .map(|takeover| ("Taken over", format!("{}, {}", (wording.quote)(&takeover.by), minute(takeover.at)))),
     );
     let preempted = Some(&run.preempted).filter(|pods| !pods.is_empty());
-    facts.extend(preempted.map(|pods| ("Preemption", (words.quote)(&wording::preempted_summary(pods)))));
-    facts.extend(run.started.reason.as_deref().map(|reason| ("Reason", (words.quote)(reason))));
-    facts.push(("Values from", (words.quote)(&run.started.origin)));
-    facts.push(("Program", format!("kubectl-kapr {}", (words.quote)(&run.started.version))));
+    facts.extend(preempted.map(|pods| ("Preemption", (wording.quote)(&wording::preempted_summary(pods)))));
+    facts.extend(run.started.reason.as_deref().map(|reason| ("Reason", (wording.quote)(reason))));
+    facts.push(("Values from", (wording.quote)(&run.started.origin)));
+    facts.push(("Program", format!("kubectl-kapr {}", (wording.quote)(&run.started.version))));
     facts
 }
 
 fn others(run: &RunReport) -> Vec<OtherRunRow> {
-    let one = |(entry, effect): &(HistoryEntry, RunEffect)| OtherRunRow {
+    let other_run_row = |(entry, effect): &(HistoryEntry, RunEffect)| OtherRunRow {
         run: entry.summary.started.run,
         began: minute(entry.summary.at),
         word: wording::outcome_label(entry),
@@ -271,5 +276,5 @@ fn others(run: &RunReport) -> Vec<OtherRunRow> {
             RunEffect::Unknown(why) => reason(*why),
         },
     };
-    run.other_runs.iter().map(one).collect()
+    run.other_runs.iter().map(other_run_row).collect()
 }

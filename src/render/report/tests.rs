@@ -20,10 +20,10 @@ use crate::core::usage::UsageHistory;
 use crate::render::record_fixtures::{self, RecordBuilder};
 
 /// Markup, a mention, a link, code and terminal control characters.
-const BAD: &str =
+const HOSTILE_TEXT: &str =
     "<script>alert(1)</script>\"><img src=x onerror=alert(1)>' @all [a](http://evil.example) `x` |\n\u{1b}[2J\u{202e}";
 
-fn look(evaluator: &str, name: &str, percent: u32, after: u64) -> Measurement {
+fn measurement(evaluator: &str, name: &str, percent: u32, after: u64) -> Measurement {
     let measured = SampleValue::plain(Decimal::percent(percent), 9);
     let sample = PodSample {
         uid: PodUid::new("u"),
@@ -56,8 +56,8 @@ fn look(evaluator: &str, name: &str, percent: u32, after: u64) -> Measurement {
 }
 
 /// A container that once exceeded its new limit.
-fn used_before(text: &str) -> UsageHistory {
-    let found = serde_json::json!({
+fn usage_history(text: &str) -> UsageHistory {
+    let history = serde_json::json!({
         "container": text, "span": "7d", "covered": "7d", "samples": 2016, "aboveRequest": 0, "aboveLimit": null,
         "cpu": {"value": 90, "pod": text},
         "cpuLine": {"every": "1d", "until": "2026-12-08T00:00:00Z", "highest": [10, 20, 90, null, 20, 20, 10]},
@@ -66,24 +66,24 @@ fn used_before(text: &str) -> UsageHistory {
         "restarts": 1, "oomKills": null,
         "wanted": {"requests": {"cpu": "25m"}, "limits": {"memory": "128Mi"}},
     });
-    serde_json::from_value(found).unwrap()
+    serde_json::from_value(history).unwrap()
 }
 
-/// Two steps, the first with two measurements. Names and messages are `text`.
-fn story(text: &str, evaluator: &str) -> RecordBuilder {
+/// Two steps, the first with two measurements. `text` is used for every name and message.
+fn analyzed_run(text: &str, evaluator: &str) -> RecordBuilder {
     let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(11));
     pods[0].name = text.into();
     builder.start('3', record_fixtures::TWO, 11, Some(text));
     let run = builder.record.run.as_mut().unwrap();
     run.started.policy.analysis.evaluators = vec!["cpu-throttling".parse().unwrap()];
-    run.started.history = vec![used_before(text)];
+    run.started.history = vec![usage_history(text)];
     builder.select(0, &pods[..2]);
     builder.advance(12);
     let generations = crate::core::journal::Generations::default();
     builder.write(vec![Entry::AtTarget { step: 0, pods: 2, generations }, Entry::Analyzing { step: 0 }]);
     for percent in [3, 4] {
         builder.advance(60);
-        let measurements = vec![look(evaluator, text, percent, builder.now)];
+        let measurements = vec![measurement(evaluator, text, percent, builder.now)];
         builder.write(vec![Entry::Measured { step: 0, measurements }]);
     }
     builder.write(vec![Entry::Passed { step: 0 }]);
@@ -99,7 +99,7 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     }
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
     let WorkloadView { template, pod_level, .. } = record_fixtures::workload();
-    let live = if name == BAD {
+    let live = if name == HOSTILE_TEXT {
         LiveWorkload::Unreadable(name.to_owned())
     } else {
         LiveWorkload::Present { template, pod_level, delivery: None, pods }
@@ -116,32 +116,32 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     }
 }
 
-fn hostile() -> Vec<Report> {
-    let mut undone = story(BAD, BAD);
-    let cause = Cause::Refused { pod: BAD.into(), message: BAD.into() };
-    undone.write_as(BAD, vec![Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
-    undone.end(RunOutcome::RollbackIncomplete { cause }, &[BAD]);
-    let places = [ReportScope::Workload, ReportScope::Namespace(BAD.to_owned()), ReportScope::AllNamespaces];
-    places.into_iter().map(|place| report(&undone, BAD, place)).collect()
+fn hostile_reports() -> Vec<Report> {
+    let mut rolled_back = analyzed_run(HOSTILE_TEXT, HOSTILE_TEXT);
+    let cause = Cause::Refused { pod: HOSTILE_TEXT.into(), message: HOSTILE_TEXT.into() };
+    rolled_back.write_as(HOSTILE_TEXT, vec![Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
+    rolled_back.end(RunOutcome::RollbackIncomplete { cause }, &[HOSTILE_TEXT]);
+    let scopes = [ReportScope::Workload, ReportScope::Namespace(HOSTILE_TEXT.to_owned()), ReportScope::AllNamespaces];
+    scopes.into_iter().map(|scope| report(&rolled_back, HOSTILE_TEXT, scope)).collect()
 }
 
 #[test]
 fn untrusted_text_is_escaped_in_html() {
-    for report in hostile() {
+    for report in hostile_reports() {
         let page = html(&report).unwrap();
         assert_eq!((page.matches("<script").count(), page.matches("<img").count()), (1, 0), "{:?}", report.scope);
         assert!(page.contains("&#60;script&#62;alert(1)"), "the text itself is shown");
         // Quotes are escaped, so the text cannot close an attribute.
         assert!(!page.contains("\"><img") && !page.contains("onerror=alert(1)>"));
-        let bad = page.chars().find(|c| c.is_control() && *c != '\n' || *c == '\u{202e}');
-        assert_eq!(bad, None);
+        let control_char = page.chars().find(|c| c.is_control() && *c != '\n' || *c == '\u{202e}');
+        assert_eq!(control_char, None);
     }
 }
 
 /// The untrusted text must appear only inside code spans and blocks.
 #[test]
 fn hostile_text_is_code_in_markdown() {
-    for report in hostile() {
+    for report in hostile_reports() {
         let text = markdown(&report);
         let fence = "``";
         assert_eq!(text.matches(fence).count() % 2, 0);
@@ -149,21 +149,23 @@ fn hostile_text_is_code_in_markdown() {
         let outside =
             text.lines().filter(|line| !line.starts_with("    ")).flat_map(|line| line.split(fence).step_by(2));
         let outside = outside.collect::<String>();
-        for word in ["<script", "<img", "@all", "](http", "\u{1b}", "\u{202e}"] {
-            assert!(!outside.contains(word), "{word:?} in {outside}");
+        for fragment in ["<script", "<img", "@all", "](http", "\u{1b}", "\u{202e}"] {
+            assert!(!outside.contains(fragment), "{fragment:?} in {outside}");
         }
     }
 }
 
 #[test]
 fn the_page_loads_nothing() {
-    let builder = story("web-0", "cpu-throttling");
-    for place in [ReportScope::Workload, ReportScope::AllNamespaces] {
-        let page = html(&report(&builder, "web", place)).unwrap();
-        for word in ["http:", "https:", "src=", "url(", "@import", "<link", "<iframe", "style=", "onclick", "fetch("] {
-            assert!(!page.contains(word), "{word}");
+    let builder = analyzed_run("web-0", "cpu-throttling");
+    for scope in [ReportScope::Workload, ReportScope::AllNamespaces] {
+        let page = html(&report(&builder, "web", scope)).unwrap();
+        for fragment in
+            ["http:", "https:", "src=", "url(", "@import", "<link", "<iframe", "style=", "onclick", "fetch("]
+        {
+            assert!(!page.contains(fragment), "{fragment}");
         }
-        let links = page.match_indices("href=\"").map(|(at, word)| &page[at + word.len()..]);
+        let links = page.match_indices("href=\"").map(|(at, fragment)| &page[at + fragment.len()..]);
         assert!(links.into_iter().all(|target| target.starts_with('#')));
         // The CSP allows exactly the inline style and script.
         for (tag, directive) in [("style", "style-src"), ("script", "script-src")] {
@@ -179,7 +181,7 @@ fn the_page_loads_nothing() {
 
 #[test]
 fn one_that_went_well() {
-    let mut builder = story("payments-0", "cpu-throttling");
+    let mut builder = analyzed_run("payments-0", "cpu-throttling");
     builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
     let mut report = report(&builder, "payments", ReportScope::Workload);
     report.unread.clear();
@@ -188,7 +190,7 @@ fn one_that_went_well() {
 
 #[test]
 fn json_has_the_sums_as_numbers() {
-    let mut builder = story("payments-0", "cpu-throttling");
+    let mut builder = analyzed_run("payments-0", "cpu-throttling");
     builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
     let json = json(&report(&builder, "payments", ReportScope::AllNamespaces));
     let cpu = serde_json::json!({"before": 220, "after": 275, "difference": 55});

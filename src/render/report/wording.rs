@@ -45,12 +45,12 @@ fn requests_text(change: &RequestsChange) -> Option<String> {
     let parts = [figures::Figure::cpu(change), figures::Figure::memory(change)]
         .into_iter()
         .filter(figures::Figure::is_changed)
-        .map(|figure| format!("{} of {} instead of {}", figure.after, what(figure.name), figure.before))
+        .map(|figure| format!("{} of {} instead of {}", figure.after, resource_name(figure.name), figure.before))
         .collect::<Vec<_>>();
     (!parts.is_empty()).then(|| parts.join(", and "))
 }
 
-fn what(name: &str) -> &str {
+fn resource_name(name: &str) -> &str {
     if name == "CPU" { "CPU" } else { "memory" }
 }
 
@@ -63,7 +63,7 @@ impl ReportWording {
     pub fn outcome(self, run_report: &RunReport) -> String {
         let (name, run) = (self.name(run_report), &run_report.history_entry.summary);
         let steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
-        let held = |change: &RequestsChange| match requests_text(change) {
+        let reserved = |change: &RequestsChange| match requests_text(change) {
             Some(requests) => {
                 format!("The cluster now reserves {requests} for {} of {name}.", plural(change.pods, "pod"))
             }
@@ -79,7 +79,7 @@ impl ReportWording {
                 } else {
                     "The change was checked on the running pods, and passed.".to_owned()
                 };
-                format!("{} {tried}", held(change))
+                format!("{} {tried}", reserved(change))
             }
             (ReportStatus::Done, RunEffect::Lost) => format!("The new values of {name} passed every step, but {LOST}."),
             (ReportStatus::Done, _) => format!("The new values of {name} passed every step."),
@@ -88,9 +88,11 @@ impl ReportWording {
             {
                 let validated =
                     if run_report.history_entry.was_validated() { "had passed every step, and " } else { "" };
-                format!("The change of {name} {validated}was rolled back on request. {BACK}")
+                format!("The change of {name} {validated}was rolled back on request. {ALL_RESTORED}")
             }
-            (ReportStatus::RolledBack, _) => format!("The change of {name} did not pass and was rolled back. {BACK}"),
+            (ReportStatus::RolledBack, _) => {
+                format!("The change of {name} did not pass and was rolled back. {ALL_RESTORED}")
+            }
             (ReportStatus::RollbackIncomplete, _) => format!(
                 "The change of {name} failed, and {} could not be restored: check {}.",
                 plural(run.not_restored.len(), "pod"),
@@ -98,7 +100,7 @@ impl ReportWording {
             ),
             (ReportStatus::Aborted, RunEffect::Changed(change)) => format!(
                 "The change of {name} was aborted. {} Pods that it had not reached are unchanged.",
-                held(change)
+                reserved(change)
             ),
             (ReportStatus::Aborted, _) => format!("The change of {name} was aborted."),
             (ReportStatus::Superseded, _) => match &run.outcome {
@@ -124,8 +126,8 @@ impl ReportWording {
 
     pub fn title(self, report: &Report) -> String {
         match (&report.scope, &report.runs[..]) {
-            (ReportScope::Workload, [one]) => {
-                format!("{} in {}", self.name(one), (self.quote)(&one.workload.namespace))
+            (ReportScope::Workload, [run]) => {
+                format!("{} in {}", self.name(run), (self.quote)(&run.workload.namespace))
             }
             (ReportScope::Workload, _) => "Workload".to_owned(),
             (ReportScope::Namespace(namespace), _) => format!("Workloads in {}", (self.quote)(namespace)),
@@ -135,12 +137,12 @@ impl ReportWording {
 
     /// The summary of the whole report.
     pub fn summary(self, report: &Report) -> String {
-        if let (ReportScope::Workload, [one]) = (&report.scope, &report.runs[..]) {
-            return self.outcome(one);
+        if let (ReportScope::Workload, [run]) = (&report.scope, &report.runs[..]) {
+            return self.outcome(run);
         }
         let totals = report.totals();
         let all = report.runs.len() + report.unread.len();
-        let mut out = format!("{} of {} new values.", totals.changed, has(all));
+        let mut out = format!("{} of {} new values.", totals.changed, workloads_have(all));
         if let Some(requests) = requests_text(&totals.change) {
             out = format!("{out} The cluster now reserves {requests} for their {}.", plural(totals.change.pods, "pod"));
         }
@@ -157,11 +159,11 @@ impl ReportWording {
             (!report.unread.is_empty()).then(|| format!("{} could not be read", report.unread.len())),
         ];
         let others = others.into_iter().flatten().collect::<Vec<_>>();
-        if others.is_empty() { out } else { format!("{out} {}.", sentence(&others)) }
+        if others.is_empty() { out } else { format!("{out} {}.", join_with_and(&others)) }
     }
 
     pub fn gap(self, gap: &ObservationGap, run: &RunReport) -> String {
-        let seen = |evaluator: &str| {
+        let title = |evaluator: &str| {
             figures::evaluator_description(evaluator)
                 .map_or_else(|| (self.quote)(evaluator), |(name, _)| name.to_owned())
         };
@@ -176,17 +178,17 @@ impl ReportWording {
             ObservationGap::Inconclusive { evaluator, count, of } => {
                 format!(
                     "{}: {count} of {} gave no result, which never counts as a pass.",
-                    seen(evaluator),
+                    title(evaluator),
                     plural(*of, "measurement")
                 )
             }
             ObservationGap::NoControl { evaluator, count, of } => format!(
                 "{}: in {count} of {} there were no unchanged pods left to compare with.",
-                seen(evaluator),
+                title(evaluator),
                 plural(*of, "measurement")
             ),
             ObservationGap::Excluded(pods) => {
-                format!("{} left out: {}.", was(pods.len()), self.name_list(pods.iter().map(AsRef::as_ref)))
+                format!("{} left out: {}.", pods_were(pods.len()), self.name_list(pods.iter().map(AsRef::as_ref)))
             }
             ObservationGap::WithoutValues { pods, of } => {
                 format!("{pods} of the {} now running do not have the new values.", plural(*of, "pod"))
@@ -235,12 +237,12 @@ impl ReportWording {
 
     /// `CPU request 250m, memory limit 192Mi`, with the container where there are several.
     fn values(self, values: &ContainerResources) -> String {
-        let one = |(name, block): (&String, &crate::core::model::resources::Resources)| {
+        let describe = |(name, resources): (&String, &crate::core::model::resources::Resources)| {
             let container = if values.len() > 1 { format!("{}: ", (self.quote)(name)) } else { String::new() };
-            let block = block.present().map(|(key, value)| format!("{} {}", setting(key), key.display(value)));
-            format!("{container}{}", block.collect::<Vec<_>>().join(", "))
+            let resources = resources.present().map(|(key, value)| format!("{} {}", setting(key), key.display(value)));
+            format!("{container}{}", resources.collect::<Vec<_>>().join(", "))
         };
-        values.iter().map(one).collect::<Vec<_>>().join("; ")
+        values.iter().map(describe).collect::<Vec<_>>().join("; ")
     }
 
     /// The first few names, and a count of the rest.
@@ -281,19 +283,19 @@ pub fn undo(undo: &RollbackOption) -> Advice {
 
 /// The note on the prices used.
 pub fn prices_note(prices: &Prices) -> String {
-    let one = |price: Option<_>, what| price.map(|price| format!("{price} {} for {what}", prices.currency));
-    let both = [one(prices.cpu, "a core"), one(prices.memory, "a GiB of memory")];
-    let both = both.into_iter().flatten().collect::<Vec<_>>().join(" and ");
+    let describe = |price: Option<_>, unit| price.map(|price| format!("{price} {} for {unit}", prices.currency));
+    let list = [describe(prices.cpu, "a core"), describe(prices.memory, "a GiB of memory")];
+    let list = list.into_iter().flatten().collect::<Vec<_>>().join(" and ");
     format!(
-        "Costs use the given monthly prices: {both}. Savings are realized once the freed capacity is released or reused."
+        "Costs use the given monthly prices: {list}. Savings are realized once the freed capacity is released or reused."
     )
 }
 
-/// Why a run no longer counts.
+/// Why a validated run is excluded from the totals.
 pub const LOST: &str = "no running pod has the values any more";
 
 /// The sentence for a complete rollback.
-const BACK: &str = "Every resized pod has its old values again.";
+const ALL_RESTORED: &str = "Every resized pod has its old values again.";
 
 /// Maximum pods listed in a sentence.
 const MAX_PODS: usize = 5;
@@ -305,8 +307,9 @@ pub fn before(target: &TargetValue) -> String {
         [] => "no pod was resized".to_owned(),
         [(value, _)] => show(*value),
         several => {
-            let one = |(value, pods): &(Option<u64>, usize)| format!("{} ({})", show(*value), plural(*pods, "pod"));
-            several.iter().map(one).collect::<Vec<_>>().join(", ")
+            let describe =
+                |(value, pods): &(Option<u64>, usize)| format!("{} ({})", show(*value), plural(*pods, "pod"));
+            several.iter().map(describe).collect::<Vec<_>>().join(", ")
         }
     }
 }
@@ -317,23 +320,23 @@ fn progress(run_report: &RunReport) -> String {
     format!("{passed} of {} passed", plural(run.started.policy.steps.shares().len(), "step"))
 }
 
-fn has(all: usize) -> String {
+fn workloads_have(all: usize) -> String {
     if all == 1 { "1 workload has".to_owned() } else { format!("{all} workloads have") }
 }
 
-fn was(pods: usize) -> String {
+fn pods_were(pods: usize) -> String {
     if pods == 1 { "1 pod was".to_owned() } else { format!("{pods} pods were") }
 }
 
-/// `A, b and c`.
-fn sentence(parts: &[String]) -> String {
+/// `a, b and c`.
+fn join_with_and(parts: &[String]) -> String {
     match parts {
         [all @ .., last] if !all.is_empty() => format!("{} and {last}", all.join(", ")),
         _ => parts.concat(),
     }
 }
 
-/// Strips terminal control characters. The template does the HTML escaping.
+/// Escapes terminal control characters. The template does the HTML escaping.
 pub fn plain(text: &str) -> String {
     text::sanitize(text).into_owned()
 }

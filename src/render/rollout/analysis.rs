@@ -23,16 +23,16 @@ impl RunViewModel {
             let Some(row) = self.by_name.get(&pod.sample.name).and_then(|index| self.rows.get_mut(*index)) else {
                 continue;
             };
-            let line =
-                pod.cutoff.map_or(String::new(), |line| format!(" (cutoff {})", measurement.unit().format(line)));
-            let sign = if pod.fails == Fails::Yes { format!("{} ", state_style::BAD) } else { String::new() };
+            let cutoff =
+                pod.cutoff.map_or(String::new(), |cutoff| format!(" (cutoff {})", measurement.unit().format(cutoff)));
+            let marker = if pod.fails == Fails::Yes { format!("{} ", state_style::BAD) } else { String::new() };
             let value = pod
                 .oom_kills
                 .as_ref()
-                .map_or_else(|| measurement.unit().format_state(&pod.sample.state) + &line, ToString::to_string);
-            // With several evaluators, the row shows one that the pod fails.
+                .map_or_else(|| measurement.unit().format_state(&pod.sample.state) + &cutoff, ToString::to_string);
+            // The row has space for one evaluator, and a failing one takes precedence.
             if pod.fails == Fails::Yes || !row.measured.starts_with(state_style::BAD) || row.measured.contains(&name) {
-                row.measured = format!("{sign}{name} {}", text::sanitize(&value));
+                row.measured = format!("{marker}{name} {}", text::sanitize(&value));
             }
         }
         let measurement = Box::new(measurement.clone());
@@ -44,16 +44,16 @@ impl RunViewModel {
 
     /// One line per evaluator from the start, so that the layout does not shift when results arrive.
     pub(crate) fn analysis_lines(&self) -> Vec<Line> {
-        let wide = self.analysis.iter().map(|(name, _)| text::width(name)).max().unwrap_or(0);
+        let name_width = self.analysis.iter().map(|(name, _)| text::width(name)).max().unwrap_or(0);
         self.analysis
             .iter()
             .map(|(name, last)| {
-                let name = text::pad(name, wide);
+                let name = text::pad(name, name_width);
                 let Some(last) = last else {
                     return Line::new()
                         .with(TextStyle::Faint, format!("{} {name}  not measured yet", state_style::CLOCK));
                 };
-                let (symbol, style) = sign(last);
+                let (symbol, style) = verdict_style(last);
                 let why = measurement::why(last).map_or(String::new(), |why| format!(": {why}"));
                 let values = match last.outcome {
                     MeasurementOutcome::Judged(_) => format!("  {}", measurement::values(last)),
@@ -69,7 +69,7 @@ impl RunViewModel {
     }
 }
 
-const fn sign(measurement: &Measurement) -> (&'static str, TextStyle) {
+const fn verdict_style(measurement: &Measurement) -> (&'static str, TextStyle) {
     match &measurement.outcome {
         MeasurementOutcome::Judged(Verdict::Pass | Verdict::Skipped) => (state_style::GOOD, TextStyle::Good),
         MeasurementOutcome::Judged(Verdict::Fail) => (state_style::BAD, TextStyle::Bad),

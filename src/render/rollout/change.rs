@@ -6,24 +6,26 @@ use crate::render::term::text;
 /// `cpu 100m→250m, memory limit 128Mi→256Mi`. Containers are named if there are several. Unchanged values are omitted
 /// unless all are unchanged. `before` has the baselines with their pod counts.
 pub fn cell(target: &ContainerResources, before: &[(ContainerResources, usize)]) -> String {
-    let of_container = |(name, values): (&String, &Resources), all: bool| {
-        let previous = before.iter().filter_map(|(block, _)| block.get(name)).collect::<Vec<_>>();
-        let values = values.present().filter_map(|(key, value)| change(key, value, &previous, all));
+    let of_container = |(name, values): (&String, &Resources), include_unchanged: bool| {
+        let previous = before.iter().filter_map(|(resources, _)| resources.get(name)).collect::<Vec<_>>();
+        let values = values.present().filter_map(|(key, value)| change(key, value, &previous, include_unchanged));
         let values = values.collect::<Vec<_>>().join(", ");
         let is_named = target.len() > 1 && !values.is_empty();
         if is_named { format!("{}: {values}", text::sanitize(name)) } else { values }
     };
-    let describe = |all: bool| {
-        let containers =
-            target.iter().map(|container| of_container(container, all)).filter(|description| !description.is_empty());
+    let describe = |include_unchanged: bool| {
+        let containers = target
+            .iter()
+            .map(|container| of_container(container, include_unchanged))
+            .filter(|description| !description.is_empty());
         containers.collect::<Vec<_>>().join("; ")
     };
     let changed = describe(false);
     if changed.is_empty() { describe(true) } else { changed }
 }
 
-fn change(key: ResourceKey, value: u64, previous: &[&Resources], all: bool) -> Option<String> {
-    let mut old = previous.iter().map(|block| block.get(key)).collect::<Vec<_>>();
+fn change(key: ResourceKey, value: u64, previous: &[&Resources], include_unchanged: bool) -> Option<String> {
+    let mut old = previous.iter().map(|resources| resources.get(key)).collect::<Vec<_>>();
     old.sort_unstable();
     old.dedup();
     old.retain(|before| *before != Some(value));
@@ -31,7 +33,7 @@ fn change(key: ResourceKey, value: u64, previous: &[&Resources], all: bool) -> O
     let old = old.collect::<Vec<_>>().join("/");
     let (name, new_value) = (name(key), key.display(value));
     match old.as_str() {
-        "" => all.then(|| format!("{name} {new_value}")),
+        "" => include_unchanged.then(|| format!("{name} {new_value}")),
         old => Some(format!("{name} {old}→{new_value}")),
     }
 }

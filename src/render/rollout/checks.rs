@@ -21,7 +21,7 @@ pub fn lines(checks: Checks) -> [String; 4] {
     )
 }
 
-/// What the user still has to do about startup.
+/// The warning that startup was not tested, or that it failed and the manifest must be reverted.
 pub fn startup_warning(result: &RunResult) -> Option<String> {
     if result.revert_manifest_to.is_empty() {
         return result.startup_untested.then(|| NOT_TESTED.to_owned());

@@ -56,12 +56,12 @@ impl RunViewModel {
     /// At most `height` lines of at most `width` columns, as they are at `now`.
     pub fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
         let detail = DetailLevel::of(height);
-        let Some(head) = &self.header else {
-            let lines = self.lines_before(width, detail, now);
+        let Some(header) = &self.header else {
+            let lines = self.lines_before_start(width, detail, now);
             return lines.iter().take(height).map(|line| line.render(width, colored)).collect();
         };
         let mut lines = vec![self.progress_line(now)];
-        lines.extend(head_lines(head, detail, now));
+        lines.extend(header_lines(header, detail, now));
         if detail != DetailLevel::Tiny {
             lines.push(self.step_bar(width));
         }
@@ -70,15 +70,15 @@ impl RunViewModel {
             lines.extend(self.analysis_lines());
         }
         let footer = self.footer_lines(width, detail, now);
-        let left = height.saturating_sub(lines.len() + footer.len());
-        lines.extend(self.tree(width, left, detail, now));
+        let free_lines = height.saturating_sub(lines.len() + footer.len());
+        lines.extend(self.tree(width, free_lines, detail, now));
         lines.extend(footer);
         lines.truncate(height);
         lines.iter().map(|line| line.render(width, colored)).collect()
     }
 
     /// The lines before the run starts: the wait for the lease and any notices.
-    fn lines_before(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
+    fn lines_before_start(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
         let countdown = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now));
         let mut lines = countdown.map_or_else(Vec::new, |message| {
             wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &message, width, 2)
@@ -92,13 +92,13 @@ impl RunViewModel {
 
     /// `✔ 10% 2/2 · ◌ 25% 1/3 · 50% · 100%`. Finished steps are elided to keep the current one visible.
     fn step_bar(&self, width: usize) -> Line {
-        let steps = self.steps.iter().map(|row| self.bar_step(row)).collect::<Vec<_>>();
-        let now = self.current_step().map_or(0, |(step, _)| step);
+        let steps = self.steps.iter().map(|row| self.step_label(row)).collect::<Vec<_>>();
+        let current = self.current_step().map_or(0, |(step, _)| step);
         let separator = " · ";
         let total_width =
             |steps: &[Line]| steps.iter().map(|step| step.width() + text::width(separator)).sum::<usize>();
         let mut first = 0;
-        while first < now && total_width(&steps[first..]) + 4 > width {
+        while first < current && total_width(&steps[first..]) + 4 > width {
             first += 1;
         }
         let mut line = Line::new();
@@ -112,7 +112,7 @@ impl RunViewModel {
         line
     }
 
-    fn bar_step(&self, row: &StepRow) -> Line {
+    fn step_label(&self, row: &StepRow) -> Line {
         let (symbol, style) = match row.phase {
             StepPhase::NotStarted => return Line::new().with(TextStyle::Faint, row.share.to_string()),
             StepPhase::InProgress => (state_style::IN_FLIGHT, TextStyle::InFlight),
@@ -143,35 +143,35 @@ impl RunViewModel {
         let columns = self.columns(width);
         let mut lines = Vec::new();
         if detail != DetailLevel::Tiny && max_lines > 2 {
-            lines.push(column_heads(columns));
+            lines.push(column_headers(columns));
         }
         let max_lines = max_lines - lines.len();
         // The summary line covers hidden pods and pods that have not started.
-        let rest_line = self.rows.len() > max_lines || self.not_started > 0;
-        let (visible, rest) = self.shown_rows(max_lines.saturating_sub(usize::from(rest_line)));
+        let has_summary_line = self.rows.len() > max_lines || self.not_started > 0;
+        let (visible, hidden) = self.shown_rows(max_lines.saturating_sub(usize::from(has_summary_line)));
         let last = visible.len().saturating_sub(1);
         for (i, row) in visible.into_iter().enumerate() {
-            let branch = if i == last && !rest_line { "└─ " } else { "├─ " };
+            let branch = if i == last && !has_summary_line { "└─ " } else { "├─ " };
             lines.push(pod_line(row, branch, columns, now));
         }
-        if rest_line && max_lines > 0 {
-            lines.push(Line::new().with(TextStyle::Faint, "└─ ").with(TextStyle::Plain, self.hidden_summary(rest)));
+        if has_summary_line && max_lines > 0 {
+            lines.push(Line::new().with(TextStyle::Faint, "└─ ").with(TextStyle::Plain, self.hidden_summary(hidden)));
         }
         lines
     }
 
     /// `… 37 more ok, 450 not started`.
-    fn hidden_summary(&self, rest: StateCounts) -> String {
+    fn hidden_summary(&self, hidden: StateCounts) -> String {
         let class = |state| StateStyle::of(state, false).class;
         let (ok, all) = STATE_ORDER.into_iter().fold((0, 0), |(ok, all), state| {
-            let count = rest.get(state);
+            let count = hidden.get(state);
             (if class(state) == DisplayPriority::Ok { ok + count } else { ok }, all + count)
         });
         let mut parts = Vec::new();
         if all > 0 && ok == all {
             parts.push(format!("{} {all} more ok", text::ELLIPSIS));
         } else if all > 0 {
-            parts.push(format!("{} {all} more: {}", text::ELLIPSIS, rest.summary_for(self.rollback.is_some())));
+            parts.push(format!("{} {all} more: {}", text::ELLIPSIS, hidden.summary_for(self.rollback.is_some())));
         }
         match self.not_started {
             0 => {}
@@ -189,13 +189,13 @@ impl RunViewModel {
 
     fn notice_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
         let mut lines = Vec::new();
-        let notices = match detail {
+        let max_notices = match detail {
             DetailLevel::Full => 3,
             DetailLevel::Compact | DetailLevel::Tiny => 1,
         };
         // The newest notice gets several lines if there is space.
         let max_lines = if detail == DetailLevel::Full { 3 } else { 1 };
-        let visible = self.notices.iter().skip(self.notices.len().saturating_sub(notices)).collect::<Vec<_>>();
+        let visible = self.notices.iter().skip(self.notices.len().saturating_sub(max_notices)).collect::<Vec<_>>();
         for (at, notice) in visible.iter().enumerate() {
             let (symbol, style) = match notice.level {
                 Level::Info => ("·", TextStyle::Faint),
@@ -225,7 +225,7 @@ impl RunViewModel {
         } else if let Some(waiting) = &self.waiting {
             let message = format!("waiting {} {}", text::age_at(waiting.since, now), wording::waiting_for(waiting));
             lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &message, width, max_lines));
-            // Show the end condition once the wait is running late.
+            // Show the end condition once half of the timeout has elapsed.
             if wording::is_late(waiting, now) {
                 // The time comes first, so that it is never truncated.
                 let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!("{left}, "));
@@ -250,30 +250,30 @@ impl RunViewModel {
     }
 }
 
-fn head_lines(head: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
-    let mut title = Line::new().with(TextStyle::Strong, head.workload.clone());
+fn header_lines(header: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
+    let mut title = Line::new().with(TextStyle::Strong, header.workload.clone());
     title.add(TextStyle::Faint, "  namespace ");
-    title.add(TextStyle::Plain, head.namespace.clone());
-    if let Some(context) = &head.context {
+    title.add(TextStyle::Plain, header.namespace.clone());
+    if let Some(context) = &header.context {
         title.add(TextStyle::Faint, "  context ");
         title.add(TextStyle::Plain, context.clone());
     }
     if detail == DetailLevel::Tiny {
         return vec![title];
     }
-    let mut run = format!("{}, {}, by {}", head.run, text::age_at(head.at, now), head.operator);
-    if head.resumed {
+    let mut run = format!("{}, {}, by {}", header.run, text::age_at(header.at, now), header.operator);
+    if header.resumed {
         run.push_str(", resumed");
     }
-    if let Some(before) = head.supersedes {
+    if let Some(before) = header.supersedes {
         let _ = write!(run, ", supersedes run {before}");
     }
     let mut lines = vec![title, Line::new().with(TextStyle::Plain, run)];
     let max_lines = if detail == DetailLevel::Full { 3 } else { 1 };
-    let visible = if head.changes.len() > max_lines { max_lines - 1 } else { max_lines };
-    lines.extend(head.changes.iter().take(visible).map(|change| Line::new().with(TextStyle::Plain, change.clone())));
-    if head.changes.len() > visible {
-        let omitted = text::plural(head.changes.len() - visible, "more container");
+    let visible = if header.changes.len() > max_lines { max_lines - 1 } else { max_lines };
+    lines.extend(header.changes.iter().take(visible).map(|change| Line::new().with(TextStyle::Plain, change.clone())));
+    if header.changes.len() > visible {
+        let omitted = text::plural(header.changes.len() - visible, "more container");
         lines.push(Line::new().with(TextStyle::Faint, format!("{} {omitted}", text::ELLIPSIS)));
     }
     if detail == DetailLevel::Full {
@@ -282,13 +282,13 @@ fn head_lines(head: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line
     lines
 }
 
-fn column_heads(columns: Columns) -> Line {
-    let mut heads = format!("{:TREE_WIDTH$}{:2$}  ", "", "POD", columns.name);
+fn column_headers(columns: Columns) -> Line {
+    let mut headers = format!("{:TREE_WIDTH$}{:2$}  ", "", "POD", columns.name);
     if let Some(node) = columns.node {
-        let _ = write!(heads, "{:node$}  ", "NODE");
+        let _ = write!(headers, "{:node$}  ", "NODE");
     }
-    let _ = write!(heads, "{:1$}  {2:AGE_WIDTH$}  MESSAGE", "STATE", state_style::STATE_LABEL_WIDTH, "SINCE");
-    Line::new().with(TextStyle::Faint, heads)
+    let _ = write!(headers, "{:1$}  {2:AGE_WIDTH$}  MESSAGE", "STATE", state_style::STATE_LABEL_WIDTH, "SINCE");
+    Line::new().with(TextStyle::Faint, headers)
 }
 
 fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -> Line {
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn always_within_the_terminal() {
+    fn lines_always_fit_the_terminal() {
         for script in [
             event_fixtures::healthy(),
             event_fixtures::deferred(),
@@ -419,12 +419,12 @@ mod tests {
         script.pod(32, crate::core::rollout::types::event::PodState::Pending, "");
         let (after, now) = at(&script, 0);
         let lines = |view: &RunViewModel| view.lines(79, 23, now, false);
-        let names = |pod: usize| EventScript::name(pod).to_string();
+        let name = |pod: usize| EventScript::name(pod).to_string();
         let (before, after) = (lines(&before), lines(&after));
         let changed = before.iter().zip(&after).filter(|(b, a)| b != a).collect::<Vec<_>>();
         let tree = changed.iter().filter(|(b, _)| b.contains("payments-7d")).collect::<Vec<_>>();
         assert_eq!(tree.len(), 1, "{changed:?}");
-        assert!(tree[0].0.contains(&names(3)) && tree[0].1.contains(&names(32)), "{changed:?}");
+        assert!(tree[0].0.contains(&name(3)) && tree[0].1.contains(&name(32)), "{changed:?}");
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
 pub struct Plain {
-    to: Sink,
+    sink: Sink,
     view: RunViewModel,
     /// The latest state of the pods that changed since the last pod line.
     batch: BTreeMap<Box<str>, PodEvent>,
@@ -36,14 +36,14 @@ pub struct Plain {
 
 /// The batching interval, and the minimum duration of a reported wait.
 const BATCH_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
-const HEARTBEAT: SignedDuration = SignedDuration::from_secs(30);
+const HEARTBEAT_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 /// Maximum pod names per line.
 const MAX_NAMES: usize = 5;
 
 impl Plain {
-    pub fn new(to: Sink) -> Self {
+    pub fn new(sink: Sink) -> Self {
         Self {
-            to,
+            sink,
             view: RunViewModel::default(),
             batch: BTreeMap::new(),
             batch_since: None,
@@ -56,7 +56,7 @@ impl Plain {
     /// `message` must be sanitized.
     fn line(&mut self, at: Timestamp, label: &str, message: &str) {
         let line = text::log_line(at, label, message);
-        self.to.write(&line);
+        self.sink.write(&line);
     }
 
     fn started(&mut self, at: Timestamp, started: &Started) {
@@ -81,8 +81,8 @@ impl Plain {
         for change in wording::changes_of(started, "->") {
             self.line(at, "change", &change);
         }
-        for refusal in wording::ineligible_lines(&started.ineligible) {
-            self.line(at, "warning", &refusal);
+        for warning in wording::ineligible_lines(&started.ineligible) {
+            self.line(at, "warning", &warning);
         }
     }
 
@@ -138,14 +138,15 @@ impl Plain {
 
     fn heartbeat(&mut self, now: Timestamp) {
         let last = *self.last_heartbeat.get_or_insert(now);
-        if now.duration_since(last) < HEARTBEAT || self.view.result.is_some() {
+        if now.duration_since(last) < HEARTBEAT_INTERVAL || self.view.result.is_some() {
             return;
         }
         self.last_heartbeat = Some(now);
         self.write_batch(now);
         let mut message = self.view.current_step().map_or(String::new(), |(step, row)| {
-            let of = row.desired.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_now(row)));
-            format!("step {}/{} ({}{of}): ", step + 1, self.view.steps.len(), row.share)
+            let progress =
+                row.desired.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_now(row)));
+            format!("step {}/{} ({}{progress}): ", step + 1, self.view.steps.len(), row.share)
         });
         message.push_str(&self.view.counts());
         if let Some(waiting) = &self.view.waiting {
@@ -260,6 +261,6 @@ impl Reporter for Plain {
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.to.finish()
+        self.sink.finish()
     }
 }

@@ -31,7 +31,7 @@ impl RunViewModel {
             line.add(TextStyle::Plain, format!(" · step {}/{}", step + 1, self.steps.len()));
         }
         if let Some(left) = self.estimated_time_left(now) {
-            line.add(TextStyle::Plain, format!(" · {} left", roughly(left)));
+            line.add(TextStyle::Plain, format!(" · {} left", format_estimate(left)));
         }
         line
     }
@@ -61,17 +61,17 @@ impl RunViewModel {
             step_pods > std::mem::replace(&mut previous_pods, step_pods)
         });
         let remaining_steps = i32::try_from(remaining_steps.count()).ok()?;
-        let rest = if current.is_some() {
+        let left_in_step = if current.is_some() {
             (step_duration - spent).max(SignedDuration::from_secs(1))
         } else {
             SignedDuration::ZERO
         };
-        Some(step_duration * remaining_steps + rest).filter(SignedDuration::is_positive)
+        Some(step_duration * remaining_steps + left_in_step).filter(SignedDuration::is_positive)
     }
 }
 
 /// Rounds an estimate to minutes, which also keeps the text stable.
-fn roughly(time: SignedDuration) -> String {
+fn format_estimate(time: SignedDuration) -> String {
     match time.as_secs() {
         ..60 => "less than a minute".to_owned(),
         seconds @ ..3_600 => format!("about {}m", (seconds + 30) / 60),

@@ -105,7 +105,7 @@ impl StateCounts {
         self.summary_for(false)
     }
 
-    /// The same, merging the states that share a label during a rollback.
+    /// Like `summary`. If `restoring` is set, the states that share a label during a rollback are merged.
     pub fn summary_for(&self, restoring: bool) -> String {
         let mut parts = Vec::<(usize, &str)>::new();
         for state in STATE_ORDER.into_iter().filter(|state| self.get(*state) > 0) {
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_in_words() {
+    fn the_summary_lists_nonzero_counts_in_order() {
         let counts = [PodState::Deferred, PodState::Ready, PodState::Ready].into_iter().collect::<StateCounts>();
         assert_eq!(counts.summary(), "2 Ready, 1 Deferred");
     }

@@ -1,6 +1,6 @@
 //! The final summary of a run: context, namespace, workload, run, pod counts, outcome and next commands.
 //!
-//! It is the result, so it goes to stdout. It is self-contained, because the progress output may have scrolled away.
+//! The summary goes to stdout. It is self-contained, because the progress output may have scrolled away.
 
 use std::fmt::Write as _;
 use std::io;
@@ -21,7 +21,7 @@ use crate::render::term::text;
 
 /// A reporter that prints only on the result event.
 pub struct Summary {
-    to: Sink,
+    sink: Sink,
     colored: bool,
     start_info: Option<RunStartInfo>,
 }
@@ -40,18 +40,18 @@ const MAX_PROBLEM_PODS: usize = 20;
 /// Maximum pods listed otherwise.
 const MAX_HEALTHY_PODS: usize = 12;
 /// The width of the label column.
-const LABEL: usize = 16;
+const LABEL_WIDTH: usize = 16;
 
 impl Summary {
-    pub fn new(to: Sink, colored: bool) -> Self {
-        Self { to, colored, start_info: None }
+    pub fn new(sink: Sink, colored: bool) -> Self {
+        Self { sink, colored, start_info: None }
     }
 
-    fn block(&self, at: Timestamp, result: &RunResult) -> String {
+    fn render(&self, at: Timestamp, result: &RunResult) -> String {
         let mut lines = vec![self.outcome_line(result)];
-        let more = wording::cause(result).into_iter().chain(denied(result)).chain(new_pods(result));
-        let more = more.chain(checks::startup_warning(result).map(|warning| format!("Warning: {warning}.")));
-        lines.extend(more.map(|message| Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message)));
+        let notes = wording::cause(result).into_iter().chain(denied(result)).chain(new_pods(result));
+        let notes = notes.chain(checks::startup_warning(result).map(|warning| format!("Warning: {warning}.")));
+        lines.extend(notes.map(|message| Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message)));
         lines.push(Line::new());
         if !matches!(result.conclusion, Conclusion::Stopped(StopReason::LostLease { .. })) {
             lines.push(field("pods", pods(result)));
@@ -60,7 +60,7 @@ impl Summary {
         lines.extend(
             ["checks", "", "", ""].into_iter().zip(checks::lines(result.checks)).map(|(name, line)| field(name, line)),
         );
-        lines.extend(preempted_line(result).map(|words| field("preempted", words)));
+        lines.extend(preempted_line(result).map(|message| field("preempted", message)));
         let context = self.start_info.as_ref().and_then(|start_info| start_info.context.as_deref());
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
         let location = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
@@ -79,11 +79,11 @@ impl Summary {
     }
 
     fn outcome_line(&self, result: &RunResult) -> Line {
-        let (symbol, style, mut words) = wording::outcome(result);
+        let (symbol, style, mut message) = wording::outcome(result);
         if let Some(start_info) = &self.start_info {
-            words.push_str(&wording::beyond_steps(result, &start_info.steps, start_info.eligible));
+            message.push_str(&wording::beyond_steps(result, &start_info.steps, start_info.eligible));
         }
-        Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, words)
+        Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, message)
     }
 
     fn run(&self, at: Timestamp, result: &RunResult) -> String {
@@ -96,7 +96,7 @@ impl Summary {
 }
 
 fn field(name: &'static str, value: String) -> Line {
-    Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}  "), LABEL)).with(TextStyle::Plain, value)
+    Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}  "), LABEL_WIDTH)).with(TextStyle::Plain, value)
 }
 
 /// The notice that the revision was denied.
@@ -112,7 +112,7 @@ fn new_pods(result: &RunResult) -> Option<String> {
         return Some(format!("The next template change applies {restored}, as before this run."));
     }
     let still =
-        if matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated()) { " still" } else { "" };
+        if matches!(&result.conclusion, Conclusion::Ended(outcome) if outcome.is_validated()) { " still" } else { "" };
     (!result.new_pod_values.is_empty())
         .then(|| format!("New pods{still} get {}.", wording::values_in_prose(&result.new_pod_values)))
 }
@@ -142,7 +142,7 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
     let name_width = pods.iter().take(shown).map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
     let row = |pod: &&PodResult| {
         let style = StateStyle::of(pod.state, false);
-        let words = match pod.state {
+        let message = match pod.state {
             PodState::Ready if !pod.baseline.is_empty() => wording::brief_change(&pod.baseline, &result.target),
             // The API server may have rejected the patch, so the pod may never have changed.
             PodState::Restored if !pod.baseline.is_empty() => {
@@ -156,7 +156,7 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
         Line::new()
             .with(TextStyle::Plain, "    ")
             .with(style.text_style, style.symbol)
-            .with(TextStyle::Plain, format!(" {}  {words}", text::pad(&text::sanitize(&pod.name), name_width)))
+            .with(TextStyle::Plain, format!(" {}  {message}", text::pad(&text::sanitize(&pod.name), name_width)))
     };
     let mut lines = pods.iter().take(shown).map(row).collect::<Vec<_>>();
     if pods.len() > shown {
@@ -175,8 +175,8 @@ impl Reporter for Summary {
                 self.start_info = Some(RunStartInfo { at, context, operator, steps, eligible: *eligible });
             }
             Event::Result(result) => {
-                let block = self.block(at, result);
-                self.to.write(&block);
+                let summary = self.render(at, result);
+                self.sink.write(&summary);
             }
             Event::StepStarted { .. }
             | Event::Pod(_)
@@ -191,6 +191,6 @@ impl Reporter for Summary {
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.to.finish()
+        self.sink.finish()
     }
 }

@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::state_style::{DisplayPriority, StateCounts, StateStyle};
 use super::wording;
-use crate::core::analysis::measurement::Measurement as AnalysisLook;
+use crate::core::analysis::measurement::Measurement;
 use crate::core::model::steps::Share;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::event::{Event, Level, PodEvent, PodState, ResumedStep, Started};
@@ -30,7 +30,7 @@ pub struct RunViewModel {
     /// In selection order. Row indexes are stable.
     pub(crate) rows: Vec<Row>,
     pub(crate) by_name: HashMap<Box<str>, usize>,
-    /// Rows in display priority: class, slot, row index.
+    /// The display order when not all rows fit: priority class, slot within the class, row index.
     ranked: BTreeSet<(DisplayPriority, usize, usize)>,
     /// Slots that in-flight pods can reuse, so that other rows do not move.
     free_slots: BTreeSet<usize>,
@@ -39,7 +39,7 @@ pub struct RunViewModel {
     pub(crate) waiting: Option<WaitingOn>,
     pub(crate) notices: VecDeque<Notice>,
     /// Each evaluator with its last measurement, in policy order.
-    pub(crate) analysis: Vec<(String, Option<Box<AnalysisLook>>)>,
+    pub(crate) analysis: Vec<(String, Option<Box<Measurement>>)>,
     pub(crate) rollback: Option<RollbackBanner>,
     pub(crate) result: Option<Box<RunResult>>,
     /// The widest name and node so far. Columns never shrink.
@@ -76,12 +76,12 @@ pub(crate) enum StepPhase {
 pub(crate) struct StepRow {
     pub share: Share,
     pub phase: StepPhase,
-    /// Pods that must be at target at its end, once known.
+    /// Pods that must be at target when the step ends, once known.
     pub desired: Option<usize>,
-    /// Pods that were at target at its end.
+    /// Pods that were at target when the step ended.
     pub done: usize,
     pub began: Option<Timestamp>,
-    /// How long it took, once it has passed.
+    /// The duration of the step, once it has passed.
     pub took: Option<SignedDuration>,
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct Row {
     pub state: PodState,
     pub restoring: bool,
     pub message: String,
-    /// Its last measurement.
+    /// The pod's last measurement, as text.
     pub measured: String,
     /// When the state began.
     pub since: Timestamp,
@@ -123,7 +123,7 @@ impl RunViewModel {
                 self.not_started = eligible.saturating_sub(*desired);
                 self.start_step(*step, *desired, at);
                 for name in pods {
-                    self.expect_pod(at, name);
+                    self.add_selected_pod(at, name);
                 }
             }
             Event::Pod(pod) => self.pod(at, pod),
@@ -214,7 +214,7 @@ impl RunViewModel {
     }
 
     /// Adds a row for a selected pod before its first event.
-    fn expect_pod(&mut self, at: Timestamp, name: &str) {
+    fn add_selected_pod(&mut self, at: Timestamp, name: &str) {
         if !self.by_name.contains_key(name) {
             let (name, message) = (name.into(), String::new());
             self.pod(at, &PodEvent { name, node: None, step: 0, state: PodState::Chosen, message, restoring: false });
@@ -336,10 +336,10 @@ impl RunViewModel {
             return (self.rows.iter().collect(), StateCounts::default());
         }
         let visible = self.ranked.iter().take(limit).map(|(_, _, index)| &self.rows[*index]).collect::<Vec<_>>();
-        let mut rest = self.counts;
+        let mut hidden = self.counts;
         for row in &visible {
-            rest.remove(row.state);
+            hidden.remove(row.state);
         }
-        (visible, rest)
+        (visible, hidden)
     }
 }

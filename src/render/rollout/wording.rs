@@ -1,6 +1,6 @@
 //! Messages shared by the reporters: changes, waits and outcomes.
 //!
-//! Every returned string is sanitized (`text::clean`).
+//! Every returned string is sanitized (`text::sanitize`).
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -23,25 +23,26 @@ pub fn changes(target: &ContainerResources, before: &[ContainerResources], arrow
     format_changes(target, before, |old, new| format!("{old} {arrow} {new}"))
 }
 
-/// The same in reverse, for a rollback.
+/// Like `changes`, but from the target back to the baselines.
 pub fn rollback_changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
     format_changes(target, before, |old, new| format!("{new} {arrow} {old}"))
 }
 
 /// The change that this process makes: forward, or in reverse for a rollback.
 pub fn changes_of(started: &Started, arrow: &str) -> Vec<String> {
-    let words = if started.is_rollback { rollback_changes } else { changes };
-    words(&started.target, &started.baselines, arrow)
+    let describe = if started.is_rollback { rollback_changes } else { changes };
+    describe(&started.target, &started.baselines, arrow)
 }
 
 fn format_changes(
     target: &ContainerResources,
     before: &[ContainerResources],
-    words: impl Fn(&str, &str) -> String,
+    format_pair: impl Fn(&str, &str) -> String,
 ) -> Vec<String> {
-    let line = |(name, wanted): (&String, &Resources)| {
-        let had = before.iter().filter_map(|block| block.get(name)).collect::<Vec<_>>();
-        let values = wanted.present().map(|(key, value)| change(key, value, &had, &words)).collect::<Vec<_>>();
+    let line = |(name, resources): (&String, &Resources)| {
+        let baselines = before.iter().filter_map(|baseline| baseline.get(name)).collect::<Vec<_>>();
+        let values =
+            resources.present().map(|(key, value)| change(key, value, &baselines, &format_pair)).collect::<Vec<_>>();
         format!("{}: {}", text::sanitize(name), values.join(", "))
     };
     target.iter().map(line).collect()
@@ -50,22 +51,27 @@ fn format_changes(
 /// Maximum distinct old values listed.
 const MAX_OLD_VALUES: usize = 3;
 
-fn change(key: ResourceKey, value: u64, had: &[&Resources], words: impl Fn(&str, &str) -> String) -> String {
+fn change(
+    key: ResourceKey,
+    value: u64,
+    baselines: &[&Resources],
+    format_pair: impl Fn(&str, &str) -> String,
+) -> String {
     let mut old = Vec::new();
-    for before in had.iter().map(|block| block.get(key)) {
+    for before in baselines.iter().map(|baseline| baseline.get(key)) {
         if !old.contains(&before) {
             old.push(before);
         }
     }
-    let shown = key.display(value);
+    let new = key.display(value);
     if old.iter().all(|before| *before == Some(value)) {
-        return format!("{key} {shown}");
+        return format!("{key} {new}");
     }
     let named =
         old.iter().take(MAX_OLD_VALUES).map(|before| before.map_or("none".to_owned(), |before| key.display(before)));
     let more = if old.len() > MAX_OLD_VALUES { " or others" } else { "" };
     let old = format!("{}{more}", named.collect::<Vec<_>>().join(" or "));
-    format!("{key} {}", words(&old, &shown))
+    format!("{key} {}", format_pair(&old, &new))
 }
 
 /// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
@@ -74,16 +80,16 @@ pub fn values(resources: &ContainerResources) -> String {
 }
 
 /// One line per ineligibility code: `2 pods are not eligible (qos-class): web-1, web-2: …`.
-pub fn ineligible_lines(refused: &[IneligiblePod]) -> Vec<String> {
-    let mut codes = refused.iter().map(|pod| pod.code).collect::<Vec<_>>();
+pub fn ineligible_lines(ineligible: &[IneligiblePod]) -> Vec<String> {
+    let mut codes = ineligible.iter().map(|pod| pod.code).collect::<Vec<_>>();
     codes.sort_unstable();
     codes.dedup();
     let line = |code: &str| {
-        let same = refused.iter().filter(|pod| pod.code == code).collect::<Vec<_>>();
-        let verb = if same.len() == 1 { "is" } else { "are" };
-        let names = text::list(same.iter().map(|pod| &*pod.name), 3);
-        let message = same.first().map_or(String::new(), |pod| text::sanitize(&pod.message).into_owned());
-        format!("{} {verb} not eligible ({code}): {names}: {message}", text::plural(same.len(), "pod"))
+        let pods = ineligible.iter().filter(|pod| pod.code == code).collect::<Vec<_>>();
+        let verb = if pods.len() == 1 { "is" } else { "are" };
+        let names = text::list(pods.iter().map(|pod| &*pod.name), 3);
+        let message = pods.first().map_or(String::new(), |pod| text::sanitize(&pod.message).into_owned());
+        format!("{} {verb} not eligible ({code}): {names}: {message}", text::plural(pods.len(), "pod"))
     };
     codes.into_iter().map(line).collect()
 }
@@ -100,10 +106,10 @@ pub fn waiting_until(waiting: &WaitingOn) -> String {
 
 /// The message of a wait that is a plain countdown: `1 pod must stay ready for 10s (3s left)`.
 pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
-    let what = match &waiting.reason {
+    let message = match &waiting.reason {
         WaitReason::StayingReady { pods, min_ready } => {
-            let whole = humantime::format_duration(*min_ready);
-            format!("{} must stay ready for {whole}", text::plural(*pods, "pod"))
+            let duration = humantime::format_duration(*min_ready);
+            format!("{} must stay ready for {duration}", text::plural(*pods, "pod"))
         }
         WaitReason::Pause => "the pause after the step".to_owned(),
         WaitReason::Lease { workload, holder } => {
@@ -116,18 +122,18 @@ pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
         _ => return None,
     };
     let left = time_left(waiting, now).map_or(String::new(), |left| format!(" ({left})"));
-    Some(format!("{what}{left}"))
+    Some(format!("{message}{left}"))
 }
 
-/// `3s left` for a known end, or `at most 4m59s more` for a timeout. Rounded up, so that it and the age add up to the
-/// total.
+/// `3s left` for a known end, or `at most 4m59s more` for a timeout. Rounded up, so that the elapsed and remaining
+/// times add up to the total.
 pub fn time_left(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
     let left = waiting.until?.duration_since(now) + SignedDuration::from_millis(999);
     let left = text::age(left);
     Some(if waiting.reason.has_timeout() { format!("at most {left} more") } else { format!("{left} left") })
 }
 
-/// Whether half of the timeout has elapsed.
+/// Whether half of the timeout has elapsed. Always true for a wait without a deadline.
 pub fn is_late(waiting: &WaitingOn, now: Timestamp) -> bool {
     waiting.until.is_none_or(|until| now.duration_since(waiting.since) * 2 >= until.duration_since(waiting.since))
 }
@@ -145,12 +151,12 @@ fn restored_summary(result: &RunResult) -> String {
         (false, false) => format!("no pod was left to restore{}", except(result, EXCLUDED)),
         (false, true) => {
             let old = old_values(result);
-            let back = if result.template_restored {
+            let message = if result.template_restored {
                 "every pod and the template are back at their old values"
             } else {
                 "every pod is back at its old values"
             };
-            format!("{back}{old}{}", except(result, &[EXCLUDED, GONE].concat()))
+            format!("{message}{old}{}", except(result, &[EXCLUDED, GONE].concat()))
         }
     }
 }
@@ -158,37 +164,38 @@ fn restored_summary(result: &RunResult) -> String {
 /// The restored values that differ from the template.
 fn old_values(result: &RunResult) -> String {
     let all = result.pods.iter().filter(|pod| pod.counts_as_restored()).count();
-    let one = |old: &OldValues| {
+    let describe = |old: &OldValues| {
         let from = old.left_by.map_or("not those of the template".to_owned(), |run| format!("as run {run} left it"));
         let on = if old.pods == all { String::new() } else { format!(" on {}", text::plural(old.pods, "pod")) };
         format!("{}{on}, {from}", values(&old.values))
     };
-    let parts_text = result.old_values.iter().map(one).collect::<Vec<_>>();
-    if parts_text.is_empty() { String::new() } else { format!(" ({})", parts_text.join("; ")) }
+    let parts = result.old_values.iter().map(describe).collect::<Vec<_>>();
+    if parts.is_empty() { String::new() } else { format!(" ({})", parts.join("; ")) }
 }
 
 /// The states that "every pod" excludes, with their labels.
 const EXCLUDED: &[(PodState, &str)] =
     &[(PodState::Foreign, "changed by another client"), (PodState::Skipped, "skipped")];
 
-/// A deleted pod was not observed as restored. A validated run ignores it, because it was substituted.
+/// Deleted pods. A rollback lists them as exceptions, because it never saw them restored. A validated run does not,
+/// because other pods took their place.
 const GONE: &[(PodState, &str)] = &[(PodState::Gone, "gone")];
 
-fn except(result: &RunResult, named: &[(PodState, &str)]) -> String {
+fn except(result: &RunResult, states: &[(PodState, &str)]) -> String {
     let count = |state: PodState| result.pods.iter().filter(|pod| pod.state == state).count();
-    let parts = named
+    let parts = states
         .iter()
         .filter(|(state, _)| count(*state) > 0)
-        .map(|(state, words)| format!("{} {words}", text::plural(count(*state), "pod")))
+        .map(|(state, label)| format!("{} {label}", text::plural(count(*state), "pod")))
         .collect::<Vec<_>>();
     if parts.is_empty() { String::new() } else { format!(", except {}", parts.join(", ")) }
 }
 
 /// `11 pods now have 250m CPU`.
-fn validated_summary(result: &RunResult, more: &str) -> String {
+fn validated_summary(result: &RunResult, suffix: &str) -> String {
     // Adopting the pods' existing values touches no pod.
     if result.pods.is_empty() {
-        return format!("the pods have {}{more}", values_in_prose(&result.target));
+        return format!("the pods have {}{suffix}", values_in_prose(&result.target));
     }
     let pods = result.pods.iter().filter(|pod| pod.state == PodState::Ready).count();
     if pods == 0 {
@@ -196,31 +203,31 @@ fn validated_summary(result: &RunResult, more: &str) -> String {
     }
     let verb = if pods == 1 { "has" } else { "have" };
     let except = except(result, EXCLUDED);
-    format!("{} now {verb} {}{more}{except}", text::plural(pods, "pod"), values_in_prose(&result.target))
+    format!("{} now {verb} {}{suffix}{except}", text::plural(pods, "pod"), values_in_prose(&result.target))
 }
 
 /// One pod's change: `cpu 100m → 250m, memory limit 128Mi → 256Mi`.
-pub fn brief_change(had: &ContainerResources, has: &ContainerResources) -> String {
-    let value = |block: Option<&Resources>, key: ResourceKey| {
-        block.and_then(|block| block.get(key)).map_or_else(|| "none".to_owned(), |value| key.display(value))
+pub fn brief_change(before: &ContainerResources, after: &ContainerResources) -> String {
+    let value = |resources: Option<&Resources>, key: ResourceKey| {
+        resources.and_then(|resources| resources.get(key)).map_or_else(|| "none".to_owned(), |value| key.display(value))
     };
-    let container = |(name, block): (&String, &Resources)| {
-        let values = block.present().map(|(key, _)| {
-            let (from, to) = (value(had.get(name), key), value(Some(block), key));
-            let word = change::name(key);
-            if from == to { format!("{word} {to}") } else { format!("{word} {from} → {to}") }
+    let container = |(name, resources): (&String, &Resources)| {
+        let values = resources.present().map(|(key, _)| {
+            let (from, to) = (value(before.get(name), key), value(Some(resources), key));
+            let label = change::name(key);
+            if from == to { format!("{label} {to}") } else { format!("{label} {from} → {to}") }
         });
         let values = values.collect::<Vec<_>>().join(", ");
-        if has.len() == 1 { values } else { format!("{}: {values}", text::sanitize(name)) }
+        if after.len() == 1 { values } else { format!("{}: {values}", text::sanitize(name)) }
     };
-    has.iter().map(container).collect::<Vec<_>>().join("; ")
+    after.iter().map(container).collect::<Vec<_>>().join("; ")
 }
 
 /// `250m CPU and a memory limit of 256Mi`. With several containers, values are listed by key instead.
 pub fn values_in_prose(resources: &ContainerResources) -> String {
-    let mut blocks = resources.values();
-    let (Some(block), None) = (blocks.next(), blocks.next()) else { return values(resources) };
-    let words = block.present().map(|(key, value)| {
+    let mut containers = resources.values();
+    let (Some(container), None) = (containers.next(), containers.next()) else { return values(resources) };
+    let parts = container.present().map(|(key, value)| {
         let value = key.display(value);
         match key {
             ResourceKey::RequestsCpu => format!("{value} CPU"),
@@ -229,24 +236,24 @@ pub fn values_in_prose(resources: &ContainerResources) -> String {
             ResourceKey::LimitsMemory => format!("a memory limit of {value}"),
         }
     });
-    let words = words.collect::<Vec<_>>();
-    match &words[..] {
+    let parts = parts.collect::<Vec<_>>();
+    match &parts[..] {
         [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
-        _ => words.concat(),
+        _ => parts.concat(),
     }
 }
 
 /// The symbol, style and message for a run's conclusion.
 pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
-    let bad = |words: String| (state_style::BAD, TextStyle::Bad, words);
-    let warned = |words: String| (state_style::WARNING, TextStyle::Attention, words);
+    let failure = |message: String| (state_style::BAD, TextStyle::Bad, message);
+    let warning = |message: String| (state_style::WARNING, TextStyle::Attention, message);
     match &result.conclusion {
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
             (state_style::GOOD, TextStyle::Good, validated_summary(result, ""))
         }
         Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
-            let more = "; new pods get the same after the next template change";
-            (state_style::GOOD, TextStyle::Good, validated_summary(result, more))
+            let suffix = "; new pods get the same after the next template change";
+            (state_style::GOOD, TextStyle::Good, validated_summary(result, suffix))
         }
         Conclusion::Ended(RunOutcome::Persisted) => {
             (state_style::GOOD, TextStyle::Good, validated_summary(result, ", and so has the template"))
@@ -255,24 +262,24 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
             (state_style::GOOD, TextStyle::Good, format!("rolled back: {}", restored_summary(result)))
         }
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if !cause.denies_revision() => {
-            warned(format!("rolled back: {}", restored_summary(result)))
+            warning(format!("rolled back: {}", restored_summary(result)))
         }
         Conclusion::Ended(RunOutcome::RolledBack { .. }) => {
-            bad(format!("failed and rolled back: {}", restored_summary(result)))
+            failure(format!("failed and rolled back: {}", restored_summary(result)))
         }
         Conclusion::Ended(RunOutcome::RollbackIncomplete { cause }) => {
-            let stuck = result.pods.iter().filter(|pod| pod.state == PodState::NotRestored).count();
+            let not_restored = result.pods.iter().filter(|pod| pod.state == PodState::NotRestored).count();
             let failed = if matches!(cause, Cause::Requested { .. }) { "" } else { "failed, and " };
-            bad(format!(
+            failure(format!(
                 "{failed}the rollback is incomplete: {} not back at the old values",
-                text::plural(stuck, "pod")
+                text::plural(not_restored, "pod")
             ))
         }
         Conclusion::Ended(RunOutcome::Aborted { by }) => {
-            warned(format!("aborted by {}: the pods stay as they are", text::sanitize(by)))
+            warning(format!("aborted by {}: the pods stay as they are", text::sanitize(by)))
         }
-        Conclusion::Ended(RunOutcome::Superseded { by_run }) => warned(format!("superseded by run {by_run}")),
-        Conclusion::Stopped(stop) => warned(stopped(stop)),
+        Conclusion::Ended(RunOutcome::Superseded { by_run }) => warning(format!("superseded by run {by_run}")),
+        Conclusion::Stopped(stop) => warning(stopped(stop)),
     }
 }
 
@@ -287,28 +294,32 @@ pub fn preempted_summary(pods: &[String]) -> String {
 
 /// The suffix for a validated run whose last step did not cover every pod: ` (1 of 4 pods; …)`.
 pub fn beyond_steps(result: &RunResult, steps: &[Share], eligible: usize) -> String {
-    let is_validated = matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated());
+    let is_validated = matches!(&result.conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
     let excluded = describe_uncovered(steps, eligible).filter(|_| is_validated);
     excluded.map_or(String::new(), |excluded| format!(" ({excluded})"))
 }
 
 fn stopped(stop: &StopReason) -> String {
-    let stays = "the run is not finished, the pods stay as they are";
+    let unfinished = "the run is not finished, the pods stay as they are";
     match stop {
-        StopReason::Interrupted { signal } => format!("interrupted by {}: {stays}", signal_name(*signal)),
-        StopReason::TimedOut => format!("stopped by --timeout: {stays}"),
+        StopReason::Interrupted { signal } => format!("interrupted by {}: {unfinished}", signal_name(*signal)),
+        StopReason::TimedOut => format!("stopped by --timeout: {unfinished}"),
         StopReason::AwaitingApproval { step } => {
             format!("paused after step {}: the next step needs approval", step + 1)
         }
         StopReason::Inconclusive { evaluator, message } => {
-            format!("stopped: {} was inconclusive: {}; {stays}", text::sanitize(evaluator), text::sanitize(message))
+            format!(
+                "stopped: {} was inconclusive: {}; {unfinished}",
+                text::sanitize(evaluator),
+                text::sanitize(message)
+            )
         }
         StopReason::SupersedeRequested { by } => format!("stopped: {} is taking over", text::sanitize(by)),
-        StopReason::LostLease { takeover: Some(became), .. } => format!("stopped: {}", text::sanitize(became)),
+        StopReason::LostLease { takeover: Some(takeover), .. } => format!("stopped: {}", text::sanitize(takeover)),
         StopReason::LostLease { holder, takeover: None } => {
             format!("stopped: {} holds the workload now", text::sanitize(holder))
         }
-        StopReason::Refused { message } => format!("stopped: {}; {stays}", text::sanitize(message)),
+        StopReason::Refused { message } => format!("stopped: {}; {unfinished}", text::sanitize(message)),
     }
 }
 
@@ -326,7 +337,7 @@ pub fn short_state(state: &'static str) -> &'static str {
     match state {
         "ValidatedWithoutPersistence" | "ValidatedAwaitingPersistence" => "Validated",
         "RollbackIncomplete" => "Incomplete",
-        word => word,
+        other => other,
     }
 }
 
@@ -371,8 +382,8 @@ pub fn pod_message(message: &str) -> String {
 
 /// `Infeasible: message`, or only the state.
 pub fn state_and_message(state: PodState, restoring: bool, message: &str) -> String {
-    let word = StateStyle::of(state, restoring).label;
-    if message.is_empty() { word.to_owned() } else { format!("{word}: {}", pod_message(message)) }
+    let label = StateStyle::of(state, restoring).label;
+    if message.is_empty() { label.to_owned() } else { format!("{label}: {}", pod_message(message)) }
 }
 
 #[cfg(test)]
@@ -388,15 +399,15 @@ mod tests {
     #[case(&["requests.cpu=250m", "limits.memory=256Mi"], "app: requests.cpu 250m or none → 250m, limits.memory none or 256Mi → 256Mi")]
     #[case(&["requests.cpu=1", "requests.cpu=2", "requests.cpu=3", "requests.cpu=4"],
         "app: requests.cpu 1 or 2 or 3 or others → 250m, limits.memory none → 256Mi")]
-    fn a_change_begins_with_what_the_pods_have(#[case] before: &[&str], #[case] want: &str) {
-        let before = before.iter().map(|block| containers(&[("app", block)])).collect::<Vec<_>>();
+    fn a_change_lists_the_distinct_old_values(#[case] before: &[&str], #[case] want: &str) {
+        let before = before.iter().map(|values| containers(&[("app", values)])).collect::<Vec<_>>();
         let target = containers(&[("app", "requests.cpu=250m,limits.memory=256Mi")]);
         assert_eq!(changes(&target, &before, "→"), [want]);
     }
 
     #[test]
     fn a_rollback_is_shown_in_reverse() {
-        let before = ["requests.cpu=100m", "requests.cpu=150m"].map(|block| containers(&[("app", block)]));
+        let before = ["requests.cpu=100m", "requests.cpu=150m"].map(|values| containers(&[("app", values)]));
         let target = containers(&[("app", "requests.cpu=250m")]);
         assert_eq!(rollback_changes(&target, &before, "→"), ["app: requests.cpu 250m → 100m or 150m"]);
         assert_eq!(rollback_changes(&target, std::slice::from_ref(&target), "→"), ["app: requests.cpu 250m"]);

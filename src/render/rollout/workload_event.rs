@@ -19,7 +19,7 @@ pub struct WorkloadEvent {
 }
 
 impl WorkloadEvent {
-    /// `None` for progress within a run. `operator` is the user of this process.
+    /// `None` for progress within a run. `operator` is the `user@host` that runs this process.
     pub fn of(event: &Event, operator: &str) -> Option<Self> {
         let (run, is_warning, reason, details) = match event {
             Event::Started(started) if !started.resumed => {

@@ -102,7 +102,8 @@ pub fn detail(workload: &WorkloadRef, entry: &HistoryEntry, record: &Record, col
     page.field("denied", denied_label(denial, started.run).as_str());
     page.gap();
     page.field("by", &text::sanitize(by));
-    let takeovers = takeovers.iter().map(|next| format!("{}, {}", text::sanitize(&next.by), text::time(next.at)));
+    let takeovers =
+        takeovers.iter().map(|takeover| format!("{}, {}", text::sanitize(&takeover.by), text::time(takeover.at)));
     page.fields("taken over", &takeovers.collect::<Vec<_>>());
     page.field("reason", &started.reason.as_deref().map_or("none given".into(), text::sanitize));
     page.field("origin", &text::sanitize(&started.origin));
@@ -117,8 +118,8 @@ pub fn detail(workload: &WorkloadRef, entry: &HistoryEntry, record: &Record, col
     page.field("program", &text::sanitize(&started.version));
     page.field("steps", &started.policy.steps.to_string());
     page.gap();
-    for (i, (block, pods)) in baselines.iter().enumerate() {
-        for (j, change) in changes(&started.target, block).iter().enumerate() {
+    for (i, (baseline, pods)) in baselines.iter().enumerate() {
+        for (j, change) in changes(&started.target, baseline).iter().enumerate() {
             let label = if i + j == 0 { "change" } else { "" };
             page.field(label, &format!("{change} ({})", text::plural(*pods, "pod")));
         }
@@ -155,12 +156,12 @@ fn step_summary(entry: &HistoryEntry, step: &StepRecord) -> String {
     let shares = entry.summary.started.policy.steps.shares();
     let share = shares.get(step.step).map_or_else(|| step.step.to_string(), ToString::to_string);
     let mut out = format!("{share}: {} at {}", text::plural(step.pods, "pod"), step.started.strftime("%H:%M:%SZ"));
-    for (word, at) in [("at target", step.at_target), ("passed", step.passed)] {
+    for (milestone, at) in [("at target", step.at_target), ("passed", step.passed)] {
         let Some(at) = at else {
-            let _ = write!(out, ", not {word}");
+            let _ = write!(out, ", not {milestone}");
             break;
         };
-        let _ = write!(out, ", {word} after {}", text::age_at(step.started, at));
+        let _ = write!(out, ", {milestone} after {}", text::age_at(step.started, at));
     }
     if let Some(Approval::Granted { by }) = &step.approval {
         let _ = write!(out, ", approved by {}", text::sanitize(by));
@@ -220,8 +221,8 @@ fn run_json(entry: &HistoryEntry, record: &Record) -> Value {
     })
 }
 
-/// The width of CHANGE. CAUSE needs the space more, since the revision identifies the change.
-const DENIED_CHANGE: usize = 20;
+/// The maximum width of the CHANGE column. The revision already identifies the change, so CAUSE gets the space.
+const DENIED_CHANGE_WIDTH: usize = 20;
 
 const DENIED_COLUMNS: &[Column] = &[
     Column::new("REVISION"),
@@ -235,7 +236,7 @@ const DENIED_COLUMNS: &[Column] = &[
 /// The deny-list, oldest first.
 pub fn denied_table(record: &Record, wide: bool, columns: usize, now: Timestamp) -> String {
     let mut table = Table::new(DENIED_COLUMNS, wide);
-    let max_width = if wide || columns == usize::MAX { usize::MAX } else { DENIED_CHANGE };
+    let max_width = if wide || columns == usize::MAX { usize::MAX } else { DENIED_CHANGE_WIDTH };
     let last = record.run.as_ref().map(|run| run.summary(record.next_run_number(), now));
     for (revision, denial) in denials(record) {
         // The baselines are known only while the run is retained.

@@ -14,18 +14,17 @@ use crate::render::term::page::Page;
 use crate::render::term::table::{Column, Table, TruncateAt};
 use crate::render::term::text;
 
-/// A record, or why it cannot be read.
+/// A workload with its record, or the reason why the record cannot be read.
 pub struct StatusRow {
     /// Set when several contexts are listed.
     pub context: Option<String>,
     pub workload: WorkloadRef,
     pub record: Result<Record, String>,
     pub holder: LeaseHolder,
-    /// The tool that manages the manifest. Read only where it decides the next command.
+    /// The tool that manages the manifest. It is looked up only if the next command depends on it.
     pub managed_by: Option<ManagedBy>,
 }
 
-/// NAMESPACE and STEP are shown where a row has one.
 const COLUMNS: &[Column] = &[
     Column::non_empty("CONTEXT"),
     Column::non_empty("NAMESPACE"),
@@ -49,27 +48,27 @@ const TRUNCATION_ORDER: [(usize, TruncateAt); 5] = [
     (5, TruncateAt::End),
 ];
 
-/// Renders the table. `all` adds the namespace, like kubectl's `-A`.
-pub fn table(listed: &[StatusRow], all: bool, wide: bool, columns: usize, now: Timestamp) -> String {
+/// Renders the table. `all_namespaces` adds the NAMESPACE column, like kubectl's `-A`.
+pub fn table(listed: &[StatusRow], all_namespaces: bool, wide: bool, columns: usize, now: Timestamp) -> String {
     let columns = if wide { usize::MAX } else { columns };
     let mut page = Page::new(columns);
     // An error does not fit in a column, so it goes below the table when the width is limited.
     let errors_below = columns != usize::MAX;
     let mut table = Table::new(COLUMNS, wide);
-    for one in listed {
-        let [workload, run, revision, state, step, pods, holder, age, next] = row(one, wide, errors_below, now);
+    for status in listed {
+        let [workload, run, revision, state, step, pods, holder, age, next] = row(status, wide, errors_below, now);
         let dash = || "-".to_owned();
-        let context = one.context.clone().unwrap_or_else(dash);
-        let namespace = if all { one.workload.namespace.clone() } else { dash() };
-        // STEP gives up its space to NAMESPACE.
-        let step = if all && !wide { dash() } else { step };
+        let context = status.context.clone().unwrap_or_else(dash);
+        let namespace = if all_namespaces { status.workload.namespace.clone() } else { dash() };
+        // Omit STEP to make space for NAMESPACE.
+        let step = if all_namespaces && !wide { dash() } else { step };
         table.row([context, namespace, workload, run, revision, state, step, pods, holder, age, next]);
     }
     table.fit(columns, &TRUNCATION_ORDER);
     page.table(&table);
-    for one in listed.iter().filter(|_| errors_below) {
-        if let Err(reason) = &one.record {
-            let (namespace, workload) = (&one.workload.namespace, one.workload.to_string());
+    for status in listed.iter().filter(|_| errors_below) {
+        if let Err(reason) = &status.record {
+            let (namespace, workload) = (&status.workload.namespace, status.workload.to_string());
             page.line(&text::sanitize(&format!("{namespace}/{workload}: {}", unreadable(reason))));
         }
     }
@@ -107,21 +106,21 @@ fn row(listed: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         run.started.revision.to_string(),
         if wide { state } else { wording::short_state(state) }.to_owned(),
         step.map_or_else(dash, ToString::to_string),
-        format!("{}/{}", changed(run), run.started.eligible),
+        format!("{}/{}", changed_count(run), run.started.eligible),
         holder,
         text::age_at(state_since(run, &listed.holder), now),
         next_verbs(&listed.workload, listed.managed_by, run, &listed.holder).first().copied().unwrap_or("-").to_owned(),
     ]
 }
 
-/// `user@host` alone.
+/// The holder as `user@host`, without the process ID.
 fn holder_name(identity: &str) -> String {
     let readable = format_holder(identity);
     readable.split(" (pid").next().unwrap_or_default().to_owned()
 }
 
 /// Pods that have the new values or are being resized.
-fn changed(run: &Run) -> usize {
+fn changed_count(run: &Run) -> usize {
     match &run.stage {
         Stage::Ended {
             outcome: RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. },

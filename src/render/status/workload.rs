@@ -51,7 +51,7 @@ const COLUMNS: &[Column] = &[
     Column::wide("MESSAGE"),
 ];
 
-/// The pod columns when several values are shown in a separate table.
+/// The pod columns if there are several values, which then get their own table.
 const SHORT_COLUMNS: &[Column] =
     &[Column::new("NAME"), Column::new("STEP"), Column::new("STATE"), Column::new("AGE"), Column::new("MESSAGE")];
 
@@ -193,7 +193,7 @@ pub(crate) fn verbs(status: &Status, run: &Run) -> Vec<String> {
     candidate_verbs(status, run).into_iter().map(resolve).collect()
 }
 
-/// A deleted workload has only its history.
+/// The next verbs for the run's state, before adoption blockers are considered. A deleted workload gets only `history`.
 fn candidate_verbs(status: &Status, run: &Run) -> Vec<&'static str> {
     match (&status.gone, status.is_overwritten()) {
         (Some(_), _) => vec!["history"],
@@ -209,29 +209,29 @@ fn candidate_verbs(status: &Status, run: &Run) -> Vec<&'static str> {
     }
 }
 
-/// The state line: the step and its pods, its age, and the reason if no process is running.
+/// The state line: the state and its age, the current step, and why the run stopped if no process is running it.
 fn state(view: &StatusView<'_>, run: &Run) -> String {
     let since = text::age_at(state_since(run, &view.status.holder), view.now);
-    let word = wording::short_state(state_name(run, &view.status.holder));
+    let label = wording::short_state(state_name(run, &view.status.holder));
     let result = view.status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref());
     if let Some(crashes) = recheck::describe(&view.status.unhealthy).filter(|_| run.is_ended()) {
         return format!(
-            "{word}, {since} ago: {} {}",
+            "{label}, {since} ago: {} {}",
             crate::render::rollout::state_style::BAD,
             text::sanitize(&crashes)
         );
     }
     if view.status.is_overwritten() {
         return format!(
-            "{word}, then overwritten: {} the template now has other values",
+            "{label}, then overwritten: {} the template now has other values",
             crate::render::rollout::state_style::WARNING
         );
     }
     if let Some(result) = result {
         let (symbol, _, outcome) = wording::outcome(result);
-        return format!("{word}, {since} ago: {symbol} {outcome}");
+        return format!("{label}, {since} ago: {symbol} {outcome}");
     }
-    let mut line = format!("{word} for {since}");
+    let mut line = format!("{label} for {since}");
     if let Some(step) = step_of(run) {
         let shares = run.started.policy.steps.shares();
         let share = shares.get(step).map_or_else(String::new, |share| format!("{share} "));
@@ -271,7 +271,7 @@ fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
         page.line("the workload has no pods");
         return;
     }
-    let (shown, rest) = rows(&status.pods, wide);
+    let (shown, hidden) = rows(&status.pods, wide);
     let inline = wide || status.values.len() == 1;
     if inline {
         page.line(&match status.values.as_slice() {
@@ -293,8 +293,8 @@ fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
         table.fit(page.columns(), &[(4, TruncateAt::End), (0, TruncateAt::Middle)]);
         page.table(&table);
     }
-    if !rest.is_empty() {
-        page.line(&format!("{} {} more: {}; -o wide shows all", text::ELLIPSIS, rest.len(), hidden_summary(&rest)));
+    if !hidden.is_empty() {
+        page.line(&format!("{} {} more: {}; -o wide shows all", text::ELLIPSIS, hidden.len(), hidden_summary(&hidden)));
     }
     if !inline {
         page.gap();
@@ -307,8 +307,8 @@ fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
     }
 }
 
-fn format_pod_level(own: &Resources) -> String {
-    own.present().map(|(key, value)| format!("{key} {}", key.display(value))).collect::<Vec<_>>().join(", ")
+fn format_pod_level(resources: &Resources) -> String {
+    resources.present().map(|(key, value)| format!("{key} {}", key.display(value))).collect::<Vec<_>>().join(", ")
 }
 
 /// The distinct pod-level resources, with their pod counts.
@@ -317,7 +317,10 @@ fn pod_level_lines(status: &Status) -> Vec<String> {
     for pod in status.pods.iter().filter(|pod| !pod.pod_level.is_empty()) {
         *counts.entry(pod.pod_level).or_default() += 1;
     }
-    counts.iter().map(|(own, pods)| format!("{}: {}", text::plural(*pods, "pod"), format_pod_level(own))).collect()
+    counts
+        .iter()
+        .map(|(resources, pods)| format!("{}: {}", text::plural(*pods, "pod"), format_pod_level(resources)))
+        .collect()
 }
 
 fn value_name((container, key): &(String, ResourceKey)) -> String {
@@ -330,12 +333,12 @@ fn rows(pods: &[PodStatus], wide: bool) -> (Vec<&PodStatus>, Vec<&PodStatus>) {
         return (pods.iter().collect(), Vec::new());
     }
     let class = |pod: &&PodStatus| {
-        pod.in_run.as_ref().map_or(DisplayPriority::Queued, |p| StateStyle::of(p.state, p.restoring).class)
+        pod.in_run.as_ref().map_or(DisplayPriority::Queued, |event| StateStyle::of(event.state, event.restoring).class)
     };
     let mut all = pods.iter().collect::<Vec<_>>();
     all.sort_by_key(class);
-    let rest = all.split_off(MAX_ROWS);
-    (all, rest)
+    let hidden = all.split_off(MAX_ROWS);
+    (all, hidden)
 }
 
 fn hidden_summary(pods: &[&PodStatus]) -> String {
@@ -356,11 +359,12 @@ fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
     let state_label = pod.in_run.as_ref().map(|event| StateStyle::of(event.state, event.restoring).label.to_owned());
     let state_label = view.status.crash_reason(pod).map(str::to_owned).or(state_label);
     let message = pod.in_run.as_ref().map(|event| event.message.clone());
-    let cell = |of: fn(&Drift) -> Option<u64>, mark: bool| {
+    let cell = |value_of: fn(&Drift) -> Option<u64>, marks_lost: bool| {
         let keys = view.status.values.iter().map(|(_, key)| *key);
         let format_value = |(key, drift): (ResourceKey, &Drift)| {
-            let lost = if mark && drift.is_lost_when_replaced() { LOST_MARKER.to_string() } else { String::new() };
-            format!("{}{lost}", shown(key, of(drift)))
+            let lost =
+                if marks_lost && drift.is_lost_when_replaced() { LOST_MARKER.to_string() } else { String::new() };
+            format!("{}{lost}", value_cell(key, value_of(drift)))
         };
         keys.zip(&pod.drift).map(format_value).collect::<Vec<_>>().join(",")
     };
@@ -381,7 +385,7 @@ fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
     ]
 }
 
-fn shown(key: ResourceKey, value: Option<u64>) -> String {
+fn value_cell(key: ResourceKey, value: Option<u64>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| key.display(value))
 }
 
@@ -398,11 +402,11 @@ fn values_table(status: &Status, page: &mut Page) {
             table.row([
                 container.clone(),
                 key.to_string(),
-                shown(*key, drift.template),
-                shown(*key, drift.policy),
-                format!("{}{lost}", shown(*key, drift.spec)),
-                shown(*key, drift.allocated),
-                shown(*key, drift.actual),
+                value_cell(*key, drift.template),
+                value_cell(*key, drift.policy),
+                format!("{}{lost}", value_cell(*key, drift.spec)),
+                value_cell(*key, drift.allocated),
+                value_cell(*key, drift.actual),
                 pods.to_string(),
             ]);
         }
@@ -420,13 +424,13 @@ fn messages(status: &Status, page: &mut Page) {
     let mut groups = BTreeMap::<(&'static str, &str), Vec<&str>>::new();
     for pod in &status.pods {
         if let Some(event) = pod.in_run.as_ref().filter(|event| !event.message.is_empty()) {
-            let word = StateStyle::of(event.state, event.restoring).label;
-            groups.entry((word, &event.message)).or_default().push(&pod.name);
+            let label = StateStyle::of(event.state, event.restoring).label;
+            groups.entry((label, &event.message)).or_default().push(&pod.name);
         }
     }
-    for ((word, message), pods) in groups {
+    for ((label, message), pods) in groups {
         let names = text::list(pods.iter().copied(), MAX_NAMES);
-        page.field(word, &format!("{names}: {}", wording::pod_message(message)));
+        page.field(label, &format!("{names}: {}", wording::pod_message(message)));
     }
 }
 
@@ -451,9 +455,9 @@ fn footer(view: &StatusView<'_>, page: &mut Page) {
         page.line(&format!("{prefix} get {new_pod_values}"));
     }
     if let Some(last) = last_finished(status) {
-        let (word, run) = (wording::short_state(outcome_name(&last.outcome)), last.started.run);
+        let (label, run) = (wording::short_state(outcome_name(&last.outcome)), last.started.run);
         let age = text::age_at(last.ended, view.now);
-        page.line(&format!("previous run: {run}, revision {}, {word} {age} ago", last.started.revision));
+        page.line(&format!("previous run: {run}, revision {}, {label} {age} ago", last.started.revision));
     }
     let denied = &status.record.compacted.denied;
     if !denied.is_empty() {

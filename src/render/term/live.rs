@@ -2,7 +2,7 @@
 //!
 //! The cursor rests at the top of the block, so a redraw overwrites the old lines and erases the rest without counting
 //! them. That survives a terminal resize that rewraps lines, and output from other writers. Progress bar libraries
-//! count lines back from the bottom and do not.
+//! count lines back from the bottom, which breaks in both cases.
 
 use std::fmt::Write as _;
 use std::io;
@@ -62,18 +62,18 @@ impl LiveView for RunViewModel {
     }
 }
 
-pub struct Live<P = RunViewModel> {
-    to: Sink,
+pub struct Live<V = RunViewModel> {
+    sink: Sink,
     size: Size,
     colored: bool,
-    view: P,
+    view: V,
     /// The time of the last draw.
     drawn: Option<Timestamp>,
     /// The width of each line in the last draw.
     widths: Vec<usize>,
     /// An event arrived since the last draw.
     dirty: bool,
-    /// The view is closed.
+    /// The view was cleared and is not drawn again.
     closed: bool,
 }
 
@@ -96,8 +96,8 @@ const ERASE_BELOW: &str = "\x1b[J";
 pub const RESTORE: &str = "\r\x1b[J\x1b[?2026l\x1b[?25h";
 
 impl Live {
-    pub fn new(to: Sink, size: Size, colored: bool) -> Self {
-        Self::of(RunViewModel::default(), to, size, colored)
+    pub fn new(sink: Sink, size: Size, colored: bool) -> Self {
+        Self::of(RunViewModel::default(), sink, size, colored)
     }
 
     /// Sets watch mode, in which Ctrl-C stops only the view.
@@ -108,10 +108,10 @@ impl Live {
     }
 }
 
-impl<P: LiveView> Live<P> {
+impl<V: LiveView> Live<V> {
     fn draw_if_due(&mut self, now: Timestamp) {
-        let pause = if self.dirty { MIN_DRAW_INTERVAL } else { MAX_DRAW_INTERVAL };
-        if !self.closed && self.drawn.is_none_or(|drawn| now.duration_since(drawn) >= pause) {
+        let interval = if self.dirty { MIN_DRAW_INTERVAL } else { MAX_DRAW_INTERVAL };
+        if !self.closed && self.drawn.is_none_or(|drawn| now.duration_since(drawn) >= interval) {
             self.draw(now);
         }
     }
@@ -134,17 +134,17 @@ impl<P: LiveView> Live<P> {
             let _ = write!(out, "\x1b[{}A", lines.len() - 1);
         }
         let _ = write!(out, "\r{END_UPDATE}");
-        self.to.write(&out);
+        self.sink.write(&out);
         self.widths = lines.iter().map(|line| text::width(&strip_str(line).to_string())).collect();
         self.drawn = Some(now);
         self.dirty = false;
     }
 }
 
-impl<P> Live<P> {
+impl<V> Live<V> {
     /// A live view of any view model.
-    pub fn of(view: P, to: Sink, size: Size, colored: bool) -> Self {
-        Self { to, size, colored, view, drawn: None, widths: Vec::new(), dirty: false, closed: false }
+    pub fn of(view: V, sink: Sink, size: Size, colored: bool) -> Self {
+        Self { sink, size, colored, view, drawn: None, widths: Vec::new(), dirty: false, closed: false }
     }
 
     /// Whether the old block, rewrapped at the new width, exceeds the screen. Its top has then scrolled away and the
@@ -155,22 +155,22 @@ impl<P> Live<P> {
 
     fn clear(&mut self) {
         if self.drawn.take().is_some() {
-            self.to.write(RESTORE);
+            self.sink.write(RESTORE);
         }
         self.closed = true;
     }
 }
 
-impl<P: LiveView> Reporter<P::Event> for Live<P> {
-    fn event(&mut self, at: Timestamp, event: &P::Event) {
+impl<V: LiveView> Reporter<V::Event> for Live<V> {
+    fn event(&mut self, at: Timestamp, event: &V::Event) {
         self.view.apply(at, event);
         self.dirty = true;
-        if P::ends_with(event) {
+        if V::ends_with(event) {
             // The summary replaces the view.
             self.clear();
             let columns = (self.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
             for line in self.view.persistent_lines() {
-                self.to.write(&(text::wrap_hanging(line.trim_end(), columns).replace('\n', "\r\n") + "\r\n"));
+                self.sink.write(&(text::wrap_hanging(line.trim_end(), columns).replace('\n', "\r\n") + "\r\n"));
             }
         } else {
             self.draw_if_due(at);
@@ -183,11 +183,11 @@ impl<P: LiveView> Reporter<P::Event> for Live<P> {
 
     fn finish(&mut self) -> io::Result<()> {
         self.clear();
-        self.to.finish()
+        self.sink.finish()
     }
 }
 
-impl<P> Drop for Live<P> {
+impl<V> Drop for Live<V> {
     /// A panic or an early return must not leave a terminal without a cursor.
     fn drop(&mut self) {
         self.clear();
@@ -205,7 +205,7 @@ mod tests {
     struct TestTerminal {
         live: Live,
         output: SharedBuffer,
-        seen: usize,
+        processed_bytes: usize,
         size: Arc<Mutex<(u16, u16)>>,
         terminal: vt100::Parser,
     }
@@ -213,10 +213,13 @@ mod tests {
     impl TestTerminal {
         fn new(columns: u16, rows: u16) -> Self {
             let (output, size) = (SharedBuffer::default(), Arc::new(Mutex::new((columns, rows))));
-            let asked = Arc::clone(&size);
-            let live =
-                Live::new(Sink::new(Box::new(output.clone())), Box::new(move || Some(*asked.lock().unwrap())), false);
-            Self { live, output, seen: 0, size, terminal: vt100::Parser::new(rows, columns, 100) }
+            let shared_size = Arc::clone(&size);
+            let live = Live::new(
+                Sink::new(Box::new(output.clone())),
+                Box::new(move || Some(*shared_size.lock().unwrap())),
+                false,
+            );
+            Self { live, output, processed_bytes: 0, size, terminal: vt100::Parser::new(rows, columns, 100) }
         }
 
         fn resize(&mut self, columns: u16, rows: u16) {
@@ -233,8 +236,8 @@ mod tests {
         /// The visible screen contents.
         fn screen(&mut self) -> String {
             let text = self.output.text();
-            self.terminal.process(&text.as_bytes()[self.seen..]);
-            self.seen = text.len();
+            self.terminal.process(&text.as_bytes()[self.processed_bytes..]);
+            self.processed_bytes = text.len();
             self.terminal.screen().contents()
         }
     }
@@ -305,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_from_elsewhere_stays_above() {
+    fn output_of_other_writers_stays_above_the_view() {
         let script = unfinished();
         let mut term = TestTerminal::new(80, 24);
         term.replay(&script);
@@ -322,9 +325,9 @@ mod tests {
         let mut term = TestTerminal::new(80, 24);
         term.replay(&event_fixtures::deferred());
         term.live.finish().unwrap();
-        let left = term.screen();
-        assert!(left.starts_with("Warning: 1 pod is not eligible"), "warnings must remain: {left}");
-        assert!(!left.contains("deployment/payments"), "{left}");
+        let screen = term.screen();
+        assert!(screen.starts_with("Warning: 1 pod is not eligible"), "warnings must remain: {screen}");
+        assert!(!screen.contains("deployment/payments"), "{screen}");
         assert!(!term.terminal.screen().hide_cursor());
     }
 

@@ -91,12 +91,12 @@ pub struct Mode {
 
 /// Resolves the mode. Explicit flags override detection.
 pub fn resolve(env: TerminalEnv<'_>, progress: ProgressFlag, output: OutputFlag, color: ColorFlag) -> Mode {
-    let capable = match env.term {
+    let supports_escapes = match env.term {
         Some("dumb" | "") => false,
         Some(_) => true,
         None => env.is_windows,
     };
-    let live = env.stderr_is_tty && capable && !env.is_ci && !env.logs_to_stderr;
+    let live = env.stderr_is_tty && supports_escapes && !env.is_ci && !env.logs_to_stderr;
     let default_progress = match output {
         // The JSON output has every event, and stdout may be the same terminal.
         OutputFlag::Json => Progress::Quiet,
@@ -113,7 +113,7 @@ pub fn resolve(env: TerminalEnv<'_>, progress: ProgressFlag, output: OutputFlag,
     let colored = |is_tty: bool| match color {
         ColorFlag::Always => true,
         ColorFlag::Never => false,
-        ColorFlag::Auto => is_tty && capable && !env.no_color,
+        ColorFlag::Auto => is_tty && supports_escapes && !env.no_color,
     };
     Mode { progress, output, color_stdout: colored(env.stdout_is_tty), color_stderr: colored(env.stderr_is_tty) }
 }
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     /// Letters: `o` stdout and `e` stderr are terminals, `c` CI, `n` `NO_COLOR`, `v` logs, `w` Windows.
-    fn around<'a>(letters: &str, term: &'a str) -> TerminalEnv<'a> {
+    fn terminal_env<'a>(letters: &str, term: &'a str) -> TerminalEnv<'a> {
         TerminalEnv {
             stdout_is_tty: letters.contains('o'),
             stderr_is_tty: letters.contains('e'),
@@ -154,7 +154,7 @@ mod tests {
     #[case("oe", "xterm", ProgressFlag::Json, Progress::Json)]
     #[case("oe", "xterm", ProgressFlag::Quiet, Progress::Quiet)]
     fn progress(#[case] letters: &str, #[case] term: &str, #[case] flag: ProgressFlag, #[case] want: Progress) {
-        assert_eq!(resolve(around(letters, term), flag, OutputFlag::Text, ColorFlag::Auto).progress, want);
+        assert_eq!(resolve(terminal_env(letters, term), flag, OutputFlag::Text, ColorFlag::Auto).progress, want);
     }
 
     #[rstest]
@@ -163,7 +163,7 @@ mod tests {
     #[case(ProgressFlag::Plain, Progress::Plain)]
     #[case(ProgressFlag::Quiet, Progress::Quiet)]
     fn json_output_disables_progress_by_default(#[case] flag: ProgressFlag, #[case] want: Progress) {
-        let mode = resolve(around("oe", "xterm"), flag, OutputFlag::Json, ColorFlag::Auto);
+        let mode = resolve(terminal_env("oe", "xterm"), flag, OutputFlag::Json, ColorFlag::Auto);
         assert_eq!((mode.progress, mode.output), (want, OutputFlag::Json));
     }
 
@@ -177,7 +177,7 @@ mod tests {
     #[case("oen", "dumb", ColorFlag::Always, (true, true))]
     #[case("oe", "xterm", ColorFlag::Never, (false, false))]
     fn colors(#[case] letters: &str, #[case] term: &str, #[case] flag: ColorFlag, #[case] want: (bool, bool)) {
-        let mode = resolve(around(letters, term), ProgressFlag::Auto, OutputFlag::Text, flag);
+        let mode = resolve(terminal_env(letters, term), ProgressFlag::Auto, OutputFlag::Text, flag);
         assert_eq!((mode.color_stdout, mode.color_stderr), want);
     }
 }

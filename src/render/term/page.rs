@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::table::Table;
 use super::text;
 
-/// A page builder. Input must already be sanitized (`text::clean`); tables sanitize their own cells.
+/// A page builder. Input must already be sanitized (`text::sanitize`); tables sanitize their own cells.
 #[derive(Debug)]
 pub struct Page {
     columns: usize,
@@ -13,9 +13,9 @@ pub struct Page {
 }
 
 /// The width of the label column, including the gap.
-const LABEL: usize = 11;
+const LABEL_WIDTH: usize = 11;
 /// A value gets at most this many lines.
-const LINES: usize = 12;
+const MAX_LINES: usize = 12;
 
 impl Page {
     /// `columns` is the terminal width, or `usize::MAX` to disable wrapping.
@@ -29,10 +29,14 @@ impl Page {
 
     /// `name       value`. An empty name continues the previous field.
     pub fn field(&mut self, name: &str, value: &str) {
-        let width = if self.columns == usize::MAX { usize::MAX } else { self.columns.saturating_sub(LABEL).max(LABEL) };
-        let lines = if width == usize::MAX { vec![value.into()] } else { text::wrap(value, width, LINES) };
+        let width = if self.columns == usize::MAX {
+            usize::MAX
+        } else {
+            self.columns.saturating_sub(LABEL_WIDTH).max(LABEL_WIDTH)
+        };
+        let lines = if width == usize::MAX { vec![value.into()] } else { text::wrap(value, width, MAX_LINES) };
         for (at, line) in lines.iter().enumerate() {
-            let label = text::pad(if at == 0 { name } else { "" }, LABEL);
+            let label = text::pad(if at == 0 { name } else { "" }, LABEL_WIDTH);
             // Keep a gap after a label that fills its column.
             let gap = if label.ends_with(' ') || line.is_empty() { "" } else { " " };
             let _ = writeln!(self.text, "{}", format!("{label}{gap}{line}").trim_end());
@@ -47,7 +51,8 @@ impl Page {
     }
 
     pub fn line(&mut self, line: &str) {
-        let lines = if self.columns == usize::MAX { vec![line.into()] } else { text::wrap(line, self.columns, LINES) };
+        let lines =
+            if self.columns == usize::MAX { vec![line.into()] } else { text::wrap(line, self.columns, MAX_LINES) };
         for line in lines {
             let _ = writeln!(self.text, "{line}");
         }
@@ -76,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_wrapped_under_themselves() {
+    fn values_wrap_with_a_hanging_indent() {
         let mut page = Page::new(40);
         page.field("workload", "deployment/web");
         page.field("note", "one two three four five six seven eight");

@@ -1,18 +1,18 @@
-//! An infallible writer. `BrokenPipe` ends the output silently; any other error is kept for later.
+//! An infallible writer. `BrokenPipe` ends the output silently; any other error is returned by `finish`.
 
 use std::io::{self, Write};
 
 /// A reporter's output. Write errors must not interrupt a run that has resizes in flight.
 pub struct Sink {
-    to: Box<dyn Write + Send>,
+    writer: Box<dyn Write + Send>,
     /// Further writes are dropped.
     closed: bool,
     error: Option<io::Error>,
 }
 
 impl Sink {
-    pub fn new(to: Box<dyn Write + Send>) -> Self {
-        Self { to, closed: false, error: None }
+    pub fn new(writer: Box<dyn Write + Send>) -> Self {
+        Self { writer, closed: false, error: None }
     }
 
     /// Writes and flushes `text`, so that progress is visible immediately.
@@ -20,7 +20,7 @@ impl Sink {
         if self.closed || text.is_empty() {
             return;
         }
-        if let Err(error) = self.to.write_all(text.as_bytes()).and_then(|()| self.to.flush()) {
+        if let Err(error) = self.writer.write_all(text.as_bytes()).and_then(|()| self.writer.flush()) {
             self.closed = true;
             if error.kind() != io::ErrorKind::BrokenPipe {
                 self.error = Some(error);

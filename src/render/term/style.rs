@@ -39,7 +39,7 @@ impl TextStyle {
     }
 }
 
-/// One line. Input must already be sanitized (`text::clean`).
+/// One line. Input must already be sanitized (`text::sanitize`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Line {
     spans: Vec<(TextStyle, Cow<'static, str>)>,
@@ -73,19 +73,19 @@ impl Line {
 
     /// Renders the line in at most `columns` columns, without trailing spaces.
     pub fn render(&self, columns: usize, colored: bool) -> String {
-        let mut left = columns;
-        let cut = self.width() > columns;
+        let mut remaining = columns;
+        let is_truncated = self.width() > columns;
         let mut visible: Vec<(TextStyle, Cow<'_, str>)> = Vec::with_capacity(self.spans.len());
         for (text_style, span) in &self.spans {
             let span_width = text::width(span);
-            if cut && span_width >= left {
+            if is_truncated && span_width >= remaining {
                 // Force an overflow, so that the last span always ends in an ellipsis.
                 let marked =
-                    if span_width > left { Cow::Borrowed(span.as_ref()) } else { Cow::Owned(format!("{span} ")) };
-                visible.push((*text_style, text::truncate(&marked, left).into_owned().into()));
+                    if span_width > remaining { Cow::Borrowed(span.as_ref()) } else { Cow::Owned(format!("{span} ")) };
+                visible.push((*text_style, text::truncate(&marked, remaining).into_owned().into()));
                 break;
             }
-            left -= span_width;
+            remaining -= span_width;
             visible.push((*text_style, Cow::Borrowed(span)));
         }
         while let Some((_, last)) = visible.last_mut() {

@@ -7,7 +7,7 @@ use comfy_table::{ColumnConstraint, Width, presets};
 
 use super::text;
 
-/// A table with columns that are always shown and columns of `-o wide`.
+/// A table whose columns are shown according to their `ColumnVisibility`.
 pub struct Table {
     columns: &'static [Column],
     wide: bool,
@@ -53,8 +53,8 @@ pub enum TruncateAt {
 
 /// The spaces between columns.
 const GAP: u16 = 2;
-/// Rows per comfy-table, which formats all its rows before it returns a line: 25 MB for 10,000.
-const CHUNK: usize = 256;
+/// Rows formatted at a time. comfy-table formats a whole table in memory, which takes 25 MB for 10,000 rows.
+const CHUNK_ROWS: usize = 256;
 /// The minimum useful cell width.
 const MIN_CELL_WIDTH: usize = 8;
 
@@ -74,10 +74,10 @@ impl Table {
         self.rows.push(cells.into_iter().map(safe).collect());
     }
 
-    /// Truncates the given columns, in order, until the table fits in `columns`. No cell shrinks below `MIN_CELL_WIDTH`, so a
-    /// very narrow terminal wraps instead.
-    pub fn fit(&mut self, columns: usize, cuts: &[(usize, TruncateAt)]) {
-        for (index, cut) in cuts {
+    /// Truncates the given columns, in order, until the table is at most `columns` wide. No cell shrinks below
+    /// `MIN_CELL_WIDTH`, so a very narrow terminal wraps instead.
+    pub fn fit(&mut self, columns: usize, truncations: &[(usize, TruncateAt)]) {
+        for (index, truncate_at) in truncations {
             let visible = self.visible().collect::<Vec<_>>();
             let widths = visible.iter().map(|at| self.column_width(*at)).collect::<Vec<_>>();
             let excess = (widths.iter().sum::<usize>() + usize::from(GAP) * widths.len().saturating_sub(1))
@@ -89,7 +89,7 @@ impl Table {
                 .max(text::width(self.columns[*index].header));
             for row in &mut self.rows {
                 let cell = &row[*index];
-                let shorter = match cut {
+                let shorter = match truncate_at {
                     TruncateAt::End => text::truncate(cell, max_width),
                     TruncateAt::Middle => text::truncate_middle(cell, max_width),
                 };
@@ -121,8 +121,8 @@ impl fmt::Display for Table {
     /// Newline-terminated lines. An empty table prints only its header.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let widths = self.visible().map(|index| (index, self.column_width(index))).collect::<Vec<_>>();
-        let heads = [self.columns.iter().map(|column| column.header.to_owned()).collect()];
-        for rows in std::iter::once(&heads[..]).chain(self.rows.chunks(CHUNK)) {
+        let headers = [self.columns.iter().map(|column| column.header.to_owned()).collect()];
+        for rows in std::iter::once(&headers[..]).chain(self.rows.chunks(CHUNK_ROWS)) {
             let mut chunk = comfy_table::Table::new();
             chunk.load_style(presets::NOTHING);
             chunk.add_rows(rows.iter().map(|row| widths.iter().map(|(index, _)| &row[*index])));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn as_kubectl_prints_it() {
+    fn output_matches_kubectl() {
         let want = [
             "POD     STATE     MESSAGE\n",
             "web-1   Ready     <none>\n",

@@ -99,12 +99,12 @@ pub fn wrap(text: &str, columns: usize, max_lines: usize) -> Vec<Cow<'_, str>> {
     let mut lines = Vec::new();
     let mut rest = text;
     while lines.len() + 1 < max_lines && columns > 0 && width(rest) > columns {
-        let whole = head(rest, columns);
+        let fitting = head(rest, columns);
         // Only a word that is longer than a line is broken.
-        let end = match whole.rfind(' ') {
-            _ if rest[whole.len()..].starts_with(' ') => whole.len(),
+        let end = match fitting.rfind(' ') {
+            _ if rest[fitting.len()..].starts_with(' ') => fitting.len(),
             Some(space) if space > 0 => space,
-            Some(_) | None => whole.len(),
+            Some(_) | None => fitting.len(),
         };
         if end == 0 {
             break;
@@ -131,11 +131,11 @@ pub fn wrap_hanging(line: &str, columns: usize) -> String {
     let indent = indent(line);
     let (mut out, mut used) = (String::with_capacity(line.len()), 0);
     for word in words(line) {
-        let word_width = visible(word);
+        let word_width = visible_width(word);
         if used > indent && used + word_width > columns {
             let word = word.trim_start();
             let _ = write!(out, "\n{:indent$}{word}", "");
-            used = indent + visible(word);
+            used = indent + visible_width(word);
         } else {
             out.push_str(word);
             used += word_width;
@@ -153,16 +153,16 @@ pub fn wrap_hanging_lines(text: &str, columns: usize) -> String {
 /// The column at which the line's value starts, after any label and symbol.
 fn indent(line: &str) -> usize {
     const WARNING: &str = "Warning: ";
-    let plain = parts(line).collect::<String>();
+    let plain = uncolored_parts(line).collect::<String>();
     // A warning quotes text from the cluster, which must not start a line of its own.
     if plain.starts_with(WARNING) {
         return WARNING.len();
     }
-    let ends =
+    let is_value_start =
         |end: &usize| plain.is_char_boundary(*end) && plain[..*end].ends_with("  ") && !plain[*end..].starts_with(' ');
-    let value = (1..=MAX_VALUE_COLUMN.min(plain.len())).rev().find(ends).unwrap_or(0);
-    let mut begin = plain[value..].chars();
-    let has_symbol = begin.next().is_some_and(|c| !c.is_ascii()) && begin.next() == Some(' ');
+    let value = (1..=MAX_VALUE_COLUMN.min(plain.len())).rev().find(is_value_start).unwrap_or(0);
+    let mut chars = plain[value..].chars();
+    let has_symbol = chars.next().is_some_and(|c| !c.is_ascii()) && chars.next() == Some(' ');
     if has_symbol { value + 2 } else { value }
 }
 
@@ -171,8 +171,8 @@ fn words(line: &str) -> Vec<&str> {
     let (mut words, mut from, mut is_quoted, mut last) = (Vec::new(), 0, false, ' ');
     for (at, c) in line.char_indices() {
         let before = line[..at].strip_suffix("\x1b[0m").unwrap_or(&line[..at]);
-        let begins = before.is_empty() || before.ends_with(": ") || before.ends_with("  ");
-        if !is_quoted && begins && line[at..].starts_with("kubectl ") {
+        let can_start_command = before.is_empty() || before.ends_with(": ") || before.ends_with("  ");
+        if !is_quoted && can_start_command && line[at..].starts_with("kubectl ") {
             break;
         }
         is_quoted ^= c == '`';
@@ -187,16 +187,16 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 /// The display width of text that may be colored.
-fn visible(text: &str) -> usize {
-    parts(text).map(width).sum()
+fn visible_width(text: &str) -> usize {
+    uncolored_parts(text).map(width).sum()
 }
 
 /// The text between color sequences.
-fn parts(text: &str) -> impl Iterator<Item = &str> {
+fn uncolored_parts(text: &str) -> impl Iterator<Item = &str> {
     let mut is_first = true;
     text.split('\x1b').map(move |part| {
-        let begins = if std::mem::take(&mut is_first) { Some(0) } else { part.find('m').map(|end| end + 1) };
-        begins.map_or("", |from| &part[from..])
+        let start = if std::mem::take(&mut is_first) { Some(0) } else { part.find('m').map(|end| end + 1) };
+        start.map_or("", |from| &part[from..])
     })
 }
 
@@ -207,6 +207,7 @@ pub fn pad(text: &str, columns: usize) -> String {
     out
 }
 
+/// The longest prefix that fits in `columns`.
 fn head(text: &str, columns: usize) -> &str {
     let mut used = 0;
     for (at, c) in text.char_indices() {
@@ -218,6 +219,7 @@ fn head(text: &str, columns: usize) -> &str {
     text
 }
 
+/// The longest suffix that fits in `columns`.
 fn tail(text: &str, columns: usize) -> &str {
     let mut used = 0;
     for (at, c) in text.char_indices().rev() {
@@ -234,18 +236,18 @@ fn tail(text: &str, columns: usize) -> &str {
 pub fn age(duration: SignedDuration) -> String {
     let seconds = duration.as_secs().max(0);
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
-    let two = |big: i64, unit: char, small: i64, small_unit: char| {
+    let two_units = |big: i64, unit: char, small: i64, small_unit: char| {
         if small == 0 { format!("{big}{unit}") } else { format!("{big}{unit}{small}{small_unit}") }
     };
     match () {
         () if seconds < 120 => format!("{seconds}s"),
-        () if minutes < 10 => two(minutes, 'm', seconds % 60, 's'),
+        () if minutes < 10 => two_units(minutes, 'm', seconds % 60, 's'),
         () if minutes < 180 => format!("{minutes}m"),
-        () if hours < 8 => two(hours, 'h', minutes % 60, 'm'),
+        () if hours < 8 => two_units(hours, 'h', minutes % 60, 'm'),
         () if hours < 48 => format!("{hours}h"),
-        () if days < 8 => two(days, 'd', hours % 24, 'h'),
+        () if days < 8 => two_units(days, 'd', hours % 24, 'h'),
         () if days < 730 => format!("{days}d"),
-        () if days < 2920 => two(days / 365, 'y', days % 365, 'd'),
+        () if days < 2920 => two_units(days / 365, 'y', days % 365, 'd'),
         () => format!("{}y", days / 365),
     }
 }
@@ -287,7 +289,8 @@ pub fn list<'a>(names: impl IntoIterator<Item = &'a str>, limit: usize) -> Strin
     out
 }
 
-/// One line of a plain log. `message` must be sanitized; it is truncated because cluster and hook messages are unbounded.
+/// One line of a plain log. `message` must be sanitized; it is truncated, since cluster and hook messages are
+/// unbounded.
 pub fn log_line(at: Timestamp, keyword: &str, message: &str) -> String {
     const MAX_MESSAGE_WIDTH: usize = 1000;
     format!("{} {keyword:<8} {}\n", time(at), truncate(message, MAX_MESSAGE_WIDTH))
@@ -339,13 +342,13 @@ mod tests {
     #[case::a_command("hint: to follow it: kubectl kapr status -w", "hint: to follow it:\nkubectl kapr status -w")]
     #[case::in_backticks("then `kubectl kapr check` tells", "then\n`kubectl kapr check`\ntells")]
     #[case::a_field("  pods       one two three", "  pods       one two\n             three")]
-    #[case::colours("\x1b[1mone two three four\x1b[0m five", "\x1b[1mone two three four\x1b[0m\nfive")]
-    #[case::a_painted_field(
+    #[case::colors("\x1b[1mone two three four\x1b[0m five", "\x1b[1mone two three four\x1b[0m\nfive")]
+    #[case::a_colored_field(
         "\x1b[2m  next       \x1b[0mkubectl get pods",
         "\x1b[2m  next       \x1b[0mkubectl get pods"
     )]
     #[case::a_long_word("  abcdefghijklmnopqrstuvwxyz", "  abcdefghijklmnopqrstuvwxyz")]
-    fn lines_are_folded_between_words(#[case] line: &str, #[case] want: &str) {
+    fn lines_are_wrapped_between_words(#[case] line: &str, #[case] want: &str) {
         assert_eq!(wrap_hanging(line, 20), want);
         assert_eq!(wrap_hanging(line, usize::MAX), line);
     }
@@ -408,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_end_in_a_number() {
+    fn a_long_list_counts_the_omitted_names() {
         assert_eq!(list(["a", "b", "c", "d"], 2), "a, b and 2 more");
         assert_eq!(list(["a", "b"], 2), "a, b");
     }
@@ -423,7 +426,7 @@ mod tests {
         }
 
         #[test]
-        fn clean_text_has_no_control_character(text in "\\PC{0,10}[\\x00-\\x1f\\u{7f}-\\u{9f}\\u{200b}-\\u{200f}\\u{202a}-\\u{202e}]{0,5}") {
+        fn sanitized_text_has_no_control_character(text in "\\PC{0,10}[\\x00-\\x1f\\u{7f}-\\u{9f}\\u{200b}-\\u{200f}\\u{202a}-\\u{202e}]{0,5}") {
             let safe = sanitize(&text);
             prop_assert!(safe.chars().all(|c| c.width().is_some_and(|w| w > 0)));
         }

@@ -12,28 +12,33 @@ const ROLLOUT: [&str; 6] = ["rollout", "deploy/web", "-n", "shop", "--yes", "--s
 const WEBHOOK: &str = "admission webhook \"team.example.com\" denied the request: label team is required";
 const POLICY: &str = "configmaps \"kapr-deployment-web\" is forbidden: ValidatingAdmissionPolicy 'team' with binding 'team' denied request: every object needs the label team";
 const QUOTA: &str = "configmaps \"kapr-deployment-web\" is forbidden: exceeded quota: q, requested: count/configmaps=1, used: count/configmaps=20, limited: count/configmaps=20";
-const SILENT: &str = "Internal error occurred: failed calling webhook \"team.example.com\": failed to call webhook: the server is currently unable to handle the request";
+const WEBHOOK_DOWN: &str = "Internal error occurred: failed calling webhook \"team.example.com\": failed to call webhook: the server is currently unable to handle the request";
 
-/// The Status of Kubernetes 1.37, where a webhook's rejection has no reason.
+/// A Status as Kubernetes 1.37 returns it. A webhook's rejection has an empty reason.
 fn failure(code: u16, reason: &str, message: &str) -> StatusError {
     StatusError { details: json!({"name": "kapr-deployment-web"}), ..StatusError::new(code, reason, message) }
 }
 
 /// Rejects writes to paths with this suffix.
-fn refuse(cluster: &Cluster, end: &'static str, failure: StatusError) {
+fn reject_writes(cluster: &Cluster, suffix: &'static str, failure: StatusError) {
     cluster.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
-        let is_meant = phase == Phase::Before && request.method != "GET" && request.path.ends_with(end);
-        if is_meant { Fault::Error(failure.clone()) } else { Fault::None }
+        let is_match = phase == Phase::Before && request.method != "GET" && request.path.ends_with(suffix);
+        if is_match { Fault::Error(failure.clone()) } else { Fault::None }
     })));
 }
 
-fn writes(cluster: &Cluster, end: &str) -> usize {
-    cluster.sandbox.requests().iter().filter(|request| request.method != "GET" && request.path.ends_with(end)).count()
+fn writes(cluster: &Cluster, suffix: &str) -> usize {
+    cluster
+        .sandbox
+        .requests()
+        .iter()
+        .filter(|request| request.method != "GET" && request.path.ends_with(suffix))
+        .count()
 }
 
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/leases")] end: &'static str) {
+async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/leases")] suffix: &'static str) {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     for (code, reason, expected) in [
@@ -45,16 +50,16 @@ async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/
         (422, "Invalid", POLICY),
         (413, "RequestEntityTooLarge", POLICY),
         (403, "Forbidden", QUOTA),
-        (500, "InternalError", SILENT),
+        (500, "InternalError", WEBHOOK_DOWN),
     ] {
-        refuse(&cluster, end, failure(code, reason, expected));
+        reject_writes(&cluster, suffix, failure(code, reason, expected));
         cluster.sandbox.clear_requests();
         let output = workdir.run(&ROLLOUT);
         output.refused(7, &[expected]);
         for misleading in ["too large", "kapr check", "did not answer"] {
             assert!(!output.stderr.contains(misleading), "{misleading:?} for {code}: {}", output.stderr);
         }
-        assert_eq!(writes(&cluster, end), 1, "{code} {expected}");
+        assert_eq!(writes(&cluster, suffix), 1, "{code} {expected}");
     }
     cluster.sandbox.intercept(None);
     let output = workdir.run(&[&ROLLOUT[..], &["--steps=100%", "--pause=0s", "--min-ready=0s"]].concat());
@@ -66,10 +71,10 @@ async fn a_rejected_resize_fails_preflight() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     for code in [400, 403, 409, 429, 500] {
-        refuse(&cluster, "/resize", failure(code, "", WEBHOOK));
+        reject_writes(&cluster, "/resize", failure(code, "", WEBHOOK));
         workdir.run(&ROLLOUT).refused(7, &[WEBHOOK]);
     }
-    refuse(&cluster, "/resize", failure(500, "InternalError", SILENT));
+    reject_writes(&cluster, "/resize", failure(500, "InternalError", WEBHOOK_DOWN));
     workdir.run(&ROLLOUT).refused(7, &["failed calling webhook \"team.example.com\""]);
     cluster.sandbox.intercept(None);
     cluster.assert_untouched();
@@ -84,14 +89,14 @@ async fn a_rejected_eviction_shows_the_message(#[values("api", "drive")] mode: &
     let pod = format!("pod/{}", cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap());
     let mode = format!("--mode={mode}");
     let evict = ["evict", &pod, "-n", "shop", "--yes", &mode, "--timeout=8s"];
-    refuse(&cluster, "/eviction", failure(403, "", WEBHOOK));
+    reject_writes(&cluster, "/eviction", failure(403, "", WEBHOOK));
     cluster.sandbox.clear_requests();
     let output = workdir.run(&evict);
     assert_eq!(output.code, Some(7), "{output:?}");
     assert!(format!("{}{}", output.stdout, output.stderr).contains(WEBHOOK), "{output:?}");
     assert_eq!(writes(&cluster, "/eviction"), 1, "asked once");
 
-    refuse(&cluster, "/eviction", failure(429, "", WEBHOOK));
+    reject_writes(&cluster, "/eviction", failure(429, "", WEBHOOK));
     cluster.sandbox.clear_requests();
     let output = workdir.run(&evict);
     assert_eq!(output.code, Some(5), "{output:?}");

@@ -5,38 +5,39 @@ use std::time::Duration;
 
 use super::process::{Cluster, CommandOutput, TestDir};
 
-/// Creates the file `runs`, then waits for the file `go`.
+/// The deploy command: creates the file `runs`, then waits for the file `go`.
 const DEPLOY: &str = "touch runs; while [ ! -e go ]; do sleep 0.05; done";
 const QUICK: [&str; 4] = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
 
-struct Delivery<'a> {
+/// A running `adopt` whose deploy command is blocked.
+struct AdoptProcess<'a> {
     workdir: &'a TestDir,
     cluster: &'a Cluster,
-    adopts: Child,
+    child: Child,
 }
 
-impl<'a> Delivery<'a> {
+impl<'a> AdoptProcess<'a> {
     /// Starts `adopt` and waits until its command runs.
-    async fn begin(workdir: &'a TestDir, cluster: &'a Cluster) -> Self {
+    async fn start(workdir: &'a TestDir, cluster: &'a Cluster) -> Self {
         let args = ["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
-        let adopts = workdir.command(&args).spawn().unwrap();
-        let runs = async {
+        let child = workdir.command(&args).spawn().unwrap();
+        let has_started = async {
             while !workdir.dir.path().join("runs").exists() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        assert!(tokio::time::timeout(Duration::from_secs(30), runs).await.is_ok(), "the command runs");
-        Self { workdir, cluster, adopts }
+        assert!(tokio::time::timeout(Duration::from_secs(30), has_started).await.is_ok(), "the command runs");
+        Self { workdir, cluster, child }
     }
 
-    /// Patches the template to this value and lets the command end.
-    async fn end(self, cpu: &str) -> CommandOutput {
+    /// Sets the template's CPU request, lets the deploy command exit, and waits for `adopt`.
+    async fn deploy(self, cpu: &str) -> CommandOutput {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
         let pointer = "/spec/template/spec/containers/0/resources/requests/cpu";
         let patch = format!(r#"[{{"op": "replace", "path": "{pointer}", "value": "{cpu}"}}]"#);
         self.cluster.sandbox.request("PATCH", path, "application/json-patch+json", patch.into()).await.unwrap();
         self.workdir.put("go", "");
-        self.adopts.wait_with_output().unwrap().into()
+        self.child.wait_with_output().unwrap().into()
     }
 }
 
@@ -53,10 +54,10 @@ async fn other_values_for_a_workload_that_is_not_held_are_reported() {
     let set = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--persist=adopt"];
     let output = workdir.run(&[&set[..], &QUICK[..]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
-    let ended = Delivery::begin(&workdir, &cluster).await.end("170m").await;
-    assert_eq!(ended.code, Some(8), "{ended:?}");
+    let result = AdoptProcess::start(&workdir, &cluster).await.deploy("170m").await;
+    assert_eq!(result.code, Some(8), "{result:?}");
     let reported = "changed the resources of deployment/web (app: requests.cpu 150m → 170m)";
-    assert!(ended.stderr.contains(reported), "{ended:?}");
+    assert!(result.stderr.contains(reported), "{result:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,12 +68,12 @@ async fn a_signal_waits_for_the_command_and_replaces_no_pod() {
         workdir.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
     let before = uids(&cluster);
-    let delivery = Delivery::begin(&workdir, &cluster).await;
-    let interrupt = format!("kill -INT {}", delivery.adopts.id());
+    let adopt = AdoptProcess::start(&workdir, &cluster).await;
+    let interrupt = format!("kill -INT {}", adopt.child.id());
     assert!(Command::new("sh").args(["-c", &interrupt]).status().unwrap().success());
-    let ended = delivery.end("150m").await;
-    assert_eq!(ended.code, Some(130), "{ended:?}");
-    assert_eq!(uids(&cluster), before, "{ended:?}");
+    let result = adopt.deploy("150m").await;
+    assert_eq!(result.code, Some(130), "{result:?}");
+    assert_eq!(uids(&cluster), before, "{result:?}");
     assert!(cluster.sandbox.view().list("deployments", "shop").iter().all(|web| web["spec"]["paused"] != true));
 }
 
@@ -91,11 +92,11 @@ async fn pods_created_since_the_run_are_resized_first() {
     let prompt = prompted.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(prompt.contains("first resizes 1 pod created since the run"), "{prompted:?}");
 
-    let delivery = Delivery::begin(&workdir, &cluster).await;
+    let adopt = AdoptProcess::start(&workdir, &cluster).await;
     let view = cluster.sandbox.view();
     for pod in view.list("pods", "shop") {
         assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"], "150m");
     }
-    let ended = delivery.end("150m").await;
-    assert_eq!((ended.code, uids(&cluster)), (Some(0), before), "{ended:?}");
+    let result = adopt.deploy("150m").await;
+    assert_eq!((result.code, uids(&cluster)), (Some(0), before), "{result:?}");
 }

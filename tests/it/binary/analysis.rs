@@ -15,11 +15,12 @@ const ANALYSIS: [&str; 5] =
 const DISCOVERED: &str = "Using the discovered Prometheus: service monitoring/prometheus:web";
 
 /// Pods that serve requests and whose workers need 120Mi, with a Prometheus that has a full window of their samples.
-async fn monitored(desk: &TestDir) -> Cluster {
+async fn monitored(workdir: &TestDir) -> Cluster {
     let annotations =
         "sandbox.kapr.dev/request-rate: '500', sandbox.kapr.dev/child-memory: 120Mi, sandbox.kapr.dev/metrics-lag: 0s";
     let metadata = format!("metadata: {{labels: {{app: web}}, annotations: {{{annotations}}}}}");
-    let cluster = Cluster::with(desk, |manifest| manifest.replace("metadata: {labels: {app: web}}", &metadata)).await;
+    let cluster =
+        Cluster::with(workdir, |manifest| manifest.replace("metadata: {labels: {app: web}}", &metadata)).await;
     cluster.sandbox.apply_yaml(PROMETHEUS_SERVICE).await.unwrap();
     cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_millis(200));
     let prometheus = SandboxTransport::prometheus(&cluster.sandbox);
@@ -38,39 +39,39 @@ async fn monitored(desk: &TestDir) -> Cluster {
     cluster
 }
 
-fn run(desk: &TestDir, command: &str, flags: &[&str]) -> CommandOutput {
+fn run(workdir: &TestDir, command: &str, flags: &[&str]) -> CommandOutput {
     let common = [command, "deploy/web", "-n", "shop", "--set=app=limits.memory=110Mi", "--pause=0s", "--min-ready=0s"];
-    desk.run(&[&common[..], flags].concat())
+    workdir.run(&[&common[..], flags].concat())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn auto_discovers_prometheus_and_stops_a_change_that_causes_errors() {
-    let desk = TestDir::new();
-    let _cluster = monitored(&desk).await;
-    let unchecked = run(&desk, "plan", &[]);
+    let workdir = TestDir::new();
+    let _cluster = monitored(&workdir).await;
+    let unchecked = run(&workdir, "plan", &[]);
     assert!(unchecked.stdout.contains("add --analyze auto"), "{unchecked:?}");
-    let plan = run(&desk, "plan", &ANALYSIS);
+    let plan = run(&workdir, "plan", &ANALYSIS);
     assert!(
         plan.stderr.contains("Analyzing memory-headroom, latency, errors, restarts; request metrics: http_"),
         "{plan:?}"
     );
-    let job = run(&desk, "job", &ANALYSIS);
+    let job = run(&workdir, "job", &ANALYSIS);
     assert!(job.stdout.contains("monitoring/prometheus:web") && job.stdout.contains("services/proxy"), "{job:?}");
-    let rollout = run(&desk, "rollout", &[&ANALYSIS[..], &["--yes"]].concat());
+    let rollout = run(&workdir, "rollout", &[&ANALYSIS[..], &["--yes"]].concat());
     assert!(rollout.code == Some(3) && rollout.stderr.contains(DISCOVERED), "{rollout:?}");
     assert!(format!("{rollout:?}").contains("errors Fail; canary "), "{rollout:?}");
-    let report = desk.run(&["report", "deploy/web", "-n", "shop", "-o", "html"]);
+    let report = workdir.run(&["report", "deploy/web", "-n", "shop", "-o", "html"]);
     assert!(report.stdout.contains("Latency in ") && report.stdout.contains("Errors in "), "{report:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn auto_refuses_before_any_change_unless_one_server_has_usable_metrics() {
-    let desk = TestDir::new();
-    let cluster = monitored(&desk).await;
-    let rollout = |flags: &[&str]| run(&desk, "rollout", &[&ANALYSIS[..], &["--yes"], flags].concat());
+    let workdir = TestDir::new();
+    let cluster = monitored(&workdir).await;
+    let rollout = |flags: &[&str]| run(&workdir, "rollout", &[&ANALYSIS[..], &["--yes"], flags].concat());
     let candidate = "candidate: --prometheus-service monitoring/prometheus:web";
 
-    desk.put("token", "hunter2");
+    workdir.put("token", "hunter2");
     rollout(&["--prometheus-token-file=token"]).refused(7, &["never sent to a discovered Service", candidate]);
     rollout(&["--prometheus-label=cluster=other"]).refused(7, &[candidate, "(no series for these pods)"]);
 

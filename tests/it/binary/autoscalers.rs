@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::process::{Cluster, TestDir};
 
-/// Scales `web` at 80% CPU utilization, with 5 pods exactly at that target.
-async fn scale(cluster: &Cluster, metric: &str, owner: &str) {
+/// Applies an HPA for `web`, whose status has 5 pods at 80% CPU utilization.
+async fn apply_hpa(cluster: &Cluster, metric: &str, owner: &str) {
     let hpa = format!(
         "{{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {{name: keda-hpa-web, namespace: shop{owner}}}, \
          spec: {{scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: web}}, maxReplicas: 10, metrics: [{metric}]}}}}"
@@ -22,12 +22,13 @@ async fn scale(cluster: &Cluster, metric: &str, owner: &str) {
     response.unwrap();
 }
 
-const OF_PODS: &str = "{type: Resource, resource: {name: cpu, target: {type: Utilization, averageUtilization: 80}}}";
-const OF_ANOTHER: &str = "{type: ContainerResource, containerResource: {name: cpu, container: log, target: {type: \
-                          Utilization, averageUtilization: 80}}}";
-const BY_KEDA: &str = ", ownerReferences: [{apiVersion: keda.sh/v1alpha1, kind: ScaledObject, name: web-load, uid: u1, controller: true}]";
+const POD_CPU_METRIC: &str =
+    "{type: Resource, resource: {name: cpu, target: {type: Utilization, averageUtilization: 80}}}";
+const SIDECAR_METRIC: &str = "{type: ContainerResource, containerResource: {name: cpu, container: log, target: {type: \
+                              Utilization, averageUtilization: 80}}}";
+const KEDA_OWNER: &str = ", ownerReferences: [{apiVersion: keda.sh/v1alpha1, kind: ScaledObject, name: web-load, uid: u1, controller: true}]";
 
-fn advice(values: &str) -> String {
+fn vpa_manifest(values: &str) -> String {
     format!(
         "{{apiVersion: autoscaling.k8s.io/v1, kind: VerticalPodAutoscaler, metadata: {{name: web, namespace: shop}}, \
          spec: {{targetRef: {{apiVersion: apps/v1, kind: Deployment, name: web}}}}, \
@@ -39,8 +40,8 @@ fn advice(values: &str) -> String {
 async fn recommender_output_excludes_autoscaled_requests() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    scale(&cluster, OF_PODS, BY_KEDA).await;
-    workdir.put("vpa.yaml", advice("{cpu: 250m, memory: 96Mi}"));
+    apply_hpa(&cluster, POD_CPU_METRIC, KEDA_OWNER).await;
+    workdir.put("vpa.yaml", vpa_manifest("{cpu: 250m, memory: 96Mi}"));
     let planned = workdir.run(&["plan", "-f", "vpa.yaml", "-n", "shop", "-o", "json"]);
     assert_eq!(planned.code, Some(0), "{planned:?}");
     assert_eq!(
@@ -51,7 +52,7 @@ async fn recommender_output_excludes_autoscaled_requests() {
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     assert_eq!(plan["target"], json!({"app": {"requests": {"memory": "96Mi"}, "limits": {"memory": "192Mi"}}}));
 
-    workdir.put("vpa.yaml", advice("{cpu: 250m}"));
+    workdir.put("vpa.yaml", vpa_manifest("{cpu: 250m}"));
     let refused = workdir.run(&["rollout", "-f", "vpa.yaml", "-n", "shop", "--yes"]);
     refused.refused(
         7,
@@ -67,7 +68,7 @@ async fn recommender_output_excludes_autoscaled_requests() {
 async fn an_explicit_value_warns_about_the_hpa_target() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    scale(&cluster, OF_PODS, "").await;
+    apply_hpa(&cluster, POD_CPU_METRIC, "").await;
     let plan = ["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=250m", "-o", "json"];
     let warnings = || {
         let planned = workdir.run(&plan);
@@ -84,12 +85,12 @@ async fn an_explicit_value_warns_about_the_hpa_target() {
         }])
     );
     // The metric is for another container.
-    scale(&cluster, OF_ANOTHER, "").await;
+    apply_hpa(&cluster, SIDECAR_METRIC, "").await;
     assert_eq!(warnings(), json!([]));
     cluster.assert_untouched();
 }
 
-const OTHERS: &str = "
+const PRIORITY_CLASS_AND_SPARE_POD: &str = "
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
 metadata: {name: high}
@@ -101,7 +102,7 @@ metadata: {name: spare, namespace: shop}
 spec: {containers: [{name: app, image: a, resources: {requests: {cpu: 1500m}}}]}
 ---";
 
-/// Pods request 300m and 1500m of 2 CPUs. At 600m, the scheduler preempts the other pod.
+/// The node has 2 CPUs: `web` requests 300m in total and `spare` 1500m. Raising `web` to 600m preempts `spare`.
 #[tokio::test(flavor = "multi_thread")]
 async fn preempted_pods_are_in_the_result_and_the_report() {
     let workdir = TestDir::new();
@@ -110,7 +111,7 @@ async fn preempted_pods_are_in_the_result_and_the_report() {
     let change = |web: &str| {
         let (namespace, rest) = web.split_once("---").unwrap();
         let rest = rest.replace("    spec:\n", "    spec:\n      priorityClassName: high\n");
-        format!("{namespace}---{OTHERS}{rest}")
+        format!("{namespace}---{PRIORITY_CLASS_AND_SPARE_POD}{rest}")
     };
     let cluster = Cluster::with_config(&workdir, config, change).await;
     let all = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == 4).await;

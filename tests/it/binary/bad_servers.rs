@@ -8,7 +8,7 @@ use rstest::rstest;
 use super::process::TestDir;
 
 /// Serves these bytes on every connection, then closes it.
-fn answering(bytes: Vec<u8>) -> SocketAddr {
+fn serve_bytes(bytes: Vec<u8>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
@@ -28,7 +28,7 @@ fn http(status: &str, header: &str, body: &str) -> Vec<u8> {
 }
 
 /// A short timeout, because a broken connection is retried until the deadline.
-const IMPATIENT: &str = "--request-timeout=3s";
+const SHORT_TIMEOUT: &str = "--request-timeout=3s";
 
 const JSON: &str = "Content-Type: application/json";
 
@@ -47,13 +47,13 @@ const JSON: &str = "Content-Type: application/json";
     "with a redirect (HTTP 302): a login page intercepted the request, or this is not an API server"
 )]
 #[case::other_json(http("200 OK", JSON, "{\"hello\":1}"), "is this the address of an API server?")]
-#[case::cut(http("200 OK", JSON, "{\"major\":\"1"), "the response is truncated")]
-#[case::no_text(
+#[case::truncated(http("200 OK", JSON, "{\"major\":\"1"), "the response is truncated")]
+#[case::control_characters(
     http("200 OK", JSON, "{\"major\":\"\\u001b[2J\",\"minor\":\"\u{202e}\",\"gitVersion\":\"x\"}"),
     "not a Kubernetes version"
 )]
 #[case::another_protocol(b"SSH-2.0-OpenSSH_9.9\r\n".to_vec(), "the connection to the API server")]
-#[case::nothing(Vec::new(), "the connection to the API server")]
+#[case::empty_response(Vec::new(), "the connection to the API server")]
 #[case::unauthorized(
     http("401 Unauthorized", JSON, "{\"kind\":\"Status\",\"message\":\"Unauthorized\",\"code\":401}"),
     "does not accept the credentials"
@@ -68,20 +68,24 @@ const JSON: &str = "Content-Type: application/json";
 )]
 fn not_an_api_server(#[case] response: Vec<u8>, #[case] expected: &str) {
     let workdir = TestDir::new();
-    let server = format!("http://{}", answering(response));
+    let server = format!("http://{}", serve_bytes(response));
     for command in [&["status"][..], &["plan", "deploy/web", "--set=a=requests.cpu=1"], &["resume", "deploy/web"]] {
-        let ended = workdir.run(&[command, &["--server", &server, IMPATIENT]].concat());
-        ended.refused(1, &["cannot read the server version", expected, "hint: `kubectl cluster-info`"]);
-        assert!(!ended.stderr.contains("hunter"), "{}", ended.stderr);
+        let output = workdir.run(&[command, &["--server", &server, SHORT_TIMEOUT]].concat());
+        output.refused(1, &["cannot read the server version", expected, "hint: `kubectl cluster-info`"]);
+        assert!(!output.stderr.contains("hunter"), "{}", output.stderr);
     }
-    let checked = workdir.run(&["check", "--server", &server, IMPATIENT]);
+    let checked = workdir.run(&["check", "--server", &server, SHORT_TIMEOUT]);
     assert_eq!(checked.code, Some(7));
     assert!(checked.stdout.contains(expected), "{}", checked.stdout);
     super::process::assert_printable(&checked.stdout);
 }
 
 #[rstest]
-#[case::not_there("http://127.0.0.1:1", 1, "cannot reach the API server http://127.0.0.1:1: connection refused")]
+#[case::connection_refused(
+    "http://127.0.0.1:1",
+    1,
+    "cannot reach the API server http://127.0.0.1:1: connection refused"
+)]
 #[case::no_such_host("http://nowhere.invalid", 1, "cannot reach the API server http://nowhere.invalid")]
 #[case::another_scheme("ftp://ann:hunter2@127.0.0.1", 2, "server address \"ftp://127.0.0.1\" is not a URL")]
 #[case::slash_in_the_password(
@@ -90,19 +94,19 @@ fn not_an_api_server(#[case] response: Vec<u8>, #[case] expected: &str) {
     "server address \"https://127.0.0.1:1\" is not a URL"
 )]
 #[case::credentials("http://ann:hunter2@127.0.0.1:1", 1, "cannot reach the API server http://127.0.0.1:1")]
-fn addresses(#[case] server: &str, #[case] code: i32, #[case] expected: &str) {
+fn bad_addresses_are_reported_without_credentials(#[case] server: &str, #[case] code: i32, #[case] expected: &str) {
     let workdir = TestDir::new();
-    let ended = workdir.run(&["status", "-v=9", "--server", server]);
-    assert_eq!(ended.code, Some(code), "{ended:?}");
-    assert!(ended.stderr.contains(expected), "{}", ended.stderr);
-    assert!(!ended.stderr.contains("hunter") && !ended.stderr.contains("hun/ter"), "{}", ended.stderr);
+    let output = workdir.run(&["status", "-v=9", "--server", server]);
+    assert_eq!(output.code, Some(code), "{output:?}");
+    assert!(output.stderr.contains(expected), "{}", output.stderr);
+    assert!(!output.stderr.contains("hunter") && !output.stderr.contains("hun/ter"), "{}", output.stderr);
 }
 
 #[test]
-fn a_version_cannot_draw_on_the_terminal() {
+fn the_server_version_is_sanitized() {
     let workdir = TestDir::new();
     let body = r#"{"major":"1","minor":"37","gitVersion":"v1.37.2\u001b[2J\nforged\u202e","platform":"x"}"#;
-    let server = format!("http://{}", answering(http("200 OK", JSON, body)));
+    let server = format!("http://{}", serve_bytes(http("200 OK", JSON, body)));
     let checked = workdir.run(&["check", "--server", &server]);
     assert!(checked.stdout.contains("server version v1.37.2\n"), "{}", checked.stdout);
     super::process::assert_printable(&checked.stdout);

@@ -27,8 +27,8 @@ struct Tree {
 }
 
 impl Tree {
-    fn new(desk: &TestDir, name: &str, files: &[(&str, &str)]) -> Self {
-        let tree = Self { root: desk.dir.path().join(name) };
+    fn new(workdir: &TestDir, name: &str, files: &[(&str, &str)]) -> Self {
+        let tree = Self { root: workdir.dir.path().join(name) };
         std::fs::create_dir(&tree.root).unwrap();
         tree.git(&["init", "--quiet", "--initial-branch=main"]);
         for (file, text) in files {
@@ -55,9 +55,9 @@ impl Tree {
 
     #[track_caller]
     fn git(&self, args: &[&str]) -> String {
-        let ended = self.try_git(args);
-        assert_eq!(ended.code, Some(0), "git {args:?}: {ended:?}");
-        ended.stdout
+        let output = self.try_git(args);
+        assert_eq!(output.code, Some(0), "git {args:?}: {output:?}");
+        output.stdout
     }
 
     fn commits(&self) -> usize {
@@ -70,9 +70,9 @@ impl Tree {
     }
 }
 
-fn commit(desk: &TestDir, tree: &Path, args: &[&str]) -> CommandOutput {
+fn commit(workdir: &TestDir, tree: &Path, args: &[&str]) -> CommandOutput {
     let repo = tree.to_str().unwrap();
-    desk.command(&[&["commit", "-n", "shop", "--repo", repo], args].concat()).envs(GIT).output().unwrap().into()
+    workdir.command(&[&["commit", "-n", "shop", "--repo", repo], args].concat()).envs(GIT).output().unwrap().into()
 }
 
 fn manifest(name: &str) -> String {
@@ -84,19 +84,19 @@ fn manifest(name: &str) -> String {
     )
 }
 
-/// The documents of a text with the first container's CPU request removed, and those requests.
+/// Parses YAML documents. Returns them without the first container's CPU request, and the removed requests.
 fn documents(text: &str) -> (Vec<Value>, Vec<Value>) {
     let mut all = serde_saphyr::from_multiple::<Value>(text).unwrap();
     let cpu = all
         .iter_mut()
-        .map(|one| one["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"].take());
+        .map(|document| document["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"].take());
     let cpu = cpu.collect();
     (all, cpu)
 }
 
 /// Validates 150m of CPU for every deployment.
-async fn validated(desk: &TestDir, names: &[String]) -> Cluster {
-    let cluster = Cluster::start(desk).await;
+async fn validated(workdir: &TestDir, names: &[String]) -> Cluster {
+    let cluster = Cluster::start(workdir).await;
     let manifests = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
     cluster.sandbox.apply_yaml(&manifests).await.unwrap();
     let ready = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
@@ -111,76 +111,78 @@ async fn validated(desk: &TestDir, names: &[String]) -> Cluster {
         );
         text
     });
-    desk.put("wanted.yaml", recommendations);
+    workdir.put("wanted.yaml", recommendations);
     let flags = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
-    let ran = desk.run(&[&["rollout", "-n", "shop", "-f", "wanted.yaml"], &flags[..]].concat());
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let output = workdir.run(&[&["rollout", "-n", "shop", "-f", "wanted.yaml"], &flags[..]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
     cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn twenty_workloads_are_twenty_commits_that_revert_alone() {
-    let desk = TestDir::new();
+async fn each_workload_gets_a_commit_that_reverts_independently() {
+    let workdir = TestDir::new();
     let names = (0..WORKLOADS).map(|n| format!("shop-{n}")).collect::<Vec<_>>();
-    let _cluster = validated(&desk, &names).await;
+    let _cluster = validated(&workdir, &names).await;
     let single = names.iter().map(|name| (format!("apps/{name}.yaml"), manifest(name))).collect::<Vec<_>>();
     let single = single.iter().map(|(file, text)| (file.as_str(), text.as_str())).collect::<Vec<_>>();
     let stream = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
     for (tree, files) in [("single", single), ("stream", vec![("all.yaml", stream.as_str())])] {
-        let tree = Tree::new(&desk, tree, &files);
-        let whole = |tree: &Tree| files.iter().map(|(file, _)| tree.text(file)).collect::<Vec<_>>().join("---\n");
-        let (old, _) = documents(&whole(&tree));
+        let tree = Tree::new(&workdir, tree, &files);
+        let all_manifests =
+            |tree: &Tree| files.iter().map(|(file, _)| tree.text(file)).collect::<Vec<_>>().join("---\n");
+        let (old, _) = documents(&all_manifests(&tree));
 
-        let shown = commit(&desk, &tree.root, &["--dry-run"]);
-        assert_eq!((shown.code, tree.commits(), tree.status()), (Some(0), 1, String::new()), "{shown:?}");
-        desk.put("diff", &shown.stdout);
-        let done = commit(&desk, &tree.root, &["--yes", "-o", "json"]);
+        let dry_run = commit(&workdir, &tree.root, &["--dry-run"]);
+        assert_eq!((dry_run.code, tree.commits(), tree.status()), (Some(0), 1, String::new()), "{dry_run:?}");
+        workdir.put("diff", &dry_run.stdout);
+        let done = commit(&workdir, &tree.root, &["--yes", "-o", "json"]);
         assert_eq!((done.code, tree.commits(), tree.status()), (Some(0), 1 + WORKLOADS, String::new()), "{done:?}");
-        let (new, cpu) = documents(&whole(&tree));
+        let (new, cpu) = documents(&all_manifests(&tree));
         assert_eq!((&new, cpu), (&old, vec![Value::from("150m"); WORKLOADS]));
         // The dry run showed exactly what was committed.
-        tree.git(&["apply", "--reverse", "--check", desk.dir.path().join("diff").to_str().unwrap()]);
+        tree.git(&["apply", "--reverse", "--check", workdir.dir.path().join("diff").to_str().unwrap()]);
 
         let result = serde_json::from_str::<Value>(&done.stdout).unwrap();
         for item in result["items"].as_array().unwrap() {
             let (id, name) = (item["commit"].as_str().unwrap(), item["workload"]["name"].as_str().unwrap());
             let reverted = tree.try_git(&["revert", "--no-edit", id]);
             assert_eq!(reverted.code, Some(0), "{reverted:?}");
-            let (now, cpu) = documents(&whole(&tree));
-            let alone = now.iter().map(|one| if one["metadata"]["name"] == name { "100m" } else { "150m" });
-            assert_eq!(cpu, alone.map(Value::from).collect::<Vec<_>>(), "{name}");
+            let (now, cpu) = documents(&all_manifests(&tree));
+            let expected =
+                now.iter().map(|document| if document["metadata"]["name"] == name { "100m" } else { "150m" });
+            assert_eq!(cpu, expected.map(Value::from).collect::<Vec<_>>(), "{name}");
             tree.git(&["reset", "--hard", "--quiet", "HEAD~1"]);
         }
-        let again = commit(&desk, &tree.root, &[]);
+        let again = commit(&workdir, &tree.root, &[]);
         assert_eq!((again.code, tree.commits()), (Some(0), 1 + WORKLOADS), "{again:?}");
         assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
     }
-    let piped = desk.command(&["inject", "--proven", "-f", "single/apps/shop-3.yaml"]).output().unwrap();
+    let piped = workdir.command(&["inject", "--proven", "-f", "single/apps/shop-3.yaml"]).output().unwrap();
     assert_eq!(documents(&CommandOutput::from(piped).stdout).1, ["150m"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_commit_leaves_the_work_tree_unchanged() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let web = ["web".to_owned()];
-    let _cluster = validated(&desk, &web).await;
+    let _cluster = validated(&workdir, &web).await;
     let old = manifest("web");
     let new = old.replace("cpu: 100m", "cpu: 150m");
 
     // A hook that modifies the file and then fails.
-    let tree = Tree::new(&desk, "hook", &[("web.yaml", &old), ("other.yaml", "a: 1\n")]);
+    let tree = Tree::new(&workdir, "hook", &[("web.yaml", &old), ("other.yaml", "a: 1\n")]);
     tree.put(".git/hooks/pre-commit", "#!/bin/sh\necho spoilt >> web.yaml\necho 'no commits on a Friday'\nexit 1\n");
     make_executable(&tree.root.join(".git/hooks/pre-commit"));
     tree.put("other.yaml", "a: 2\n");
     tree.git(&["add", "other.yaml"]);
     tree.put("notes.txt", "mine");
     let before = tree.status();
-    commit(&desk, &tree.root, &["deploy/web", "--yes"])
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"])
         .refused(7, &["git commit failed", "\nno commits on a Friday\n"]);
     assert_eq!((tree.text("web.yaml"), tree.status(), tree.commits()), (old.clone(), before.clone(), 1));
     // A hook that passes only if nothing but the manifest is staged.
     tree.put(".git/hooks/pre-commit", "#!/bin/sh\ntest \"$(git diff --cached --name-only -- '*.yaml')\" = web.yaml\n");
-    let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
     assert_eq!((done.code, tree.text("web.yaml"), tree.status()), (Some(0), new.clone(), before), "{done:?}");
     assert_eq!(tree.git(&["show", "--format=", "--name-only"]), "web.yaml\n");
     let message = tree.git(&["log", "-1", "--format=%B"]);
@@ -190,55 +192,57 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     );
 
     // Uncommitted changes in the same file.
-    let tree = Tree::new(&desk, "dirty", &[("web.yaml", &old)]);
+    let tree = Tree::new(&workdir, "dirty", &[("web.yaml", &old)]);
     tree.put("web.yaml", &format!("{old}# mine\n"));
-    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
     assert_eq!((tree.text("web.yaml"), tree.commits()), (format!("{old}# mine\n"), 1));
 
-    // The edit of a killed run is in the work tree, but not in git.
+    // A killed `commit` left its edit in the work tree, uncommitted.
     tree.put("web.yaml", &new);
-    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
 
     // A deleted input, unstaged and staged.
     let patch = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web, namespace: shop}\nspec: {replicas: 1}\n";
     let kustomization = "resources: [web.yaml]\npatches: [{path: patch.yaml}]\n";
     let files = [("web.yaml", old.as_str()), ("patch.yaml", patch), ("kustomization.yaml", kustomization)];
-    let tree = Tree::new(&desk, "deleted", &files);
+    let tree = Tree::new(&workdir, "deleted", &files);
     std::fs::remove_file(tree.root.join("patch.yaml")).unwrap();
-    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["patch.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["patch.yaml has uncommitted changes"]);
     tree.git(&["add", "--all"]);
-    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["patch.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["patch.yaml has uncommitted changes"]);
 
     // A repository without commits, and no repository at all.
-    let root = desk.dir.path().join("empty");
+    let root = workdir.dir.path().join("empty");
     std::fs::create_dir(&root).unwrap();
-    commit(&desk, &root, &["deploy/web", "--yes"]).refused(7, &["\nfatal: not a git repository"]);
+    commit(&workdir, &root, &["deploy/web", "--yes"]).refused(7, &["\nfatal: not a git repository"]);
     let tree = Tree { root };
     tree.git(&["init", "--quiet"]);
     tree.put("web.yaml", &old);
-    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
     tree.git(&["add", "web.yaml"]);
-    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
     assert_eq!(tree.status(), "A  web.yaml\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unusual_paths_submodules_and_new_files() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let web = ["web".to_owned()];
-    let _cluster = validated(&desk, &web).await;
+    let _cluster = validated(&workdir, &web).await;
     let old = manifest("web").replace('\n', "\r\n");
     let path = "the apps/[web] *.yaml";
-    let tree = Tree::new(&desk, "a b", &[(path, &old), (".gitignore", "built\n")]);
+    let tree = Tree::new(&workdir, "a b", &[(path, &old), (".gitignore", "built\n")]);
     tree.put("built/web.yaml", &manifest("web"));
     tree.git(&["checkout", "--quiet", "--detach"]);
-    let asked = commit(&desk, &tree.root, &["deploy", "web"]);
-    assert_eq!(asked.code, Some(2), "{asked:?}");
+    let prompted = commit(&workdir, &tree.root, &["deploy", "web"]);
+    assert_eq!(prompted.code, Some(2), "{prompted:?}");
     assert!(
-        asked.stderr.starts_with("deployment/web in shop, the apps/[web] *.yaml\n  app: requests.cpu 100m -> 150m\n")
+        prompted
+            .stderr
+            .starts_with("deployment/web in shop, the apps/[web] *.yaml\n  app: requests.cpu 100m -> 150m\n")
     );
-    assert!(asked.stderr.contains("This makes 1 commit on a detached HEAD"), "{asked:?}");
-    let done = commit(&desk, &tree.root.join("the apps"), &["deploy", "web", "--yes"]);
+    assert!(prompted.stderr.contains("This makes 1 commit on a detached HEAD"), "{prompted:?}");
+    let done = commit(&workdir, &tree.root.join("the apps"), &["deploy", "web", "--yes"]);
     assert_eq!((done.code, tree.text(path)), (Some(0), old.replace("cpu: 100m", "cpu: 150m")), "{done:?}");
     let push = format!("next  git -C '{}' push origin HEAD:BRANCH", tree.root.join("the apps").display());
     let adopt = "kubectl kapr adopt deployment/web -n shop -- kubectl apply -f FILE";
@@ -246,7 +250,7 @@ async fn unusual_paths_submodules_and_new_files() {
     assert_eq!(tree.text("built/web.yaml"), manifest("web"));
 
     // A submodule is a separate repository.
-    let outer = Tree::new(&desk, "outer", &[("a.txt", "a")]);
+    let outer = Tree::new(&workdir, "outer", &[("a.txt", "a")]);
     outer.git(&[
         "-c",
         "protocol.file.allow=always",
@@ -257,7 +261,7 @@ async fn unusual_paths_submodules_and_new_files() {
         "inner",
     ]);
     outer.git(&["commit", "--quiet", "--message=inner"]);
-    commit(&desk, &outer.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
+    commit(&workdir, &outer.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
 
     // New files: an overlay patch and `.kapr.yaml`.
     let files = [
@@ -267,44 +271,44 @@ async fn unusual_paths_submodules_and_new_files() {
         ("prod/kustomization.yaml", "resources: [../base]\nnamespace: shop\n".to_owned()),
         ("chart/values.yaml", "web:\n  resources: {}\n".to_owned()),
     ];
-    let tree = Tree::new(&desk, "more", &files.each_ref().map(|(file, text)| (*file, text.as_str())));
-    let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    let tree = Tree::new(&workdir, "more", &files.each_ref().map(|(file, text)| (*file, text.as_str())));
+    let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
     assert_eq!((done.code, tree.status()), (Some(0), String::new()), "{done:?}");
     assert_eq!(tree.git(&["show", "--format=", "--name-only"]), "prod/kustomization.yaml\nprod/web-resources.yaml\n");
     assert!(done.stderr.ends_with("-- kubectl apply -k DIRECTORY\n"), "{done:?}");
     let chart = ["deploy/web", "--yes", "--values-file=chart/values.yaml", "--values-path=app=web.resources"];
-    let done = commit(&desk, &tree.root, &chart);
+    let done = commit(&workdir, &tree.root, &chart);
     assert_eq!((done.code, tree.status()), (Some(0), String::new()), "{done:?}");
     assert_eq!(tree.git(&["show", "--format=", "--name-only"]), ".kapr.yaml\nchart/values.yaml\n");
     assert_eq!(tree.text("chart/values.yaml"), "web:\n  resources: {requests: {cpu: 150m}}\n");
-    let again = commit(&desk, &tree.root, &["deploy/web"]);
+    let again = commit(&workdir, &tree.root, &["deploy/web"]);
     assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_branch_is_merged_through_adopt() {
-    let desk = TestDir::new();
-    let cluster = validated(&desk, &["web".to_owned()]).await;
+    let workdir = TestDir::new();
+    let cluster = validated(&workdir, &["web".to_owned()]).await;
     let patch = async |body: Value| {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
         cluster.sandbox.request("PATCH", path, "application/json-patch+json", body.to_string().into()).await.unwrap();
     };
     patch(json!([{"op": "add", "path": "/metadata/labels", "value": {"kustomize.toolkit.fluxcd.io/name": "apps"}}]))
         .await;
-    let tree = Tree::new(&desk, "topic", &[("web.yaml", &manifest("web"))]);
+    let tree = Tree::new(&workdir, "topic", &[("web.yaml", &manifest("web"))]);
     tree.git(&["switch", "--quiet", "--create", "resize"]);
 
     // Neither the cluster nor the repository has the Kustomization.
     let reason = "the source of Kustomization apps was not found";
-    commit(&desk, &tree.root, &["deploy/web", "--yes", "--strict"]).refused(7, &[reason, "app: requests.cpu=150m"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes", "--strict"]).refused(7, &[reason, "app: requests.cpu=150m"]);
     assert_eq!((tree.commits(), tree.status()), (1, String::new()));
-    let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
-    for words in [&format!("not verified: {reason}"), " push -u origin resize\n", "-n shop -- MERGE-COMMAND\n"] {
-        assert!(done.stderr.contains(words), "{done:?}");
+    let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
+    for phrase in [&format!("not verified: {reason}"), " push -u origin resize\n", "-n shop -- MERGE-COMMAND\n"] {
+        assert!(done.stderr.contains(phrase), "{done:?}");
     }
     assert!(tree.git(&["log", "-1", "--format=%B"]).contains("The edit was not verified: the source of"));
 
-    let advises_commit = || desk.run(&["status", "deploy/web", "-n", "shop"]).stdout.contains("kapr commit");
+    let advises_commit = || workdir.run(&["status", "deploy/web", "-n", "shop"]).stdout.contains("kapr commit");
     assert!(advises_commit());
     patch(
         json!([{"op": "replace", "path": "/spec/template/spec/containers/0/resources/requests/cpu", "value": "150m"}]),
@@ -316,16 +320,19 @@ async fn a_topic_branch_is_merged_through_adopt() {
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_during_a_render_leaves_nothing_behind() {
-    let desk = TestDir::new();
-    let _cluster = validated(&desk, &["web".to_owned()]).await;
-    let tree =
-        Tree::new(&desk, "tree", &[("web.yaml", &manifest("web")), ("kustomization.yaml", "resources: [web.yaml]\n")]);
-    let [bin, scratch] = ["bin", "scratch"].map(|name| desk.dir.path().join(name));
+    let workdir = TestDir::new();
+    let _cluster = validated(&workdir, &["web".to_owned()]).await;
+    let tree = Tree::new(
+        &workdir,
+        "tree",
+        &[("web.yaml", &manifest("web")), ("kustomization.yaml", "resources: [web.yaml]\n")],
+    );
+    let [bin, scratch] = ["bin", "scratch"].map(|name| workdir.dir.path().join(name));
     [&bin, &scratch].into_iter().try_for_each(std::fs::create_dir).unwrap();
-    desk.put("bin/kubectl", "#!/bin/sh\nkill -INT $PPID\nexec tail -f /dev/null\n");
+    workdir.put("bin/kubectl", "#!/bin/sh\nkill -INT $PPID\nexec tail -f /dev/null\n");
     make_executable(&bin.join("kubectl"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
-    let mut command = desk.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
+    let mut command = workdir.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
     CommandOutput::from(command.envs(GIT).env("PATH", path).env("TMPDIR", &scratch).output().unwrap())
         .refused(130, &["interrupted"]);
     assert_eq!((tree.commits(), tree.status(), scratch.read_dir().unwrap().count()), (1, String::new(), 0));
@@ -337,13 +344,13 @@ async fn an_interrupt_during_a_render_leaves_nothing_behind() {
 #[case::before_the_index_update("reference-transaction", "[ $1 = committed ] && grep -q refs/heads/")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_is_kept_if_git_dies_after_making_it(#[case] hook: &str, #[case] condition: &str) {
-    let desk = TestDir::new();
-    let _cluster = validated(&desk, &["web".to_owned()]).await;
-    let tree = Tree::new(&desk, "tree", &[("web.yaml", &manifest("web"))]);
+    let workdir = TestDir::new();
+    let _cluster = validated(&workdir, &["web".to_owned()]).await;
+    let tree = Tree::new(&workdir, "tree", &[("web.yaml", &manifest("web"))]);
     let hook = format!(".git/hooks/{hook}");
     tree.put(&hook, &format!("#!/bin/sh\nif {condition}; then kill -TERM $PPID; fi\n"));
     make_executable(&tree.root.join(hook));
-    let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
     assert_eq!((done.code, tree.commits(), tree.status()), (Some(0), 2, String::new()), "{done:?}");
 }
 
@@ -352,16 +359,16 @@ async fn a_commit_is_kept_if_git_dies_after_making_it(#[case] hook: &str, #[case
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_of_a_git_query_is_not_a_git_failure(#[values("ls-files", "status")] subcommand: &str) {
     use std::os::unix::process::CommandExt as _;
-    let desk = TestDir::new();
-    let _cluster = validated(&desk, &["web".to_owned()]).await;
-    let tree = Tree::new(&desk, "tree", &[("web.yaml", &manifest("web"))]);
-    let bin = desk.dir.path().join("bin");
+    let workdir = TestDir::new();
+    let _cluster = validated(&workdir, &["web".to_owned()]).await;
+    let tree = Tree::new(&workdir, "tree", &[("web.yaml", &manifest("web"))]);
+    let bin = workdir.dir.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
     let interrupt = format!("[ $3 = {subcommand} ] && kill -INT -$PPID");
-    desk.put("bin/git", format!("#!/bin/sh\nPATH=${{PATH#*:}}\n{interrupt}\nexec git \"$@\"\n"));
+    workdir.put("bin/git", format!("#!/bin/sh\nPATH=${{PATH#*:}}\n{interrupt}\nexec git \"$@\"\n"));
     make_executable(&bin.join("git"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
-    let mut command = desk.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
+    let mut command = workdir.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
     let output = CommandOutput::from(command.envs(GIT).env("PATH", path).process_group(0).output().unwrap());
     assert_eq!((output.code, tree.commits(), tree.status()), (Some(130), 1, String::new()), "{output:?}");
 }
@@ -370,18 +377,18 @@ async fn an_interrupt_of_a_git_query_is_not_a_git_failure(#[values("ls-files", "
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_just_after_the_commit_still_counts_it() {
     use std::os::unix::process::CommandExt as _;
-    let desk = TestDir::new();
-    let _cluster = validated(&desk, &["web".to_owned()]).await;
-    let tree = Tree::new(&desk, "tree", &[("web.yaml", &manifest("web"))]);
-    let bin = desk.dir.path().join("bin");
+    let workdir = TestDir::new();
+    let _cluster = validated(&workdir, &["web".to_owned()]).await;
+    let tree = Tree::new(&workdir, "tree", &[("web.yaml", &manifest("web"))]);
+    let bin = workdir.dir.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
     // Once the commit exists, each git command signals kapr's process group, as Ctrl-C does.
     let wrapper = "#!/bin/sh\nPATH=${PATH#*:}\n\
         git -C \"$2\" rev-parse --quiet --verify HEAD~ >/dev/null && kill -INT -$PPID\nexec git \"$@\"\n";
-    desk.put("bin/git", wrapper);
+    workdir.put("bin/git", wrapper);
     make_executable(&bin.join("git"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
-    let mut command = desk.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
+    let mut command = workdir.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
     let output = CommandOutput::from(command.envs(GIT).env("PATH", path).process_group(0).output().unwrap());
     assert_eq!((output.code, tree.commits(), tree.status()), (Some(130), 2, String::new()), "{output:?}");
     assert!(output.stderr.contains("stopped after 1 commit"), "{output:?}");
@@ -398,14 +405,14 @@ fn make_executable(_: &Path) {}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let only_limits = |web: &str| web.replace("requests: {cpu: 100m, memory: 64Mi}, ", "");
-    let _cluster = Cluster::with(&desk, only_limits).await;
-    let tree = Tree::new(&desk, "repo", &[("web.yaml", &only_limits(crate::runs::harness::WEB))]);
+    let _cluster = Cluster::with(&workdir, only_limits).await;
+    let tree = Tree::new(&workdir, "repo", &[("web.yaml", &only_limits(crate::runs::harness::WEB))]);
     let rollout = "rollout deploy/web -n shop --set=limits.memory=256Mi --steps=100% --pause=0s --min-ready=0s -y";
-    assert_eq!(desk.run(&rollout.split(' ').collect::<Vec<_>>()).code, Some(0));
+    assert_eq!(workdir.run(&rollout.split(' ').collect::<Vec<_>>()).code, Some(0));
 
-    let committed = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    let committed = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
     assert_eq!(committed.code, Some(0), "{committed:?}");
     let web = &serde_saphyr::from_multiple::<Value>(&tree.text("web.yaml")).unwrap()[1];
     let want = json!({"requests": {"memory": "128Mi"}, "limits": {"memory": "256Mi"}});

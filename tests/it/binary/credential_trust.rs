@@ -51,7 +51,7 @@ async fn a_downloaded_recommendation_cannot_send_a_local_file(#[case] command: &
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_its_author_resumes_a_run_with_credentials_without_naming_them() {
+async fn another_user_must_pass_the_credential_flags_to_resume() {
     let (author, admin) = (TestDir::new(), TestDir::new());
     let cluster = Cluster::start(&author).await;
     cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));

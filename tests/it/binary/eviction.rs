@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::process::{Cluster, TestDir};
 
-const VALIDATED: &[&str] = &[
+const ROLLOUT: &[&str] = &[
     "rollout",
     "deploy/web",
     "--set=app=requests.memory=80Mi",
@@ -24,11 +24,11 @@ async fn settled(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_if_replacement_pods_lose_the_validated_values() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     run(&["evict", "deploy/web", "--off-target"]).refused(7, &["no run of deployment/web is active or has succeeded"]);
-    assert_eq!(run(VALIDATED).code, Some(0));
+    assert_eq!(run(ROLLOUT).code, Some(0));
 
     let lost = "The template of deployment/web has app: requests.memory 64Mi: replacement pods lose the validated values of run 1. \
                 `kubectl kapr adopt deployment/web -n shop` keeps them.";
@@ -42,8 +42,8 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     let first = format!("pod/{}", view.list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap());
     cluster.sandbox.clear_requests();
     let evicted = run(&["evict", &first, "--mode=api", "--yes"]);
-    let listed = |seen: &kapr::sandbox::LoggedRequest| seen.path.ends_with("/configmaps");
-    assert!(!cluster.sandbox.requests().iter().any(listed), "only the record of its workload is read");
+    let lists_records = |request: &kapr::sandbox::LoggedRequest| request.path.ends_with("/configmaps");
+    assert!(!cluster.sandbox.requests().iter().any(lists_records), "only the record of its workload is read");
     assert_eq!(evicted.code, Some(0), "{evicted:?}");
     assert!(evicted.stderr.contains(lost), "{evicted:?}");
     settled(&cluster).await;
@@ -82,21 +82,22 @@ spec:
 ";
 
 /// Starts an eviction that no controller processes, then kills kapr.
-async fn killed(desk: &TestDir, cluster: &Cluster, what: &str, requests: usize) {
-    let mut child = desk.command(&["evict", what, "-n", "shop", "--mode=request", "--yes"]).spawn().unwrap();
-    let asked = cluster
+async fn start_and_kill_eviction(workdir: &TestDir, cluster: &Cluster, target: &str, requests: usize) {
+    let mut child = workdir.command(&["evict", target, "-n", "shop", "--mode=request", "--yes"]).spawn().unwrap();
+    let requested = cluster
         .sandbox
         .wait_until(Duration::from_secs(30), move |view| view.list("evictionrequests", "shop").len() == requests);
-    assert!(asked.await.is_ok(), "{requests} requests");
+    assert!(requested.await.is_ok(), "{requests} requests");
     child.kill().unwrap();
     child.wait().unwrap();
 }
 
 /// Deletes the target pods of all eviction requests and waits until they are gone.
-async fn remove_wanted(cluster: &Cluster) {
+async fn delete_target_pods(cluster: &Cluster) {
     let view = cluster.sandbox.view();
-    let wanted = |request: &&serde_json::Value| request["spec"]["target"]["pod"]["uid"].as_str().unwrap().to_owned();
-    let uids = view.list("evictionrequests", "shop").iter().map(wanted).collect::<Vec<_>>();
+    let target_uid =
+        |request: &&serde_json::Value| request["spec"]["target"]["pod"]["uid"].as_str().unwrap().to_owned();
+    let uids = view.list("evictionrequests", "shop").iter().map(target_uid).collect::<Vec<_>>();
     for pod in view.list("pods", "shop") {
         if uids.iter().any(|uid| pod["metadata"]["uid"] == **uid) {
             let path = format!("/api/v1/namespaces/shop/pods/{}", pod["metadata"]["name"].as_str().unwrap());
@@ -111,10 +112,11 @@ async fn remove_wanted(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
-    let desk = TestDir::new();
-    let cluster =
-        Cluster::with(&desk, |web| web.replace("    spec:\n", "    spec:\n      terminationGracePeriodSeconds: 1\n"))
-            .await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::with(&workdir, |web| {
+        web.replace("    spec:\n", "    spec:\n      terminationGracePeriodSeconds: 1\n")
+    })
+    .await;
     let running = |view: &kapr::sandbox::ClusterSnapshot| {
         view.list("pods", "shop")
             .iter()
@@ -122,20 +124,20 @@ async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
     };
     cluster.sandbox.apply_yaml(DB).await.unwrap();
     assert!(cluster.sandbox.wait_until(Duration::from_secs(30), running).await.is_ok());
-    killed(&desk, &cluster, "pod/db-0", 1).await;
-    killed(&desk, &cluster, "deploy/web", 2).await;
-    remove_wanted(&cluster).await;
+    start_and_kill_eviction(&workdir, &cluster, "pod/db-0", 1).await;
+    start_and_kill_eviction(&workdir, &cluster, "deploy/web", 2).await;
+    delete_target_pods(&cluster).await;
     cluster.sandbox.apply_yaml(DB).await.unwrap();
     assert!(cluster.sandbox.wait_until(Duration::from_secs(30), running).await.is_ok());
 
     // The first run resumes the old pod's eviction. Only the second evicts the new pod.
-    let evict = || desk.run(&["evict", "pod/db-0", "-n", "shop", "--mode=drive", "--yes"]);
+    let evict = || workdir.run(&["evict", "pod/db-0", "-n", "shop", "--mode=drive", "--yes"]);
     let resumed = evict();
     assert_eq!(resumed.code, Some(0), "{resumed:?}");
     assert!(resumed.stderr.contains("the pod db-0 of the interrupted eviction is gone"), "{resumed:?}");
     assert!(running(&cluster.sandbox.view()), "the new pod is not evicted");
-    let ended = evict();
-    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let evicted = evict();
+    assert_eq!(evicted.code, Some(0), "{evicted:?}");
     let view = cluster.sandbox.view();
     assert!(view.list("pods", "shop").iter().all(|pod| pod["metadata"]["name"] != "db-0"), "the new pod was evicted");
     assert_eq!(view.list("evictionrequests", "shop"), Vec::<&serde_json::Value>::new());
@@ -144,19 +146,19 @@ async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
 /// A command that fails before it starts still prints a final JSON line with the exit code.
 #[tokio::test(flavor = "multi_thread")]
 async fn json_output_always_ends_with_an_exit_code() {
-    let desk = TestDir::new();
-    let _cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let _cluster = Cluster::start(&workdir).await;
     for (args, code) in [
         (&["evict", "pod/nope", "--yes"][..], 7),
         (&["abort", "deploy/web", "--yes"], 7),
         (&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], 2),
     ] {
-        let ran = desk.run(&[args, &["-n", "shop", "-o=json"]].concat());
-        let last: serde_json::Value = serde_json::from_str(ran.stdout.lines().last().unwrap_or_default()).unwrap();
+        let output = workdir.run(&[args, &["-n", "shop", "-o=json"]].concat());
+        let last: serde_json::Value = serde_json::from_str(output.stdout.lines().last().unwrap_or_default()).unwrap();
         assert_eq!(
-            (ran.code, &last["kind"], &last["exitCode"]),
+            (output.code, &last["kind"], &last["exitCode"]),
             (Some(code), &"Error".into(), &code.into()),
-            "{ran:?}"
+            "{output:?}"
         );
     }
 }
@@ -169,39 +171,39 @@ spec: {RULE, selector: {matchLabels: {app: web}}}
 ";
 
 /// Replaces the PDB with one that has this rule, and waits for its status.
-async fn budget(cluster: &Cluster, rule: &str) {
+async fn replace_budget(cluster: &Cluster, rule: &str) {
     let path = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web";
     // Not found on the first call.
     let _ = cluster.sandbox.request("DELETE", path, "application/json", "{}".into()).await;
     cluster.sandbox.apply_yaml(&BUDGET.replace("RULE", rule)).await.unwrap();
-    let counted = |view: &kapr::sandbox::ClusterSnapshot| {
+    let is_observed = |view: &kapr::sandbox::ClusterSnapshot| {
         view.list("poddisruptionbudgets", "shop")
             .iter()
             .any(|budget| budget["status"]["observedGeneration"] == budget["metadata"]["generation"])
     };
-    assert!(cluster.sandbox.wait_until(Duration::from_secs(30), counted).await.is_ok());
+    assert!(cluster.sandbox.wait_until(Duration::from_secs(30), is_observed).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_about_a_budget_that_never_allows_an_eviction() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let never = "PodDisruptionBudget web can never allow an eviction (it needs 3 healthy of 3): web-";
     for (rule, remedy) in [
         ("minAvailable: 3", "Add a replica."),
         ("maxUnavailable: 0", "Use maxUnavailable: 1 instead."),
         ("minAvailable: 100%", "Use maxUnavailable: 1 instead."),
     ] {
-        budget(&cluster, rule).await;
-        desk.run(&["evict", "deploy/web", "-n", "shop"]).refused(2, &[never, remedy]);
-        let planned = desk.run(&["evict", "deploy/web", "-n", "shop", "--dry-run=client"]);
+        replace_budget(&cluster, rule).await;
+        workdir.run(&["evict", "deploy/web", "-n", "shop"]).refused(2, &[never, remedy]);
+        let planned = workdir.run(&["evict", "deploy/web", "-n", "shop", "--dry-run=client"]);
         assert!(planned.stderr.contains(&format!("Warning: {never}")), "{planned:?}");
     }
-    let tried = desk.run(&["evict", "deploy/web", "-n", "shop", "--yes", "--timeout=1s"]);
+    let tried = workdir.run(&["evict", "deploy/web", "-n", "shop", "--yes", "--timeout=1s"]);
     assert!(tried.stderr.contains(&format!("Warning: {never}")), "{tried:?}");
 }
 
-const SCRATCH: &str = "
+const DISRUPTIVE_WORKLOADS: &str = "
 apiVersion: v1
 kind: Pod
 metadata: {name: notebook-amy, namespace: shop, labels: {team: search}}
@@ -240,33 +242,33 @@ spec:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_about_empty_dirs_bare_pods_and_jobs() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    cluster.sandbox.apply_yaml(SCRATCH).await.unwrap();
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    cluster.sandbox.apply_yaml(DISRUPTIVE_WORKLOADS).await.unwrap();
     let running = |view: &kapr::sandbox::ClusterSnapshot| {
         let pods = view.list("pods", "shop");
-        let of = |name: &str| {
+        let is_running = |name: &str| {
             pods.iter().any(|pod| {
                 pod["metadata"]["name"].as_str().unwrap().starts_with(name) && pod["status"]["phase"] == "Running"
             })
         };
-        of("notebook") && of("agent") && of("import")
+        is_running("notebook") && is_running("agent") && is_running("import")
     };
     assert!(cluster.sandbox.wait_until(Duration::from_secs(30), running).await.is_ok());
-    let output = [
+    let warnings = [
         "The data in emptyDir volumes is lost: notebook-amy.",
         "These pods have no controller and will not be recreated: notebook-amy.",
         "job/import will fail (backoffLimit 0): import-",
         "PodDisruptionBudget agent allows no disruptions (daemonsets.apps does not implement the scale subresource): agent-",
         "Set minAvailable to an integer.",
     ];
-    desk.run(&["evict", "-l", "team=search", "-n", "shop"]).refused(2, &output);
-    let planned = desk.run(&["evict", "-l", "team=search", "-n", "shop", "--dry-run=server"]);
-    assert!(output.iter().all(|words| planned.stderr.contains(words)), "{planned:?}");
+    workdir.run(&["evict", "-l", "team=search", "-n", "shop"]).refused(2, &warnings);
+    let planned = workdir.run(&["evict", "-l", "team=search", "-n", "shop", "--dry-run=server"]);
+    assert!(warnings.iter().all(|phrase| planned.stderr.contains(phrase)), "{planned:?}");
 
     // An in-place resize does not fail the Job.
     let set = "--set=app=limits.memory=96Mi";
-    let resized = desk.run(&["rollout", "job/import", "-n", "shop", set, "--yes", "--min-ready=0s", "--pause=0s"]);
+    let resized = workdir.run(&["rollout", "job/import", "-n", "shop", set, "--yes", "--min-ready=0s", "--pause=0s"]);
     assert_eq!(resized.code, Some(0), "{resized:?}");
     let view = cluster.sandbox.view();
     let pod = view.list("pods", "shop").into_iter().find(|pod| {
@@ -276,13 +278,13 @@ async fn warns_about_empty_dirs_bare_pods_and_jobs() {
     let pod = pod.expect("the pod of the Job");
     assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["limits"]["memory"], "96Mi");
 
-    let patch = desk.run(&["export", "job/import", "-n", "shop", "--format=ssa"]);
+    let patch = workdir.run(&["export", "job/import", "-n", "shop", "--format=ssa"]);
     assert!(patch.stdout.contains("apiVersion: batch/v1\nkind: Job"), "{patch:?}");
-    desk.put("job.yaml", desk.run(&["export", "job/import", "-n", "shop", "--format=recommendation"]).stdout);
-    let again = desk.run(&["plan", "-f", "job.yaml", "--exit-code"]);
+    workdir.put("job.yaml", workdir.run(&["export", "job/import", "-n", "shop", "--format=recommendation"]).stdout);
+    let again = workdir.run(&["plan", "-f", "job.yaml", "--exit-code"]);
     assert_eq!(again.code, Some(0), "{again:?}");
 
-    let evicted = desk.run(&["evict", "job/import", "-n", "shop", "--yes"]);
+    let evicted = workdir.run(&["evict", "job/import", "-n", "shop", "--yes"]);
     assert_eq!(evicted.code, Some(0), "{evicted:?}");
     assert!(evicted.stderr.contains("Warning: job/import will fail"), "{evicted:?}");
     let failed = |view: &kapr::sandbox::ClusterSnapshot| {

@@ -42,34 +42,33 @@ async fn a_login_url_is_visible_while_the_plugin_waits() {
 
 /// A pseudo-terminal with an emulated screen.
 struct Terminal {
-    keys: File,
+    test_end: File,
     screen: Arc<Mutex<vt100::Parser>>,
-    /// The child's end of the pseudo-terminal.
-    side: File,
+    child_end: File,
 }
 
 impl Terminal {
     fn open() -> Self {
-        let keys = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
-        grantpt(&keys).unwrap();
-        unlockpt(&keys).unwrap();
-        let name = ptsname(&keys, Vec::new()).unwrap();
-        let side =
+        let test_end = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+        grantpt(&test_end).unwrap();
+        unlockpt(&test_end).unwrap();
+        let name = ptsname(&test_end, Vec::new()).unwrap();
+        let child_end =
             OpenOptions::new().read(true).write(true).open(std::ffi::OsStr::from_bytes(name.to_bytes())).unwrap();
-        let keys = File::from(keys);
+        let test_end = File::from(test_end);
         let screen = Arc::new(Mutex::new(vt100::Parser::new(24, 80, 0)));
-        let (captured, mut from) = (screen.clone(), keys.try_clone().unwrap());
+        let (captured, mut reader) = (screen.clone(), test_end.try_clone().unwrap());
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
-            while let Ok(count @ 1..) = from.read(&mut bytes) {
+            while let Ok(count @ 1..) = reader.read(&mut bytes) {
                 captured.lock().unwrap().process(&bytes[..count]);
             }
         });
-        Self { keys, screen, side }
+        Self { test_end, screen, child_end }
     }
 
-    fn side(&self) -> Stdio {
-        self.side.try_clone().unwrap().into()
+    fn child_end(&self) -> Stdio {
+        self.child_end.try_clone().unwrap().into()
     }
 
     fn text(&self) -> String {
@@ -107,18 +106,18 @@ async fn a_prompt_during_a_run_suspends_the_live_view() {
         "--min-ready=0s",
     ];
     let mut command = workdir.command(&line);
-    command.env("TERM", "xterm").stdin(terminal.side()).stderr(terminal.side());
+    command.env("TERM", "xterm").stdin(terminal.child_end()).stderr(terminal.child_end());
     let mut child = command.spawn().unwrap();
     wait_for("the first question", || terminal.text().contains("Password for ann:"));
-    terminal.keys.write_all(b"one\n").unwrap();
+    terminal.test_end.write_all(b"one\n").unwrap();
     wait_for("the live view", || terminal.text().contains("deployment/web  namespace shop"));
     *accepted.lock().unwrap() = "Bearer two";
     wait_for("the second question", || terminal.text().trim_end().ends_with("Password for ann:"));
     assert!(!terminal.text().contains("namespace shop"), "{}", terminal.text());
-    terminal.keys.write_all(b"two\n").unwrap();
+    terminal.test_end.write_all(b"two\n").unwrap();
     wait_for("the live view again", || terminal.text().contains("deployment/web  namespace shop"));
     assert_eq!(terminal.text().matches("namespace shop").count(), 1, "{}", terminal.text());
-    let ended = child.wait().unwrap();
-    assert!(ended.success(), "{}", terminal.text());
+    let status = child.wait().unwrap();
+    assert!(status.success(), "{}", terminal.text());
     tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
 }

@@ -10,16 +10,16 @@ use super::process::{Cluster, CommandOutput, TestDir};
 
 const QUICK: [&str; 4] = ["--steps=50%,100%", "--pause=0s", "--min-ready=1s", "--yes"];
 
-/// Deployments with two pods each; those in `bad` crash after the resize.
-async fn fleet(desk: &TestDir, count: usize, bad: &[usize]) -> Cluster {
-    fleet_on(SandboxConfig::default(), desk, count, bad).await
+/// Deployments with two pods each; those in `crashing` crash after the resize.
+async fn fleet(workdir: &TestDir, count: usize, crashing: &[usize]) -> Cluster {
+    fleet_on(SandboxConfig::default(), workdir, count, crashing).await
 }
 
-async fn fleet_on(config: SandboxConfig, desk: &TestDir, count: usize, bad: &[usize]) -> Cluster {
-    let cluster = Cluster::with_config(desk, config, str::to_owned).await;
-    let (mut manifests, mut wanted) = (String::new(), String::new());
+async fn fleet_on(config: SandboxConfig, workdir: &TestDir, count: usize, crashing: &[usize]) -> Cluster {
+    let cluster = Cluster::with_config(workdir, config, str::to_owned).await;
+    let (mut manifests, mut recommendations) = (String::new(), String::new());
     for number in 0..count {
-        let crashes = if bad.contains(&number) { "{sandbox.kapr.dev/crash-after-resize: 200ms}" } else { "{}" };
+        let crashes = if crashing.contains(&number) { "{sandbox.kapr.dev/crash-after-resize: 200ms}" } else { "{}" };
         let _ = write!(
             manifests,
             "---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: w{number}, namespace: shop}}\nspec:\n  replicas: 2\n  \
@@ -27,7 +27,7 @@ async fn fleet_on(config: SandboxConfig, desk: &TestDir, count: usize, bad: &[us
              {crashes}}}\n    spec: {{containers: [{{name: app, image: 'kapr.test/busybox:1', resources: {{requests: {{cpu: 100m}}}}}}]}}\n"
         );
         let _ = write!(
-            wanted,
+            recommendations,
             "---\napiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {{kind: Deployment, name: w{number}}}\n  \
              containers: [{{name: app, requests: {{cpu: 50m}}}}]\n"
         );
@@ -36,40 +36,40 @@ async fn fleet_on(config: SandboxConfig, desk: &TestDir, count: usize, bad: &[us
     let ready =
         cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "w") == 3 + 2 * count);
     assert!(ready.await.is_ok(), "the pods are ready");
-    desk.put("all.yaml", wanted);
+    workdir.put("all.yaml", recommendations);
     cluster
 }
 
 /// Two clusters in one kubeconfig, `one` and `two`, with the same workloads.
-async fn two_clusters(desk: &TestDir) -> [Cluster; 2] {
+async fn two_clusters(workdir: &TestDir) -> [Cluster; 2] {
     let mut configs = Vec::new();
     let mut clusters = Vec::new();
     for name in ["one", "two"] {
-        let cluster = fleet(desk, 2, &[]).await;
+        let cluster = fleet(workdir, 2, &[]).await;
         let config = format!("{name}.yaml");
-        desk.put(&config, cluster.served.kubeconfig().replace("kapr-sandbox", name));
-        configs.push(desk.dir.path().join(config));
+        workdir.put(&config, cluster.served.kubeconfig().replace("kapr-sandbox", name));
+        configs.push(workdir.dir.path().join(config));
         clusters.push(cluster);
     }
     let merged = std::env::join_paths(configs).unwrap().into_string().unwrap();
-    desk.put("merged", merged);
+    workdir.put("merged", merged);
     clusters.try_into().unwrap_or_else(|_| panic!("there are two"))
 }
 
-fn rollout_in_both(desk: &TestDir, flags: &[&str]) -> CommandOutput {
-    let merged = std::fs::read_to_string(desk.dir.path().join("merged")).unwrap();
+fn rollout_in_both(workdir: &TestDir, flags: &[&str]) -> CommandOutput {
+    let merged = std::fs::read_to_string(workdir.dir.path().join("merged")).unwrap();
     let args = [&["rollout", "-n", "shop", "-f", "all.yaml", "-o", "json"], &QUICK[..], flags].concat();
-    desk.command(&args).env("KUBECONFIG", merged).output().unwrap().into()
+    workdir.command(&args).env("KUBECONFIG", merged).output().unwrap().into()
 }
 
-fn rollout(desk: &TestDir, flags: &[&str]) -> CommandOutput {
-    desk.run(&[&["rollout", "-n", "shop", "-f", "all.yaml", "-o", "json"], &QUICK[..], flags].concat())
+fn rollout(workdir: &TestDir, flags: &[&str]) -> CommandOutput {
+    workdir.run(&[&["rollout", "-n", "shop", "-f", "all.yaml", "-o", "json"], &QUICK[..], flags].concat())
 }
 
 /// Workload counts by outcome.
-fn outcomes(ended: &CommandOutput) -> Vec<(String, usize)> {
-    let last: Value = serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap();
-    assert_eq!((&last["kind"], last["exitCode"].as_i64()), (&"FleetResult".into(), ended.code.map(i64::from)));
+fn outcomes(output: &CommandOutput) -> Vec<(String, usize)> {
+    let last: Value = serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap();
+    assert_eq!((&last["kind"], last["exitCode"].as_i64()), (&"FleetResult".into(), output.code.map(i64::from)));
     let mut counts = std::collections::BTreeMap::<String, usize>::new();
     for item in last["items"].as_array().unwrap() {
         *counts.entry(item["outcome"].as_str().unwrap().to_owned()).or_default() += 1;
@@ -83,71 +83,78 @@ fn counts(all: &[(&str, usize)]) -> Vec<(String, usize)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn others_continue_after_a_failure_and_a_rerun_skips_finished_work() {
-    let desk = TestDir::new();
-    let _cluster = fleet(&desk, 6, &[2]).await;
-    let ended = rollout(&desk, &["--parallel=3", "--max-failed=1"]);
-    assert_eq!((ended.code, outcomes(&ended)), (Some(8), counts(&[("rolled back", 1), ("validated", 5)])), "{ended:?}");
-    let again = rollout(&desk, &["--parallel=3", "--max-failed=1"]);
+    let workdir = TestDir::new();
+    let _cluster = fleet(&workdir, 6, &[2]).await;
+    let output = rollout(&workdir, &["--parallel=3", "--max-failed=1"]);
+    assert_eq!(
+        (output.code, outcomes(&output)),
+        (Some(8), counts(&[("rolled back", 1), ("validated", 5)])),
+        "{output:?}"
+    );
+    let again = rollout(&workdir, &["--parallel=3", "--max-failed=1"]);
     assert_eq!((again.code, outcomes(&again)), (Some(8), counts(&[("refused", 1), ("unchanged", 5)])), "{again:?}");
 }
 
-/// Cluster-wide reads are shared between workloads.
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_wide_reads_are_shared() {
-    let desk = TestDir::new();
-    let cluster = fleet(&desk, 12, &[]).await;
-    let begun = Instant::now();
-    assert_eq!(rollout(&desk, &["--parallel=12"]).code, Some(0));
+    let workdir = TestDir::new();
+    let cluster = fleet(&workdir, 12, &[]).await;
+    let started = Instant::now();
+    assert_eq!(rollout(&workdir, &["--parallel=12"]).code, Some(0));
     // Responses are cached for ten seconds, and fetched both before and after the confirmation prompt.
-    let most = 2 + usize::try_from(begun.elapsed().as_secs() / 10).unwrap();
+    let max_reads = 2 + usize::try_from(started.elapsed().as_secs() / 10).unwrap();
     let log = cluster.sandbox.requests();
-    for what in ["/horizontalpodautoscalers", "/resourcequotas", "/cluster-autoscaler-status"] {
-        let asked = log.iter().filter(|seen| seen.path.ends_with(what)).count();
-        assert!((1..=most).contains(&asked), "{what}: {asked} times");
+    for suffix in ["/horizontalpodautoscalers", "/resourcequotas", "/cluster-autoscaler-status"] {
+        let reads = log.iter().filter(|request| request.path.ends_with(suffix)).count();
+        assert!((1..=max_reads).contains(&reads), "{suffix}: {reads} times");
     }
-    let reviews = log.iter().filter(|seen| seen.path.ends_with("/selfsubjectaccessreviews"));
-    let mut reviews = reviews.map(|seen| seen.body.clone()).collect::<Vec<_>>();
+    let reviews = log.iter().filter(|request| request.path.ends_with("/selfsubjectaccessreviews"));
+    let mut reviews = reviews.map(|request| request.body.clone()).collect::<Vec<_>>();
     let all = reviews.len();
     reviews.sort();
     reviews.dedup();
-    assert!(all <= reviews.len() * most, "{all} reviews for {} permissions", reviews.len());
+    assert!(all <= reviews.len() * max_reads, "{all} reviews for {} permissions", reviews.len());
 }
 
 /// A list by label makes the API server scan every pod in the namespace, so a fleet lists only once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_fleet_lists_and_watches_each_kind_once() {
-    let desk = TestDir::new();
-    let cluster = fleet(&desk, 20, &[3]).await;
+    let workdir = TestDir::new();
+    let cluster = fleet(&workdir, 20, &[3]).await;
     cluster.sandbox.clear_requests();
-    let ended = rollout(&desk, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
-    assert_eq!(outcomes(&ended), counts(&[("rolled back", 1), ("validated", 19)]), "{ended:?}");
+    let output = rollout(&workdir, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
+    assert_eq!(outcomes(&output), counts(&[("rolled back", 1), ("validated", 19)]), "{output:?}");
     let log = cluster.sandbox.requests();
     for kind in ["pods", "deployments", "replicasets", "configmaps"] {
-        let asked = log.iter().filter(|seen| seen.path.ends_with(&format!("/namespaces/shop/{kind}")));
-        let asked = asked.filter(|seen| seen.method == "GET" && !seen.query.contains("app%3D"));
-        let asked = asked.map(|seen| if seen.query.contains("watch=true") { "watch" } else { "list" });
-        assert_eq!(asked.collect::<Vec<_>>(), ["list", "watch"], "{kind}");
+        let reads = log.iter().filter(|request| request.path.ends_with(&format!("/namespaces/shop/{kind}")));
+        let reads = reads.filter(|request| request.method == "GET" && !request.query.contains("app%3D"));
+        let reads = reads.map(|request| if request.query.contains("watch=true") { "watch" } else { "list" });
+        assert_eq!(reads.collect::<Vec<_>>(), ["list", "watch"], "{kind}");
     }
     assert_eq!(requests_for_one_workload(&log).len(), 8, "{:#?}", requests_for_one_workload(&log));
 
     // Again, with an existing record and lease.
-    let wanted = std::fs::read_to_string(desk.dir.path().join("all.yaml")).unwrap();
-    desk.put("all.yaml", wanted.replace("50m", "60m"));
+    let recommendations = std::fs::read_to_string(workdir.dir.path().join("all.yaml")).unwrap();
+    workdir.put("all.yaml", recommendations.replace("50m", "60m"));
     cluster.sandbox.clear_requests();
-    let ended = rollout(&desk, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
-    assert_eq!(outcomes(&ended), counts(&[("rolled back", 1), ("validated", 19)]), "{ended:?}");
+    let output = rollout(&workdir, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
+    assert_eq!(outcomes(&output), counts(&[("rolled back", 1), ("validated", 19)]), "{output:?}");
     let log = cluster.sandbox.requests();
     assert_eq!(requests_for_one_workload(&log).len(), 8, "{:#?}", requests_for_one_workload(&log));
 }
 
 /// The requests for one workload, excluding its pod patches.
 fn requests_for_one_workload(log: &[LoggedRequest]) -> Vec<String> {
-    let names = |seen: &LoggedRequest| String::from_utf8_lossy(&seen.body).contains("\"kapr-deployment-w7\"");
-    let own = log.iter().filter(|seen| {
-        seen.path.ends_with("w7") || seen.path.contains("w7-") || seen.query.contains("app%3Dw7") || names(seen)
+    let names_workload =
+        |request: &LoggedRequest| String::from_utf8_lossy(&request.body).contains("\"kapr-deployment-w7\"");
+    let matching = log.iter().filter(|request| {
+        request.path.ends_with("w7")
+            || request.path.contains("w7-")
+            || request.query.contains("app%3Dw7")
+            || names_workload(request)
     });
-    let own = own.filter(|seen| !seen.path.ends_with("/resize") || seen.query.contains("dryRun"));
-    let mut requests = own.map(|seen| format!("{} {}", seen.method, seen.path)).collect::<Vec<_>>();
+    let matching = matching.filter(|request| !request.path.ends_with("/resize") || request.query.contains("dryRun"));
+    let mut requests = matching.map(|request| format!("{} {}", request.method, request.path)).collect::<Vec<_>>();
     // The lease is acquired and released. Health probes and renewals in between depend on wall time.
     let mut lease_writes = 0;
     requests.retain(|request| {
@@ -160,8 +167,8 @@ fn requests_for_one_workload(log: &[LoggedRequest]) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_list_permission_each_workload_is_read_separately() {
-    let desk = TestDir::new();
-    let cluster = fleet(&desk, 20, &[]).await;
+    let workdir = TestDir::new();
+    let cluster = fleet(&workdir, 20, &[]).await;
     let denied = [
         ("list", "apps", "deployments"),
         ("watch", "apps", "replicasets"),
@@ -169,43 +176,47 @@ async fn without_list_permission_each_workload_is_read_separately() {
         ("list", "admissionregistration.k8s.io", "mutatingadmissionpolicies"),
     ];
     cluster.sandbox.deny(denied.map(|(verb, group, resource)| DenyRule::new(verb, group, resource, "")).to_vec());
-    let ended = rollout(&desk, &["--parallel=10", "--steps=100%"]);
-    assert_eq!((ended.code, outcomes(&ended)), (Some(0), counts(&[("validated", 20)])), "{ended:?}");
+    let output = rollout(&workdir, &["--parallel=10", "--steps=100%"]);
+    assert_eq!((output.code, outcomes(&output)), (Some(0), counts(&[("validated", 20)])), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_workload_starts_once_the_failure_budget_is_exceeded() {
-    let desk = TestDir::new();
-    let _cluster = fleet(&desk, 4, &[0]).await;
-    let ended = rollout(&desk, &["--parallel=1"]);
-    assert_eq!((ended.code, outcomes(&ended)), (Some(3), counts(&[("not tried", 3), ("rolled back", 1)])), "{ended:?}");
-    assert!(ended.stdout.contains("\"kind\":\"BudgetSpent\""), "{ended:?}");
+    let workdir = TestDir::new();
+    let _cluster = fleet(&workdir, 4, &[0]).await;
+    let output = rollout(&workdir, &["--parallel=1"]);
+    assert_eq!(
+        (output.code, outcomes(&output)),
+        (Some(3), counts(&[("not tried", 3), ("rolled back", 1)])),
+        "{output:?}"
+    );
+    assert!(output.stdout.contains("\"kind\":\"BudgetSpent\""), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waves_order_clusters_and_an_unreachable_one_is_skipped() {
-    let desk = TestDir::new();
-    let [_one, two] = two_clusters(&desk).await;
-    let ended = rollout_in_both(&desk, &["--waves=two,one", "--parallel=4"]);
-    assert_eq!((ended.code, outcomes(&ended)), (Some(0), counts(&[("validated", 4)])), "{ended:?}");
-    let lines = ended.stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).collect::<Vec<_>>();
+    let workdir = TestDir::new();
+    let [_one, two] = two_clusters(&workdir).await;
+    let output = rollout_in_both(&workdir, &["--waves=two,one", "--parallel=4"]);
+    assert_eq!((output.code, outcomes(&output)), (Some(0), counts(&[("validated", 4)])), "{output:?}");
+    let lines = output.stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).collect::<Vec<_>>();
     let order =
         lines.iter().filter(|line| line["kind"] == "WorkloadEnded").map(|line| line["context"].as_str().unwrap());
     assert_eq!(order.collect::<Vec<_>>(), ["two", "two", "one", "one"]);
 
     drop(two);
-    let ended = rollout_in_both(&desk, &["--contexts=one,two", "--parallel=4"]);
-    assert_eq!((ended.code, outcomes(&ended)), (Some(8), counts(&[("unchanged", 2)])), "{ended:?}");
-    assert!(ended.stderr.contains("Warning: skipped context two: "), "{ended:?}");
+    let output = rollout_in_both(&workdir, &["--contexts=one,two", "--parallel=4"]);
+    assert_eq!((output.code, outcomes(&output)), (Some(8), counts(&[("unchanged", 2)])), "{output:?}");
+    assert!(output.stderr.contains("Warning: skipped context two: "), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resume_rollback_and_abort_work_on_a_fleet() {
-    let desk = TestDir::new();
-    let cluster = fleet(&desk, 3, &[]).await;
-    let ended = rollout(&desk, &["--parallel=3"]);
-    assert_eq!((ended.code, outcomes(&ended)), (Some(0), counts(&[("validated", 3)])), "{ended:?}");
-    let all = |verb: &str| desk.run(&[verb, "-n", "shop", "-f", "all.yaml", "-o", "json", "--yes"]);
+    let workdir = TestDir::new();
+    let cluster = fleet(&workdir, 3, &[]).await;
+    let output = rollout(&workdir, &["--parallel=3"]);
+    assert_eq!((output.code, outcomes(&output)), (Some(0), counts(&[("validated", 3)])), "{output:?}");
+    let all = |verb: &str| workdir.run(&[verb, "-n", "shop", "-f", "all.yaml", "-o", "json", "--yes"]);
 
     let nothing = all("resume");
     assert_eq!((nothing.code, outcomes(&nothing)), (Some(0), counts(&[("nothing to do", 3)])), "{nothing:?}");
@@ -214,53 +225,57 @@ async fn resume_rollback_and_abort_work_on_a_fleet() {
     let last: Value = serde_json::from_str(undone.stdout.lines().last().unwrap()).unwrap();
     assert_eq!(last["asks"]["millicores"], 300, "six pods each request 50m more again");
     let view = cluster.sandbox.view();
-    let asks = view.list("pods", "shop").into_iter().filter_map(|pod| {
+    let cpu_requests = view.list("pods", "shop").into_iter().filter_map(|pod| {
         let is_ours = pod["metadata"]["name"].as_str()?.starts_with('w');
         is_ours.then(|| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"].as_str())
     });
-    assert!(asks.clone().count() > 5 && asks.clone().all(|cpu| cpu == Some("100m")), "{:?}", asks.collect::<Vec<_>>());
+    assert!(
+        cpu_requests.clone().count() > 5 && cpu_requests.clone().all(|cpu| cpu == Some("100m")),
+        "{:?}",
+        cpu_requests.collect::<Vec<_>>()
+    );
 
-    let named = desk.run(&["abort", "deploy/w0", "deploy/w1", "deploy/none", "-n", "shop", "-o", "json", "--yes"]);
+    let named = workdir.run(&["abort", "deploy/w0", "deploy/w1", "deploy/none", "-n", "shop", "-o", "json", "--yes"]);
     let want = counts(&[("nothing to do", 2), ("refused", 1)]);
     assert_eq!((named.code, outcomes(&named)), (Some(8), want), "{named:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn several_clusters_are_read_in_one_table() {
-    let desk = TestDir::new();
-    let _clusters = two_clusters(&desk).await;
-    let merged = std::fs::read_to_string(desk.dir.path().join("merged")).unwrap();
+    let workdir = TestDir::new();
+    let _clusters = two_clusters(&workdir).await;
+    let merged = std::fs::read_to_string(workdir.dir.path().join("merged")).unwrap();
     let run =
-        |args: &[&str]| -> CommandOutput { desk.command(args).env("KUBECONFIG", &merged).output().unwrap().into() };
+        |args: &[&str]| -> CommandOutput { workdir.command(args).env("KUBECONFIG", &merged).output().unwrap().into() };
     let both = "--contexts=one,two";
 
     let plan = run(&["plan", "-n", "shop", "-f", "all.yaml", both, "--exit-code", "-o", "json"]);
     let last: Value = serde_json::from_str(plan.stdout.lines().last().unwrap()).unwrap();
     assert_eq!((plan.code, last["items"].as_array().map(Vec::len)), (Some(10), Some(4)), "{plan:?}");
 
-    let ended = rollout_in_both(&desk, &[both, "--parallel=4"]);
-    assert_eq!((ended.code, outcomes(&ended)), (Some(0), counts(&[("validated", 4)])), "{ended:?}");
+    let output = rollout_in_both(&workdir, &[both, "--parallel=4"]);
+    assert_eq!((output.code, outcomes(&output)), (Some(0), counts(&[("validated", 4)])), "{output:?}");
     let status = run(&["status", "-n", "shop", both]);
     let rows = status.stdout.lines().map(|line| line.split_whitespace().take(2).collect::<Vec<_>>());
     let want = [["CONTEXT", "WORKLOAD"], ["one", "deployment/w0"], ["one", "deployment/w1"]];
     assert_eq!(rows.take(3).collect::<Vec<_>>(), want, "{status:?}");
     let history = run(&["history", "deploy/w0", "-n", "shop", both]);
-    let heads = history.stdout.lines().filter(|line| line.starts_with("context ")).collect::<Vec<_>>();
-    assert_eq!(heads, ["context one", "context two"], "{history:?}");
+    let headings = history.stdout.lines().filter(|line| line.starts_with("context ")).collect::<Vec<_>>();
+    assert_eq!(headings, ["context one", "context two"], "{history:?}");
 }
 
 /// Runs the Job's command locally, index by index.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_job_manifest_runs_every_workload() {
-    let desk = TestDir::new();
-    let _cluster = fleet(&desk, 3, &[1]).await;
+    let workdir = TestDir::new();
+    let _cluster = fleet(&workdir, 3, &[1]).await;
     let flags = ["--steps=50%,100%", "--pause=0s", "--min-ready=1s", "--max-failed=1", "--reason=less is enough"];
-    let job = desk.run(&[&["job", "-n", "shop", "-f", "all.yaml"], &flags[..]].concat());
+    let job = workdir.run(&[&["job", "-n", "shop", "-f", "all.yaml"], &flags[..]].concat());
     assert_eq!(job.code, Some(0), "{job:?}");
     let documents = job.stdout.split("---\n").map(|text| serde_saphyr::from_str::<Value>(text).unwrap());
     let documents = documents.collect::<Vec<_>>();
-    let of = |kind: &str| documents.iter().find(|document| document["kind"] == kind).unwrap();
-    let spec = &of("Job")["spec"];
+    let by_kind = |kind: &str| documents.iter().find(|document| document["kind"] == kind).unwrap();
+    let spec = &by_kind("Job")["spec"];
     assert_eq!(
         (&spec["completions"], &spec["parallelism"], &spec["maxFailedIndexes"]),
         (&3.into(), &3.into(), &1.into())
@@ -268,103 +283,104 @@ async fn the_job_manifest_runs_every_workload() {
     let container = &spec["template"]["spec"]["containers"][0];
     let mut codes = Vec::new();
     for index in 0..3 {
-        let data = &of("ConfigMap")["data"][format!("{index}.yaml")];
-        desk.put(&format!("{index}.yaml"), data.as_str().unwrap());
+        let data = &by_kind("ConfigMap")["data"][format!("{index}.yaml")];
+        workdir.put(&format!("{index}.yaml"), data.as_str().unwrap());
         let args = container["args"].as_array().unwrap().iter().map(|arg| {
             let arg = arg.as_str().unwrap().replace("$(JOB_COMPLETION_INDEX)", &index.to_string());
             arg.replace("/fleet/", "")
         });
         let args = args.collect::<Vec<_>>();
-        codes.push(desk.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).code);
+        codes.push(workdir.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).code);
     }
     codes.sort_unstable();
     assert_eq!(codes, [Some(0), Some(0), Some(3)]);
-    let record = desk.run(&["history", "deploy/w0", "-n", "shop", "-o", "json"]);
+    let record = workdir.run(&["history", "deploy/w0", "-n", "shop", "-o", "json"]);
     assert!(record.stdout.contains("less is enough"), "{record:?}");
 
     for name in ["a.b", "Fleet.one", "UPPER"] {
-        let named = desk.run(&["job", "-n", "shop", "-f", "all.yaml", "--name", name]);
+        let named = workdir.run(&["job", "-n", "shop", "-f", "all.yaml", "--name", name]);
         assert_eq!(named.code, Some(2), "an Indexed Job cannot have this name: {named:?}");
     }
-    let again = desk.run(&[&["job", "-n", "shop", "-f", "all.yaml"], &flags[..]].concat());
+    let again = workdir.run(&[&["job", "-n", "shop", "-f", "all.yaml"], &flags[..]].concat());
     assert_eq!(again.code, Some(7), "two are done and one is denied: {again:?}");
 }
 
-fn result(ended: &CommandOutput) -> Value {
-    serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap()
+fn result(output: &CommandOutput) -> Value {
+    serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fleet_plan_includes_the_server_dry_run() {
-    let desk = TestDir::new();
-    let cluster = fleet(&desk, 1, &[]).await;
+    let workdir = TestDir::new();
+    let cluster = fleet(&workdir, 1, &[]).await;
     let range = "{apiVersion: v1, kind: LimitRange, metadata: {name: floor, namespace: shop}, \
                  spec: {limits: [{type: Container, min: {cpu: 80m}}]}}";
     cluster.sandbox.apply_yaml(range).await.unwrap();
-    assert_eq!(desk.run(&["plan", "-n", "shop", "-f", "all.yaml", "--parallel=2", "--exit-code"]).code, Some(7));
-    assert_eq!(outcomes(&rollout(&desk, &["--parallel=2", "--dry-run=server"])), counts(&[("refused", 1)]));
+    assert_eq!(workdir.run(&["plan", "-n", "shop", "-f", "all.yaml", "--parallel=2", "--exit-code"]).code, Some(7));
+    assert_eq!(outcomes(&rollout(&workdir, &["--parallel=2", "--dry-run=server"])), counts(&[("refused", 1)]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_decrease_frees_capacity_before_the_increase_that_needs_it() {
-    let desk = TestDir::new();
+    let workdir = TestDir::new();
     let config = SandboxConfig { nodes: vec![NodeConfig::new("node", "700m", "8Gi")], ..SandboxConfig::default() };
-    let _cluster = fleet_on(config, &desk, 2, &[]).await;
-    let wanted = std::fs::read_to_string(desk.dir.path().join("all.yaml")).unwrap();
-    desk.put("all.yaml", wanted.replacen("50m", "150m", 1));
-    let ended = rollout(&desk, &["--parallel=1"]);
-    assert_eq!((ended.code, &result(&ended)["items"][0]["workload"]["name"]), (Some(0), &"w1".into()), "{ended:?}");
+    let _cluster = fleet_on(config, &workdir, 2, &[]).await;
+    let recommendations = std::fs::read_to_string(workdir.dir.path().join("all.yaml")).unwrap();
+    workdir.put("all.yaml", recommendations.replacen("50m", "150m", 1));
+    let output = rollout(&workdir, &["--parallel=1"]);
+    assert_eq!((output.code, &result(&output)["items"][0]["workload"]["name"]), (Some(0), &"w1".into()), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn values_that_failed_in_one_wave_never_reach_the_next() {
-    let desk = TestDir::new();
-    let [one, two] = two_clusters(&desk).await;
+    let workdir = TestDir::new();
+    let [one, two] = two_clusters(&workdir).await;
     one.sandbox.behave("shop", "w0", |b| b.crash_after_resize = Some(Duration::ZERO));
-    // First within the failure budget, then as a retry that finds the revision denied.
+    // The first attempt fails within the failure budget. The second finds the revision denied.
     for _ in 0..2 {
-        let ended = rollout_in_both(&desk, &["--waves=one,two", "--parallel=2", "--max-failed=1"]);
-        assert_eq!(ended.code, Some(8), "{ended:?}");
-        assert!(ended.stdout.contains("did not pass in context one"), "{ended:?}");
+        let output = rollout_in_both(&workdir, &["--waves=one,two", "--parallel=2", "--max-failed=1"]);
+        assert_eq!(output.code, Some(8), "{output:?}");
+        assert!(output.stdout.contains("did not pass in context one"), "{output:?}");
     }
-    let resized =
-        |name| two.sandbox.requests().iter().any(|seen| seen.path.ends_with("/resize") && seen.path.contains(name));
+    let resized = |name| {
+        two.sandbox.requests().iter().any(|request| request.path.ends_with("/resize") && request.path.contains(name))
+    };
     assert_eq!((resized("/w0-"), resized("/w1-")), (false, true));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_keeps_its_settings_and_can_be_applied() {
-    let desk = TestDir::new();
-    let cluster = fleet(&desk, 1, &[]).await;
+    let workdir = TestDir::new();
+    let cluster = fleet(&workdir, 1, &[]).await;
     let url = format!("--prometheus-url=http://{}/prometheus", cluster.served.address());
-    let job = |flag| desk.run(&["job", "-n", "shop", "-f", "all.yaml", "--require-history=1h", &url, flag]).stdout;
+    let job = |flag| workdir.run(&["job", "-n", "shop", "-f", "all.yaml", "--require-history=1h", &url, flag]).stdout;
     let printed = job("--max-failed=9");
     assert!(printed.contains("requireHistory") && printed.contains("maxFailedIndexes: 1\n"), "{printed}");
     assert_ne!(printed.lines().next(), job("--max-failed=0").lines().next(), "an immutable field changes the name");
 
     // As in the image, there are no CA certificates.
-    desk.put("none.pem", "");
-    let mut plan = desk.command(&["plan", "-n", "shop", "-f", "all.yaml", "--history=1h", &url]);
+    workdir.put("none.pem", "");
+    let mut plan = workdir.command(&["plan", "-n", "shop", "-f", "all.yaml", "--history=1h", &url]);
     let plan = CommandOutput::from(plan.env("SSL_CERT_FILE", "none.pem").env("SSL_CERT_DIR", "none").output().unwrap());
     assert!(plan.code == Some(0) && plan.stdout.contains("last 1h"), "the query reached the sandbox: {plan:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn adopt_takes_the_same_files_and_contexts() {
-    let desk = TestDir::new();
-    let clusters = two_clusters(&desk).await;
-    let merged = std::fs::read_to_string(desk.dir.path().join("merged")).unwrap();
+    let workdir = TestDir::new();
+    let clusters = two_clusters(&workdir).await;
+    let merged = std::fs::read_to_string(workdir.dir.path().join("merged")).unwrap();
     let adopt = |more: &[&str]| -> CommandOutput {
         let args = ["adopt", "-n", "shop", "-f", "all.yaml", "--contexts=one,two", "--parallel=1", "--yes"];
-        desk.command(&[&args, more].concat()).env("KUBECONFIG", &merged).output().unwrap().into()
+        workdir.command(&[&args, more].concat()).env("KUBECONFIG", &merged).output().unwrap().into()
     };
     assert_eq!(adopt(&[]).code, Some(7), "no workload has a run");
-    assert_eq!(rollout_in_both(&desk, &["--contexts=one,two"]).code, Some(0));
+    assert_eq!(rollout_in_both(&workdir, &["--contexts=one,two"]).code, Some(0));
     // The command runs only once all four are held, although they start one at a time.
     let held = adopt(&["--", "false"]);
     assert_eq!((held.code, held.stdout.matches("not adopted").count()), (Some(1), 4), "{held:?}");
-    let ended = adopt(&[]);
-    assert!(ended.code == Some(0) && ended.stdout.contains("w1 (context two) adopted"), "{ended:?}");
+    let output = adopt(&[]);
+    assert!(output.code == Some(0) && output.stdout.contains("w1 (context two) adopted"), "{output:?}");
     for cluster in &clusters {
         for name in ["w0", "w1"] {
             let view = cluster.sandbox.view();
@@ -374,43 +390,43 @@ async fn adopt_takes_the_same_files_and_contexts() {
     }
 }
 
-fn resume(desk: &TestDir) -> (Option<i32>, Vec<(String, usize)>) {
-    let output = desk.run(&["resume", "-n=shop", "-f=all.yaml", "-o=json", "--yes"]);
+fn resume(workdir: &TestDir) -> (Option<i32>, Vec<(String, usize)>) {
+    let output = workdir.run(&["resume", "-n=shop", "-f=all.yaml", "-o=json", "--yes"]);
     (output.code, outcomes(&output))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_gate_succeeds_only_when_every_workload_has_the_values() {
-    let desk = TestDir::new();
-    let _cluster = fleet(&desk, 2, &[]).await;
+    let workdir = TestDir::new();
+    let _cluster = fleet(&workdir, 2, &[]).await;
     let start = |flags: &[&str]| {
         let common = ["rollout", "-n=shop", "-f=all.yaml", "--steps=1,100%", "--pause=manual", "--min-ready=0s", "-y"];
-        desk.run(&[&common[..], flags].concat()).code
+        workdir.run(&[&common[..], flags].concat()).code
     };
     assert_eq!(start(&["--waves=50%,100%"]), Some(9));
-    assert_eq!(resume(&desk), (Some(8), counts(&[("not started", 1), ("validated", 1)])));
+    assert_eq!(resume(&workdir), (Some(8), counts(&[("not started", 1), ("validated", 1)])));
 
-    let file = std::fs::read_to_string(desk.dir.path().join("all.yaml")).unwrap();
-    desk.put("all.yaml", file.replace("50m", "60m"));
-    assert_eq!(resume(&desk), (Some(8), counts(&[("not started", 2)])));
-    desk.put("all.yaml", &file);
+    let file = std::fs::read_to_string(workdir.dir.path().join("all.yaml")).unwrap();
+    workdir.put("all.yaml", file.replace("50m", "60m"));
+    assert_eq!(resume(&workdir), (Some(8), counts(&[("not started", 2)])));
+    workdir.put("all.yaml", &file);
 
     assert_eq!(start(&[]), Some(9));
-    desk.put("all.yaml", file.replace("50m", "60m"));
-    assert_eq!(resume(&desk), (Some(8), counts(&[("not started", 1), ("refused", 1)])));
-    desk.put("all.yaml", file);
-    assert_eq!(resume(&desk), (Some(0), counts(&[("nothing to do", 1), ("validated", 1)])));
+    workdir.put("all.yaml", file.replace("50m", "60m"));
+    assert_eq!(resume(&workdir), (Some(8), counts(&[("not started", 1), ("refused", 1)])));
+    workdir.put("all.yaml", file);
+    assert_eq!(resume(&workdir), (Some(0), counts(&[("nothing to do", 1), ("validated", 1)])));
 
-    assert_eq!(desk.run(&["rollback", "-n=shop", "deploy/w0", "--yes"]).code, Some(0));
-    assert_eq!(resume(&desk), (Some(8), counts(&[("not validated", 1), ("nothing to do", 1)])));
+    assert_eq!(workdir.run(&["rollback", "-n=shop", "deploy/w0", "--yes"]).code, Some(0));
+    assert_eq!(resume(&workdir), (Some(8), counts(&[("not validated", 1), ("nothing to do", 1)])));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_workload_shows_its_checks_and_does_not_block_the_next() {
-    let desk = TestDir::new();
-    let cluster = fleet(&desk, 2, &[]).await;
+    let workdir = TestDir::new();
+    let cluster = fleet(&workdir, 2, &[]).await;
     let paused =
-        desk.run(&["rollout", "-n=shop", "-f=all.yaml", "--steps=1,100%", "--pause=manual", "--min-ready=0s", "-y"]);
+        workdir.run(&["rollout", "-n=shop", "-f=all.yaml", "--steps=1,100%", "--pause=manual", "--min-ready=0s", "-y"]);
     assert_eq!((paused.code, paused.stdout.matches("readiness: passed").count()), (Some(9), 2), "{paused:?}");
 
     let view = cluster.sandbox.view();
@@ -420,36 +436,36 @@ async fn a_paused_workload_shows_its_checks_and_does_not_block_the_next() {
     };
     let canary = view.list("pods", "shop").into_iter().find(is_canary).unwrap();
     cluster.sandbox.oom_kill("shop", canary["metadata"]["name"].as_str().unwrap());
-    let status = desk.run(&["status", "-n=shop", "deploy/w0"]);
+    let status = workdir.run(&["status", "-n=shop", "deploy/w0"]);
     assert!(status.stdout.contains("readiness: failed"), "{status:?}");
-    assert_eq!(resume(&desk), (Some(8), counts(&[("rolled back", 1), ("validated", 1)])));
+    assert_eq!(resume(&workdir), (Some(8), counts(&[("rolled back", 1), ("validated", 1)])));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rerun_keeps_started_workloads_in_their_wave() {
-    let desk = TestDir::new();
-    let cluster = fleet(&desk, 3, &[]).await;
+    let workdir = TestDir::new();
+    let cluster = fleet(&workdir, 3, &[]).await;
     let start = || {
         let flags = ["-f=all.yaml", "--waves=10%,100%", "--steps=1,100%", "--pause=manual", "--min-ready=0s"];
-        outcomes(&desk.run(&[&["rollout", "-n=shop", "-o=json", "-y"][..], &flags].concat()))
+        outcomes(&workdir.run(&[&["rollout", "-n=shop", "-o=json", "-y"][..], &flags].concat()))
     };
     let first_wave = counts(&[("not tried", 2), ("paused", 1)]);
     assert_eq!(start(), first_wave);
-    // With more pods, it would no longer sort first.
+    // With more pods, w0 would no longer sort into the first wave.
     let (path, scale) = ("/apis/apps/v1/namespaces/shop/deployments/w0", r#"{"spec": {"replicas": 4}}"#);
     cluster.sandbox.request("PATCH", path, "application/merge-patch+json", scale.into()).await.unwrap();
     let scaled = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "w0") == 4);
     assert!(scaled.await.is_ok());
     assert_eq!(start(), first_wave);
-    assert_eq!(resume(&desk).0, Some(8));
+    assert_eq!(resume(&workdir).0, Some(8));
     assert_eq!(start(), counts(&[("paused", 2), ("unchanged", 1)]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rerun_does_not_count_a_failed_workload_as_its_first_wave() {
-    let desk = TestDir::new();
-    let _cluster = fleet(&desk, 3, &[0, 1]).await;
-    let run = || outcomes(&rollout(&desk, &["--waves=10%,100%", "--parallel=2"]));
+    let workdir = TestDir::new();
+    let _cluster = fleet(&workdir, 3, &[0, 1]).await;
+    let run = || outcomes(&rollout(&workdir, &["--waves=10%,100%", "--parallel=2"]));
     assert_eq!(run(), counts(&[("not tried", 2), ("rolled back", 1)]));
     assert_eq!(run(), counts(&[("not tried", 1), ("refused", 1), ("rolled back", 1)]));
 }

@@ -9,8 +9,8 @@ const IMAGE: &str = "        image: kapr.test/busybox:1\n";
 
 const NO_ANALYSIS: &str = "lower values are not checked against metrics; add --analyze auto";
 
-/// The pods have a memory limit of 128Mi.
-async fn started_with(workdir: &TestDir, container: &str) -> Cluster {
+/// Adds these lines to the container, whose memory limit is 128Mi.
+async fn cluster_with(workdir: &TestDir, container: &str) -> Cluster {
     Cluster::with(workdir, |manifest| manifest.replace(IMAGE, &format!("{IMAGE}{container}"))).await
 }
 
@@ -23,7 +23,7 @@ fn run(workdir: &TestDir, verb: &str, limit: &str, extra_args: &[&str]) -> Comma
 async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
     let workdir = TestDir::new();
     let options = "        env: [{name: JAVA_TOOL_OPTIONS, value: \"-Dtoken=hunter2 -Xmx100m\"}]\n";
-    let cluster = started_with(&workdir, options).await;
+    let cluster = cluster_with(&workdir, options).await;
 
     let expected = [
         "container app would have limits.memory 64Mi, but the heap of the JVM may grow to 100Mi",
@@ -43,8 +43,8 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
     }]);
     assert_eq!(plan["runtimes"], want);
     assert_eq!(plan["objections"], json!([]));
-    for ended in [refused, planned, json_plan] {
-        assert!(!format!("{ended:?}").contains("hunter2"), "{ended:?}");
+    for output in [refused, planned, json_plan] {
+        assert!(!format!("{output:?}").contains("hunter2"), "{output:?}");
     }
     cluster.assert_untouched();
 }
@@ -52,7 +52,7 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_raised_limit_does_not_grow_the_heap() {
     let workdir = TestDir::new();
-    let cluster = started_with(&workdir, "        args: [\"--max-old-space-size=64\"]\n").await;
+    let cluster = cluster_with(&workdir, "        args: [\"--max-old-space-size=64\"]\n").await;
     let planned = run(&workdir, "plan", "256Mi", &["-o", "json"]);
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     let want = "container app: Node.js read its limit at startup and will not use the increase: the heap stays at 64Mi \

@@ -9,30 +9,32 @@ use crate::metrics::servers::victoria;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_reports_the_error_that_refuses_a_rollout() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let server = victoria().await;
     let url = format!("--prometheus-url={}", server.uri());
-    let words = format!("{}: returned a partial result (isPartial)", server.uri());
-    let checked = desk.run(&["check", "-n", "shop", &url]);
-    assert!(checked.code == Some(0) && checked.stdout.contains(&words), "{checked:?}");
+    let message = format!("{}: returned a partial result (isPartial)", server.uri());
+    let checked = workdir.run(&["check", "-n", "shop", &url]);
+    assert!(checked.code == Some(0) && checked.stdout.contains(&message), "{checked:?}");
     let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--yes", &url];
-    desk.run(&[&rollout[..], &["--analyze=memory-headroom"]].concat()).refused(7, &[&words, "nothing was changed"]);
+    workdir
+        .run(&[&rollout[..], &["--analyze=memory-headroom"]].concat())
+        .refused(7, &[&message, "nothing was changed"]);
     cluster.assert_untouched();
 }
 
 /// `plan --exit-code` refuses what `rollout` would refuse.
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_history_is_refused_when_required() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let server = MockServer::start().await;
-    let nothing = json!({"status": "success", "data": {"resultType": "matrix", "result": []}});
-    Mock::given(any()).respond_with(ResponseTemplate::new(200).set_body_json(nothing)).mount(&server).await;
+    let empty = json!({"status": "success", "data": {"resultType": "matrix", "result": []}});
+    Mock::given(any()).respond_with(ResponseTemplate::new(200).set_body_json(empty)).mount(&server).await;
     let url = format!("--prometheus-url={}", server.uri());
-    let wanted = ["deploy/web", "-n", "shop", "--set=app=limits.memory=150Mi", "--require-history=7d", &url];
-    let plan = desk.run(&[&["plan", "--exit-code"], &wanted[..]].concat());
+    let args = ["deploy/web", "-n", "shop", "--set=app=limits.memory=150Mi", "--require-history=7d", &url];
+    let plan = workdir.run(&[&["plan", "--exit-code"], &args[..]].concat());
     assert!(plan.code == Some(7) && plan.stdout.contains("usage is unknown"), "{plan:?}");
-    desk.run(&[&["rollout", "--yes"], &wanted[..]].concat()).refused(7, &["usage is unknown"]);
+    workdir.run(&[&["rollout", "--yes"], &args[..]].concat()).refused(7, &["usage is unknown"]);
     cluster.assert_untouched();
 }

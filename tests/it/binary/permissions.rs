@@ -7,7 +7,7 @@ use super::process::{Cluster, TestDir};
 const ROLLOUT: [&str; 6] = ["rollout", "deploy/web", "-n", "shop", "--yes", "--set=app=requests.cpu=150m"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn budgets_have_to_be_readable_where_containers_restart() {
+async fn a_resize_that_restarts_containers_requires_listing_pdbs() {
     let workdir = TestDir::new();
     let restarting = "image: a\n        resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]";
     let cluster = Cluster::with(&workdir, |web| web.replace("image: kapr.test/busybox:1", restarting)).await;

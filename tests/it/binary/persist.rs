@@ -36,7 +36,7 @@ async fn deploying_the_old_manifest_persists_the_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_says_before_and_after_what_new_pods_get() {
+async fn plan_and_summary_show_the_values_of_new_pods() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
@@ -78,9 +78,9 @@ async fn a_field_manager_that_flux_reverts_gets_a_warning() {
     let warning = "Warning: Flux reverts what field manager \"kubectl-mine\" writes to deployment/web";
     for (manager, is_warned) in [("kubectl-mine", true), ("kubectl-kapr", false), ("mine", false)] {
         let args = ["adopt", "deploy/web", "--yes", "--hold-timeout=1s", "--field-manager", manager, "--", "true"];
-        let ended = run(&args);
+        let adopted = run(&args);
         // `true` deploys nothing.
-        assert_eq!((ended.code, ended.stderr.contains(warning)), (Some(5), is_warned), "{ended:?}");
+        assert_eq!((adopted.code, adopted.stderr.contains(warning)), (Some(5), is_warned), "{adopted:?}");
     }
 }
 

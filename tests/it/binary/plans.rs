@@ -3,7 +3,7 @@
 use super::process::{Cluster, TestDir};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forgotten_percent_sign_and_a_full_node_are_seen_before_the_run() {
+async fn a_missing_percent_sign_and_a_full_node_are_reported_before_the_run() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
@@ -24,7 +24,7 @@ async fn a_forgotten_percent_sign_and_a_full_node_are_seen_before_the_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_that_a_rollout_refuses_stops_a_pipeline() {
+async fn plan_exit_code_distinguishes_a_refusal_from_a_change() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let code = |set: &str| workdir.run(&["plan", "deploy/web", "-n", "shop", "--exit-code", set]).code;
@@ -35,7 +35,7 @@ async fn a_plan_that_a_rollout_refuses_stops_a_pipeline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_several_containers_one_is_named() {
+async fn several_containers_require_a_name() {
     let workdir = TestDir::new();
     let second = "      containers:\n      - {name: log, image: kapr.test/busybox:1}\n";
     let cluster = Cluster::with(&workdir, |manifest| manifest.replace("      containers:\n", second)).await;
@@ -68,8 +68,8 @@ async fn a_plan_does_not_record_that_values_reached_the_template() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let run = |line: &str| {
-        let ended = workdir.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
-        assert_eq!(ended.code, Some(0), "{ended:?}");
+        let output = workdir.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
+        assert_eq!(output.code, Some(0), "{output:?}");
     };
     run("rollout --set requests.cpu=150m --persist=template --steps=100% --pause=0s --min-ready=0s -y");
     let deploy = r#"[{"op": "add", "path": "/spec/template/spec/containers/0/image", "value": "web:2"}]"#;

@@ -22,8 +22,8 @@ async fn defaulted_values_follow_a_resize_and_its_rollback() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir, "{limits: {memory: 256Mi}}").await;
     let run = |args: &[&str]| workdir.run(&[args, &["deploy/web", "-n", "shop"]].concat());
-    let with = |cpu: &str| json!({"limits": {"memory": "256Mi"}, "requests": {"cpu": cpu, "memory": "64Mi"}});
-    let assert_cpu = |cpu: &str| assert_eq!(pod_level_values(&cluster), vec![[with(cpu), with(cpu)]; 3]);
+    let resources = |cpu: &str| json!({"limits": {"memory": "256Mi"}, "requests": {"cpu": cpu, "memory": "64Mi"}});
+    let assert_cpu = |cpu: &str| assert_eq!(pod_level_values(&cluster), vec![[resources(cpu), resources(cpu)]; 3]);
     assert_cpu("100m");
 
     let planned = run(&["plan", "--set=app=requests.cpu=150m"]);

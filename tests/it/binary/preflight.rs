@@ -7,9 +7,9 @@ use serde_json::Value;
 use super::process::{Cluster, TestDir};
 
 fn run(workdir: &TestDir, line: &str) -> String {
-    let ended = workdir.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    ended.stdout
+    let output = workdir.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
+    assert_eq!(output.code, Some(0), "{output:?}");
+    output.stdout
 }
 
 fn plan(workdir: &TestDir, values: &str) -> Value {

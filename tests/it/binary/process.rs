@@ -51,23 +51,24 @@ impl TestDir {
     pub fn run(&self, args: &[&str]) -> CommandOutput {
         let mut child = self.command(args).spawn().unwrap();
         // Drain the pipes concurrently, because a full pipe would block the child.
-        let (out, err) = (read(child.stdout.take().unwrap()), read(child.stderr.take().unwrap()));
-        let end = Instant::now() + COMMAND_TIMEOUT;
-        let mut late = false;
-        while child.try_wait().unwrap().is_none() && !late {
+        let (out, err) =
+            (read_in_background(child.stdout.take().unwrap()), read_in_background(child.stderr.take().unwrap()));
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
+        let mut timed_out = false;
+        while child.try_wait().unwrap().is_none() && !timed_out {
             std::thread::sleep(Duration::from_millis(5));
-            late = Instant::now() > end;
+            timed_out = Instant::now() > deadline;
         }
-        if late {
+        if timed_out {
             child.kill().unwrap();
         }
         let code = child.wait().unwrap().code();
-        assert!(!late, "{args:?} still waited after {COMMAND_TIMEOUT:?}: {}", err.join().unwrap());
+        assert!(!timed_out, "{args:?} still waited after {COMMAND_TIMEOUT:?}: {}", err.join().unwrap());
         CommandOutput { code, stdout: out.join().unwrap(), stderr: err.join().unwrap() }
     }
 }
 
-fn read(mut stream: impl std::io::Read + Send + 'static) -> std::thread::JoinHandle<String> {
+fn read_in_background(mut stream: impl std::io::Read + Send + 'static) -> std::thread::JoinHandle<String> {
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
         stream.read_to_end(&mut bytes).unwrap();

@@ -23,27 +23,27 @@ spec:
       - {name: proxy, image: 'kapr.test/busybox:1', resources: {requests: {cpu: 50m}}}
 ";
 
-async fn two_runs(desk: &TestDir) -> Cluster {
-    let cluster = Cluster::start(desk).await;
+async fn two_runs(workdir: &TestDir) -> Cluster {
+    let cluster = Cluster::start(workdir).await;
     cluster.sandbox.apply_yaml(API).await.unwrap();
     let ready = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "api") == 2);
     assert!(ready.await.is_ok(), "the pods are ready");
     let runs = [("web", "--set=app=requests.cpu=150m"), ("api", "--set=app=requests.cpu=100m,requests.memory=512Mi")];
     for (name, values) in runs {
-        let ended = desk.run(&[&["rollout", "-n", "shop", &format!("deploy/{name}"), values], &QUICK[..]].concat());
-        assert_eq!(ended.code, Some(0), "{ended:?}");
+        let output = workdir.run(&[&["rollout", "-n", "shop", &format!("deploy/{name}"), values], &QUICK[..]].concat());
+        assert_eq!(output.code, Some(0), "{output:?}");
     }
     cluster
 }
 
-fn json(desk: &TestDir, args: &[&str]) -> Value {
-    let ended = desk.run(&[args, &["-n", "shop", "-o", "json"]].concat());
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    serde_json::from_str(&ended.stdout).unwrap()
+fn json(workdir: &TestDir, args: &[&str]) -> Value {
+    let output = workdir.run(&[args, &["-n", "shop", "-o", "json"]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
+    serde_json::from_str(&output.stdout).unwrap()
 }
 
 /// Requested millicores and MiB before and after the last run, summed independently of `report`.
-fn summed(history: &Value) -> [u64; 4] {
+fn request_totals(history: &Value) -> [u64; 4] {
     let amount = |values: &Value, key: &str| {
         let text = values["requests"][key].as_str()?;
         let digits = text.trim_end_matches(char::is_alphabetic).parse::<u64>().unwrap();
@@ -52,9 +52,9 @@ fn summed(history: &Value) -> [u64; 4] {
     let run = history["runs"].as_array().unwrap().last().unwrap();
     let mut sums = [0; 4];
     for before in run["before"].as_array().unwrap() {
-        for (name, had) in before["values"].as_object().unwrap() {
+        for (name, resources) in before["values"].as_object().unwrap() {
             for (at, key) in [(0, "cpu"), (2, "memory")] {
-                let old = amount(had, key).unwrap_or(0);
+                let old = amount(resources, key).unwrap_or(0);
                 let pods = before["pods"].as_u64().unwrap();
                 sums[at] += old * pods;
                 sums[at + 1] += amount(&run["target"][name], key).unwrap_or(old) * pods;
@@ -66,40 +66,41 @@ fn summed(history: &Value) -> [u64; 4] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn totals_are_the_sum_of_the_histories() {
-    let desk = TestDir::new();
-    let _cluster = two_runs(&desk).await;
-    let histories = ["deploy/web", "deploy/api"].map(|name| summed(&json(&desk, &["history", name])));
+    let workdir = TestDir::new();
+    let _cluster = two_runs(&workdir).await;
+    let histories = ["deploy/web", "deploy/api"].map(|name| request_totals(&json(&workdir, &["history", name])));
     // The scheduler also reserves the requests of the two proxy containers.
     let proxies = [100, 100, 0, 0];
     let want = [0, 1, 2, 3].map(|at| histories[0][at] + histories[1][at] + proxies[at]);
-    let report = json(&desk, &["report"]);
+    let report = json(&workdir, &["report"]);
     let change = &report["totals"]["change"];
     let cpu = |side: &str| change["cpuMillicores"][side].as_u64().unwrap();
     let memory = |side: &str| change["memoryBytes"][side].as_u64().unwrap() >> 20;
     assert_eq!([cpu("before"), cpu("after"), memory("before"), memory("after")], want);
     assert_eq!((&change["pods"], &report["totals"]["unknown"]), (&5.into(), &0.into()));
 
-    let page = desk.run(&["report", "deploy/web", "-n", "shop", "--cpu-price=25", "--currency=EUR"]);
+    let page = workdir.run(&["report", "deploy/web", "-n", "shop", "--cpu-price=25", "--currency=EUR"]);
     assert!(page.code == Some(0) && page.stdout.starts_with("<!doctype html>"), "{page:?}");
     // 3 pods, 50m more each.
-    for word in
+    for phrase in
         ["0.15 cores added", "3.75 EUR more", "kubectl kapr rollback deployment/web -n shop", "&#60;script&#62;"]
     {
-        assert!(page.stdout.contains(word), "no {word:?} in {}", page.stdout);
+        assert!(page.stdout.contains(phrase), "no {phrase:?} in {}", page.stdout);
     }
     assert_printable(&page.stdout);
-    let text = desk.run(&["report", "-A", "-o", "markdown"]);
+    let text = workdir.run(&["report", "-A", "-o", "markdown"]);
     assert!(text.stdout.contains("2 of 2 workloads have new values."), "{text:?}");
-    desk.run(&["report", "deploy/web", "-n", "shop", "--run=7"])
+    workdir
+        .run(&["report", "deploy/web", "-n", "shop", "--run=7"])
         .refused(7, &["deployment/web", "has no run 7; recorded runs: 1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_report_requests_get_clear_errors() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
     let refused =
-        |args: &[&str], code, words: &[&str]| desk.run(&[args, &["-n", "shop"]].concat()).refused(code, words);
+        |args: &[&str], code, expected: &[&str]| workdir.run(&[args, &["-n", "shop"]].concat()).refused(code, expected);
     refused(
         &["report", "deploy/web"],
         7,
@@ -113,9 +114,9 @@ async fn invalid_report_requests_get_clear_errors() {
     refused(&["report", "--currency=EUR"], 2, &["--cpu-price"]);
     refused(&["report", "--cpu-price=-1", "--currency=EUR"], 2, &["--cpu-price", "expected an amount of money"]);
     refused(&["report", "-o", "wide"], 2, &["\"wide\", allowed formats are: html,markdown,json,yaml"]);
-    let words = "unable to match a printer suitable for the output format \"markdown\", allowed formats are: table,wide,json,yaml";
+    let expected = "unable to match a printer suitable for the output format \"markdown\", allowed formats are: table,wide,json,yaml";
     for verb in ["history", "status", "plan", "rollout"] {
-        refused(&[verb, "deploy/web", "-o", "markdown"], 2, &[words]);
+        refused(&[verb, "deploy/web", "-o", "markdown"], 2, &[expected]);
     }
     cluster.assert_untouched();
 }

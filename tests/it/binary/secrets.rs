@@ -16,12 +16,12 @@ use crate::support::eventually::eventually;
 use crate::support::tls::TlsTerminator;
 
 /// Occurs in every secret in this file, and nowhere else.
-const MARK: &str = "hunter2";
+const SECRET_MARKER: &str = "hunter2";
 
 #[track_caller]
-fn assert_no_secret(ended: &CommandOutput) {
-    for text in [&ended.stdout, &ended.stderr] {
-        assert!(!text.contains(MARK), "{text}");
+fn assert_no_secret(output: &CommandOutput) {
+    for text in [&output.stdout, &output.stderr] {
+        assert!(!text.contains(SECRET_MARKER), "{text}");
         // The base64 forms that a header would carry.
         assert!(!text.contains("aHVudGVyMg") && !text.contains("h1bnRlcj"), "{text}");
     }
@@ -66,10 +66,10 @@ async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case
          containers: [{name: app, requests: {cpu: 150m}}]\n",
     );
     let rollout = ["rollout", "-f", "web.yaml", "--yes", "--pause=0s", "--min-ready=0s", "--steps=100%", "-v=9"];
-    let ended = workdir.run(&[&rollout[..], flags].concat());
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    assert!(ended.stderr.contains("PATCH https://"), "the requests are logged: {}", ended.stderr);
-    assert_no_secret(&ended);
+    let output = workdir.run(&[&rollout[..], flags].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
+    assert!(output.stderr.contains("PATCH https://"), "the requests are logged: {}", output.stderr);
+    assert_no_secret(&output);
     for verbosity in 0..=9 {
         let level = format!("-v={verbosity}");
         for line in [
@@ -82,9 +82,9 @@ async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case
             if verbosity > 0 && verbosity < 9 && line[0] != "status" {
                 continue;
             }
-            let ended = workdir.run(&[line, &[&level], flags].concat());
-            assert_eq!(ended.code, Some(0), "{ended:?}");
-            assert_no_secret(&ended);
+            let output = workdir.run(&[line, &[&level], flags].concat());
+            assert_eq!(output.code, Some(0), "{output:?}");
+            assert_no_secret(&output);
         }
     }
     assert_no_stored_secret(&cluster);
@@ -95,17 +95,17 @@ fn assert_no_stored_secret(cluster: &Cluster) {
     let view = cluster.sandbox.view();
     for plural in ["configmaps", "leases", "pods", "events"] {
         for object in view.list(plural, "shop") {
-            assert!(!unpacked(object).contains(MARK), "{object}");
+            assert!(!decompressed(object).contains(SECRET_MARKER), "{object}");
         }
     }
 }
 
 /// An object as text, including its decompressed `binaryData`.
-fn unpacked(object: &Value) -> String {
+fn decompressed(object: &Value) -> String {
     use base64::Engine as _;
     let mut text = object.to_string();
-    for packed in object["binaryData"].as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str()) {
-        let bytes = base64::engine::general_purpose::STANDARD.decode(packed).unwrap();
+    for encoded in object["binaryData"].as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str()) {
+        let bytes = base64::engine::general_purpose::STANDARD.decode(encoded).unwrap();
         std::io::Read::read_to_string(&mut flate2::read::GzDecoder::new(bytes.as_slice()), &mut text).unwrap();
     }
     text
@@ -113,29 +113,29 @@ fn unpacked(object: &Value) -> String {
 
 /// Invalid credentials, each with its secret where an error message might quote it.
 #[rstest]
-#[case::token_is_no_header("    token: \"hunter2\\ntoken\"\n")]
-#[case::key_is_no_base64("    client-certificate-data: hunter2!\n    client-key-data: hunter2!\n")]
-#[case::key_is_no_pem("    client-certificate-data: aHVudGVyMg==\n    client-key-data: aHVudGVyMg==\n")]
+#[case::token_is_not_a_header_value("    token: \"hunter2\\ntoken\"\n")]
+#[case::key_is_not_base64("    client-certificate-data: hunter2!\n    client-key-data: hunter2!\n")]
+#[case::key_is_not_pem("    client-certificate-data: aHVudGVyMg==\n    client-key-data: aHVudGVyMg==\n")]
 #[case::password_without_a_user("    password: hunter2\n")]
-#[case::user_is_a_text("    hunter2-token\n")]
+#[case::user_is_a_string("    hunter2-token\n")]
 #[case::token_is_a_list("    token: [hunter2]\n")]
 #[case::token_is_a_map("    token: {hunter2: x}\n")]
-#[case::no_yaml("    token: hunter2: x: y\n")]
+#[case::invalid_yaml("    token: hunter2: x: y\n")]
 #[case::unknown_alias("    token: *hunter2\n")]
-#[case::key_is_a_number("    client-key-data: {a: hunter2}\n")]
+#[case::key_is_a_map("    client-key-data: {a: hunter2}\n")]
 #[case::plugin_prints_something_else(&plugin("echo hunter2"))]
 #[case::plugin_prints_a_list(&plugin("echo '{\"status\":{\"token\":[\"hunter2\"]}}'"))]
-#[case::plugin_with_a_wrong_end(&plugin("echo '{\"status\":{\"token\":\"hunter2\",\"expirationTimestamp\":\"hunter2\"}}'"))]
+#[case::plugin_with_a_bad_expiry(&plugin("echo '{\"status\":{\"token\":\"hunter2\",\"expirationTimestamp\":\"hunter2\"}}'"))]
 #[case::plugin_with_a_wrong_certificate(&plugin("echo '{\"status\":{\"clientCertificateData\":\"hunter2\",\"clientKeyData\":\"hunter2\"}}'"))]
-fn a_login_that_fails_quotes_nothing(#[case] user: &str) {
+fn invalid_credentials_are_not_quoted_in_errors(#[case] user: &str) {
     let workdir = TestDir::new();
     workdir.put("config", config("server: 'https://127.0.0.1:1'", user));
     for verbosity in [0, 6, 9] {
         let level = format!("-v={verbosity}");
-        let ended = workdir.run(&["status", &level]);
-        assert!(matches!(ended.code, Some(1 | 2)), "{ended:?}");
-        assert!(ended.stderr.contains("error: "), "{}", ended.stderr);
-        assert_no_secret(&ended);
+        let output = workdir.run(&["status", &level]);
+        assert!(matches!(output.code, Some(1 | 2)), "{output:?}");
+        assert!(output.stderr.contains("error: "), "{}", output.stderr);
+        assert_no_secret(&output);
     }
 }
 
@@ -163,15 +163,15 @@ async fn printed_settings_have_no_secrets() {
     let _cluster = Cluster::start(&workdir).await;
     let settings = ["-n=shop", "--set=app=requests.cpu=150m", "--prometheus-url=http://ann:hunter2@127.0.0.1:1"];
     for line in [&["plan", "deploy/web", "-o=json"][..], &["job", "deploy/web"]] {
-        let ended = workdir.run(&[line, &settings[..]].concat());
-        assert_eq!(ended.code, Some(0), "{ended:?}");
-        assert!(ended.stdout.contains("127.0.0.1:1"), "{ended:?}");
-        assert_no_secret(&ended);
+        let output = workdir.run(&[line, &settings[..]].concat());
+        assert_eq!(output.code, Some(0), "{output:?}");
+        assert!(output.stdout.contains("127.0.0.1:1"), "{output:?}");
+        assert_no_secret(&output);
     }
 }
 
 /// Serves a recommendation behind basic authentication.
-async fn behind_a_login() -> MockServer {
+async fn basic_auth_server() -> MockServer {
     let recommendation = "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  \
         workload: {kind: Deployment, name: web}\n  containers: [{name: app, requests: {cpu: 150m}}]\n";
     let source = MockServer::start().await;
@@ -201,13 +201,13 @@ async fn prometheus_credentials_are_used_but_never_stored() {
     let address = cluster.served.address().to_string();
     workdir.put("config", config(&format!("server: 'http://{address}'"), BEARER));
     workdir.put("key", "hunter2-file\n");
-    let source = behind_a_login().await;
+    let source = basic_auth_server().await;
     let file = source.uri().replace("http://", "http://ann:hunter2@") + "/web.yaml?token=hunter2";
     let prometheus = format!("--prometheus-url=http://ann:hunter2-url@{address}/prometheus?token=hunter2-query");
     let run = |args: &[&str]| {
-        let ended = workdir.run(args);
-        assert_no_secret(&ended);
-        ended
+        let output = workdir.run(args);
+        assert_no_secret(&output);
+        output
     };
     scraped(&format!("http://{address}/prometheus")).await;
     let rollout: [&[&str]; 3] = [
@@ -215,12 +215,12 @@ async fn prometheus_credentials_are_used_but_never_stored() {
         &["--analyze=memory-headroom", "--lookback=4s", "--collection-lag=1s", &prometheus, "-v=9"],
         &["--prometheus-header=X-Api-Key=hunter2-header", "--prometheus-header-file=X-Other-Key=key"],
     ];
-    let ended = run(&rollout.concat());
-    assert_eq!(ended.code, Some(5), "{ended:?}");
+    let output = run(&rollout.concat());
+    assert_eq!(output.code, Some(5), "{output:?}");
     let warning = "the Prometheus password or token is not stored with the run; to read it from a file, use \
         --prometheus-user USER with --prometheus-password-file FILE, ";
-    assert!(ended.stderr.contains(warning), "{}", ended.stderr);
-    assert!(ended.stderr.contains("--prometheus-header-file X-Api-Key=FILE"), "{}", ended.stderr);
+    assert!(output.stderr.contains(warning), "{}", output.stderr);
+    assert!(output.stderr.contains("--prometheus-header-file X-Api-Key=FILE"), "{}", output.stderr);
 
     let resume = ["resume", "deploy/web", "--yes", "--timeout=1s"];
     let expected = ["its password or token was not stored with the run: pass --prometheus-user USER", "X-Api-Key=FILE"];
@@ -245,12 +245,12 @@ async fn prometheus_credentials_are_used_but_never_stored() {
         &["check", "--prometheus-url=http://ann:hunter2@127.0.0.1:1/x?token=hunter2", "-o", "json"],
         &["rollback", "deploy/web", "--yes", "-v=9"],
     ] {
-        let ended = run(line);
-        assert_eq!(ended.code, Some(0), "{ended:?}");
+        let output = run(line);
+        assert_eq!(output.code, Some(0), "{output:?}");
     }
     let mut proxied = workdir.command(&["check", "--prometheus-url=http://p.invalid", "-v=9"]);
     assert_no_secret(&proxied.env("HTTP_PROXY", "http://ann:hunter2@127.0.0.1:1").output().unwrap().into());
     let view = cluster.sandbox.view();
-    assert!(view.list("configmaps", "shop").iter().any(|object| unpacked(object).contains("REDACTED")));
+    assert!(view.list("configmaps", "shop").iter().any(|object| decompressed(object).contains("REDACTED")));
     assert_no_stored_secret(&cluster);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::process::{Cluster, CommandOutput, TestDir};
 
-/// `timeout` signals both the process and its process group.
+/// `timeout(1)` signals both the process and its process group, so two signals arrive at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_rapid_signals_stop_gracefully() {
     let workdir = TestDir::new();
@@ -20,10 +20,10 @@ async fn two_rapid_signals_stop_gracefully() {
     assert!(has_started.await.is_ok(), "the run has begun");
     let kill_twice = format!("kill -INT {0}; kill -TERM {0}", child.id());
     assert!(Command::new("sh").args(["-c", &kill_twice]).status().unwrap().success());
-    let ended = CommandOutput::from(child.wait_with_output().unwrap());
-    assert!(matches!(ended.code, Some(130 | 143)), "{ended:?}");
+    let output = CommandOutput::from(child.wait_with_output().unwrap());
+    assert!(matches!(output.code, Some(130 | 143)), "{output:?}");
     // A graceful stop prints a result and releases the lease.
-    assert!(ended.stdout.lines().last().unwrap().contains("\"outcome\":\"Interrupted\""), "{}", ended.stdout);
+    assert!(output.stdout.lines().last().unwrap().contains("\"outcome\":\"Interrupted\""), "{}", output.stdout);
     let view = cluster.sandbox.view();
     let holders = view.list("leases", "shop").into_iter().filter_map(|lease| lease["spec"]["holderIdentity"].as_str());
     assert!(holders.into_iter().all(str::is_empty), "the workload is held");

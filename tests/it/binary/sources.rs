@@ -76,22 +76,22 @@ async fn follow_supersedes_a_run_when_the_source_changes() {
     // The pause outlasts the test's timeout, so only the new recommendation can end it.
     let flags = ["--steps=1,100%", "--min-ready=0s", "--pause=1m", "--yes", "--follow", "-o", "json", "-n", "shop"];
     let child = workdir.command(&[&["rollout", "-f", "web.yaml"], &flags[..]].concat()).spawn().unwrap();
-    let at = |cpu: &'static str| {
+    let wait_for_cpu = |cpu: &'static str| {
         cluster.sandbox.wait_until(Duration::from_mins(1), move |view| {
             let pods = view.list("pods", "shop");
             pods.iter().any(|pod| pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"] == cpu)
         })
     };
-    assert!(at("150m").await.is_ok(), "the first step was made");
+    assert!(wait_for_cpu("150m").await.is_ok(), "the first step was made");
     workdir.put("web.yaml", "half: [writ");
     workdir.put("web.yaml", file("170m"));
-    assert!(at("170m").await.is_ok(), "the new recommendation was taken up");
+    assert!(wait_for_cpu("170m").await.is_ok(), "the new recommendation was taken up");
     let kill = std::process::Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap();
     assert!(kill.success());
-    let ended = super::process::CommandOutput::from(child.wait_with_output().unwrap());
-    assert_eq!(ended.code, Some(130), "{ended:?}");
-    assert!(ended.stdout.contains("superseding this run"), "{}", ended.stdout);
-    let started = ended.stdout.lines().filter(|line| line.contains("\"kind\":\"Started\"")).collect::<Vec<_>>();
-    assert_eq!(started.len(), 2, "{}", ended.stdout);
+    let output = super::process::CommandOutput::from(child.wait_with_output().unwrap());
+    assert_eq!(output.code, Some(130), "{output:?}");
+    assert!(output.stdout.contains("superseding this run"), "{}", output.stdout);
+    let started = output.stdout.lines().filter(|line| line.contains("\"kind\":\"Started\"")).collect::<Vec<_>>();
+    assert_eq!(started.len(), 2, "{}", output.stdout);
     assert!(started[1].contains("\"supersedes\":1"), "{}", started[1]);
 }

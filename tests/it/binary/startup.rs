@@ -4,14 +4,14 @@ use std::process::Command;
 
 use super::process::{Cluster, CommandOutput, TestDir};
 
-const CUT: &str = "deployment/web -n shop --set limits.memory=100Mi --steps=100% --pause=0s --min-ready=0s";
+const LOWER_LIMIT: &str = "deployment/web -n shop --set limits.memory=100Mi --steps=100% --pause=0s --min-ready=0s";
 
 fn kapr(workdir: &TestDir, line: &str) -> CommandOutput {
     workdir.run(&line.split(' ').collect::<Vec<_>>())
 }
 
 #[track_caller]
-fn assert_says(text: &str, phrases: &[&str]) {
+fn assert_contains(text: &str, phrases: &[&str]) {
     let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
     for phrase in phrases {
         assert!(unwrapped.contains(phrase), "no {phrase:?} in {text}");
@@ -23,15 +23,16 @@ async fn unsafe_modes_are_refused_before_any_write() {
     let workdir = TestDir::new();
     let cluster =
         Cluster::with(&workdir, |web| web.replace("replicas: 3", "replicas: 3\n  strategy: {type: Recreate}")).await;
-    kapr(&workdir, &format!("rollout {CUT} --verify-startup -y")).refused(7, &["Recreate", "--verify-startup=replace"]);
-    kapr(&workdir, &format!("rollout {CUT} --verify-startup=replace -y")).refused(7, &["--persist=adopt"]);
+    kapr(&workdir, &format!("rollout {LOWER_LIMIT} --verify-startup -y"))
+        .refused(7, &["Recreate", "--verify-startup=replace"]);
+    kapr(&workdir, &format!("rollout {LOWER_LIMIT} --verify-startup=replace -y")).refused(7, &["--persist=adopt"]);
     for fleet in ["", " --parallel=2"] {
-        let plan = kapr(&workdir, &format!("plan {CUT} --verify-startup --exit-code{fleet}"));
+        let plan = kapr(&workdir, &format!("plan {LOWER_LIMIT} --verify-startup --exit-code{fleet}"));
         assert_eq!(plan.code, Some(7));
-        assert_says(&plan.stdout, &["Recreate"]);
+        assert_contains(&plan.stdout, &["Recreate"]);
     }
-    let job = kapr(&workdir, &format!("job {CUT} --verify-startup=replace --persist=adopt"));
-    assert_says(&job.stdout, &["verifyStartup", "pods/eviction"]);
+    let job = kapr(&workdir, &format!("job {LOWER_LIMIT} --verify-startup=replace --persist=adopt"));
+    assert_contains(&job.stdout, &["verifyStartup", "pods/eviction"]);
     cluster.assert_untouched();
 }
 
@@ -39,12 +40,14 @@ async fn unsafe_modes_are_refused_before_any_write() {
 async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    for line in [format!("plan {CUT}"), format!("plan {CUT} --parallel=2"), format!("rollout {CUT} -y")] {
-        assert_says(&kapr(&workdir, &line).stdout, &["startup was not tested", "--verify-startup"]);
+    for line in
+        [format!("plan {LOWER_LIMIT}"), format!("plan {LOWER_LIMIT} --parallel=2"), format!("rollout {LOWER_LIMIT} -y")]
+    {
+        assert_contains(&kapr(&workdir, &line).stdout, &["startup was not tested", "--verify-startup"]);
     }
     let checks = ["resize applied: passed", "readiness: passed", "metrics: not checked", "startup: not checked"];
-    assert_says(&kapr(&workdir, "status deployment/web -n shop").stdout, &checks);
-    assert_says(&kapr(&workdir, "report deployment/web -n shop -o markdown").stdout, &checks);
+    assert_contains(&kapr(&workdir, "status deployment/web -n shop").stdout, &checks);
+    assert_contains(&kapr(&workdir, "report deployment/web -n shop -o markdown").stdout, &checks);
 
     let pod = cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap().to_owned();
     cluster.sandbox.oom_kill("shop", &pod);
@@ -52,18 +55,18 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
     for line in [
         "adopt deployment/web -n shop -y",
         "commit deployment/web -n shop -y",
-        &format!("rollout {CUT} --persist=pods -y"),
+        &format!("rollout {LOWER_LIMIT} --persist=pods -y"),
     ] {
         kapr(&workdir, line).refused(7, &[&pod, "OOMKilled", "kapr rollback", "--allow-unhealthy"]);
     }
     workdir.put("web.yaml", crate::runs::harness::WEB);
     for line in ["export deployment/web -n shop", "inject --proven -f web.yaml"] {
         let printed = kapr(&workdir, line);
-        assert_says(&printed.stdout, &["100Mi"]);
-        assert_says(&printed.stderr, &["Warning", &pod]);
+        assert_contains(&printed.stdout, &["100Mi"]);
+        assert_contains(&printed.stderr, &["Warning", &pod]);
     }
     let status = kapr(&workdir, "status deployment/web -n shop").stdout;
-    assert_says(&status, &["OOMKilled", "readiness: failed"]);
+    assert_contains(&status, &["OOMKilled", "readiness: failed"]);
     assert!(!status.contains('✔') && !status.contains("kapr adopt"), "{status}");
     assert_eq!(kapr(&workdir, "adopt deployment/web -n shop -y --allow-unhealthy").code, Some(0));
 }
@@ -72,12 +75,12 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
 async fn a_requested_check_is_never_skipped_silently() {
     let workdir = TestDir::new();
     let _cluster = Cluster::start(&workdir).await;
-    let interrupted = kapr(&workdir, &format!("rollout {CUT} --steps=1,100% --pause=10m --timeout=5s -y"));
+    let interrupted = kapr(&workdir, &format!("rollout {LOWER_LIMIT} --steps=1,100% --pause=10m --timeout=5s -y"));
     assert_eq!(interrupted.code, Some(5), "{interrupted:?}");
-    let checked = format!("rollout {CUT} --verify-startup -y");
+    let checked = format!("rollout {LOWER_LIMIT} --verify-startup -y");
     kapr(&workdir, &checked).refused(7, &["was started without --verify-startup", "kapr rollback"]);
 
     assert_eq!(kapr(&workdir, "rollback deployment/web -n shop -y").code, Some(0));
-    assert_says(&kapr(&workdir, &checked).stdout, &["startup: passed"]);
-    assert_says(&kapr(&workdir, &checked).stderr, &["was not repeated", "kapr adopt"]);
+    assert_contains(&kapr(&workdir, &checked).stdout, &["startup: passed"]);
+    assert_contains(&kapr(&workdir, &checked).stderr, &["was not repeated", "kapr adopt"]);
 }

@@ -4,49 +4,49 @@ use super::process::{Cluster, CommandOutput, TestDir};
 
 /// Asserts success and returns stdout.
 #[track_caller]
-fn done(ended: CommandOutput) -> String {
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    ended.stdout
+fn stdout_of(output: CommandOutput) -> String {
+    assert_eq!(output.code, Some(0), "{output:?}");
+    output.stdout
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_style_commands_inspect_a_run() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let run = |line: &str| desk.run(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat());
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let run = |line: &str| workdir.run(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat());
     assert_eq!(run("rollout deploy/web --set=requests.cpu=500 --yes").code, Some(3));
 
-    assert_eq!(done(run("rollout status deploy/web -o name")), "deployment.apps/web\n");
-    assert_eq!(done(run("status deploy/web -o jsonpath={.workload.name}")), "web");
-    assert!(done(run("history deploy/web")).contains("Failed   cpu 100m→500  "));
-    let all = done(run("history"));
+    assert_eq!(stdout_of(run("rollout status deploy/web -o name")), "deployment.apps/web\n");
+    assert_eq!(stdout_of(run("status deploy/web -o jsonpath={.workload.name}")), "web");
+    assert!(stdout_of(run("history deploy/web")).contains("Failed   cpu 100m→500  "));
+    let all = stdout_of(run("history"));
     assert!(all.starts_with("WORKLOAD        RUN  ") && all.contains("\ndeployment/web  1    "), "{all}");
     for list in ["status", "history", "history deploy/web", "denied deploy/web", "evict deploy/web --dry-run=client"] {
-        let (with_header, without) = (done(run(list)), done(run(&format!("{list} --no-headers"))));
+        let (with_header, without) = (stdout_of(run(list)), stdout_of(run(&format!("{list} --no-headers"))));
         assert_eq!(without.lines().count() + 1, with_header.lines().count(), "{list}: {without}");
     }
-    assert!(done(run("plan deploy/web -v 2 --requests=cpu=250m")).contains("app: requests.cpu 100m → 250m"));
-    assert_eq!(done(run("history -o jsonpath={.items[*].run}")), "1");
+    assert!(stdout_of(run("plan deploy/web -v 2 --requests=cpu=250m")).contains("app: requests.cpu 100m → 250m"));
+    assert_eq!(stdout_of(run("history -o jsonpath={.items[*].run}")), "1");
 
     let choices = run("allow deploy/web");
     assert_eq!(choices.code, Some(2), "nothing is allowed yet: {choices:?}");
     assert!(choices.stdout.contains("cpu 100m→500") && choices.stderr.contains("kubectl kapr allow deployment/web "));
     let revision = choices.stdout.lines().nth(1).and_then(|line| line.split(' ').next()).unwrap();
-    done(run(&format!("allow deploy/web {revision}")));
+    stdout_of(run(&format!("allow deploy/web {revision}")));
     assert!(run("allow deploy/web").stderr.contains("no revision is denied on deployment/web"));
 
-    let elsewhere = desk.run(&["status", "deploy/web", "-n", "nowhere"]);
+    let elsewhere = workdir.run(&["status", "deploy/web", "-n", "nowhere"]);
     elsewhere.refused(7, &["there is no namespace nowhere", "kubectl get namespaces"]);
-    assert!(done(run("check -o yaml")).contains("kind: Check\n"));
+    assert!(stdout_of(run("check -o yaml")).contains("kind: Check\n"));
     run("rollout deploy/web --set=requests.cpu=1 -o yaml").refused(2, &["allowed formats are: table,wide,json\n"]);
     drop(cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_emit_events_on_the_workload() {
-    let desk = TestDir::new();
-    let cluster = Cluster::start(&desk).await;
-    let run = |line: &str| desk.run(&format!("{line} deploy/web -n shop --yes").split(' ').collect::<Vec<_>>()).code;
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let run = |line: &str| workdir.run(&format!("{line} deploy/web -n shop --yes").split(' ').collect::<Vec<_>>()).code;
     assert_eq!(run("rollout --requests=cpu=150m --steps=1,100% --pause=manual --min-ready=0s"), Some(9));
     assert_eq!([run("resume"), run("adopt"), run("rollout --requests=cpu=500")], [Some(0), Some(0), Some(3)]);
     let view = cluster.sandbox.view();
@@ -69,10 +69,10 @@ mod embedded {
     use super::super::process::TestDir;
 
     /// Waits for `words` on stderr, runs `meanwhile`, then sends SIGINT. Returns stderr and the exit code.
-    fn interrupted(mut child: Child, words: &str, meanwhile: impl FnOnce()) -> (String, Option<i32>) {
+    fn interrupted(mut child: Child, marker: &str, meanwhile: impl FnOnce()) -> (String, Option<i32>) {
         let (mut output, mut stderr) = (String::new(), BufReader::new(child.stderr.take().unwrap()));
-        while !output.contains(words) {
-            assert!(stderr.read_line(&mut output).unwrap() > 0, "it ended without {words:?}: {output}");
+        while !output.contains(marker) {
+            assert!(stderr.read_line(&mut output).unwrap() > 0, "it ended without {marker:?}: {output}");
         }
         meanwhile();
         let id = child.id().to_string();
@@ -83,8 +83,8 @@ mod embedded {
 
     #[test]
     fn an_interrupted_demo_suggests_no_resume() {
-        let desk = TestDir::new();
-        let (output, code) = interrupted(desk.command(&["demo"]).spawn().unwrap(), "run 1", || ());
+        let workdir = TestDir::new();
+        let (output, code) = interrupted(workdir.command(&["demo"]).spawn().unwrap(), "run 1", || ());
         let (_, last) = output.split_once("run 1").unwrap();
         assert!(last.contains("the embedded cluster was part of this process and is gone"), "{output}");
         assert!(!last.contains("kubectl kapr") && code == Some(130), "{code:?} {output}");
@@ -92,10 +92,10 @@ mod embedded {
 
     #[test]
     fn a_sandbox_starts_with_a_workload_and_usage_hints() {
-        let desk = TestDir::new();
-        let sandbox = desk.command(&["sandbox", "--write-kubeconfig", "config"]).spawn().unwrap();
+        let workdir = TestDir::new();
+        let sandbox = workdir.command(&["sandbox", "--write-kubeconfig", "config"]).spawn().unwrap();
         let (output, code) = interrupted(sandbox, "kubectl kapr rollout deployment/web", || {
-            let planned = desk.run(&["plan", "deployment/web", "-n", "shop", "--set", "requests.cpu=250m"]);
+            let planned = workdir.run(&["plan", "deployment/web", "-n", "shop", "--set", "requests.cpu=250m"]);
             assert!(planned.stdout.ends_with("8 to change, 0 at target, 0 refused\n"), "{planned:?}");
         });
         assert!(output.contains("\n    export KUBECONFIG=config\n") && code == Some(0), "{code:?} {output}");

@@ -8,7 +8,7 @@ use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::status::history::history_entries;
 use crate::render::record_fixtures::{self, RecordBuilder};
 
-fn story() -> RecordBuilder {
+fn record_with_every_outcome() -> RecordBuilder {
     let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
     record_fixtures::failed(&mut builder, &pods[..2]);
     builder.advance(7200);
@@ -40,7 +40,7 @@ fn story() -> RecordBuilder {
 #[case("140", false, 140)]
 #[case("wide", true, 80)]
 fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
-    let builder = story();
+    let builder = record_with_every_outcome();
     let now = record_fixtures::at(builder.now);
     let text = table(&history_entries(&builder.record, &record_fixtures::held(), now), wide, columns, now);
     if !wide {
@@ -51,7 +51,7 @@ fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
 
 #[test]
 fn the_runs_of_a_namespace_name_their_workload() {
-    let builder = story();
+    let builder = record_with_every_outcome();
     let now = record_fixtures::at(builder.now);
     let entries = history_entries(&builder.record, &record_fixtures::held(), now);
     let all = entries.into_iter().rev().map(|entry| (record_fixtures::reference(), entry)).collect::<Vec<_>>();
@@ -66,7 +66,7 @@ fn the_runs_of_a_namespace_name_their_workload() {
 #[case("incomplete", 2)]
 #[case("going_on", 3)]
 fn details(#[case] name: &str, #[case] at: usize) {
-    let builder = story();
+    let builder = record_with_every_outcome();
     let now = record_fixtures::at(builder.now);
     let entries = history_entries(&builder.record, &record_fixtures::held(), now);
     let text = detail(&record_fixtures::reference(), &entries[at], &builder.record, 80, now);
@@ -76,7 +76,7 @@ fn details(#[case] name: &str, #[case] at: usize) {
 
 #[test]
 fn every_takeover_is_listed() {
-    let mut builder = story();
+    let mut builder = record_with_every_outcome();
     for by in ["ana@laptop", "bob@desk", "bob@desk", "ana@laptop"] {
         builder.advance(60);
         builder.write_as(by, vec![crate::core::journal::Entry::Resumed]);
@@ -88,8 +88,9 @@ fn every_takeover_is_listed() {
     let now = record_fixtures::at(builder.now);
     let entries = history_entries(&builder.record, &record_fixtures::held(), now);
     let text = detail(&record_fixtures::reference(), &entries[3], &builder.record, 80, now);
-    let at = |back: u64| text::time(record_fixtures::at(builder.now - back));
-    let names = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)].map(|(by, back)| format!("{by}, {}", at(back)));
+    let at = |seconds_ago: u64| text::time(record_fixtures::at(builder.now - seconds_ago));
+    let names = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)]
+        .map(|(by, seconds_ago)| format!("{by}, {}", at(seconds_ago)));
     let lines = text.lines().skip_while(|line| !line.starts_with("taken over")).take(4).collect::<Vec<_>>();
     for (line, name) in lines.iter().zip(&names) {
         assert!(line.ends_with(name), "{line:?} should name {name:?}\n{text}");
@@ -99,7 +100,7 @@ fn every_takeover_is_listed() {
 
 #[test]
 fn the_deny_list() {
-    let builder = story();
+    let builder = record_with_every_outcome();
     let text = denied_table(&builder.record, false, 80, record_fixtures::at(builder.now));
     record_fixtures::assert_fits(&text, 80);
     insta::assert_snapshot!("denied_80", text);
@@ -109,7 +110,7 @@ fn the_deny_list() {
 
 #[test]
 fn an_active_run_has_no_ending_in_json() {
-    let builder = story();
+    let builder = record_with_every_outcome();
     let now = record_fixtures::at(builder.now);
     let json = json(
         None,

@@ -15,21 +15,21 @@ fn listed(name: &str, record: Result<Record, String>, holder: LeaseHolder) -> St
 
 #[test]
 fn every_record_has_a_row() {
-    let (working, _) = record_fixtures::deferred(500, record_fixtures::ONE);
+    let (active, _) = record_fixtures::deferred(500, record_fixtures::ONE);
     let mut failed = RecordBuilder::new();
     record_fixtures::failed(&mut failed, &record_fixtures::pods(2));
-    let now = record_fixtures::at(working.now);
+    let now = record_fixtures::at(active.now);
     let all = [
-        listed("payments", Ok(working.record), record_fixtures::held()),
+        listed("payments", Ok(active.record), record_fixtures::held()),
         listed("front", Ok(failed.record), LeaseHolder::Vacant),
         listed("cart", Err("invalid gzip header\x1b[2J".into()), LeaseHolder::Vacant),
         listed("fresh", Ok(Record::default()), LeaseHolder::Vacant),
     ];
-    let (narrow, broad) = (table(&all, false, false, 80, now), table(&all, true, false, 80, now));
-    record_fixtures::assert_fits(&narrow, 80);
-    record_fixtures::assert_fits(&broad, 80);
-    insta::assert_snapshot!("status_list_80", narrow);
-    insta::assert_snapshot!("status_list_all_80", broad);
+    let (one_namespace, all_namespaces) = (table(&all, false, false, 80, now), table(&all, true, false, 80, now));
+    record_fixtures::assert_fits(&one_namespace, 80);
+    record_fixtures::assert_fits(&all_namespaces, 80);
+    insta::assert_snapshot!("status_list_80", one_namespace);
+    insta::assert_snapshot!("status_list_all_80", all_namespaces);
     insta::assert_snapshot!("status_list_wide", table(&all, true, true, 80, now));
     let json = json(&all);
     assert_eq!(json["items"][0]["run"]["state"], "Stepping");

@@ -67,7 +67,7 @@ fn a_validated_run_is_shown_as_not_persisted() {
 #[test]
 fn a_rollback_that_is_incomplete_is_finished_first() {
     let cause = || Cause::Requested { by: "ana@laptop".into() };
-    let next = |ending: RunOutcome| {
+    let next_verbs_after = |outcome: RunOutcome| {
         let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(3));
         builder.start('3', record_fixtures::TWO, 3, None);
         builder.step(0, &pods, 3);
@@ -78,13 +78,13 @@ fn a_rollback_that_is_incomplete_is_finished_first() {
         builder.start('4', record_fixtures::ONE, 3, None);
         builder.select(0, &pods);
         builder.write(vec![Entry::RollbackStarted { cause: cause(), is_abort: false }]);
-        builder.end(ending, &[]);
+        builder.end(outcome, &[]);
         let status =
             record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, record_fixtures::at(builder.now));
         verbs(&status, status.record.run.as_ref().unwrap())
     };
-    assert_eq!(next(RunOutcome::RolledBack { cause: cause() }), ["adopt", "history"]);
-    assert_eq!(next(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback"]);
+    assert_eq!(next_verbs_after(RunOutcome::RolledBack { cause: cause() }), ["adopt", "history"]);
+    assert_eq!(next_verbs_after(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback"]);
 }
 
 #[test]
