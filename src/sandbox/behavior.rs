@@ -15,19 +15,19 @@ pub const ANNOTATION_PREFIX: &str = "sandbox.kapr.dev/";
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent annotation")]
 pub struct Behaviour {
-    /// From binding to running containers (`start-delay`).
+    /// Time from binding to running containers (`start-delay`).
     pub start_delay: Duration,
-    /// From running to ready (`ready-delay`).
+    /// Time from running to ready (`ready-delay`).
     pub ready_delay: Duration,
-    /// From deletion to container exit, at most the grace period (`stop-delay`).
+    /// Time from deletion to container exit, at most the grace period (`stop-delay`).
     pub stop_delay: Duration,
-    /// From a resize in the API to the kubelet's first status (`resize-delay`).
+    /// Time from a resize in the API to the kubelet's first status (`resize-delay`).
     pub resize_delay: Duration,
-    /// From the kubelet's first status to actuation (`actuation-delay`).
+    /// Time from the kubelet's first status to actuation (`actuation-delay`).
     pub actuation_delay: Duration,
-    /// From container exit to restart, for a resize with `RestartContainer` (`restart-delay`).
+    /// Time from container exit to restart, for a resize with `RestartContainer` (`restart-delay`).
     pub restart_delay: Duration,
-    /// From a failed actuation to the reason `Error` in the status (`error-delay`).
+    /// Time from a failed actuation to the reason `Error` in the status (`error-delay`).
     pub error_delay: Duration,
     /// Retry interval of a failed actuation (`retry-period`).
     pub retry_period: Duration,
@@ -39,11 +39,11 @@ pub struct Behaviour {
     pub cpu_granted: Option<i64>,
     /// HTTP requests per second that each container serves (`request-rate`).
     pub request_rate: u32,
-    /// With a lower memory limit, child processes are OOM-killed and some requests fail; in bytes (`child-memory`).
+    /// A memory limit below this many bytes OOM-kills child processes and fails some requests (`child-memory`).
     pub child_memory: Option<i64>,
-    /// With a lower memory limit, the container is OOM-killed while starting; in bytes (`startup-memory`).
+    /// A memory limit below this many bytes OOM-kills the container while it starts (`startup-memory`).
     pub startup_memory: Option<i64>,
-    /// With a lower CPU limit, the container never finishes starting; in millicores (`startup-cpu`).
+    /// With a CPU limit below this many millicores, the container never finishes starting (`startup-cpu`).
     pub startup_cpu: Option<i64>,
     /// New pods stay in `ImagePullBackOff` (`image-pull-fails`).
     pub image_pull_fails: bool,
@@ -53,11 +53,11 @@ pub struct Behaviour {
     pub history: Duration,
     /// Prometheus does not scrape the pod (`unscraped`).
     pub unscraped: bool,
-    /// The kubelet admits a resize and never actuates it (`never_actuates`).
+    /// The kubelet admits a resize and never actuates it (`stubborn`).
     pub never_actuates: bool,
     /// The kubelet reports admission and actuation in one status update, as it does under load (`coalesces`).
     pub coalesces: bool,
-    /// The kubelet ignores spec changes (`ignores_updates`).
+    /// The kubelet ignores spec changes (`deaf`).
     pub ignores_updates: bool,
     /// The containers crash this long after a resize, repeatedly, until their initial resources are restored
     /// (`crash-after-resize`).
@@ -113,10 +113,10 @@ impl Default for Behaviour {
 }
 
 impl Behaviour {
-    fn annotate(&mut self, name: &str, text: &str) {
+    fn apply_annotation(&mut self, name: &str, text: &str) {
         let time = || text.parse::<humantime::Duration>().ok().map(Duration::from);
         let set = |field: &mut Duration| *field = time().unwrap_or(*field);
-        let yes = text == "true";
+        let enabled = text == "true";
         match name {
             "start-delay" => set(&mut self.start_delay),
             "ready-delay" => set(&mut self.ready_delay),
@@ -133,20 +133,20 @@ impl Behaviour {
             "child-memory" => self.child_memory = quantity::units(text),
             "startup-memory" => self.startup_memory = quantity::units(text),
             "startup-cpu" => self.startup_cpu = quantity::millis(text),
-            "image-pull-fails" => self.image_pull_fails = yes,
+            "image-pull-fails" => self.image_pull_fails = enabled,
             "metrics-lag" => set(&mut self.metrics_lag),
             "history" => set(&mut self.history),
-            "unscraped" => self.unscraped = yes,
-            "stubborn" => self.never_actuates = yes,
-            "coalesces" => self.coalesces = yes,
-            "deaf" => self.ignores_updates = yes,
+            "unscraped" => self.unscraped = enabled,
+            "stubborn" => self.never_actuates = enabled,
+            "coalesces" => self.coalesces = enabled,
+            "deaf" => self.ignores_updates = enabled,
             "crash-after-resize" => self.crash_after_resize = time(),
             "oom-after-resize" => self.oom_after_resize = time(),
-            "unready-after-resize" => self.unready_after_resize = yes,
-            "never-ready" => self.never_ready = yes,
-            "diverges" => self.diverges = yes,
+            "unready-after-resize" => self.unready_after_resize = enabled,
+            "never-ready" => self.never_ready = enabled,
+            "diverges" => self.diverges = enabled,
             "cpu-floor" => self.cpu_floor = quantity::millis(text),
-            "static-cpu" => self.static_cpu = yes,
+            "static-cpu" => self.static_cpu = enabled,
             _ => {}
         }
     }
@@ -191,7 +191,7 @@ impl Rules {
         }
         for (key, value) in metadata["annotations"].as_object().into_iter().flatten() {
             if let (Some(name), Some(text)) = (key.strip_prefix(ANNOTATION_PREFIX), value.as_str()) {
-                behaviour.annotate(name, text);
+                behaviour.apply_annotation(name, text);
             }
         }
         behaviour

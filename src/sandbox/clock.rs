@@ -27,15 +27,15 @@ impl Clock {
 
     /// The current time in whole seconds, as object timestamps store it.
     pub(super) fn stamp(&self) -> String {
-        seconds(self.wall())
+        format_whole_seconds(self.wall())
     }
 
     pub(super) fn stamp_in(&self, wait: Duration) -> String {
-        seconds(self.wall() + wait)
+        format_whole_seconds(self.wall() + wait)
     }
 }
 
-fn seconds(at: Timestamp) -> String {
+fn format_whole_seconds(at: Timestamp) -> String {
     Timestamp::from_second(at.as_second()).unwrap_or(at).to_string()
 }
 
@@ -103,9 +103,9 @@ mod tests {
 
     #[test]
     fn identifiers_repeat_with_the_seed_and_have_the_form_of_a_uuid() {
-        let (mut first, mut two) = (Ids::new(7), Ids::new(7));
+        let (mut first, mut second) = (Ids::new(7), Ids::new(7));
         let uid = first.uid();
-        assert_eq!(uid, two.uid());
+        assert_eq!(uid, second.uid());
         assert_ne!(uid, first.uid());
         let parts: Vec<usize> = uid.split('-').map(str::len).collect();
         assert_eq!(parts, [8, 4, 4, 4, 12]);

@@ -45,7 +45,7 @@ use self::apiserver::service::Shared;
 pub struct Version {
     /// Determines the sandbox's behavior.
     pub minor: u32,
-    /// Only displayed.
+    /// Reported, but has no effect on behavior.
     pub patch: u32,
 }
 
@@ -149,7 +149,8 @@ impl std::fmt::Debug for Sandbox {
 }
 
 impl Sandbox {
-    /// Starts a cluster with the namespaces `default`, `kube-system` and its nodes. Needs a tokio runtime with time.
+    /// Starts a cluster with the configured nodes and the namespaces `default` and `kube-system`. Requires a tokio
+    /// runtime with timers enabled.
     #[expect(clippy::unused_async, reason = "signals that a tokio runtime is required")]
     pub async fn start(config: SandboxConfig) -> Self {
         let (nodes, minor, patch) = (config.nodes.clone(), config.version.minor, config.version.patch);
@@ -222,9 +223,9 @@ impl Sandbox {
             .ok_or_else(|| StatusError::new(404, "NotFound", format!("the sandbox does not serve {kind} of {api}")))?;
         let base = if kind.group.is_empty() { "/api".to_owned() } else { format!("/apis/{}", kind.group) };
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
-        let place = if kind.namespaced { format!("/namespaces/{namespace}") } else { String::new() };
+        let scope = if kind.namespaced { format!("/namespaces/{namespace}") } else { String::new() };
         let name = text(&object["metadata"]["name"]);
-        let path = format!("{base}/{}{place}/{}/{name}?fieldManager=sandbox", kind.version, kind.plural);
+        let path = format!("{base}/{}{scope}/{}/{name}?fieldManager=sandbox", kind.version, kind.plural);
         self.request("PATCH", &path, "application/apply-patch+yaml", object.to_string().into()).await
     }
 
@@ -322,8 +323,9 @@ impl Sandbox {
     pub fn oom_kill(&self, namespace: &str, pod: &str) {
         self.shared.world(|state| {
             let key = (namespace.to_owned(), pod.to_owned());
-            let run = state.kubelets.pods.values().find(|run| run.key == key && run.started);
-            if let Some((uid, epoch)) = run.map(|run| (run.uid.clone(), run.epoch)) {
+            let kubelet_pod =
+                state.kubelets.pods.values().find(|kubelet_pod| kubelet_pod.key == key && kubelet_pod.started);
+            if let Some((uid, epoch)) = kubelet_pod.map(|kubelet_pod| (kubelet_pod.uid.clone(), kubelet_pod.epoch)) {
                 kubelet::faults::crash(state, &uid, epoch, true);
             }
         });

@@ -68,26 +68,27 @@ pub(super) fn same(a: &Value, b: &Value) -> bool {
     })
 }
 
-/// Containers that run for the pod's whole life: sidecars first, then the containers.
+/// The sidecars, then the regular containers. The flag is `true` for a sidecar.
 pub(super) fn long_running(spec: &Value) -> impl Iterator<Item = (&Value, bool)> {
     let list = |field: &str| spec[field].as_array().into_iter().flatten();
     let sidecars = list("initContainers").filter(|c| c["restartPolicy"] == "Always").map(|c| (c, true));
     sidecars.chain(list("containers").map(|c| (c, false)))
 }
 
-/// The sum of the long-running containers, or an ordinary init container with the sidecars before it if that is larger.
+/// The aggregate container requests or limits: the sum over the long-running containers, or the peak during
+/// initialization (an init container plus the sidecars before it) if that is larger.
 pub(super) fn aggregate(spec: &Value, section: &str) -> Amounts {
-    let (mut sidecars, mut starting) = (Amounts::default(), Amounts::default());
+    let (mut sidecars, mut init_peak) = (Amounts::default(), Amounts::default());
     for container in spec["initContainers"].as_array().into_iter().flatten() {
-        let with = sidecars.plus(amounts(&container["resources"], section));
+        let with_sidecars = sidecars.plus(amounts(&container["resources"], section));
         if container["restartPolicy"] == "Always" {
-            sidecars = with;
+            sidecars = with_sidecars;
         }
-        starting = starting.max(with);
+        init_peak = init_peak.max(with_sidecars);
     }
     let containers = spec["containers"].as_array().into_iter().flatten();
     let running = containers.map(|c| amounts(&c["resources"], section)).fold(sidecars, Amounts::plus);
-    running.max(starting)
+    running.max(init_peak)
 }
 
 /// The pod-level requests where set, else `otherwise`.
@@ -108,10 +109,10 @@ pub(super) fn qos(spec: &Value) -> &'static str {
     let (mut any, mut guaranteed) = (false, true);
     let containers = ["containers", "initContainers"].into_iter().filter_map(|field| spec[field].as_array()).flatten();
     let pod_level = Some(spec).filter(|spec| pod_resources::is_set(spec));
-    for holder in pod_level.into_iter().chain(containers.filter(|_| pod_level.is_none())) {
+    for pod_or_container in pod_level.into_iter().chain(containers.filter(|_| pod_level.is_none())) {
         for resource in ["cpu", "memory"] {
-            let request = amount(&holder["resources"], "requests", resource).filter(|a| *a > 0);
-            let limit = amount(&holder["resources"], "limits", resource).filter(|a| *a > 0);
+            let request = amount(&pod_or_container["resources"], "requests", resource).filter(|a| *a > 0);
+            let limit = amount(&pod_or_container["resources"], "limits", resource).filter(|a| *a > 0);
             any |= request.is_some() || limit.is_some();
             guaranteed &= limit.is_some() && request == limit;
         }
@@ -134,7 +135,7 @@ pub(super) fn normalise(spec: &mut Value) -> Result<(), String> {
                     resources["requests"][key] = value;
                 }
             }
-            trim(resources);
+            remove_empty_sections(resources);
         }
     }
     Ok(())
@@ -143,20 +144,20 @@ pub(super) fn normalise(spec: &mut Value) -> Result<(), String> {
 /// Canonicalizes every quantity in a pod spec. The error is the invalid text.
 pub(super) fn canonical(spec: &mut Value) -> Result<(), String> {
     if spec["resources"].is_object() {
-        normalise_block(&mut spec["resources"])?;
+        canonicalize_resources(&mut spec["resources"])?;
     }
     for field in ["containers", "initContainers"] {
         for container in spec[field].as_array_mut().into_iter().flatten() {
             if container.get("resources").is_none_or(Value::is_null) {
                 container["resources"] = json!({});
             }
-            normalise_block(&mut container["resources"])?;
+            canonicalize_resources(&mut container["resources"])?;
         }
     }
     Ok(())
 }
 
-fn normalise_block(resources: &mut Value) -> Result<(), String> {
+fn canonicalize_resources(resources: &mut Value) -> Result<(), String> {
     for section in ["requests", "limits"] {
         let Some(map) = resources.get_mut(section).and_then(Value::as_object_mut) else { continue };
         for value in map.values_mut() {
@@ -164,11 +165,11 @@ fn normalise_block(resources: &mut Value) -> Result<(), String> {
             *value = quantity::canonical(&text).ok_or(text)?.into();
         }
     }
-    trim(resources);
+    remove_empty_sections(resources);
     Ok(())
 }
 
-fn trim(resources: &mut Value) {
+fn remove_empty_sections(resources: &mut Value) {
     if let Some(map) = resources.as_object_mut() {
         map.retain(|_, v| !v.is_null() && v.as_object().is_none_or(|m| !m.is_empty()));
     }

@@ -61,6 +61,7 @@ pub(crate) struct SandboxState {
     pub kubelets: Kubelets,
     pub meters: super::prometheus::cadvisor::Meters,
     pub prometheus: super::prometheus::PrometheusConfig,
+    /// Pod counts by controller UID.
     pub tallies: BTreeMap<String, OwnedPodCounts>,
     /// When the eviction controller saw each pod terminate, by UID.
     pub terminated_at: BTreeMap<String, Instant>,
@@ -68,7 +69,7 @@ pub(crate) struct SandboxState {
     pub last_evict_attempt: BTreeMap<String, Instant>,
     pub policies: super::admission::policies::Policies,
     pub observer: Option<super::Observer>,
-    owned: BTreeMap<String, BTreeSet<StorageRef>>,
+    dependents_by_owner: BTreeMap<String, BTreeSet<StorageRef>>,
     timers: BTreeMap<(Instant, u64), Timer>,
     timer_count: u64,
     queue: VecDeque<Work>,
@@ -96,7 +97,7 @@ impl SandboxState {
             last_evict_attempt: BTreeMap::new(),
             policies: super::admission::policies::Policies::default(),
             observer: None,
-            owned: BTreeMap::new(),
+            dependents_by_owner: BTreeMap::new(),
             timers: BTreeMap::new(),
             timer_count: 0,
             queue: VecDeque::new(),
@@ -119,15 +120,15 @@ impl SandboxState {
     pub(super) fn put(&mut self, kind: &'static Kind, object: Value) -> Arc<Value> {
         let (namespace, name) = key_of(&object);
         let (after, before) = self.store.put(kind.id, &namespace, &name, object);
-        self.changed(kind, before.as_deref(), Some(&after));
+        self.on_change(kind, before.as_deref(), Some(&after));
         after
     }
 
     /// Removes an object from storage.
     pub(super) fn remove(&mut self, kind: &'static Kind, key: &Key) -> Option<Arc<Value>> {
         let last = self.store.remove(kind.id, &key.0, &key.1)?;
-        self.changed(kind, Some(&last), None);
-        if let Some(uid) = last["metadata"]["uid"].as_str().filter(|uid| self.owned.contains_key(*uid)) {
+        self.on_change(kind, Some(&last), None);
+        if let Some(uid) = last["metadata"]["uid"].as_str().filter(|uid| self.dependents_by_owner.contains_key(*uid)) {
             self.queue(Work::Collect(uid.to_owned()));
         }
         Some(last)
@@ -171,12 +172,14 @@ impl SandboxState {
         Some(work)
     }
 
+    /// Schedules a timer.
     pub(super) fn after(&mut self, wait: Duration, timer: Timer) {
         self.timer_count += 1;
         self.timers.insert((Clock::instant() + wait, self.timer_count), timer);
         self.wake.notify_one();
     }
 
+    /// Removes and returns the earliest timer if it is due.
     pub(super) fn due(&mut self) -> Option<Timer> {
         let (at, _) = *self.timers.first_key_value()?.0;
         (at <= Clock::instant()).then(|| self.timers.pop_first())?.map(|(_, timer)| timer)
@@ -186,21 +189,21 @@ impl SandboxState {
         self.timers.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// The dependents of an owner, of one resource.
+    /// The keys of an owner's dependents that belong to the resource `id`.
     pub(super) fn dependents(&self, owner: &str, id: &str) -> Vec<Key> {
-        let places = self.owned.get(owner).into_iter().flatten();
-        places.filter(|p| p.id == id).map(|p| p.key.clone()).collect()
+        let references = self.dependents_by_owner.get(owner).into_iter().flatten();
+        references.filter(|p| p.id == id).map(|p| p.key.clone()).collect()
     }
 
     pub(super) fn all_dependents(&self, owner: &str) -> Vec<StorageRef> {
-        self.owned.get(owner).into_iter().flatten().cloned().collect()
+        self.dependents_by_owner.get(owner).into_iter().flatten().cloned().collect()
     }
 
     pub(super) fn pod_counts(&self, owner: &str) -> OwnedPodCounts {
         self.tallies.get(owner).copied().unwrap_or_default()
     }
 
-    fn changed(&mut self, kind: &'static Kind, before: Option<&Value>, after: Option<&Value>) {
+    fn on_change(&mut self, kind: &'static Kind, before: Option<&Value>, after: Option<&Value>) {
         if let Some(observer) = &self.observer {
             observer(kind.plural, before, after);
         }
@@ -251,21 +254,21 @@ impl SandboxState {
         let Some(object) = after.or(before) else { return };
         let reference = StorageRef { id: kind.id, key: key_of(object) };
         for uid in old.difference(&new) {
-            if let Some(set) = self.owned.get_mut(uid) {
+            if let Some(set) = self.dependents_by_owner.get_mut(uid) {
                 set.remove(&reference);
                 if set.is_empty() {
-                    self.owned.remove(uid);
+                    self.dependents_by_owner.remove(uid);
                 }
             }
         }
         for uid in new.difference(&old) {
-            self.owned.entry(uid.clone()).or_default().insert(reference.clone());
+            self.dependents_by_owner.entry(uid.clone()).or_default().insert(reference.clone());
         }
     }
 
     fn pod_changed(&mut self, key: &Key, before: Option<&Value>, after: Option<&Value>) {
-        if before.map(counts) != after.map(counts) {
-            self.count(before, after);
+        if before.map(controller_inputs) != after.map(controller_inputs) {
+            self.update_pod_counts(before, after);
             let object = after.or(before).unwrap_or(&Value::Null);
             self.queue_owner(object);
             self.queue_budgets(&key.0, object);
@@ -287,7 +290,7 @@ impl SandboxState {
         }
     }
 
-    fn count(&mut self, before: Option<&Value>, after: Option<&Value>) {
+    fn update_pod_counts(&mut self, before: Option<&Value>, after: Option<&Value>) {
         for (object, sign) in [(before, -1isize), (after, 1)] {
             let Some((pod, owner)) = object.and_then(|o| Some((o, controller(o)?["uid"].as_str()?.to_owned()))) else {
                 continue;
@@ -362,11 +365,11 @@ impl SandboxState {
 }
 
 /// The pod state that workload and disruption controllers depend on.
-fn counts(pod: &Value) -> (Health, &Value) {
+fn controller_inputs(pod: &Value) -> (Health, &Value) {
     (health(pod), &pod["metadata"]["labels"])
 }
 
-/// Whether a pod is active (neither terminating nor terminated) and ready.
+/// Whether a pod is alive (neither terminating nor terminated), and whether it is ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Health {
     pub alive: bool,

@@ -143,7 +143,7 @@ async fn a_crash_after_a_resize_recovers_on_rollback() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_interceptor_fails_drops_and_counts() {
+async fn injected_errors_and_drops_reach_the_client_and_are_logged() {
     let sandbox = with_web(1, SandboxConfig::default()).await;
     sandbox.clear_requests();
     sandbox.intercept(Some(Arc::new(|phase, request| match (phase, request.method.as_str()) {
@@ -160,13 +160,13 @@ async fn the_interceptor_fails_drops_and_counts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_same_seed_gives_the_same_names() {
-    let names = |view: ClusterSnapshot| -> Vec<Value> {
+async fn the_same_seed_gives_the_same_uids() {
+    let uids = |view: ClusterSnapshot| -> Vec<Value> {
         view.list("pods", "default").iter().map(|p| p["metadata"]["uid"].clone()).collect()
     };
-    let first = names(with_web(3, SandboxConfig::default()).await.view());
-    let two = names(with_web(3, SandboxConfig::default()).await.view());
-    assert_eq!((first.len(), &first), (3, &two));
+    let first = uids(with_web(3, SandboxConfig::default()).await.view());
+    let second = uids(with_web(3, SandboxConfig::default()).await.view());
+    assert_eq!((first.len(), &first), (3, &second));
 }
 
 /// No controller may scan all pods for each pod, and generated name collisions must not lose pods.
@@ -174,7 +174,7 @@ async fn the_same_seed_gives_the_same_names() {
 async fn thousands_of_pods_in_one_workload() {
     let nodes = vec![NodeConfig::new("big", "2k", "2Ti")];
     let sandbox = with_web(0, SandboxConfig { nodes, watch_window: 50_000, ..SandboxConfig::default() }).await;
-    let real = std::time::Instant::now();
+    let wall_start = std::time::Instant::now();
     sandbox.apply_yaml(&deployment(2_000)).await.expect("the Deployment is created");
     let scale_up = async {
         let deployments: Api<k8s_openapi::api::apps::v1::Deployment> = Api::default_namespaced(sandbox.client());
@@ -187,13 +187,13 @@ async fn thousands_of_pods_in_one_workload() {
         }
     };
     tokio::time::timeout(MINUTE, scale_up).await.expect("every pod becomes ready");
-    let started = real.elapsed();
+    let startup_time = wall_start.elapsed();
     let (pods, pod) = first_pod(&sandbox).await;
-    let listed = real.elapsed().saturating_sub(started);
+    let list_time = wall_start.elapsed().saturating_sub(startup_time);
     let name = pod.metadata.name.expect("a name");
     pods.patch_resize(&name, &PatchParams::default(), &cpu("150m")).await.expect("a resize");
     // The bound is generous for busy machines. Quadratic behavior would take many minutes.
-    assert!(started < 2 * MINUTE && listed < MINUTE, "{started:?}, {listed:?}");
+    assert!(startup_time < 2 * MINUTE && list_time < MINUTE, "{startup_time:?}, {list_time:?}");
 }
 
 /// A bare pod with this CPU request and priority class.
@@ -271,9 +271,9 @@ async fn on_1_38_a_resize_preempts_lower_priority_pods() {
 #[tokio::test(start_paused = true)]
 async fn preemption_victims_are_chosen_like_the_scheduler() {
     let others = [("b-low", "500m", "low"), ("c-low", "500m", "low"), ("d-low", "500m", "low")];
-    let stay = |names: [&str; 3]| names.map(str::to_owned).to_vec();
+    let survivors = |names: [&str; 3]| names.map(str::to_owned).to_vec();
     let (names, _) = resize_with_preemption(Version::V1_38, "high", &others, "").await;
-    assert_eq!(names, stay(["a-first", "b-low", "c-low"]), "as many as fit are reprieved");
+    assert_eq!(names, survivors(["a-first", "b-low", "c-low"]), "as many as fit are reprieved");
     let budget = "
 ---
 apiVersion: policy/v1
@@ -281,10 +281,10 @@ kind: PodDisruptionBudget
 metadata: {name: d}
 spec: {minAvailable: 1, selector: {matchLabels: {of: d-low}}}";
     let (names, _) = resize_with_preemption(Version::V1_38, "high", &others, budget).await;
-    assert_eq!(names, stay(["a-first", "b-low", "d-low"]), "those with a budget first");
-    let all = [("b-low", "1700m", "low")];
+    assert_eq!(names, survivors(["a-first", "b-low", "d-low"]), "those with a budget first");
+    let only_victim = [("b-low", "1700m", "low")];
     let budget = budget.replace("d-low", "b-low");
-    let (names, _) = resize_with_preemption(Version::V1_38, "high", &all, &budget).await;
+    let (names, _) = resize_with_preemption(Version::V1_38, "high", &only_victim, &budget).await;
     assert_eq!(names, ["a-first"], "a budget does not protect");
 }
 

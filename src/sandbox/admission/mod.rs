@@ -20,38 +20,39 @@ pub(super) fn mutate_pod(state: &SandboxState, pod: &mut Value) -> Result<(), St
         for limit in range["spec"]["limits"].as_array().into_iter().flatten().filter(|l| l["type"] == "Container") {
             for field in ["containers", "initContainers"] {
                 for container in pod["spec"][field].as_array_mut().into_iter().flatten() {
-                    fill(container, "limits", &limit["default"]);
-                    fill(container, "requests", &limit["defaultRequest"]);
+                    fill_defaults(container, "limits", &limit["default"]);
+                    fill_defaults(container, "requests", &limit["defaultRequest"]);
                 }
             }
         }
     }
     resources::normalise(&mut pod["spec"])
         .map_err(|text| StatusError::bad_request(format!("{text:?} is not a quantity")))?;
-    prioritise(state, pod)?;
+    set_priority(state, pod)?;
     self::policies::on_new_pod(&state.policies, &PODS, pod);
     Ok(())
 }
 
 /// The built-in priority classes.
-const SYSTEM: [(&str, i64); 2] = [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
+const SYSTEM_PRIORITIES: [(&str, i64); 2] =
+    [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
 
 /// Sets a new pod's priority from its class.
-fn prioritise(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
+fn set_priority(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
     let Some(name) = pod["spec"]["priorityClassName"].as_str().filter(|name| !name.is_empty()) else { return Ok(()) };
     let class = state.get(&PRIORITY_CLASSES, &(String::new(), name.to_owned()));
-    let system = SYSTEM.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
+    let system = SYSTEM_PRIORITIES.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
     let Some(value) = class.as_ref().and_then(|class| class["value"].as_i64()).or(system) else {
         let reason = format!("no PriorityClass with name {name} was found");
         return Err(StatusError::forbidden(&PODS, name_of(pod), &reason));
     };
-    let preempts = class.map_or(Value::Null, |class| class["preemptionPolicy"].clone());
+    let policy = class.map_or(Value::Null, |class| class["preemptionPolicy"].clone());
     pod["spec"]["priority"] = value.into();
-    pod["spec"]["preemptionPolicy"] = if preempts.is_null() { "PreemptLowerPriority".into() } else { preempts };
+    pod["spec"]["preemptionPolicy"] = if policy.is_null() { "PreemptLowerPriority".into() } else { policy };
     Ok(())
 }
 
-fn fill(container: &mut Value, section: &str, defaults: &Value) {
+fn fill_defaults(container: &mut Value, section: &str, defaults: &Value) {
     for (key, value) in defaults.as_object().into_iter().flatten() {
         if container["resources"][section].get(key).is_none() {
             container["resources"][section][key] = value.clone();
@@ -78,18 +79,18 @@ pub(super) fn check_new_pod(state: &SandboxState, pod: &Value) -> Result<(), Sta
     if !causes.is_empty() {
         return Err(StatusError::invalid("", "Pod", name_of(pod), &causes));
     }
-    limit_ranges(state, None, pod)?;
-    quotas(state, None, pod)
+    check_limit_ranges(state, None, pod)?;
+    check_quotas(state, None, pod)
 }
 
 /// Validates a resize against `LimitRange`s, quotas and, since 1.36, the node's allocatable resources.
 pub(super) fn check_resize(state: &SandboxState, old: &Value, new: &Value) -> Result<(), StatusError> {
     // Since 1.38, only changed values are checked against a LimitRange.
-    limit_ranges(state, Some(old).filter(|_| state.minor() >= 38), new)?;
+    check_limit_ranges(state, Some(old).filter(|_| state.minor() >= 38), new)?;
     if state.minor() >= 36 {
         check_node_capacity(state, new)?;
     }
-    quotas(state, Some(old), new)
+    check_quotas(state, Some(old), new)
 }
 
 fn name_of(pod: &Value) -> &str {
@@ -103,70 +104,75 @@ fn check_node_capacity(state: &SandboxState, pod: &Value) -> Result<(), StatusEr
     let Some(node) = state.get(&NODES, &key) else {
         return Err(refuse(&format!("node {name:?} not found")));
     };
-    let system = node["metadata"]["labels"]["kubernetes.io/os"].as_str().unwrap_or("linux");
-    if system != "linux" {
-        let reason = format!("pod resize is only supported on linux nodes, node {name:?} is {system:?}");
+    let os = node["metadata"]["labels"]["kubernetes.io/os"].as_str().unwrap_or("linux");
+    if os != "linux" {
+        let reason = format!("pod resize is only supported on linux nodes, node {name:?} is {os:?}");
         return Err(refuse(&reason).with_cause("UnsupportedPlatform", None));
     }
     let allocatable = state.kubelets.nodes.get(name).map(|n| n.allocatable).unwrap_or_default();
-    let want = resources::pod_requests(&pod["spec"]);
-    let mut short = Vec::new();
+    let requests = resources::pod_requests(&pod["spec"]);
+    let mut shortages = Vec::new();
     for (resource, requested, available) in
-        [("cpu", want.cpu, allocatable.cpu), ("memory", want.memory, allocatable.memory)]
+        [("cpu", requests.cpu, allocatable.cpu), ("memory", requests.memory, allocatable.memory)]
     {
         if requested > available {
-            short.push(format!("{resource}, requested: {requested}, allocatable: {available}"));
+            shortages.push(format!("{resource}, requested: {requested}, allocatable: {available}"));
         }
     }
-    if short.is_empty() {
+    if shortages.is_empty() {
         return Ok(());
     }
-    let reason = format!("node didn't have enough allocatable resources: {}", short.join("; "));
+    let reason = format!("node didn't have enough allocatable resources: {}", shortages.join("; "));
     Err(refuse(&reason).with_cause("NodeCapacity", None))
 }
 
-/// Values unchanged from `old` are not checked.
-fn limit_ranges(state: &SandboxState, old: Option<&Value>, pod: &Value) -> Result<(), StatusError> {
+/// Checks a pod against its namespace's `LimitRange`s, except for values that are unchanged from `old`.
+fn check_limit_ranges(state: &SandboxState, old: Option<&Value>, pod: &Value) -> Result<(), StatusError> {
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for range in items(state, LIMIT_RANGES.id, namespace) {
         for limit in range["spec"]["limits"].as_array().into_iter().flatten().filter(|l| l["type"] == "Container") {
             for (container, _) in resources::long_running(&pod["spec"]) {
                 let before = old.and_then(|old| {
                     resources::long_running(&old["spec"]).map(|(c, _)| c).find(|c| c["name"] == container["name"])
                 });
-                container_limits(before.map(|c| &c["resources"]), &container["resources"], limit, &mut faults);
+                check_container_limits(
+                    before.map(|c| &c["resources"]),
+                    &container["resources"],
+                    limit,
+                    &mut violations,
+                );
             }
         }
     }
-    match faults.as_slice() {
+    match violations.as_slice() {
         [] => Ok(()),
         [violation] => Err(StatusError::forbidden(&PODS, name_of(pod), violation)),
-        violations => Err(StatusError::forbidden(&PODS, name_of(pod), &format!("[{}]", violations.join(", ")))),
+        several => Err(StatusError::forbidden(&PODS, name_of(pod), &format!("[{}]", several.join(", ")))),
     }
 }
 
-fn container_limits(before: Option<&Value>, resources: &Value, rule: &Value, faults: &mut Vec<String>) {
+fn check_container_limits(before: Option<&Value>, resources: &Value, rule: &Value, violations: &mut Vec<String>) {
     let text = |section: &str, key: &str| resources[section].get(key).and_then(quantity::text_of);
-    let changes = |section: &str, key: &str| {
+    let is_changed = |section: &str, key: &str| {
         before.is_none_or(|old| resources::amount(old, section, key) != resources::amount(resources, section, key))
     };
-    for (key, min) in rule["min"].as_object().into_iter().flatten().filter(|(key, _)| changes("requests", key)) {
+    for (key, min) in rule["min"].as_object().into_iter().flatten().filter(|(key, _)| is_changed("requests", key)) {
         let Some(min) = quantity::text_of(min) else { continue };
         match text("requests", key) {
-            None => faults.push(format!("minimum {key} usage per Container is {min}.  No request is specified")),
+            None => violations.push(format!("minimum {key} usage per Container is {min}.  No request is specified")),
             Some(requested) if quantity::nanos(&requested) < quantity::nanos(&min) => {
-                faults.push(format!("minimum {key} usage per Container is {min}, but request is {requested}"));
+                violations.push(format!("minimum {key} usage per Container is {min}, but request is {requested}"));
             }
             Some(_) => {}
         }
     }
-    for (key, max) in rule["max"].as_object().into_iter().flatten().filter(|(key, _)| changes("limits", key)) {
+    for (key, max) in rule["max"].as_object().into_iter().flatten().filter(|(key, _)| is_changed("limits", key)) {
         let Some(max) = quantity::text_of(max) else { continue };
         match text("limits", key) {
-            None => faults.push(format!("maximum {key} usage per Container is {max}.  No limit is specified")),
+            None => violations.push(format!("maximum {key} usage per Container is {max}.  No limit is specified")),
             Some(requested) if quantity::nanos(&requested) > quantity::nanos(&max) => {
-                faults.push(format!("maximum {key} usage per Container is {max}, but limit is {requested}"));
+                violations.push(format!("maximum {key} usage per Container is {max}, but limit is {requested}"));
             }
             Some(_) => {}
         }
@@ -190,7 +196,7 @@ fn quota_usage(name: &str, pod: &Value) -> Option<i64> {
     Some(containers.filter_map(|(c, _)| resources::amount(&c["resources"], section, resource)).sum())
 }
 
-fn show(name: &str, amount: i64) -> String {
+fn format_amount(name: &str, amount: i64) -> String {
     let text = if name.ends_with("cpu") {
         format!("{amount}m")
     } else if amount != 0 && amount % 1024 == 0 {
@@ -201,23 +207,23 @@ fn show(name: &str, amount: i64) -> String {
     quantity::canonical(&text).unwrap_or(text)
 }
 
-fn quotas(state: &SandboxState, old: Option<&Value>, new: &Value) -> Result<(), StatusError> {
+fn check_quotas(state: &SandboxState, old: Option<&Value>, new: &Value) -> Result<(), StatusError> {
     let namespace = new["metadata"]["namespace"].as_str().unwrap_or_default();
     for quota in items(state, QUOTAS.id, namespace) {
         let (mut requested, mut used, mut limited) = (Vec::new(), Vec::new(), Vec::new());
         for (name, hard) in quota["spec"]["hard"].as_object().into_iter().flatten() {
-            let Some(want) = quota_usage(name, new) else { continue };
-            let delta = want - old.and_then(|pod| quota_usage(name, pod)).unwrap_or(0);
+            let Some(pod_usage) = quota_usage(name, new) else { continue };
+            let delta = pod_usage - old.and_then(|pod| quota_usage(name, pod)).unwrap_or(0);
             let resource = if name.ends_with("cpu") { "cpu" } else { "memory" };
             let text = quantity::text_of(hard).unwrap_or_default();
             let Some(hard) = quantity::amount(resource, &text) else { continue };
-            let now: i64 = items(state, PODS.id, namespace)
+            let current_usage: i64 = items(state, PODS.id, namespace)
                 .filter(|p| !matches!(p["status"]["phase"].as_str(), Some("Failed" | "Succeeded")))
                 .filter_map(|p| quota_usage(name, p))
                 .sum();
-            if delta > 0 && now + delta > hard {
-                requested.push(format!("{name}={}", show(name, delta)));
-                used.push(format!("{name}={}", show(name, now)));
+            if delta > 0 && current_usage + delta > hard {
+                requested.push(format!("{name}={}", format_amount(name, delta)));
+                used.push(format!("{name}={}", format_amount(name, current_usage)));
                 limited.push(format!("{name}={}", quantity::canonical(&text).unwrap_or(text)));
             }
         }

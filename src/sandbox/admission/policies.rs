@@ -18,7 +18,7 @@ const DELAY: Duration = Duration::from_millis(700);
 const POLICY: &str = "MutatingAdmissionPolicy";
 const REVISION: &str = "kapr.dev/revision";
 const PERSISTED: &str = "kapr.dev/persisted-revision";
-const LISTS: [&str; 2] = ["containers", "initContainers"];
+const CONTAINER_FIELDS: [&str; 2] = ["containers", "initContainers"];
 
 /// The admission plugin's view of policies and bindings.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl Policies {
 
     /// The policies in effect for this request.
     fn in_effect(&self, request: &Request<'_>) -> Vec<Arc<Value>> {
-        let known = |kind: &str, name: &str| {
+        let current_object = |kind: &str, name: &str| {
             let propagated = self.changes.iter().rev().filter(|change| change.at + DELAY <= Clock::instant());
             propagated.clone().find(|change| change.kind == kind && change.name == name)?.object.clone()
         };
@@ -51,12 +51,12 @@ impl Policies {
             self.changes.iter().filter(|change| change.kind != POLICY).map(|change| &change.name).collect::<Vec<_>>();
         bindings.sort();
         bindings.dedup();
-        let bindings = bindings.into_iter().filter_map(|name| known("MutatingAdmissionPolicyBinding", name));
+        let bindings = bindings.into_iter().filter_map(|name| current_object("MutatingAdmissionPolicyBinding", name));
         let bound = bindings.filter(|binding| {
             let labels = &binding["spec"]["matchResources"]["namespaceSelector"]["matchLabels"];
             labels["kubernetes.io/metadata.name"].as_str().is_none_or(|name| name == request.namespace)
         });
-        let policies = bound.filter_map(|binding| known(POLICY, binding["spec"]["policyName"].as_str()?));
+        let policies = bound.filter_map(|binding| current_object(POLICY, binding["spec"]["policyName"].as_str()?));
         policies.filter(|policy| request.matches(policy)).collect()
     }
 }
@@ -86,8 +86,11 @@ impl Request<'_> {
 
 /// A policy's variables.
 struct Rule {
+    /// The target `resources`, by container name.
     want: Map<String, Value>,
+    /// The `resources` values that the policy may replace, by container name.
     from: Map<String, Value>,
+    /// The `resources` values that count as already persisted, by container name.
     kept: Map<String, Value>,
     revision: String,
 }
@@ -97,7 +100,7 @@ impl Rule {
         let variables = policy["spec"]["variables"].as_array()?;
         let variable = |name: &str| {
             let matching = variables.iter().find(|variable| variable["name"] == name)?;
-            literal(matching["expression"].as_str()?)
+            parse_literal(matching["expression"].as_str()?)
         };
         let map = |name: &str| variable(name)?.as_object().cloned();
         let revision = variable("revision")?.as_str()?.to_owned();
@@ -106,16 +109,16 @@ impl Rule {
 
     /// Indexes of the containers whose `resources` the policy may replace.
     fn replaceable(&self, containers: &[Value]) -> Vec<usize> {
-        let hit = |container: &Value| {
+        let is_replaceable = |container: &Value| {
             let name = name(container);
-            self.want.contains_key(name) && holds(&self.from[name], &block(container))
+            self.want.contains_key(name) && list_contains(&self.from[name], &resources_of(container))
         };
-        containers.iter().enumerate().filter(|(_, container)| hit(container)).map(|(at, _)| at).collect()
+        containers.iter().enumerate().filter(|(_, container)| is_replaceable(container)).map(|(at, _)| at).collect()
     }
 }
 
-fn holds(list: &Value, block: &Value) -> bool {
-    list.as_array().is_some_and(|list| list.contains(block))
+fn list_contains(list: &Value, value: &Value) -> bool {
+    list.as_array().is_some_and(|list| list.contains(value))
 }
 
 fn name(container: &Value) -> &str {
@@ -123,8 +126,8 @@ fn name(container: &Value) -> &str {
 }
 
 /// A container's `resources`, or an empty object.
-fn block(container: &Value) -> Value {
-    container.get("resources").filter(|block| !block.is_null()).cloned().unwrap_or_else(|| json!({}))
+fn resources_of(container: &Value) -> Value {
+    container.get("resources").filter(|value| !value.is_null()).cloned().unwrap_or_else(|| json!({}))
 }
 
 /// Mutates a workload update before validation.
@@ -161,7 +164,7 @@ pub(crate) fn on_new_pod(policies: &Policies, kind: &'static Kind, pod: &mut Val
         });
         let Some(rule) = Rule::of(&policy).filter(|_| is_match) else { continue };
         let mut changed = false;
-        for list in LISTS {
+        for list in CONTAINER_FIELDS {
             let containers = pod["spec"][list].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default();
             for at in rule.replaceable(containers) {
                 containers[at]["resources"] = rule.want[name(&containers[at])].clone();
@@ -190,57 +193,60 @@ fn quoted_strings(expression: &str) -> impl Iterator<Item = &str> {
 fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
     let template = |object: &Value| object["spec"]["template"].clone();
     let (before, mut after) = (template(old), template(new));
-    let lists = LISTS.map(|list| (list, after["spec"][list].as_array().cloned().unwrap_or_default()));
+    let lists = CONTAINER_FIELDS.map(|list| (list, after["spec"][list].as_array().cloned().unwrap_or_default()));
     let stale = lists.iter().all(|(list, containers)| {
         let live = before["spec"][*list].as_array().map(Vec::as_slice).unwrap_or_default();
         is_stale(rule, live, containers)
     });
-    let resync = stale && bare(&before) == bare(&after);
+    let is_stale_resync = stale && without_containers(&before) == without_containers(&after);
     let has_container = |expected: &str| {
         lists.iter().any(|(_, containers)| {
-            let hits = rule.replaceable(containers);
+            let replaceable = rule.replaceable(containers);
             let is_match = |(at, container): (usize, &Value)| {
-                name(container) == expected && (hits.contains(&at) || block(container) == rule.want[expected])
+                name(container) == expected
+                    && (replaceable.contains(&at) || resources_of(container) == rule.want[expected])
             };
             containers.iter().enumerate().any(is_match)
         })
     };
-    let mark = if resync {
+    let revision_annotation = if is_stale_resync {
         before["metadata"]["annotations"][REVISION].as_str().map(str::to_owned)
     } else {
         rule.want.keys().all(|name| has_container(name)).then(|| rule.revision.clone())
     };
     for (list, containers) in &lists {
         for at in rule.replaceable(containers) {
-            let live = || block(&before["spec"][*list][at]);
-            let resources = if resync { live() } else { rule.want[name(&containers[at])].clone() };
+            let live = || resources_of(&before["spec"][*list][at]);
+            let resources = if is_stale_resync { live() } else { rule.want[name(&containers[at])].clone() };
             after["spec"][*list][at]["resources"] = resources;
         }
     }
-    annotate(&mut after["metadata"], REVISION, mark.as_deref());
+    annotate(&mut after["metadata"], REVISION, revision_annotation.as_deref());
     new["spec"]["template"] = after;
-    annotate(&mut new["metadata"], PERSISTED, mark.as_deref());
+    annotate(&mut new["metadata"], PERSISTED, revision_annotation.as_deref());
 }
 
 /// Whether the only differences are stale `resources` that would overwrite persisted ones.
 fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
-    let hits = rule.replaceable(containers);
-    let without = |container: &Value| {
+    let replaceable = rule.replaceable(containers);
+    let without_resources = |container: &Value| {
         let mut container = container.clone();
         container.as_object_mut().map(|fields| fields.remove("resources"));
         container
     };
     live.len() == containers.len()
         && containers.iter().zip(live).enumerate().all(|(at, (container, live))| {
-            let persisted = || hits.contains(&at) && holds(&rule.kept[name(container)], &block(live));
-            without(container) == without(live) && (block(container) == block(live) || persisted())
+            let persisted =
+                || replaceable.contains(&at) && list_contains(&rule.kept[name(container)], &resources_of(live));
+            without_resources(container) == without_resources(live)
+                && (resources_of(container) == resources_of(live) || persisted())
         })
 }
 
 /// A template without its containers and kapr's annotation.
-fn bare(template: &Value) -> Value {
+fn without_containers(template: &Value) -> Value {
     let mut template = template.clone();
-    for list in LISTS {
+    for list in CONTAINER_FIELDS {
         template["spec"].as_object_mut().map(|spec| spec.remove(list));
     }
     annotate(&mut template["metadata"], REVISION, None);
@@ -253,26 +259,26 @@ fn annotate(metadata: &mut Value, name: &str, value: Option<&str>) {
         metadata["annotations"][name] = value.into();
         return;
     }
-    let left = metadata["annotations"].as_object_mut().map(|all| {
-        all.remove(name);
-        all.len()
+    let remaining = metadata["annotations"].as_object_mut().map(|annotations| {
+        annotations.remove(name);
+        annotations.len()
     });
-    if left.is_none_or(|left| left == 0) {
+    if remaining.is_none_or(|remaining| remaining == 0) {
         metadata.as_object_mut().map(|metadata| metadata.remove("annotations"));
     }
 }
 
 /// Parses a CEL literal: single-quoted strings, lists, maps and `dyn(…)`.
-fn literal(text: &str) -> Option<Value> {
+fn parse_literal(text: &str) -> Option<Value> {
     let mut rest = text.trim();
-    let value = read(&mut rest)?;
+    let value = parse_value(&mut rest)?;
     rest.trim().is_empty().then_some(value)
 }
 
-fn read(rest: &mut &str) -> Option<Value> {
+fn parse_value(rest: &mut &str) -> Option<Value> {
     *rest = rest.trim_start();
     if take(rest, "dyn(") {
-        let value = read(rest)?;
+        let value = parse_value(rest)?;
         return take(rest, ")").then_some(value);
     }
     if take(rest, "'") {
@@ -283,7 +289,7 @@ fn read(rest: &mut &str) -> Option<Value> {
     if take(rest, "[") {
         let mut list = Vec::new();
         while !take(rest, "]") {
-            list.push(read(rest)?);
+            list.push(parse_value(rest)?);
             take(rest, ",");
         }
         return Some(list.into());
@@ -293,11 +299,11 @@ fn read(rest: &mut &str) -> Option<Value> {
         return None;
     }
     while !take(rest, "}") {
-        let key = read(rest)?;
+        let key = parse_value(rest)?;
         if !take(rest, ":") {
             return None;
         }
-        map.insert(key.as_str()?.to_owned(), read(rest)?);
+        map.insert(key.as_str()?.to_owned(), parse_value(rest)?);
         take(rest, ",");
     }
     Some(map.into())
@@ -317,14 +323,14 @@ mod tests {
 
     #[test]
     fn literals() {
-        let read = |text| literal(text).map(|value| value.to_string());
+        let parse = |text| parse_literal(text).map(|value| value.to_string());
         assert_eq!(
-            read("{'app': [dyn({'requests': {'cpu': '50m'}}), dyn({})], 'b': []}").unwrap(),
+            parse("{'app': [dyn({'requests': {'cpu': '50m'}}), dyn({})], 'b': []}").unwrap(),
             r#"{"app":[{"requests":{"cpu":"50m"}},{}],"b":[]}"#
         );
-        assert_eq!(read("'7'").unwrap(), "\"7\"");
+        assert_eq!(parse("'7'").unwrap(), "\"7\"");
         for invalid in ["", "{'a' 1}", "{'a': 'b'", "dyn('a'", "'a' 'b'", "x"] {
-            assert_eq!(read(invalid), None, "{invalid}");
+            assert_eq!(parse(invalid), None, "{invalid}");
         }
     }
 }

@@ -25,8 +25,8 @@ impl DenyRule {
     }
 
     fn covers(&self, attributes: [&str; 4]) -> bool {
-        let granted = [&self.verb, &self.group, &self.resource, &self.subresource];
-        granted.into_iter().zip(attributes).all(|(rule, requested)| rule == "*" || rule == requested)
+        let patterns = [&self.verb, &self.group, &self.resource, &self.subresource];
+        patterns.into_iter().zip(attributes).all(|(rule, requested)| rule == "*" || rule == requested)
     }
 }
 
@@ -55,8 +55,8 @@ pub(crate) fn review(denied: &[DenyRule], mut review: Value) -> Value {
     let attributes = &review["spec"]["resourceAttributes"];
     let text = |field: &str| attributes[field].as_str().unwrap_or_default().to_owned();
     let attributes = [text("verb"), text("group"), text("resource"), text("subresource")];
-    let refused = denied.iter().any(|d| d.covers([&attributes[0], &attributes[1], &attributes[2], &attributes[3]]));
-    review["status"] = json!({"allowed": !refused});
+    let is_denied = denied.iter().any(|d| d.covers([&attributes[0], &attributes[1], &attributes[2], &attributes[3]]));
+    review["status"] = json!({"allowed": !is_denied});
     review["kind"] = "SelfSubjectAccessReview".into();
     review["apiVersion"] = "authorization.k8s.io/v1".into();
     review

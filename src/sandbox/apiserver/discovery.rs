@@ -17,11 +17,11 @@ fn served(config: &SandboxConfig) -> impl Iterator<Item = &'static Kind> {
 }
 
 pub(crate) fn groups(config: &SandboxConfig) -> Value {
-    let mut resources: BTreeMap<&str, Value> = BTreeMap::new();
+    let mut by_name: BTreeMap<&str, Value> = BTreeMap::new();
     for kind in served(config).filter(|k| !k.group.is_empty()) {
-        resources.entry(kind.group).or_insert_with(|| group_of(kind));
+        by_name.entry(kind.group).or_insert_with(|| group_of(kind));
     }
-    let groups: Vec<Value> = resources.into_values().collect();
+    let groups: Vec<Value> = by_name.into_values().collect();
     json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
 }
 

@@ -56,7 +56,7 @@ impl StatusError {
         Self { retry_after: Some(seconds), ..self }
     }
 
-    fn on(kind: &Kind, name: &str, code: u16, reason: &str, message: String) -> Self {
+    fn for_object(kind: &Kind, name: &str, code: u16, reason: &str, message: String) -> Self {
         let mut details = json!({"name": name, "kind": kind.plural});
         if !kind.group.is_empty() {
             details["group"] = kind.group.into();
@@ -65,16 +65,16 @@ impl StatusError {
     }
 
     pub(crate) fn not_found(kind: &Kind, name: &str) -> Self {
-        Self::on(kind, name, 404, "NotFound", format!("{} {name:?} not found", kind.id))
+        Self::for_object(kind, name, 404, "NotFound", format!("{} {name:?} not found", kind.id))
     }
 
     pub(crate) fn already_exists(kind: &Kind, name: &str) -> Self {
-        Self::on(kind, name, 409, "AlreadyExists", format!("{} {name:?} already exists", kind.id))
+        Self::for_object(kind, name, 409, "AlreadyExists", format!("{} {name:?} already exists", kind.id))
     }
 
     pub(crate) fn conflict(kind: &Kind, name: &str, reason: &str) -> Self {
         let message = format!("Operation cannot be fulfilled on {} {name:?}: {reason}", kind.id);
-        Self::on(kind, name, 409, "Conflict", message)
+        Self::for_object(kind, name, 409, "Conflict", message)
     }
 
     pub(crate) fn modified(kind: &Kind, name: &str) -> Self {
@@ -91,7 +91,7 @@ impl StatusError {
         } else {
             format!("{} {name:?} is forbidden: {reason}", kind.id)
         };
-        Self::on(kind, name, 403, "Forbidden", message)
+        Self::for_object(kind, name, 403, "Forbidden", message)
     }
 
     pub(crate) fn invalid(group: &str, kind: &str, name: &str, causes: &[Cause]) -> Self {

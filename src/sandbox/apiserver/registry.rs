@@ -37,7 +37,7 @@ impl Kind {
         minor >= 36 || !self.plural.starts_with("mutatingadmissionpolic")
     }
 
-    /// Whether it has a status subresource, so that ordinary writes ignore `status`.
+    /// Whether the resource has a status subresource, so that ordinary writes ignore `status`.
     pub fn has_status(&self) -> bool {
         self.sub.contains(&"status")
     }
@@ -89,12 +89,12 @@ kinds! {
     ACCESS_REVIEWS = "authorization.k8s.io" / "v1" "selfsubjectaccessreviews" "selfsubjectaccessreviews.authorization.k8s.io" "selfsubjectaccessreview" "SelfSubjectAccessReview" false [], [], false;
 }
 
-/// The resource of a URL.
+/// Looks up a resource by the parts of its URL.
 pub(crate) fn find(group: &str, version: &str, plural: &str) -> Option<&'static Kind> {
     KINDS.iter().copied().find(|k| k.group == group && k.version == version && k.plural == plural)
 }
 
-/// The resource of a manifest.
+/// Looks up a resource by a manifest's `apiVersion` and `kind`.
 pub(crate) fn of_manifest(api_version: &str, kind: &str) -> Option<&'static Kind> {
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     KINDS.iter().copied().find(|k| k.group == group && k.version == version && k.kind == kind)

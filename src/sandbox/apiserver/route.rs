@@ -18,7 +18,7 @@ pub(crate) enum Route {
     Objects(Target),
     /// A served group and version without such a resource: 404 as a `Status`.
     NoResource,
-    /// 404 as plain text.
+    /// An unknown path: 404 as plain text.
     Nothing,
 }
 
@@ -77,8 +77,8 @@ fn objects(group: &str, version: &str, rest: &[&str]) -> Route {
         _ => return Route::NoResource,
     };
     let Some(kind) = registry::find(group, version, plural) else { return Route::NoResource };
-    let fits = if kind.namespaced { namespace.is_some() || name.is_none() } else { namespace.is_none() };
-    if !fits || sub.is_some_and(|s| !kind.sub.contains(&s)) {
+    let is_valid_scope = if kind.namespaced { namespace.is_some() || name.is_none() } else { namespace.is_none() };
+    if !is_valid_scope || sub.is_some_and(|s| !kind.sub.contains(&s)) {
         return Route::NoResource;
     }
     Route::Objects(Target {
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn paths_of_every_form() {
-        for (path, meaning) in [
+        for (path, expected) in [
             ("/api/v1/pods", "pods None None None"),
             ("/api/v1/namespaces/a/pods", r#"pods Some("a") None None"#),
             ("/api/v1/namespaces/a/pods/b/resize", r#"pods Some("a") Some("b") Some("resize")"#),
@@ -116,7 +116,7 @@ mod tests {
             ("/openapi/v2", "Nothing"),
             ("/version", "Version"),
         ] {
-            assert_eq!(text(path), meaning, "{path}");
+            assert_eq!(text(path), expected, "{path}");
         }
     }
 }

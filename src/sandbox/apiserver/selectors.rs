@@ -20,16 +20,20 @@ enum Rule {
 pub(crate) struct LabelSelector(Vec<Rule>);
 
 impl LabelSelector {
-    /// The text form of a query: `a=b,c!=d,e in (f,g),h,!i`.
+    /// Parses the query form: `a=b,c!=d,e in (f,g),h,!i`.
     pub(crate) fn parse(text: &str) -> Result<Self, StatusError> {
-        split_outside(text).into_iter().map(|part| rule(part.trim())).collect::<Result<_, _>>().map(Self)
+        split_outside_parentheses(text)
+            .into_iter()
+            .map(|part| parse_rule(part.trim()))
+            .collect::<Result<_, _>>()
+            .map(Self)
     }
 
-    /// The object form: `matchLabels` and `matchExpressions`.
+    /// Reads the object form: `matchLabels` and `matchExpressions`.
     pub(crate) fn of_object(selector: &Value) -> Self {
         let mut rules = Vec::new();
         for (key, value) in selector["matchLabels"].as_object().into_iter().flatten() {
-            rules.push(Rule::In(key.clone(), one(value.as_str().unwrap_or_default())));
+            rules.push(Rule::In(key.clone(), singleton(value.as_str().unwrap_or_default())));
         }
         for e in selector["matchExpressions"].as_array().into_iter().flatten() {
             let key = e["key"].as_str().unwrap_or_default().to_owned();
@@ -60,11 +64,11 @@ impl LabelSelector {
     }
 }
 
-fn one(value: &str) -> BTreeSet<String> {
+fn singleton(value: &str) -> BTreeSet<String> {
     BTreeSet::from([value.to_owned()])
 }
 
-fn split_outside(text: &str) -> Vec<&str> {
+fn split_outside_parentheses(text: &str) -> Vec<&str> {
     let (mut parts, mut depth, mut from) = (Vec::new(), 0, 0);
     for (i, c) in text.char_indices() {
         match c {
@@ -82,15 +86,15 @@ fn split_outside(text: &str) -> Vec<&str> {
     parts
 }
 
-fn rule(part: &str) -> Result<Rule, StatusError> {
+fn parse_rule(part: &str) -> Result<Rule, StatusError> {
     let set = |key: &str, values: &str| {
         let inner = values.trim().trim_start_matches('(').trim_end_matches(')');
         (key.trim().to_owned(), inner.split(',').map(|v| v.trim().to_owned()).collect::<BTreeSet<_>>())
     };
     let rule = if let Some((key, value)) = part.split_once("!=") {
-        Rule::NotIn(key.trim().to_owned(), one(value.trim()))
+        Rule::NotIn(key.trim().to_owned(), singleton(value.trim()))
     } else if let Some((key, value)) = part.split_once("==").or_else(|| part.split_once('=')) {
-        Rule::In(key.trim().to_owned(), one(value.trim()))
+        Rule::In(key.trim().to_owned(), singleton(value.trim()))
     } else if let Some((key, values)) = part.split_once(" notin ") {
         let (key, values) = set(key, values);
         Rule::NotIn(key, values)
@@ -125,7 +129,7 @@ impl FieldSelector {
                     parts.ok_or_else(|| StatusError::bad_request(format!("invalid selector: {part:?}")))?;
                 (path, value, true)
             };
-            if !supported(kind, path) {
+            if !is_supported(kind, path) {
                 return Err(StatusError::bad_request(format!("field label not supported: {path}")));
             }
             rules.push((path.to_owned(), value.to_owned(), equal));
@@ -134,7 +138,7 @@ impl FieldSelector {
     }
 
     pub(crate) fn matches(&self, object: &Value) -> bool {
-        self.0.iter().all(|(path, value, equal)| (at(object, path) == *value) == *equal)
+        self.0.iter().all(|(path, value, equal)| (field_text(object, path) == *value) == *equal)
     }
 
     pub(crate) fn is_everything(&self) -> bool {
@@ -142,7 +146,7 @@ impl FieldSelector {
     }
 }
 
-fn supported(kind: &Kind, path: &str) -> bool {
+fn is_supported(kind: &Kind, path: &str) -> bool {
     match (kind.plural, path) {
         (_, "metadata.name" | "metadata.namespace")
         | (
@@ -164,7 +168,7 @@ fn supported(kind: &Kind, path: &str) -> bool {
     }
 }
 
-fn at(object: &Value, path: &str) -> String {
+fn field_text(object: &Value, path: &str) -> String {
     let path = if path == "reportingComponent" || path == "source" { "source.component" } else { path };
     let mut value = object;
     for step in path.split('.') {

@@ -29,7 +29,7 @@ pub type SandboxBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 
 /// The state shared by all handles of a sandbox.
 pub(crate) struct Shared {
-    world: Mutex<SandboxState>,
+    state: Mutex<SandboxState>,
     wake: Arc<Notify>,
     versions: watch::Receiver<u64>,
     pub(crate) denied: Mutex<Vec<DenyRule>>,
@@ -51,45 +51,45 @@ impl Shared {
         let denied = Mutex::new(config.denied.clone());
         let state = Mutex::new(SandboxState::new(config, wake.clone(), sender));
         let (interceptor, log) = (Mutex::default(), Mutex::default());
-        let shared = Arc::new(Self { world: state, wake: wake.clone(), versions, denied, interceptor, log });
+        let shared = Arc::new(Self { state, wake: wake.clone(), versions, denied, interceptor, log });
         let weak = Arc::downgrade(&shared);
         tokio::spawn(async move {
             while let Some(next) = weak.upgrade().map(|shared| shared.run_batch()) {
                 match next {
-                    Next::Now => tokio::task::yield_now().await,
-                    Next::At(at) => {
+                    NextBatch::Now => tokio::task::yield_now().await,
+                    NextBatch::At(at) => {
                         tokio::select! { biased; () = wake.notified() => {}, () = tokio::time::sleep_until(at) => {} }
                     }
-                    Next::WhenWoken => wake.notified().await,
+                    NextBatch::WhenWoken => wake.notified().await,
                 }
             }
         });
         shared
     }
 
-    /// Calls `with` while holding the state lock.
-    pub(crate) fn world<T>(&self, with: impl FnOnce(&mut SandboxState) -> T) -> T {
-        with(&mut self.world.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Calls `action` while holding the state lock.
+    pub(crate) fn world<T>(&self, action: impl FnOnce(&mut SandboxState) -> T) -> T {
+        action(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(crate) fn versions(&self) -> watch::Receiver<u64> {
         self.versions.clone()
     }
 
-    fn run_batch(&self) -> Next {
+    fn run_batch(&self) -> NextBatch {
         /// Work items to process before yielding to requests.
-        const PIECES: usize = 256;
+        const BATCH_SIZE: usize = 256;
         self.world(|state| {
-            for _ in 0..PIECES {
+            for _ in 0..BATCH_SIZE {
                 if let Some(work) = state.next_work() {
                     controllers::run(state, work);
                 } else if let Some(timer) = state.due() {
                     kubelet::fire(state, timer);
                 } else {
-                    return state.next_due().map_or(Next::WhenWoken, Next::At);
+                    return state.next_due().map_or(NextBatch::WhenWoken, NextBatch::At);
                 }
             }
-            Next::Now
+            NextBatch::Now
         })
     }
 
@@ -104,10 +104,10 @@ impl Shared {
         request: Request<Bytes>,
     ) -> Result<Response<SandboxBody>, ConnectionLost> {
         let mut logged = self.log_request(&request);
-        if let Some(response) = perform(self.fault(Phase::Before, &logged)).await? {
+        if let Some(response) = inject_fault(self.fault(Phase::Before, &logged)).await? {
             return Ok(response);
         }
-        let response = match self.metrics(&request) {
+        let response = match self.handle_prometheus(&request) {
             Some(result) => result?,
             None => self.clone().dispatch(request),
         };
@@ -121,7 +121,7 @@ impl Shared {
         match self.fault(Phase::After(logged.status), &logged) {
             Fault::Truncate if !logged.is_watch() => Ok(truncate(response).await),
             Fault::End(after, ending_mode) if logged.is_watch() => Ok(end_watch(response, after, ending_mode)),
-            fault => Ok(perform(fault).await?.unwrap_or(response)),
+            fault => Ok(inject_fault(fault).await?.unwrap_or(response)),
         }
     }
 
@@ -142,7 +142,7 @@ impl Shared {
     }
 
     /// Handles the request if it is for Prometheus.
-    fn metrics(&self, request: &Request<Bytes>) -> Option<Result<Response<SandboxBody>, ConnectionLost>> {
+    fn handle_prometheus(&self, request: &Request<Bytes>) -> Option<Result<Response<SandboxBody>, ConnectionLost>> {
         let (method, uri) = (request.method().as_str(), request.uri());
         let reply = self.world(|state| {
             Some(match prometheus::route(state, uri.path())? {
@@ -161,7 +161,7 @@ impl Shared {
                 let group = self.world(|state| discovery::group(&state.config, target.kind.group));
                 self.handle_non_resource(if group.is_some() { Route::NoResource } else { Route::Nothing })
             }
-            Route::Objects(target) => self.objects(&parts, target, body).unwrap_or_else(|f| failed(&f)),
+            Route::Objects(target) => self.handle_resource(&parts, target, body).unwrap_or_else(|f| error_response(&f)),
             other => self.handle_non_resource(other),
         }
     }
@@ -174,15 +174,17 @@ impl Shared {
             Route::Group(group) => discovery::group(&config, &group),
             Route::Resources(group, version) => discovery::resources(&config, &group, &version),
             Route::Version => Some(discovery::version(config.version)),
-            Route::Health => return plain(200, "ok"),
-            Route::NoResource => return failed(&StatusError::no_such_resource()),
+            Route::Health => return text_response(200, "ok"),
+            Route::NoResource => return error_response(&StatusError::no_such_resource()),
             Route::Nothing | Route::Objects(_) => None,
         };
-        document
-            .map_or_else(|| plain(404, "404 page not found\n"), |value| json_response(200, value.to_string().into()))
+        document.map_or_else(
+            || text_response(404, "404 page not found\n"),
+            |value| json_response(200, value.to_string().into()),
+        )
     }
 
-    fn objects(
+    fn handle_resource(
         self: Arc<Self>,
         parts: &http::request::Parts,
         target: Target,
@@ -206,7 +208,7 @@ impl Shared {
         }
         authorization::check(&denied, &req)?;
         let format = ResponseFormat::of(&req.accept, req.param("includeObject"));
-        let (reply, now) = self.world(|state| (perform_verb(state, &req), state.clock.wall().as_second()));
+        let (reply, now) = self.world(|state| (handle_verb(state, &req), state.clock.wall().as_second()));
         Ok(match reply? {
             Reply::Object { code, object } => {
                 let mut bytes = Vec::new();
@@ -219,9 +221,9 @@ impl Shared {
                 format.write_list(kind, &items, &metadata, now, &mut bytes);
                 json_response(200, bytes.into())
             }
-            Reply::Watch(from) => {
+            Reply::Watch(start) => {
                 let lines =
-                    super::handlers::watch::lines(self, kind, format, from).map(|b| Ok(hyper::body::Frame::data(b)));
+                    super::handlers::watch::lines(self, kind, format, start).map(|b| Ok(hyper::body::Frame::data(b)));
                 let body = StreamBody::new(lines).boxed_unsync();
                 response(200, "application/json", body)
             }
@@ -229,13 +231,13 @@ impl Shared {
     }
 }
 
-enum Next {
+enum NextBatch {
     Now,
     At(tokio::time::Instant),
     WhenWoken,
 }
 
-fn perform_verb(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+fn handle_verb(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let (has_name, sub) = (req.target.name.is_some(), req.target.sub.as_deref());
     match (req.method.as_str(), has_name, sub) {
         ("GET", _, None) if req.is_watch() => reads::watch(state, req),
@@ -259,19 +261,19 @@ fn bind(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError
         return Err(StatusError::not_found(req.target.kind, &key.1));
     }
     crate::sandbox::controllers::scheduler::bind(state, &key, binding["target"]["name"].as_str().unwrap_or_default());
-    let done =
+    let success =
         serde_json::json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
-    Ok(Reply::Object { code: 201, object: Arc::new(done) })
+    Ok(Reply::Object { code: 201, object: Arc::new(success) })
 }
 
-async fn perform(fault: Fault) -> Result<Option<Response<SandboxBody>>, ConnectionLost> {
+async fn inject_fault(fault: Fault) -> Result<Option<Response<SandboxBody>>, ConnectionLost> {
     match fault {
         Fault::None | Fault::Truncate | Fault::End(..) => Ok(None),
         Fault::Delay(wait) => {
             tokio::time::sleep(wait).await;
             Ok(None)
         }
-        Fault::Error(failure) => Ok(Some(failed(&failure))),
+        Fault::Error(failure) => Ok(Some(error_response(&failure))),
         Fault::Drop => Err(ConnectionLost),
         Fault::Hang => {
             // Hang until the caller gives up.
@@ -295,11 +297,11 @@ fn json_response(code: u16, bytes: Bytes) -> Response<SandboxBody> {
     response(code, "application/json", Full::new(bytes).boxed_unsync())
 }
 
-fn plain(code: u16, text: &'static str) -> Response<SandboxBody> {
+fn text_response(code: u16, text: &'static str) -> Response<SandboxBody> {
     response(code, "text/plain; charset=utf-8", Full::new(Bytes::from_static(text.as_bytes())).boxed_unsync())
 }
 
-fn failed(failure: &StatusError) -> Response<SandboxBody> {
+fn error_response(failure: &StatusError) -> Response<SandboxBody> {
     let mut response = json_response(failure.code, Value::to_string(&failure.body()).into());
     if let Some(seconds) = failure.retry_after {
         response.headers_mut().insert(header::RETRY_AFTER, seconds.into());

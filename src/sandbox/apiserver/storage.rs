@@ -26,15 +26,16 @@ pub(crate) struct Change {
 struct Table {
     objects: BTreeMap<Key, Arc<Value>>,
     log: VecDeque<Change>,
-    /// Version of the newest entry that the window has dropped.
+    /// The version of the newest change that was dropped from the log.
     dropped: u64,
 }
 
-/// Everything stored, by resource.
+/// All stored objects, by resource.
 #[derive(Debug)]
 pub(crate) struct Storage {
     tables: BTreeMap<&'static str, Table>,
     version: u64,
+    /// The number of changes per resource that the watch log retains.
     window: usize,
 }
 
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_is_a_range() {
+    fn objects_are_listed_by_namespace_and_after_a_key() {
         let mut storage = store(10, &["x", "y"]);
         storage.put("pods", "b", "x", json!({"metadata": {}}));
         assert_eq!(storage.list("pods", Some("a")).count(), 2);

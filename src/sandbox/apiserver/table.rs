@@ -50,30 +50,30 @@ fn is_number(column: &str) -> bool {
 type Cell = fn(&Value) -> Value;
 
 fn columns(kind: &Kind) -> Vec<(&'static str, Cell)> {
-    let middle: Vec<(&'static str, Cell)> = match kind.plural {
+    let specific: Vec<(&'static str, Cell)> = match kind.plural {
         "pods" => vec![("Ready", pod_ready), ("Status", pod_status), ("Restarts", pod_restarts)],
         "deployments" => vec![
             ("Ready", replicas_ready),
-            ("Up-to-date", |o| number(&o["status"]["updatedReplicas"])),
-            ("Available", |o| number(&o["status"]["availableReplicas"])),
+            ("Up-to-date", |o| or_zero(&o["status"]["updatedReplicas"])),
+            ("Available", |o| or_zero(&o["status"]["availableReplicas"])),
         ],
         "statefulsets" => vec![("Ready", replicas_ready)],
         "replicasets" => vec![
-            ("Desired", |o| number(&o["spec"]["replicas"])),
-            ("Current", |o| number(&o["status"]["replicas"])),
-            ("Ready", |o| number(&o["status"]["readyReplicas"])),
+            ("Desired", |o| or_zero(&o["spec"]["replicas"])),
+            ("Current", |o| or_zero(&o["status"]["replicas"])),
+            ("Ready", |o| or_zero(&o["status"]["readyReplicas"])),
         ],
         "daemonsets" => vec![
-            ("Desired", |o| number(&o["status"]["desiredNumberScheduled"])),
-            ("Current", |o| number(&o["status"]["currentNumberScheduled"])),
-            ("Ready", |o| number(&o["status"]["numberReady"])),
-            ("Up-to-date", |o| number(&o["status"]["updatedNumberScheduled"])),
-            ("Available", |o| number(&o["status"]["numberAvailable"])),
+            ("Desired", |o| or_zero(&o["status"]["desiredNumberScheduled"])),
+            ("Current", |o| or_zero(&o["status"]["currentNumberScheduled"])),
+            ("Ready", |o| or_zero(&o["status"]["numberReady"])),
+            ("Up-to-date", |o| or_zero(&o["status"]["updatedNumberScheduled"])),
+            ("Available", |o| or_zero(&o["status"]["numberAvailable"])),
         ],
         "poddisruptionbudgets" => vec![
-            ("Min Available", |o| or_none(&o["spec"]["minAvailable"])),
-            ("Max Unavailable", |o| or_none(&o["spec"]["maxUnavailable"])),
-            ("Allowed Disruptions", |o| number(&o["status"]["disruptionsAllowed"])),
+            ("Min Available", |o| or_not_applicable(&o["spec"]["minAvailable"])),
+            ("Max Unavailable", |o| or_not_applicable(&o["spec"]["maxUnavailable"])),
+            ("Allowed Disruptions", |o| or_zero(&o["status"]["disruptionsAllowed"])),
         ],
         "evictionrequests" => vec![
             ("Target", |o| o["spec"]["target"]["pod"]["name"].clone()),
@@ -92,21 +92,21 @@ fn columns(kind: &Kind) -> Vec<(&'static str, Cell)> {
             ("Version", |o| o["status"]["nodeInfo"]["kubeletVersion"].clone()),
         ],
         "namespaces" => vec![("Status", |o| o["status"]["phase"].clone())],
-        "configmaps" => vec![("Data", |o| number(&o["data"].as_object().map_or(0, serde_json::Map::len).into()))],
+        "configmaps" => vec![("Data", |o| or_zero(&o["data"].as_object().map_or(0, serde_json::Map::len).into()))],
         "leases" => vec![("Holder", |o| o["spec"]["holderIdentity"].clone())],
         "events" => {
             return vec![
                 ("Last Seen", |o| o["lastTimestamp"].clone()),
                 ("Type", |o| o["type"].clone()),
                 ("Reason", |o| o["reason"].clone()),
-                ("Object", involved),
+                ("Object", involved_object),
                 ("Message", |o| o["message"].clone()),
             ];
         }
         _ => Vec::new(),
     };
     let mut all: Vec<(&'static str, Cell)> = vec![("Name", |o| o["metadata"]["name"].clone())];
-    all.extend(middle);
+    all.extend(specific);
     all.push(("Age", |o| o["metadata"]["creationTimestamp"].clone()));
     all
 }
@@ -122,17 +122,17 @@ fn eviction_status(object: &Value) -> Value {
 
 /// `NAME (2/3)` of the most recently activated responder.
 fn active_responder(eviction: &Value) -> Value {
-    let all = eviction["status"]["targetResponders"].as_array().map_or(&[][..], Vec::as_slice);
-    let last = all.iter().rposition(|responder| responder["state"] != "Inactive");
-    let name = last.and_then(|at| all[at]["name"].as_str()).unwrap_or("<unset>");
-    format!("{name} ({}/{})", last.map_or(0, |at| at + 1), all.len()).into()
+    let responders = eviction["status"]["targetResponders"].as_array().map_or(&[][..], Vec::as_slice);
+    let last = responders.iter().rposition(|responder| responder["state"] != "Inactive");
+    let name = last.and_then(|at| responders[at]["name"].as_str()).unwrap_or("<unset>");
+    format!("{name} ({}/{})", last.map_or(0, |at| at + 1), responders.len()).into()
 }
 
-fn number(value: &Value) -> Value {
+fn or_zero(value: &Value) -> Value {
     if value.is_null() { 0.into() } else { value.clone() }
 }
 
-fn or_none(value: &Value) -> Value {
+fn or_not_applicable(value: &Value) -> Value {
     match value {
         Value::Null => "N/A".into(),
         Value::String(_) => value.clone(),
@@ -140,14 +140,14 @@ fn or_none(value: &Value) -> Value {
     }
 }
 
-fn involved(event: &Value) -> Value {
+fn involved_object(event: &Value) -> Value {
     let object = &event["involvedObject"];
     let text = |field: &str| object[field].as_str().unwrap_or_default().to_owned();
     format!("{}/{}", text("kind").to_lowercase(), text("name")).into()
 }
 
 fn replicas_ready(object: &Value) -> Value {
-    format!("{}/{}", number(&object["status"]["readyReplicas"]), number(&object["spec"]["replicas"])).into()
+    format!("{}/{}", or_zero(&object["status"]["readyReplicas"]), or_zero(&object["spec"]["replicas"])).into()
 }
 
 fn node_status(node: &Value) -> Value {
@@ -161,8 +161,8 @@ fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
 }
 
 fn pod_ready(pod: &Value) -> Value {
-    let all = pod["spec"]["containers"].as_array().map_or(0, Vec::len);
-    format!("{}/{all}", containers(pod).filter(|c| c["ready"] == true).count()).into()
+    let total = pod["spec"]["containers"].as_array().map_or(0, Vec::len);
+    format!("{}/{total}", containers(pod).filter(|c| c["ready"] == true).count()).into()
 }
 
 fn pod_status(pod: &Value) -> Value {

@@ -21,10 +21,10 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let decoded = decode(rollout["spec"]["template"].clone());
     let (template, collisions) = (&decoded, rollout["status"]["collisionCount"].as_u64().unwrap_or(0));
     let hash = templates::hash(template, collisions);
-    let full = with_defaults(json!({"spec": {"template": template}}))["spec"]["template"].take();
+    let defaulted = with_defaults(json!({"spec": {"template": template}}))["spec"]["template"].take();
     // Argo prefers the ReplicaSet with the matching template hash.
     let by_hash = sets.iter().find(|set| hash_of(set) == hash.as_str());
-    let matching = by_hash.or_else(|| sets.iter().find(|set| templates::is_same(&set["spec"]["template"], &full)));
+    let matching = by_hash.or_else(|| sets.iter().find(|set| templates::is_same(&set["spec"]["template"], &defaulted)));
     let desired = number(&rollout["spec"]["replicas"], 1);
     let Some(new) = matching else {
         // Recording the new revision writes the whole object back from the controller's Go types.
@@ -35,23 +35,23 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let stable = sets.iter().find(|set| *hash_of(set) == rollout["status"]["stableRS"]).unwrap_or(new);
     let has_steps = rollout["spec"]["strategy"]["canary"]["steps"].as_array().is_some_and(|steps| !steps.is_empty());
     let is_update = key_of(stable) != key_of(new);
-    let canaries = if !is_update || !has_steps { desired } else { desired.min(1) };
+    let new_replicas = if !is_update || !has_steps { desired } else { desired.min(1) };
     // A paused canary does not scale at all; a paused blue-green Rollout still starts its new ReplicaSet.
     if rollout["spec"]["paused"] != true {
         for set in &sets {
             let is_new = key_of(set) == key_of(new);
-            let others = if key_of(set) == key_of(stable) { desired - canaries } else { 0 };
-            scale(state, set, if is_new { canaries } else { others });
+            let old_replicas = if key_of(set) == key_of(stable) { desired - new_replicas } else { 0 };
+            scale(state, set, if is_new { new_replicas } else { old_replicas });
         }
     } else if rollout["spec"]["strategy"]["blueGreen"].is_object() {
         scale(state, new, desired);
     }
     let ready = |set: &Value| state.pod_counts(set["metadata"]["uid"].as_str().unwrap_or_default()).ready;
-    let is_through = !is_update || !has_steps && rollout["spec"]["paused"] != true && ready(new) == desired;
-    status(state, key, &rollout, &sets, new, if is_through { new } else { stable });
+    let is_promoted = !is_update || !has_steps && rollout["spec"]["paused"] != true && ready(new) == desired;
+    update_status(state, key, &rollout, &sets, new, if is_promoted { new } else { stable });
 }
 
-/// Drops the empty strings and the `false` of `readOnly` that Go omits, and quotes numeric quantities.
+/// Simulates a round trip through Go types: drops `value: ""` and `readOnly: false`, and quotes numeric quantities.
 fn decode(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
@@ -103,17 +103,24 @@ fn scale(state: &mut SandboxState, set: &Value, replicas: usize) {
     });
 }
 
-fn status(state: &mut SandboxState, key: &Key, rollout: &Value, sets: &[Arc<Value>], new: &Value, stable: &Value) {
+fn update_status(
+    state: &mut SandboxState,
+    key: &Key,
+    rollout: &Value,
+    sets: &[Arc<Value>],
+    new: &Value,
+    stable: &Value,
+) {
     let counts_of = |set: &Value| state.pod_counts(set["metadata"]["uid"].as_str().unwrap_or_default());
     let (alive, ready) =
         sets.iter().map(|set| counts_of(set)).fold((0, 0), |sum, counts| (sum.0 + counts.alive, sum.1 + counts.ready));
-    let is_whole = hash_of(new) == hash_of(stable) && rollout["spec"]["paused"] != true;
+    let is_healthy = hash_of(new) == hash_of(stable) && rollout["spec"]["paused"] != true;
     let mut status = json!({
         // Argo stores this as a string.
         "observedGeneration": rollout["metadata"]["generation"].to_string(),
         "currentPodHash": hash_of(new), "stableRS": hash_of(stable),
         "replicas": alive, "readyReplicas": ready, "updatedReplicas": counts_of(new).alive,
-        "phase": if is_whole { "Healthy" } else { "Paused" },
+        "phase": if is_healthy { "Healthy" } else { "Paused" },
     });
     if let Some(count) = rollout["status"].get("collisionCount") {
         status["collisionCount"] = count.clone();

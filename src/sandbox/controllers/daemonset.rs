@@ -16,12 +16,12 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&DAEMON_SETS, key).filter(|s| !is_deleting(s)) else { return };
     let revision = templates::newest_revision(state, &DAEMON_SETS, &set);
     let hash = &revision["metadata"]["labels"][REVISION_HASH];
-    let probe = json!({"spec": set["spec"]["template"]["spec"]});
+    let template_pod = json!({"spec": set["spec"]["template"]["spec"]});
     let nodes: Vec<String> = state
         .kubelets
         .nodes
         .iter()
-        .filter(|(_, node)| scheduler::admits(node, &probe))
+        .filter(|(_, node)| scheduler::admits(node, &template_pod))
         .map(|(name, _)| name.clone())
         .collect();
     let mut pods: BTreeMap<String, Arc<Value>> = BTreeMap::new();

@@ -28,9 +28,9 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
         _ if is_paused => scale_paused(state, &deployment, new.as_ref(), &old),
         None => return create_set(state, &deployment, &old),
         Some(new) if deployment["spec"]["strategy"]["type"] == "Recreate" => recreate(state, &deployment, new, &old),
-        Some(new) => roll(state, &deployment, new, &old),
+        Some(new) => rolling_update(state, &deployment, new, &old),
     }
-    status(state, key, new.as_deref());
+    update_status(state, key, new.as_deref());
 }
 
 /// The Deployment's ReplicaSets, oldest first.
@@ -100,8 +100,8 @@ fn pod_counts(state: &SandboxState, set: &Value) -> crate::sandbox::state::Owned
     state.pod_counts(set["metadata"]["uid"].as_str().unwrap_or_default())
 }
 
-/// Scales a paused Deployment's only active ReplicaSet. The real controller also scales several proportionally; this
-/// one leaves them unchanged.
+/// Scales a paused Deployment's only active ReplicaSet. If several are active, they are left unchanged,
+/// whereas the real controller scales them proportionally.
 fn scale_paused(state: &mut SandboxState, deployment: &Value, new: Option<&Arc<Value>>, old: &[Arc<Value>]) {
     let active: Vec<&Arc<Value>> = old.iter().chain(new).filter(|set| desired_replicas(set) > 0).collect();
     let single = match active.as_slice() {
@@ -123,10 +123,10 @@ fn recreate(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Ar
     }
 }
 
-fn roll(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Arc<Value>]) {
+fn rolling_update(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Arc<Value>]) {
     let desired = number(&deployment["spec"]["replicas"], 1);
-    let live: Vec<&Arc<Value>> = old.iter().filter(|s| desired_replicas(s) > 0).collect();
-    if live.is_empty() {
+    let active: Vec<&Arc<Value>> = old.iter().filter(|s| desired_replicas(s) > 0).collect();
+    if active.is_empty() {
         scale(state, new, desired);
         return;
     }
@@ -136,7 +136,7 @@ fn roll(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Arc<Va
     if surge == 0 && max_unavailable == 0 {
         max_unavailable = 1;
     }
-    let total = desired_replicas(new) + live.iter().map(|s| desired_replicas(s)).sum::<usize>();
+    let total = desired_replicas(new) + active.iter().map(|s| desired_replicas(s)).sum::<usize>();
     let new_size = if desired_replicas(new) > desired {
         desired
     } else {
@@ -146,24 +146,24 @@ fn roll(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Arc<Va
     let min_available = desired.saturating_sub(max_unavailable);
     let new_ready = pod_counts(state, new).ready;
     let new_unready = new_size.saturating_sub(new_ready);
-    let total = new_size + live.iter().map(|s| desired_replicas(s)).sum::<usize>();
-    let mut spare = total.saturating_sub(min_available + new_unready);
-    let ready = new_ready + live.iter().map(|s| pod_counts(state, s).ready.min(desired_replicas(s))).sum::<usize>();
-    let mut healthy_spare = ready.saturating_sub(min_available);
-    for set in live {
+    let total = new_size + active.iter().map(|s| desired_replicas(s)).sum::<usize>();
+    let mut removable = total.saturating_sub(min_available + new_unready);
+    let ready = new_ready + active.iter().map(|s| pod_counts(state, s).ready.min(desired_replicas(s))).sum::<usize>();
+    let mut removable_healthy = ready.saturating_sub(min_available);
+    for set in active {
         let healthy = pod_counts(state, set).ready.min(desired_replicas(set));
-        let unhealthy = (desired_replicas(set) - healthy).min(spare);
-        spare -= unhealthy;
-        let ended = healthy.min(healthy_spare).min(spare);
-        spare -= ended;
-        healthy_spare -= ended;
-        if unhealthy + ended > 0 {
-            scale(state, set, desired_replicas(set) - unhealthy - ended);
+        let removed_unhealthy = (desired_replicas(set) - healthy).min(removable);
+        removable -= removed_unhealthy;
+        let removed_healthy = healthy.min(removable_healthy).min(removable);
+        removable -= removed_healthy;
+        removable_healthy -= removed_healthy;
+        if removed_unhealthy + removed_healthy > 0 {
+            scale(state, set, desired_replicas(set) - removed_unhealthy - removed_healthy);
         }
     }
 }
 
-fn status(state: &mut SandboxState, key: &Key, new: Option<&Value>) {
+fn update_status(state: &mut SandboxState, key: &Key, new: Option<&Value>) {
     let Some(deployment) = state.get(&DEPLOYMENTS, key) else { return };
     let desired = number(&deployment["spec"]["replicas"], 1);
     let (mut replicas, mut ready) = (0, 0);

@@ -19,37 +19,40 @@ pub(crate) fn selects(budget: &Value, pod: &Value) -> bool {
 pub(crate) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(budget) = state.get(&BUDGETS, key).filter(|b| !is_deleting(b)) else { return };
     let selector = LabelSelector::of_object(&budget["spec"]["selector"]);
-    let (mut covered, mut healthy) = (0usize, 0usize);
-    let mut unscaled = None;
+    let (mut selected, mut healthy) = (0usize, 0usize);
+    let mut unscalable_kind = None;
     let mut owners: BTreeMap<String, usize> = BTreeMap::new();
     for (_, pod) in state.store.list(PODS.id, Some(&key.0)).filter(|(_, pod)| selector.matches(pod)) {
         let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
         if ended {
             continue;
         }
-        covered += 1;
+        selected += 1;
         let health = health(pod);
         healthy += usize::from(health.alive && health.ready);
         if let Some(owner) = controller(pod) {
             let uid = owner["uid"].as_str().unwrap_or_default();
-            let kind = owned_kind(owner).filter(|kind| !kind.sub.contains(&"scale"));
-            unscaled = unscaled.or(kind.map(|kind| kind.id));
+            let kind = owner_kind(owner).filter(|kind| !kind.sub.contains(&"scale"));
+            unscalable_kind = unscalable_kind.or(kind.map(|kind| kind.id));
             if !owners.contains_key(uid) {
-                owners.insert(uid.to_owned(), replicas(state, &key.0, owner));
+                owners.insert(uid.to_owned(), owner_replicas(state, &key.0, owner));
             }
         }
     }
-    let scaled: usize = owners.values().sum();
+    let total_replicas: usize = owners.values().sum();
     let spec = &budget["spec"];
-    let is_share = spec.get("maxUnavailable").is_some() || spec["minAvailable"].is_string();
-    if let Some(id) = unscaled.filter(|_| is_share) {
-        return fail(state, key, &budget, &format!("{id} does not implement the scale subresource"));
+    let needs_replicas = spec.get("maxUnavailable").is_some() || spec["minAvailable"].is_string();
+    if let Some(id) = unscalable_kind.filter(|_| needs_replicas) {
+        return report_sync_failed(state, key, &budget, &format!("{id} does not implement the scale subresource"));
     }
     let (expected, desired) = if let Some(max_unavailable) = spec.get("maxUnavailable") {
-        (scaled, scaled.saturating_sub(int_or_percent(max_unavailable, scaled, true).unwrap_or(0)))
+        (
+            total_replicas,
+            total_replicas.saturating_sub(int_or_percent(max_unavailable, total_replicas, true).unwrap_or(0)),
+        )
     } else {
         let is_percentage = spec["minAvailable"].is_string();
-        let expected = if is_percentage { scaled } else { covered };
+        let expected = if is_percentage { total_replicas } else { selected };
         (expected, int_or_percent(&spec["minAvailable"], expected, true).unwrap_or(0))
     };
     let allowed = if expected == 0 { 0 } else { healthy.saturating_sub(desired) };
@@ -61,11 +64,11 @@ pub(crate) fn sync(state: &mut SandboxState, key: &Key) {
 }
 
 /// Reports `SyncFailed` when the expected pod count is unknown: keeps the counts and allows no disruptions.
-fn fail(state: &mut SandboxState, key: &Key, budget: &Value, message: &str) {
+fn report_sync_failed(state: &mut SandboxState, key: &Key, budget: &Value, message: &str) {
     let condition = condition(state, budget, "False", "SyncFailed", message);
     let mut status = budget["status"].clone();
-    for number in ["expectedPods", "currentHealthy", "desiredHealthy"] {
-        status[number] = number_or_zero(&status[number]);
+    for field in ["expectedPods", "currentHealthy", "desiredHealthy"] {
+        status[field] = number_or_zero(&status[field]);
     }
     status["observedGeneration"] = budget["metadata"]["generation"].clone();
     (status["disruptionsAllowed"], status["conditions"]) = (0.into(), json!([condition]));
@@ -84,13 +87,13 @@ fn condition(state: &SandboxState, budget: &Value, status: &str, reason: &str, m
         "observedGeneration": budget["metadata"]["generation"], "lastTransitionTime": since})
 }
 
-fn owned_kind(owner: &Value) -> Option<&'static Kind> {
+fn owner_kind(owner: &Value) -> Option<&'static Kind> {
     let text = |field: &str| owner[field].as_str().unwrap_or_default();
     crate::sandbox::apiserver::registry::of_manifest(text("apiVersion"), text("kind")).and_then(|kind| kind_of(kind.id))
 }
 
-fn replicas(state: &SandboxState, namespace: &str, owner: &Value) -> usize {
+fn owner_replicas(state: &SandboxState, namespace: &str, owner: &Value) -> usize {
     let name = owner["name"].as_str().unwrap_or_default();
-    let object = owned_kind(owner).and_then(|k| state.get(k, &(namespace.to_owned(), name.to_owned())));
+    let object = owner_kind(owner).and_then(|k| state.get(k, &(namespace.to_owned(), name.to_owned())));
     object.map_or(1, |o| number(&o["spec"]["replicas"], 1))
 }

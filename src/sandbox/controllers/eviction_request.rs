@@ -56,7 +56,7 @@ impl EvictionTargetState {
         self.pod.as_ref().is_none_or(|pod| matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded")))
     }
 
-    fn is_wanted(&self) -> bool {
+    fn has_eviction_intent(&self) -> bool {
         self.requests.iter().any(|request| request["spec"]["intent"] == "Eviction" && !is_deleting(request))
     }
 }
@@ -69,7 +69,7 @@ fn is_final(eviction: &Value) -> bool {
     is_true(eviction, "Failed") || is_true(eviction, "TargetEvicted")
 }
 
-/// Runs one step. Its writes queue the next one.
+/// Runs one reconcile for a target pod. Each write queues the next reconcile.
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(target_state) = EvictionTargetState::of(state, key) else { return };
     for eviction in &target_state.evictions {
@@ -79,10 +79,10 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let active = target_state.evictions.iter().find(|eviction| !is_final(eviction)).cloned();
     match &active {
         Some(eviction) => {
-            progress(state, &target_state, eviction);
+            advance(state, &target_state, eviction);
             evictor::sync(state, &target_state, eviction);
         }
-        None if !succeeded && target_state.is_wanted() && target_state.pod.is_some() => {
+        None if !succeeded && target_state.has_eviction_intent() && target_state.pod.is_some() => {
             apply_metadata(state, &target_state, &free_name(state, &target_state), None);
         }
         None => {}
@@ -98,17 +98,17 @@ fn free_name(state: &SandboxState, target_state: &EvictionTargetState) -> String
         let rest = name.strip_prefix("pod-")?.strip_suffix(&format!("-{}", target_state.name))?;
         rest.parse::<u32>().ok()
     };
-    let used_names =
+    let highest_used =
         state.store.list(EVICTIONS.id, Some(&target_state.key.0)).filter_map(|((_, name), _)| number(name)).max();
-    format!("pod-{}-{}", used_names.unwrap_or(0) + 1, target_state.name)
+    format!("pod-{}-{}", highest_used.unwrap_or(0) + 1, target_state.name)
 }
 
 /// Applies an Eviction's labels and owners, creating it if needed.
 fn apply_metadata(state: &mut SandboxState, target_state: &EvictionTargetState, name: &str, old: Option<&Value>) {
     let mut labels: BTreeMap<String, &str> = BTreeMap::new();
     let mut responders = vec![EVICTOR.0.to_owned()];
-    let of_pod = target_state.pod.as_ref().and_then(|pod| pod["spec"]["evictionResponders"].as_array());
-    responders.extend(of_pod.into_iter().flatten().filter_map(|r| r["name"].as_str().map(str::to_owned)));
+    let declared = target_state.pod.as_ref().and_then(|pod| pod["spec"]["evictionResponders"].as_array());
+    responders.extend(declared.into_iter().flatten().filter_map(|r| r["name"].as_str().map(str::to_owned)));
     if target_state.pod.is_none() {
         let existing = old.and_then(|old| old["metadata"]["labels"].as_object()).into_iter().flatten();
         responders.extend(existing.filter(|(_, role)| *role != "requester").map(|(name, _)| name.clone()));
@@ -134,7 +134,7 @@ fn time(value: &Value) -> Option<Timestamp> {
     value.as_str()?.parse().ok()
 }
 
-/// Both conditions, keeping `lastTransitionTime` where the status is unchanged.
+/// The `Failed` and `TargetEvicted` conditions, keeping `lastTransitionTime` where the status is unchanged.
 fn conditions(state: &SandboxState, old: &Value, states: [(&str, &str, &str); 2]) -> Value {
     let condition = |kind: &str, (status, reason, message): (&str, &str, &str)| {
         let since = condition(old, kind).filter(|c| c["status"] == status).map(|c| c["lastTransitionTime"].clone());
@@ -147,10 +147,10 @@ fn conditions(state: &SandboxState, old: &Value, states: [(&str, &str, &str); 2]
 const AWAITING: (&str, &str, &str) = ("False", "AwaitingEviction", "");
 
 /// Computes and writes an Eviction's next status.
-fn progress(state: &mut SandboxState, target_state: &EvictionTargetState, eviction: &Value) {
+fn advance(state: &mut SandboxState, target_state: &EvictionTargetState, eviction: &Value) {
     let mut targets = target_responders(target_state, eviction);
-    let known = eviction["status"]["responders"].as_array().cloned().unwrap_or_default();
-    let report = |name: &Value| known.iter().find(|report| report["name"] == *name).cloned().unwrap_or_default();
+    let reports = eviction["status"]["responders"].as_array().cloned().unwrap_or_default();
+    let report = |name: &Value| reports.iter().find(|report| report["name"] == *name).cloned().unwrap_or_default();
     let mut started: Vec<Value> = targets.iter().map(|target| report(&target["name"])["startTime"].clone()).collect();
     let active = targets.iter().position(|target| target["state"] == "Active");
     let active_report = active.map(|at| report(&targets[at]["name"])).unwrap_or_default();
@@ -158,7 +158,7 @@ fn progress(state: &mut SandboxState, target_state: &EvictionTargetState, evicti
     let heartbeat = time(&active_report["heartbeatTime"]).or_else(|| time(&active_report["startTime"]));
     let now = state.clock.wall();
     let mut next = None;
-    let states = if target_state.has_ended() {
+    let condition_states = if target_state.has_ended() {
         let should_wait = active.is_some() && !is_done && awaits_final_report(state, target_state);
         if let Some(at) = active.filter(|_| !should_wait) {
             targets[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
@@ -170,7 +170,7 @@ fn progress(state: &mut SandboxState, target_state: &EvictionTargetState, evicti
             Some(_) => ("True", "PodTerminal", "Pod has reached terminal state."),
         };
         [if should_wait { AWAITING } else { ("False", "Succeeded", "") }, evicted]
-    } else if !target_state.is_wanted() {
+    } else if !target_state.has_eviction_intent() {
         if let Some(at) = active {
             targets[at]["state"] = "Canceled".into();
         }
@@ -181,10 +181,10 @@ fn progress(state: &mut SandboxState, target_state: &EvictionTargetState, evicti
             targets[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
             next = Some(at + 1);
         } else {
-            let left = heartbeat.map_or(HEARTBEAT_DEADLINE, |heartbeat| {
+            let remaining = heartbeat.map_or(HEARTBEAT_DEADLINE, |heartbeat| {
                 Duration::try_from((heartbeat + HEARTBEAT_DEADLINE).duration_since(now)).unwrap_or_default()
             });
-            state.after(left, Timer::Queue(Work::Eviction(target_state.key.clone())));
+            state.after(remaining, Timer::Queue(Work::Eviction(target_state.key.clone())));
         }
         [AWAITING, AWAITING]
     } else if targets.iter().all(|target| target["state"] == "Inactive") {
@@ -198,10 +198,10 @@ fn progress(state: &mut SandboxState, target_state: &EvictionTargetState, evicti
         target["state"] = "Active".into();
         started[next.unwrap_or_default()] = state.clock.stamp().into();
     }
-    write(state, target_state, eviction, &targets, &started, states);
+    write_status(state, target_state, eviction, &targets, &started, condition_states);
 }
 
-/// The responders in the status, or at first those of the pod followed by the evictor.
+/// The Eviction's `targetResponders`. Before the first status, these are the pod's responders and the evictor.
 fn target_responders(target_state: &EvictionTargetState, eviction: &Value) -> Vec<Value> {
     let mut targets = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
     if targets.is_empty()
@@ -219,21 +219,21 @@ fn target_responders(target_state: &EvictionTargetState, eviction: &Value) -> Ve
 
 /// Whether the active responder still has time for its final report.
 fn awaits_final_report(state: &mut SandboxState, target_state: &EvictionTargetState) -> bool {
-    let ended = *state.terminated_at.entry(target_state.key.1.clone()).or_insert_with(Clock::instant);
-    let left = FINAL_REPORT_TIMEOUT.saturating_sub(ended.elapsed());
-    if !left.is_zero() {
-        state.after(left, Timer::Queue(Work::Eviction(target_state.key.clone())));
+    let terminated_at = *state.terminated_at.entry(target_state.key.1.clone()).or_insert_with(Clock::instant);
+    let remaining = FINAL_REPORT_TIMEOUT.saturating_sub(terminated_at.elapsed());
+    if !remaining.is_zero() {
+        state.after(remaining, Timer::Queue(Work::Eviction(target_state.key.clone())));
     }
-    !left.is_zero()
+    !remaining.is_zero()
 }
 
-fn write(
+fn write_status(
     state: &mut SandboxState,
     target_state: &EvictionTargetState,
     eviction: &Value,
     targets: &[Value],
     started: &[Value],
-    states: [(&str, &str, &str); 2],
+    condition_states: [(&str, &str, &str); 2],
 ) {
     let mut requesters: Vec<Value> = Vec::new();
     let mut intents: Vec<(bool, Value)> = Vec::new();
@@ -242,8 +242,8 @@ fn write(
         intents.push((wants_eviction, request["spec"]["requester"].clone()));
     }
     intents.sort_by_key(|(wants_eviction, _)| !wants_eviction);
-    let remembered = eviction["status"]["requesters"].as_array().into_iter().flatten();
-    intents.extend(remembered.map(|requester| (false, requester["name"].clone())));
+    let previous = eviction["status"]["requesters"].as_array().into_iter().flatten();
+    intents.extend(previous.map(|requester| (false, requester["name"].clone())));
     for (wants_eviction, name) in intents {
         if requesters.iter().all(|requester| requester["name"] != name) {
             requesters.push(json!({"name": name, "intent": if wants_eviction { "Eviction" } else { "Withdrawn" }}));
@@ -257,7 +257,7 @@ fn write(
             start => json!({"name": target["name"], "startTime": start}),
         })
         .collect();
-    let mut status = json!({"observedGeneration": 1, "conditions": conditions(state, eviction, states),
+    let mut status = json!({"observedGeneration": 1, "conditions": conditions(state, eviction, condition_states),
         "requesters": requesters});
     if !targets.is_empty() {
         (status["targetResponders"], status["responders"]) = (targets.into(), reports.into());
@@ -279,8 +279,8 @@ fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTargetSt
             Some((text("status"), text("reason"), text("message")))
         };
         let (failed, evicted) = (condition_of("Failed"), condition_of("TargetEvicted"));
-        let lost = invalid(state, target_state, request);
-        let states = match (&failed, &evicted, &lost) {
+        let missing_pod = missing_pod_reason(state, target_state, request);
+        let condition_states = match (&failed, &evicted, &missing_pod) {
             (Some(f), Some(e), _) => [(&*f.0, &*f.1, &*f.2), (&*e.0, &*e.1, &*e.2)],
             (_, _, Some(reason)) if relevant.is_none() => {
                 [("True", "EvictionInvalid", reason.as_str()), ("False", "EvictionFailed", "")]
@@ -288,7 +288,7 @@ fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTargetSt
             _ => [("False", "AwaitingEviction", "waiting for an Eviction to report on progress"); 2],
         };
         let status = json!({"observedGeneration": request["metadata"]["generation"],
-            "conditions": conditions(state, request, states)});
+            "conditions": conditions(state, request, condition_states)});
         let name = request["metadata"]["name"].as_str().unwrap_or_default();
         let body = json!({"metadata": {"uid": request["metadata"]["uid"]}, "status": status});
         apply(state, MANAGER, &EVICTION_REQUESTS, Some("status"), (&target_state.key.0, name), body);
@@ -296,7 +296,7 @@ fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTargetSt
 }
 
 /// The reason a request has no target pod, once the wait for the pod has expired.
-fn invalid(state: &mut SandboxState, target_state: &EvictionTargetState, request: &Value) -> Option<String> {
+fn missing_pod_reason(state: &mut SandboxState, target_state: &EvictionTargetState, request: &Value) -> Option<String> {
     if target_state.pod.is_some() {
         return None;
     }
@@ -305,11 +305,12 @@ fn invalid(state: &mut SandboxState, target_state: &EvictionTargetState, request
         return Some(format!("Target pod UID mismatch: expected {}, got {uid}.", target_state.key.1));
     }
     let age = time(&request["metadata"]["creationTimestamp"]).map(|at| state.clock.wall().duration_since(at));
-    let left = POD_LOOKUP_GRACE.saturating_sub(age.and_then(|age| Duration::try_from(age).ok()).unwrap_or_default());
-    if left.is_zero() {
+    let remaining =
+        POD_LOOKUP_GRACE.saturating_sub(age.and_then(|age| Duration::try_from(age).ok()).unwrap_or_default());
+    if remaining.is_zero() {
         return Some("Target pod not found.".to_owned());
     }
-    state.after(left, Timer::Queue(Work::Eviction(target_state.key.clone())));
+    state.after(remaining, Timer::Queue(Work::Eviction(target_state.key.clone())));
     None
 }
 

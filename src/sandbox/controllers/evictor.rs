@@ -19,21 +19,21 @@ use crate::sandbox::validation::lifecycle::EVICTOR;
 const MANAGER: &str = "imperative-eviction-responder-controller";
 const BACKOFF_INITIAL: Duration = Duration::from_secs(5);
 const BACKOFF_MAX: Duration = Duration::from_mins(10);
-const HEARTBEAT: Duration = Duration::from_mins(3);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(3);
 
 /// Runs one step if the evictor is the active responder.
 pub(super) fn sync(state: &mut SandboxState, target_state: &EvictionTargetState, eviction: &Value) {
     let name = eviction["metadata"]["name"].as_str().unwrap_or_default();
     let Some(eviction) = state.get(&EVICTIONS, &(target_state.key.0.clone(), name.to_owned())) else { return };
-    let of = |list: &str| -> Option<Value> {
+    let own_entry = |list: &str| -> Option<Value> {
         eviction["status"][list].as_array()?.iter().find(|entry| entry["name"] == EVICTOR.0).cloned()
     };
-    let (Some(target), Some(mut report)) = (of("targetResponders"), of("responders")) else { return };
+    let (Some(target), Some(mut report)) = (own_entry("targetResponders"), own_entry("responders")) else { return };
     if target["state"] != "Active" || !report["completionTime"].is_null() {
         return;
     }
     let now = Value::from(state.clock.stamp());
-    let before = report["message"].as_str().unwrap_or_default().to_owned();
+    let old_message = report["message"].as_str().unwrap_or_default().to_owned();
     let pod = &target_state.name;
     let message = match &target_state.pod {
         _ if target_state.has_ended() => {
@@ -45,30 +45,30 @@ pub(super) fn sync(state: &mut SandboxState, target_state: &EvictionTargetState,
             report["expectedCompletionTime"] = live["metadata"]["deletionTimestamp"].clone();
             format!("{pod:?} pod has been marked for deletion and is being terminated gracefully")
         }
-        _ => match attempt(state, target_state, &before) {
+        _ => match attempt(state, target_state, &old_message) {
             Some(message) => message,
-            None => before.clone(),
+            None => old_message.clone(),
         },
     };
     let heartbeat = report["heartbeatTime"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
-    let is_silent = heartbeat.is_none_or(|heartbeat| state.clock.wall() >= heartbeat + HEARTBEAT);
-    if message == before && !is_silent {
+    let is_heartbeat_due = heartbeat.is_none_or(|heartbeat| state.clock.wall() >= heartbeat + HEARTBEAT_INTERVAL);
+    if message == old_message && !is_heartbeat_due {
         return;
     }
     report["heartbeatTime"] = now;
     report["message"] = message.into();
-    state.after(HEARTBEAT, Timer::Queue(Work::Eviction(target_state.key.clone())));
+    state.after(HEARTBEAT_INTERVAL, Timer::Queue(Work::Eviction(target_state.key.clone())));
     let body = json!({"metadata": {"uid": eviction["metadata"]["uid"]}, "status": {"responders": [report]}});
     apply(state, MANAGER, &EVICTIONS, Some("status"), (&target_state.key.0, name), body);
 }
 
 /// Attempts the eviction once the backoff has expired, and returns the status message.
-fn attempt(state: &mut SandboxState, target_state: &EvictionTargetState, before: &str) -> Option<String> {
-    let count = before.split_once("(attempts=").and_then(|(_, rest)| rest.split(')').next()?.parse::<u32>().ok());
-    let tries = count.unwrap_or(0);
-    if let (Some(tried), 1..) = (state.last_evict_attempt.get(&target_state.key.1), tries) {
-        let rest = BACKOFF_INITIAL.saturating_mul(1 << (tries - 1).min(10)).min(BACKOFF_MAX);
-        if tried.elapsed() < rest {
+fn attempt(state: &mut SandboxState, target_state: &EvictionTargetState, old_message: &str) -> Option<String> {
+    let count = old_message.split_once("(attempts=").and_then(|(_, rest)| rest.split(')').next()?.parse::<u32>().ok());
+    let attempts = count.unwrap_or(0);
+    if let (Some(last_attempt), 1..) = (state.last_evict_attempt.get(&target_state.key.1), attempts) {
+        let backoff = BACKOFF_INITIAL.saturating_mul(1 << (attempts - 1).min(10)).min(BACKOFF_MAX);
+        if last_attempt.elapsed() < backoff {
             return None;
         }
     }
@@ -96,10 +96,10 @@ fn attempt(state: &mut SandboxState, target_state: &EvictionTargetState, before:
             "{name:?} pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
         ),
         Err(failure) => {
-            let rest = BACKOFF_INITIAL.saturating_mul(1 << tries.min(10)).min(BACKOFF_MAX);
-            state.after(rest, Timer::Queue(Work::Eviction(target_state.key.clone())));
+            let backoff = BACKOFF_INITIAL.saturating_mul(1 << attempts.min(10)).min(BACKOFF_MAX);
+            state.after(backoff, Timer::Queue(Work::Eviction(target_state.key.clone())));
             let reason = &failure.message;
-            format!("{name:?} pod deletion via the /eviction subresource failed (attempts={}): {reason}", tries + 1)
+            format!("{name:?} pod deletion via the /eviction subresource failed (attempts={}): {reason}", attempts + 1)
         }
     })
 }

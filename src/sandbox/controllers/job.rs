@@ -7,21 +7,21 @@ use crate::sandbox::apiserver::registry::JOBS;
 use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::state::{SandboxState, condition, is_deleting};
 
-const OWNER: &str = "batch.kubernetes.io/controller-uid";
+const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(job) = state.get(&JOBS, key).filter(|job| !is_deleting(job)) else { return };
     let uid = job["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
     if job["spec"]["selector"].is_null() {
-        state.update(&JOBS, key, |job| select(job, &uid));
+        state.update(&JOBS, key, |job| generate_selector(job, &uid));
         return;
     }
     if condition(&job, "Failed").is_some() {
         return;
     }
     let alive = state.pod_counts(&uid).alive;
-    let gone = number(&job["status"]["active"], 0).saturating_sub(alive);
-    let failed = number(&job["status"]["failed"], 0) + gone;
+    let deleted = number(&job["status"]["active"], 0).saturating_sub(alive);
+    let failed = number(&job["status"]["failed"], 0) + deleted;
     let mut status = json!({"startTime": job["metadata"]["creationTimestamp"]});
     if failed > number(&job["spec"]["backoffLimit"], 6) {
         status["conditions"] = json!([{"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded",
@@ -41,10 +41,10 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
 }
 
 /// Generates the selector and labels, as the API server does for a new Job.
-fn select(job: &mut Value, uid: &str) {
-    job["spec"]["selector"] = json!({"matchLabels": {OWNER: uid}});
+fn generate_selector(job: &mut Value, uid: &str) {
+    job["spec"]["selector"] = json!({"matchLabels": {CONTROLLER_UID: uid}});
     let name = name_of(job).to_owned();
     let labels = &mut job["spec"]["template"]["metadata"]["labels"];
-    labels[OWNER] = uid.into();
+    labels[CONTROLLER_UID] = uid.into();
     labels["batch.kubernetes.io/job-name"] = name.into();
 }

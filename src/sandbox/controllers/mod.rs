@@ -98,8 +98,8 @@ mod pods {
     }
 }
 
-fn number(value: &Value, otherwise: usize) -> usize {
-    value.as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or(otherwise)
+fn number(value: &Value, default: usize) -> usize {
+    value.as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or(default)
 }
 
 /// Resolves an integer or a percentage of `total`.

@@ -28,19 +28,20 @@ struct PreemptionCandidate {
 
 /// Preempts pods so that a resize fits. Returns whether any were preempted.
 pub(crate) fn preempt_for_resize(state: &mut SandboxState, uid: &str) -> bool {
-    let Some(run) = state.kubelets.pods.get(uid).filter(|_| state.minor() >= SINCE_MINOR) else { return false };
-    let node = run.node.clone();
-    let (Some(pod), Some(object)) = (state.get(&PODS, &run.key), state.get(&NODES, &(String::new(), node.clone())))
+    let Some(kubelet_pod) = state.kubelets.pods.get(uid).filter(|_| state.minor() >= SINCE_MINOR) else { return false };
+    let node = kubelet_pod.node.clone();
+    let (Some(pod), Some(node_object)) =
+        (state.get(&PODS, &kubelet_pod.key), state.get(&NODES, &(String::new(), node.clone())))
     else {
         return false;
     };
-    let is_off = !object["spec"]["podPreemptionPolicy"]["disableResizePreemption"].is_null();
-    if is_off || pod["spec"]["preemptionPolicy"] == "Never" {
+    let is_disabled = !node_object["spec"]["podPreemptionPolicy"]["disableResizePreemption"].is_null();
+    if is_disabled || pod["spec"]["preemptionPolicy"] == "Never" {
         return false;
     }
     let allocatable = state.kubelets.nodes.get(&node).map(|node| node.allocatable).unwrap_or_default();
-    let requests = run.used.max(resources::pod_requests(&pod["spec"]));
-    let victims = select_victims(state, requests, priority(&pod), allocatable, neighbours(state, run));
+    let requests = kubelet_pod.used.max(resources::pod_requests(&pod["spec"]));
+    let victims = select_victims(state, requests, priority(&pod), allocatable, neighbours(state, kubelet_pod));
     for victim in &victims {
         preempt(state, victim, uid, &node);
     }
@@ -52,8 +53,8 @@ fn priority(pod: &Value) -> i64 {
 }
 
 /// The node's other non-terminated pods.
-fn neighbours(state: &SandboxState, of: &KubeletPod) -> Vec<PreemptionCandidate> {
-    let others = state.kubelets.pods.values().filter(|other| other.node == of.node && other.uid != of.uid);
+fn neighbours(state: &SandboxState, resized: &KubeletPod) -> Vec<PreemptionCandidate> {
+    let others = state.kubelets.pods.values().filter(|other| other.node == resized.node && other.uid != resized.uid);
     let others = others.filter_map(|other| {
         let pod = state.get(&PODS, &other.key)?;
         let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
@@ -88,11 +89,11 @@ fn select_victims(
         return Vec::new();
     }
     lower.sort_by_cached_key(|pod| (Reverse(pod.priority), pod.started.clone(), pod.key.clone()));
-    let mut left = BTreeMap::new();
-    let (protected, free): (Vec<_>, Vec<_>) =
-        lower.into_iter().partition(|pod| breaks_a_budget(state, &pod.key, &mut left));
+    let mut remaining = BTreeMap::new();
+    let (protected, unprotected): (Vec<_>, Vec<_>) =
+        lower.into_iter().partition(|pod| violates_budget(state, &pod.key, &mut remaining));
     let mut victims = Vec::new();
-    for pod in protected.into_iter().chain(free) {
+    for pod in protected.into_iter().chain(unprotected) {
         if used.plus(pod.requests).fits(allocatable) {
             used = used.plus(pod.requests);
         } else {
@@ -102,22 +103,22 @@ fn select_victims(
     victims
 }
 
-/// Whether preempting this pod violates a PDB. `left` tracks the remaining disruptions across calls.
-fn breaks_a_budget(state: &SandboxState, key: &Key, left: &mut BTreeMap<Key, i64>) -> bool {
+/// Whether preempting this pod violates a PDB. `remaining` tracks each PDB's allowed disruptions across calls.
+fn violates_budget(state: &SandboxState, key: &Key, remaining: &mut BTreeMap<Key, i64>) -> bool {
     let Some(pod) = state.get(&PODS, key) else { return false };
-    let mut breaks = false;
-    for (name, object) in
+    let mut violates = false;
+    for (name, budget) in
         state.store.list(BUDGETS.id, Some(&key.0)).filter(|(_, budget)| disruption::selects(budget, &pod))
     {
-        let allowed = || object["status"]["disruptionsAllowed"].as_i64().unwrap_or(0);
-        let left = left.entry(name.clone()).or_insert_with(allowed);
-        *left -= 1;
-        breaks |= *left < 0;
+        let allowed = || budget["status"]["disruptionsAllowed"].as_i64().unwrap_or(0);
+        let remaining = remaining.entry(name.clone()).or_insert_with(allowed);
+        *remaining -= 1;
+        violates |= *remaining < 0;
     }
-    breaks
+    violates
 }
 
-fn preempt(state: &mut SandboxState, victim: &Key, by: &str, node: &str) {
+fn preempt(state: &mut SandboxState, victim: &Key, preemptor: &str, node: &str) {
     let (now, minor) = (state.clock.stamp(), state.minor());
     let pod = state.update(&PODS, victim, |pod| {
         let mut condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
@@ -131,7 +132,7 @@ fn preempt(state: &mut SandboxState, victim: &Key, by: &str, node: &str) {
         }
     });
     if let Some(pod) = pod {
-        let message = format!("Preempted by pod {by} on node {node}");
+        let message = format!("Preempted by pod {preemptor} on node {node}");
         kubelet::event_by(state, "default-scheduler", &pod, "Normal", "Preempted", &message);
     }
     deletes::pod_gracefully(state, victim, None);

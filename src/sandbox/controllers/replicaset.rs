@@ -32,7 +32,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
             state.queue(Work::ReplicaSet(key.clone()));
         }
     } else if alive > desired {
-        shrink(state, &set, alive - desired);
+        scale_down(state, &set, alive - desired);
     }
     let counts = state.pod_counts(&uid);
     let mut status = json!({"replicas": counts.alive, "observedGeneration": set["metadata"]["generation"]});
@@ -54,7 +54,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
 }
 
 /// Deletes surplus pods: unscheduled first, then unready, then newest.
-fn shrink(state: &mut SandboxState, set: &serde_json::Value, surplus: usize) {
+fn scale_down(state: &mut SandboxState, set: &serde_json::Value, surplus: usize) {
     let mut pods = dependent_pods(state, set);
     pods.sort_by_cached_key(|pod| {
         let created = pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default().to_owned();

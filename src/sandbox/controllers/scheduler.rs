@@ -21,12 +21,12 @@ pub(crate) fn schedule(state: &mut SandboxState, key: &Key) {
         state.remove(&PODS, key);
         return;
     }
-    let want = resources::pod_requests(&pod["spec"]);
+    let requests = resources::pod_requests(&pod["spec"]);
     let pinned = pinned_node(&pod);
     let fitting = state.kubelets.nodes.iter().filter(|(name, _)| pinned.is_none_or(|pinned| pinned == *name)).find(
         |(_, node)| {
             let free = node.allocatable.minus(node.reserved);
-            admits(node, &pod) && node.pods < node.pods_allowed && want.fits(free)
+            admits(node, &pod) && node.pods < node.pods_allowed && requests.fits(free)
         },
     );
     match fitting.map(|(name, _)| name.clone()) {
@@ -59,13 +59,13 @@ pub(crate) fn bind(state: &mut SandboxState, key: &Key, node: &str) {
     state.kubelets.unscheduled.remove(key);
     state.update(&PODS, key, |pod| {
         pod["spec"]["nodeName"] = node.into();
-        pod["status"]["conditions"] = json!([scheduled(pod, "True", &now, minor)]);
+        pod["status"]["conditions"] = json!([scheduled_condition(pod, "True", &now, minor)]);
     });
     // Reserve its requests before the next pod is scheduled.
     kubelet::sync_pod(state, key);
 }
 
-fn scheduled(pod: &Value, status: &str, now: &str, minor: u32) -> Value {
+fn scheduled_condition(pod: &Value, status: &str, now: &str, minor: u32) -> Value {
     let since = condition(pod, "PodScheduled")
         .filter(|c| c["status"] == status)
         .map_or_else(|| Value::from(now), |c| c["lastTransitionTime"].clone());
@@ -80,13 +80,13 @@ fn scheduled(pod: &Value, status: &str, now: &str, minor: u32) -> Value {
 fn mark_unschedulable(state: &mut SandboxState, key: &Key, pod: &Value) {
     let (now, minor, nodes) = (state.clock.stamp(), state.minor(), state.kubelets.nodes.len());
     state.kubelets.unscheduled.insert(key.clone());
-    let want = resources::pod_requests(&pod["spec"]);
+    let requests = resources::pod_requests(&pod["spec"]);
     let count_insufficient = |cpu: bool| {
-        let short = state.kubelets.nodes.values().filter(|n| {
+        let insufficient = state.kubelets.nodes.values().filter(|n| {
             let free = n.allocatable.minus(n.reserved);
-            if cpu { want.cpu > free.cpu } else { want.memory > free.memory }
+            if cpu { requests.cpu > free.cpu } else { requests.memory > free.memory }
         });
-        short.count()
+        insufficient.count()
     };
     let mut reasons = Vec::new();
     for (count, reason) in
@@ -98,7 +98,7 @@ fn mark_unschedulable(state: &mut SandboxState, key: &Key, pod: &Value) {
     }
     let message = format!("0/{nodes} nodes are available: {}.", reasons.join(", "));
     state.update(&PODS, key, |pod| {
-        let mut entry = scheduled(pod, "False", &now, minor);
+        let mut entry = scheduled_condition(pod, "False", &now, minor);
         entry["reason"] = "Unschedulable".into();
         entry["message"] = message.into();
         pod["status"]["conditions"] = json!([entry]);

@@ -14,11 +14,11 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&STATEFUL_SETS, key).filter(|s| !is_deleting(s)) else { return };
     let desired = number(&set["spec"]["replicas"], 1);
     let revisions = Revisions::of(state, &set);
-    let settled = fill(state, &set, desired, &revisions);
-    if settled && shrink(state, &set, desired) && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
+    let all_ready = create_missing_pods(state, &set, desired, &revisions);
+    if all_ready && scale_down(state, &set, desired) && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
         replace_one(state, &set, desired, &revisions);
     }
-    status(state, key, &set, desired, &revisions);
+    update_status(state, key, &set, desired, &revisions);
 }
 
 /// The current and update `ControllerRevision`s.
@@ -50,9 +50,9 @@ fn pod_key(set: &Value, ordinal: usize) -> Key {
 }
 
 /// Creates missing pods. Returns whether every ordinal exists and is ready.
-fn fill(state: &mut SandboxState, set: &Value, desired: usize, revisions: &Revisions) -> bool {
+fn create_missing_pods(state: &mut SandboxState, set: &Value, desired: usize, revisions: &Revisions) -> bool {
     let parallel = set["spec"]["podManagementPolicy"] == "Parallel";
-    let mut settled = true;
+    let mut all_ready = true;
     for ordinal in 0..desired {
         let key = pod_key(set, ordinal);
         match state.get(&PODS, &key) {
@@ -71,16 +71,16 @@ fn fill(state: &mut SandboxState, set: &Value, desired: usize, revisions: &Revis
                 });
             }
         }
-        settled = false;
+        all_ready = false;
         if !parallel {
             return false;
         }
     }
-    settled
+    all_ready
 }
 
-/// Deletes the highest surplus ordinal. Returns whether there were none.
-fn shrink(state: &mut SandboxState, set: &Value, desired: usize) -> bool {
+/// Deletes the highest surplus ordinal. Returns `true` if there was no surplus pod.
+fn scale_down(state: &mut SandboxState, set: &Value, desired: usize) -> bool {
     let uid = set["metadata"]["uid"].as_str().unwrap_or_default();
     let surplus = state.dependents(uid, PODS.id).into_iter().filter_map(|key| {
         let ordinal: usize = key.1.rsplit_once('-')?.1.parse().ok()?;
@@ -97,18 +97,18 @@ fn replace_one(state: &mut SandboxState, set: &Value, desired: usize, revisions:
     for ordinal in (partition(set)..desired).rev() {
         let key = pod_key(set, ordinal);
         let Some(pod) = state.get(&PODS, &key) else { return };
-        if !is_of(&pod, &revisions.update) {
+        if !is_at_revision(&pod, &revisions.update) {
             delete_pod(state, &key);
             return;
         }
     }
 }
 
-fn is_of(pod: &Value, revision: &Value) -> bool {
+fn is_at_revision(pod: &Value, revision: &Value) -> bool {
     pod["metadata"]["labels"][REVISION_HASH] == revision["metadata"]["name"]
 }
 
-fn status(state: &mut SandboxState, key: &Key, set: &Value, desired: usize, revisions: &Revisions) {
+fn update_status(state: &mut SandboxState, key: &Key, set: &Value, desired: usize, revisions: &Revisions) {
     let uid = set["metadata"]["uid"].as_str().unwrap_or_default();
     let (mut replicas, mut ready, mut current, mut updated) = (0, 0, 0, 0);
     for key in state.dependents(uid, PODS.id) {
@@ -116,11 +116,11 @@ fn status(state: &mut SandboxState, key: &Key, set: &Value, desired: usize, revi
         let health = health(&pod);
         replicas += 1;
         ready += usize::from(health.alive && health.ready);
-        current += usize::from(health.alive && is_of(&pod, &revisions.current));
-        updated += usize::from(health.alive && is_of(&pod, &revisions.update));
+        current += usize::from(health.alive && is_at_revision(&pod, &revisions.current));
+        updated += usize::from(health.alive && is_at_revision(&pod, &revisions.update));
     }
-    let rolls = set["spec"]["updateStrategy"]["type"] != "OnDelete";
-    let is_done = rolls && [updated, ready, replicas] == [desired; 3];
+    let is_rolling_update = set["spec"]["updateStrategy"]["type"] != "OnDelete";
+    let is_done = is_rolling_update && [updated, ready, replicas] == [desired; 3];
     let current_revision = if is_done { &revisions.update } else { &revisions.current };
     let status = json!({"observedGeneration": set["metadata"]["generation"], "replicas": replicas,
         "readyReplicas": ready, "availableReplicas": ready, "updatedReplicas": updated,

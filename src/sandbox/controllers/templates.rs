@@ -29,21 +29,21 @@ fn is_same_in(field: &str, a: &Value, b: &Value) -> bool {
         return true;
     }
     match (a, b) {
-        (Value::Object(left), Value::Object(others)) => {
+        (Value::Object(left), Value::Object(right)) => {
             let keys =
-                left.keys().chain(others.keys()).filter(|key| ![TEMPLATE_HASH, ROLLOUT_HASH].contains(&key.as_str()));
+                left.keys().chain(right.keys()).filter(|key| ![TEMPLATE_HASH, ROLLOUT_HASH].contains(&key.as_str()));
             let has_amounts = matches!(field, "requests" | "limits");
             keys.into_iter().all(|key| {
                 let (a, b) = (&a[key], &b[key]);
-                // A pointer in Go, so an empty one differs from none.
+                // `securityContext` is a pointer in Go, so an empty object differs from a missing one.
                 if key == "securityContext" && a.is_null() != b.is_null() {
                     return false;
                 }
                 if has_amounts { amount(a) == amount(b) } else { is_same_in(key, a, b) }
             })
         }
-        (Value::Array(left), Value::Array(others)) if left.len() == others.len() => {
-            left.iter().zip(others).all(|(a, b)| is_same_in("", a, b))
+        (Value::Array(left), Value::Array(right)) if left.len() == right.len() => {
+            left.iter().zip(right).all(|(a, b)| is_same_in("", a, b))
         }
         _ => is_empty(a) && is_empty(b),
     }
@@ -67,22 +67,25 @@ pub(super) fn hash(template: &Value, collisions: u64) -> String {
 pub(super) fn newest_revision(state: &mut SandboxState, kind: &'static Kind, owner: &Value) -> Arc<Value> {
     let uid = owner["metadata"]["uid"].as_str().unwrap_or_default();
     let keys = state.dependents(uid, REVISIONS.id);
-    let all: Vec<Arc<Value>> = keys.iter().filter_map(|key| state.get(&REVISIONS, key)).collect();
+    let revisions: Vec<Arc<Value>> = keys.iter().filter_map(|key| state.get(&REVISIONS, key)).collect();
     let number = |revision: &Value| revision["revision"].as_u64().unwrap_or(0);
-    let highest = all.iter().map(|revision| number(revision)).max().unwrap_or(0);
+    let highest = revisions.iter().map(|revision| number(revision)).max().unwrap_or(0);
     let mut template = owner["spec"]["template"].clone();
     let hash = hash(&template, 0);
     template["$patch"] = "replace".into();
     let data = json!({"spec": {"template": template}});
-    let matching = all.into_iter().filter(|revision| revision["data"] == data).max_by_key(|revision| number(revision));
+    let matching =
+        revisions.into_iter().filter(|revision| revision["data"] == data).max_by_key(|revision| number(revision));
     let key = (text(&owner["metadata"]["namespace"]), format!("{}-{hash}", name_of(owner)));
     // Reuse a revision left by a deleted workload of the same name.
-    if let Some(known) = matching.or_else(|| state.get(&REVISIONS, &key)) {
-        if number(&known) >= highest {
-            return known;
+    if let Some(existing) = matching.or_else(|| state.get(&REVISIONS, &key)) {
+        if number(&existing) >= highest {
+            return existing;
         }
-        let key = crate::sandbox::state::key_of(&known);
-        return state.update(&REVISIONS, &key, |revision| revision["revision"] = (highest + 1).into()).unwrap_or(known);
+        let key = crate::sandbox::state::key_of(&existing);
+        return state
+            .update(&REVISIONS, &key, |revision| revision["revision"] = (highest + 1).into())
+            .unwrap_or(existing);
     }
     let mut metadata = state.metadata(&key.0, &key.1);
     metadata["labels"] = owner["spec"]["template"]["metadata"]["labels"].clone();

@@ -14,32 +14,35 @@ use crate::sandbox::resources;
 use crate::sandbox::state::SandboxState;
 
 /// The initial crash-loop backoff; doubles with each crash.
-const BACKOFF: Duration = Duration::from_secs(10);
+const BACKOFF_INITIAL: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_mins(5);
 
-fn differs_from_initial(run: &KubeletPod) -> bool {
-    run.containers.iter().any(|c| !resources::same(&c.allocated, &c.initial))
+fn differs_from_initial(kubelet_pod: &KubeletPod) -> bool {
+    kubelet_pod.containers.iter().any(|c| !resources::same(&c.allocated, &c.initial))
 }
 
 /// Schedules the pod's configured faults after a resize, or lets it recover.
 pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behaviour: &Behaviour) {
     let now = state.clock.stamp();
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    let epoch = run.epoch;
-    let is_backing_off =
-        run.containers.iter().any(|c| matches!(c.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. }));
-    // A resize resets the crash-loop backoff. Startup requirements apply at the original values too.
-    if is_backing_off && (differs_from_initial(run) || behaviour.startup_memory.is_some()) {
-        run.crashes = 1;
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    let epoch = kubelet_pod.epoch;
+    let is_backing_off = kubelet_pod
+        .containers
+        .iter()
+        .any(|c| matches!(c.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. }));
+    // A resize resets the crash-loop backoff. With `startup_memory`, even a return to the initial resources needs a
+    // restart, which can fail again.
+    if is_backing_off && (differs_from_initial(kubelet_pod) || behaviour.startup_memory.is_some()) {
+        kubelet_pod.crashes = 1;
         state.after(behaviour.restart_delay, Timer::Recover(uid.to_owned(), epoch));
         return;
     }
-    if !differs_from_initial(run) {
-        heal(run, &now, behaviour);
+    if !differs_from_initial(kubelet_pod) {
+        clear_faults(kubelet_pod, &now, behaviour);
         return;
     }
     if behaviour.unready_after_resize {
-        for container in &mut run.containers {
+        for container in &mut kubelet_pod.containers {
             container.ready = false;
         }
     }
@@ -52,9 +55,9 @@ pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behaviour: &Beha
     }
 }
 
-fn heal(run: &mut KubeletPod, now: &str, behaviour: &Behaviour) {
-    run.crashes = 0;
-    for container in &mut run.containers {
+fn clear_faults(kubelet_pod: &mut KubeletPod, now: &str, behaviour: &Behaviour) {
+    kubelet_pod.crashes = 0;
+    for container in &mut kubelet_pod.containers {
         if matches!(container.state, ContainerState::Waiting { .. }) {
             container.state = ContainerState::Running { since: now.to_owned() };
             container.restarts += 1;
@@ -66,23 +69,23 @@ fn heal(run: &mut KubeletPod, now: &str, behaviour: &Behaviour) {
 
 /// Crashes a container. The first restart is immediate; later ones back off.
 pub(crate) fn crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: bool) {
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    if run.epoch != epoch || run.stopping {
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    if kubelet_pod.epoch != epoch || kubelet_pod.stopping {
         return;
     }
-    run.crashes += 1;
-    let (crashes, key) = (run.crashes, run.key.clone());
-    let Some(index) = run.containers.iter().position(|c| !c.sidecar) else { return };
+    kubelet_pod.crashes += 1;
+    let (crashes, key) = (kubelet_pod.crashes, kubelet_pod.key.clone());
+    let Some(index) = kubelet_pod.containers.iter().position(|c| !c.sidecar) else { return };
     let (reason, code) = if oom { ("OOMKilled", 137) } else { ("Error", 1) };
-    let restarts = state.get(&PODS, &key).is_some_and(|pod| pod["spec"]["restartPolicy"] != "Never");
+    let may_restart = state.get(&PODS, &key).is_some_and(|pod| pod["spec"]["restartPolicy"] != "Never");
     terminate(state, uid, index, reason, code);
     let now = state.clock.stamp();
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    if !restarts {
-        run.failed = Some("");
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    if !may_restart {
+        kubelet_pod.failed = Some("");
         return status::write(state, uid);
     }
-    let container = &mut run.containers[index];
+    let container = &mut kubelet_pod.containers[index];
     if let ContainerState::Terminated(last) = &container.state {
         container.last = Some(last.clone());
     }
@@ -93,7 +96,7 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: bool) 
         container.ready = true;
         schedule_next_crash(state, uid, epoch, oom);
     } else {
-        let wait = BACKOFF.saturating_mul(1 << (crashes - 2).min(5)).min(BACKOFF_MAX);
+        let wait = BACKOFF_INITIAL.saturating_mul(1 << (crashes - 2).min(5)).min(BACKOFF_MAX);
         let message = format!(
             "back-off {} restarting failed container={} pod={}_{}({uid})",
             humantime::format_duration(wait),
@@ -121,12 +124,12 @@ fn schedule_next_crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: boo
 /// Restarts a container after its backoff and schedules the next crash.
 pub(crate) fn recover(state: &mut SandboxState, uid: &str, epoch: u64) {
     let now = state.clock.stamp();
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    if run.epoch != epoch || run.stopping {
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    if kubelet_pod.epoch != epoch || kubelet_pod.stopping {
         return;
     }
     let mut oom = false;
-    for container in &mut run.containers {
+    for container in &mut kubelet_pod.containers {
         if matches!(container.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. }) {
             oom |= container.last.as_ref().is_some_and(|l| l["reason"] == "OOMKilled");
             container.state = ContainerState::Running { since: now.clone() };
@@ -142,8 +145,8 @@ pub(crate) fn recover(state: &mut SandboxState, uid: &str, epoch: u64) {
 /// Terminates one container without writing the status.
 pub(crate) fn terminate(state: &mut SandboxState, uid: &str, index: usize, reason: &str, code: i32) {
     let now = state.clock.stamp();
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    let Some(container) = run.containers.get_mut(index) else { return };
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    let Some(container) = kubelet_pod.containers.get_mut(index) else { return };
     let started = match &container.state {
         ContainerState::Running { since } => Value::from(since.clone()),
         ContainerState::Waiting { .. } | ContainerState::Terminated(_) => Value::from(now.clone()),

@@ -16,7 +16,8 @@ use super::quantity;
 use super::resources::{self, Amounts};
 use super::state::{SandboxState, Work, is_deleting};
 
-/// A delayed action. A `u64` is the pod's resize epoch; timers from older epochs are ignored.
+/// A delayed action. The first `String` is a pod UID unless noted. A `u64` is the pod's resize epoch; timers from
+/// older epochs are ignored.
 #[derive(Clone, Debug)]
 pub(crate) enum Timer {
     Start(String),
@@ -34,8 +35,9 @@ pub(crate) enum Timer {
         oom: bool,
     },
     Recover(String, u64),
+    /// Retries the deferred resizes of the named node.
     RetryDeferred(String),
-    /// The node monitor grace period has expired.
+    /// The node monitor grace period of the named node has expired.
     NodeLost(String),
     /// Requeues a controller's work item.
     Queue(Work),
@@ -80,8 +82,9 @@ pub(crate) struct KubeletContainer {
     pub id: String,
     pub restarts: u32,
     pub state: ContainerState,
+    /// The `terminated` object of `lastState`.
     pub last: Option<Value>,
-    /// It has not finished starting, so it cannot be ready.
+    /// The container has not finished starting, so it cannot be ready.
     pub starting: bool,
     pub ready: bool,
     /// The resources that the kubelet has admitted.
@@ -121,18 +124,20 @@ pub(crate) struct KubeletPod {
     pub started: bool,
     pub start_time: String,
     pub stopping: bool,
-    /// The pod is in phase Failed, with this `status.reason` unless that is empty.
+    /// Set if the pod is in phase `Failed`. The value is its `status.reason`, or empty if it has none.
     pub failed: Option<&'static str>,
+    /// The `observedGeneration` to report.
     pub observed: i64,
     pub pending: Option<PendingResizeCondition>,
     pub progress: Option<InProgressResizeCondition>,
+    /// Counts admitted resizes, so that the timers of an earlier resize can be ignored.
     pub epoch: u64,
     pub crashes: u32,
     /// The memory limit of the pod-level cgroup, if a resize did not update it.
     pub stale_memory_limit: Option<i64>,
     /// The requests that the kubelet counts: the maximum of allocated and actual.
     pub used: Amounts,
-    /// The requests that the scheduler counts: also includes the desired ones, unless they are infeasible.
+    /// The requests that the scheduler counts: the maximum of `used` and desired, unless the resize is infeasible.
     pub reserved: Amounts,
 }
 
@@ -167,29 +172,29 @@ impl Kubelets {
             self.nodes.remove(name);
             return;
         };
-        let run = self.nodes.entry(name.to_owned()).or_default();
-        let of = |resource: &str| {
+        let kubelet_node = self.nodes.entry(name.to_owned()).or_default();
+        let allocatable = |resource: &str| {
             let status = &node["status"];
             let text = status["allocatable"].get(resource).or(status["capacity"].get(resource));
             text.and_then(quantity::text_of).and_then(|t| quantity::amount(resource, &t)).unwrap_or(0)
         };
-        run.allocatable = Amounts { cpu: of("cpu"), memory: of("memory") };
-        run.pods_allowed = usize::try_from(of("pods")).unwrap_or(0);
-        run.ready = super::state::condition(node, "Ready").is_some_and(|c| c["status"] == "True");
-        run.unschedulable = node["spec"]["unschedulable"] == true;
-        run.labels = node["metadata"]["labels"].clone();
-        run.taints = node["spec"]["taints"].clone();
+        kubelet_node.allocatable = Amounts { cpu: allocatable("cpu"), memory: allocatable("memory") };
+        kubelet_node.pods_allowed = usize::try_from(allocatable("pods")).unwrap_or(0);
+        kubelet_node.ready = super::state::condition(node, "Ready").is_some_and(|c| c["status"] == "True");
+        kubelet_node.unschedulable = node["spec"]["unschedulable"] == true;
+        kubelet_node.labels = node["metadata"]["labels"].clone();
+        kubelet_node.taints = node["spec"]["taints"].clone();
     }
 
     /// Removes a pod and returns the node whose capacity was freed.
     pub(super) fn forget(&mut self, uid: &str) -> Option<String> {
-        let run = self.pods.remove(uid)?;
-        let node = self.nodes.get_mut(&run.node)?;
-        node.used = node.used.minus(run.used);
-        node.reserved = node.reserved.minus(run.reserved);
+        let kubelet_pod = self.pods.remove(uid)?;
+        let node = self.nodes.get_mut(&kubelet_pod.node)?;
+        node.used = node.used.minus(kubelet_pod.used);
+        node.reserved = node.reserved.minus(kubelet_pod.reserved);
         node.pods -= 1;
         node.deferred.remove(uid);
-        Some(run.node)
+        Some(kubelet_pod.node)
     }
 }
 
@@ -206,14 +211,16 @@ pub(super) fn sync_pod(state: &mut SandboxState, key: &Key) {
         }
     }
     recount(state, &uid, &pod);
-    let Some(run) = state.kubelets.pods.get_mut(&uid) else { return };
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(&uid) else { return };
     if is_deleting(&pod) {
-        if !run.stopping {
-            run.stopping = true;
+        if !kubelet_pod.stopping {
+            kubelet_pod.stopping = true;
             let grace = pod["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
             state.after(behaviour.stop_delay.min(Duration::from_secs(grace)), Timer::Stopped(uid));
         }
-    } else if run.started && pod["metadata"]["generation"].as_i64() != Some(run.observed) && !behaviour.ignores_updates
+    } else if kubelet_pod.started
+        && pod["metadata"]["generation"].as_i64() != Some(kubelet_pod.observed)
+        && !behaviour.ignores_updates
     {
         state.after(behaviour.resize_delay, Timer::AdmitResize(uid));
     }
@@ -237,7 +244,7 @@ fn admit(state: &mut SandboxState, key: &Key, uid: &str, pod: &Value) {
             initial: c["resources"].clone(),
         })
         .collect();
-    let run = KubeletPod {
+    let kubelet_pod = KubeletPod {
         key: key.clone(),
         uid: uid.to_owned(),
         node: node.clone(),
@@ -256,29 +263,29 @@ fn admit(state: &mut SandboxState, key: &Key, uid: &str, pod: &Value) {
         used: Amounts::default(),
         reserved: Amounts::default(),
     };
-    state.kubelets.pods.insert(uid.to_owned(), run);
+    state.kubelets.pods.insert(uid.to_owned(), kubelet_pod);
     if let Some(node) = state.kubelets.nodes.get_mut(&node) {
         node.pods += 1;
     }
 }
 
-/// Recomputes a pod's usage of its node. Freed capacity triggers deferred resizes and pending pods.
+/// Recomputes a pod's usage of its node. If capacity is freed, deferred resizes and pending pods are retried.
 pub(super) fn recount(state: &mut SandboxState, uid: &str, pod: &Value) {
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
     let mut used = Amounts::default();
-    for container in &run.containers {
+    for container in &kubelet_pod.containers {
         used = used.plus(resources::requests(&container.allocated).max(resources::requests(&container.actual)));
     }
-    used = resources::pod_level_requests(&run.pod_resources, used);
-    let infeasible = run.pending.as_ref().is_some_and(|p| p.reason == "Infeasible");
+    used = resources::pod_level_requests(&kubelet_pod.pod_resources, used);
+    let infeasible = kubelet_pod.pending.as_ref().is_some_and(|p| p.reason == "Infeasible");
     let mut reserved = if infeasible { used } else { used.max(resources::pod_requests(&pod["spec"])) };
     if ended {
         (used, reserved) = (Amounts::default(), Amounts::default());
     }
-    let (old_used, old_reserved) = (run.used, run.reserved);
-    (run.used, run.reserved) = (used, reserved);
-    let name = run.node.clone();
+    let (old_used, old_reserved) = (kubelet_pod.used, kubelet_pod.reserved);
+    (kubelet_pod.used, kubelet_pod.reserved) = (used, reserved);
+    let name = kubelet_pod.node.clone();
     let Some(node) = state.kubelets.nodes.get_mut(&name) else { return };
     node.used = node.used.plus(used).minus(old_used);
     node.reserved = node.reserved.plus(reserved).minus(old_reserved);
@@ -293,8 +300,8 @@ pub(super) fn recount(state: &mut SandboxState, uid: &str, pod: &Value) {
 /// Runs a timer, or parks it until the pod's node is ready.
 pub(super) fn fire(state: &mut SandboxState, timer: Timer) {
     if let Some(uid) = timer.uid() {
-        let Some(run) = state.kubelets.pods.get(uid) else { return };
-        if let Some(node) = state.kubelets.nodes.get_mut(&run.node)
+        let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
+        if let Some(node) = state.kubelets.nodes.get_mut(&kubelet_pod.node)
             && !node.ready
         {
             node.parked.push(timer);
@@ -325,27 +332,27 @@ pub(super) fn fire(state: &mut SandboxState, timer: Timer) {
 
 fn start(state: &mut SandboxState, uid: &str) {
     let now = state.clock.stamp();
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    if run.stopping || run.failed.is_some() {
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    if kubelet_pod.stopping || kubelet_pod.failed.is_some() {
         return;
     }
-    let key = run.key.clone();
+    let key = kubelet_pod.key.clone();
     let Some(pod) = state.get(&PODS, &key) else { return };
     let behaviour = state.rules.of(&pod);
     let ready = behaviour.ready_delay.is_zero() && !behaviour.never_ready;
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     if behaviour.image_pull_fails {
-        for container in &mut run.containers {
+        for container in &mut kubelet_pod.containers {
             container.state = ContainerState::Waiting { reason: "ImagePullBackOff", message: String::new() };
         }
         state.after(behaviour.retry_period, Timer::Start(uid.to_owned()));
         return status::write(state, uid);
     }
-    run.started = true;
-    run.observed = pod["metadata"]["generation"].as_i64().unwrap_or(1);
-    run.pod_resources = pod["spec"]["resources"].clone();
+    kubelet_pod.started = true;
+    kubelet_pod.observed = pod["metadata"]["generation"].as_i64().unwrap_or(1);
+    kubelet_pod.pod_resources = pod["spec"]["resources"].clone();
     let specs: Vec<Value> = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone()).collect();
-    for (container, spec) in run.containers.iter_mut().zip(specs) {
+    for (container, spec) in kubelet_pod.containers.iter_mut().zip(specs) {
         container.id = state.ids.container();
         container.state = ContainerState::Running { since: now.clone() };
         container.ready = ready;
@@ -361,8 +368,8 @@ fn start(state: &mut SandboxState, uid: &str) {
 }
 
 fn ready(state: &mut SandboxState, uid: &str) {
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    for container in &mut run.containers {
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    for container in &mut kubelet_pod.containers {
         container.ready = !container.starting && matches!(container.state, ContainerState::Running { .. });
     }
     status::write(state, uid);
@@ -370,11 +377,11 @@ fn ready(state: &mut SandboxState, uid: &str) {
 
 /// Removes a deleted pod whose containers have stopped, unless it has finalizers.
 fn stopped(state: &mut SandboxState, uid: &str) {
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    let key = run.key.clone();
-    let finalizers =
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    let key = kubelet_pod.key.clone();
+    let has_finalizers =
         state.get(&PODS, &key).is_some_and(|p| p["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty()));
-    if finalizers {
+    if has_finalizers {
         faults::terminate_all(state, uid);
     } else {
         state.remove(&PODS, &key);
@@ -417,8 +424,15 @@ pub(super) fn event(state: &mut SandboxState, pod: &Value, kind: &str, reason: &
     event_by(state, "kubelet", pod, kind, reason, message);
 }
 
-/// Records an event from component `by`.
-pub(super) fn event_by(state: &mut SandboxState, by: &str, pod: &Value, kind: &str, reason: &str, message: &str) {
+/// Records an event that `component` reports for a pod.
+pub(super) fn event_by(
+    state: &mut SandboxState,
+    component: &str,
+    pod: &Value,
+    kind: &str,
+    reason: &str,
+    message: &str,
+) {
     let (meta, now) = (&pod["metadata"], state.clock.stamp());
     let (namespace, pod_name) = (meta["namespace"].as_str().unwrap_or_default(), meta["name"].as_str());
     let name = format!("{}.{:016x}", pod_name.unwrap_or_default(), state.ids.number());
@@ -429,7 +443,7 @@ pub(super) fn event_by(state: &mut SandboxState, by: &str, pod: &Value, kind: &s
         "involvedObject": {"apiVersion": "v1", "kind": "Pod", "name": meta["name"], "namespace": namespace,
             "uid": meta["uid"], "resourceVersion": meta["resourceVersion"]},
         "count": 1, "eventTime": null, "firstTimestamp": now, "lastTimestamp": now,
-        "reportingComponent": by, "reportingInstance": host, "source": {"component": by, "host": host},
+        "reportingComponent": component, "reportingInstance": host, "source": {"component": component, "host": host},
     });
     state.put(&EVENTS, object);
 }

@@ -10,13 +10,15 @@ use crate::sandbox::state::SandboxState;
 
 const STARTUP_TIME: Duration = Duration::from_secs(1);
 
-/// The main container has started or restarted. With startup requirements, it is not ready yet.
+/// Begins the main container's startup after a start or restart. If it has startup requirements, it becomes unready.
 pub(crate) fn begin(state: &mut SandboxState, uid: &str) {
-    let Some(pod) = state.kubelets.pods.get(uid).and_then(|run| state.get(&PODS, &run.key)) else { return };
+    let Some(pod) = state.kubelets.pods.get(uid).and_then(|kubelet_pod| state.get(&PODS, &kubelet_pod.key)) else {
+        return;
+    };
     let behaviour = state.rules.of(&pod);
     if behaviour.startup_memory.or(behaviour.startup_cpu).is_some()
-        && let Some(run) = state.kubelets.pods.get_mut(uid)
-        && let Some(container) = run.containers.iter_mut().find(|container| !container.sidecar)
+        && let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid)
+        && let Some(container) = kubelet_pod.containers.iter_mut().find(|container| !container.sidecar)
     {
         container.ready = false;
         container.starting = true;
@@ -24,14 +26,16 @@ pub(crate) fn begin(state: &mut SandboxState, uid: &str) {
     }
 }
 
-/// Too little memory is an OOM kill. With too little CPU, startup does not finish.
+/// Ends startup. With too little memory the container is OOM-killed, and with too little CPU it keeps starting.
 pub(crate) fn finish(state: &mut SandboxState, uid: &str) {
-    let Some(pod) = state.kubelets.pods.get(uid).and_then(|run| state.get(&PODS, &run.key)) else { return };
+    let Some(pod) = state.kubelets.pods.get(uid).and_then(|kubelet_pod| state.get(&PODS, &kubelet_pod.key)) else {
+        return;
+    };
     let behaviour = state.rules.of(&pod);
-    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
-    let epoch = run.epoch;
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    let epoch = kubelet_pod.epoch;
     let Some(container) =
-        run.containers.iter_mut().find(|c| c.starting && matches!(c.state, ContainerState::Running { .. }))
+        kubelet_pod.containers.iter_mut().find(|c| c.starting && matches!(c.state, ContainerState::Running { .. }))
     else {
         return;
     };
@@ -41,7 +45,7 @@ pub(crate) fn finish(state: &mut SandboxState, uid: &str) {
             .is_some_and(|(limit, needed)| limit < needed)
     };
     let pod_lacks_memory =
-        run.stale_memory_limit.zip(behaviour.startup_memory).is_some_and(|(limit, needed)| limit < needed);
+        kubelet_pod.stale_memory_limit.zip(behaviour.startup_memory).is_some_and(|(limit, needed)| limit < needed);
     if pod_lacks_memory || is_insufficient("memory", behaviour.startup_memory) {
         faults::crash(state, uid, epoch, true);
     } else if is_insufficient("cpu", behaviour.startup_cpu) {
@@ -53,7 +57,9 @@ pub(crate) fn finish(state: &mut SandboxState, uid: &str) {
 }
 
 pub(crate) fn deadline_exceeded(state: &mut SandboxState, uid: &str) {
-    let Some(run) = state.kubelets.pods.get_mut(uid).filter(|run| run.failed.is_none()) else { return };
-    run.failed = Some("DeadlineExceeded");
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|kubelet_pod| kubelet_pod.failed.is_none()) else {
+        return;
+    };
+    kubelet_pod.failed = Some("DeadlineExceeded");
     faults::terminate_all(state, uid);
 }

@@ -14,60 +14,61 @@ pub(crate) fn write(state: &mut SandboxState, uid: &str) {
 
 /// Writes a pod's status, given its node's readiness.
 pub(crate) fn write_with_node(state: &mut SandboxState, uid: &str, node_ready: bool) {
-    let Some(run) = state.kubelets.pods.get(uid) else { return };
-    let Some(pod) = state.get(&PODS, &run.key) else { return };
+    let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
+    let Some(pod) = state.get(&PODS, &kubelet_pod.key) else { return };
     if pod["metadata"]["uid"] != uid {
         return;
     }
     let (now, minor) = (state.clock.stamp(), state.minor());
-    let status = render(run, &pod, &now, minor, node_ready);
-    let key = run.key.clone();
+    let status = pod_status(kubelet_pod, &pod, &now, minor, node_ready);
+    let key = kubelet_pod.key.clone();
     crate::sandbox::prometheus::cadvisor::record_pod(state, uid);
     if let Some(pod) = state.update(&PODS, &key, |pod| pod["status"] = status) {
         super::recount(state, uid, &pod);
     }
 }
 
-fn render(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
+fn pod_status(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
     let spec = &pod["spec"];
     let statuses = |sidecar: bool| -> Vec<Value> {
-        run.containers.iter().filter(|c| c.sidecar == sidecar).map(container_status).collect()
+        kubelet_pod.containers.iter().filter(|c| c.sidecar == sidecar).map(container_status).collect()
     };
-    let ended = run.stopping && run.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)));
-    let phase = match (ended, run.started) {
-        _ if run.failed.is_some() => "Failed",
+    let ended =
+        kubelet_pod.stopping && kubelet_pod.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)));
+    let phase = match (ended, kubelet_pod.started) {
+        _ if kubelet_pod.failed.is_some() => "Failed",
         (true, _) => "Succeeded",
         (false, true) => "Running",
         (false, false) => "Pending",
     };
     let mut status = json!({
         "phase": phase,
-        "conditions": conditions(run, pod, now, minor, node_ready),
+        "conditions": conditions(kubelet_pod, pod, now, minor, node_ready),
         "hostIP": "192.0.2.1", "hostIPs": [{"ip": "192.0.2.1"}],
-        "startTime": run.start_time,
+        "startTime": kubelet_pod.start_time,
         "containerStatuses": statuses(false),
         "qosClass": resources::qos(spec),
     });
     if minor >= 34 {
-        status["observedGeneration"] = run.observed.into();
+        status["observedGeneration"] = kubelet_pod.observed.into();
     }
-    if let Some(reason) = run.failed.filter(|reason| !reason.is_empty()) {
+    if let Some(reason) = kubelet_pod.failed.filter(|reason| !reason.is_empty()) {
         status["reason"] = reason.into();
     }
     let mut init = statuses(true);
-    init.extend(finished_init_containers(spec, &run.start_time));
+    init.extend(finished_init_containers(spec, &kubelet_pod.start_time));
     if !init.is_empty() {
         status["initContainerStatuses"] = init.into();
     }
-    if run.started {
-        let address = address(&run.uid);
-        status["podIP"] = address.clone().into();
-        status["podIPs"] = json!([{"ip": address}]);
+    if kubelet_pod.started {
+        let pod_ip = pod_ip(&kubelet_pod.uid);
+        status["podIP"] = pod_ip.clone().into();
+        status["podIPs"] = json!([{"ip": pod_ip}]);
         if minor >= 36 {
-            let (allocated, actual) = if run.pod_resources.is_object() {
-                (run.pod_resources.clone(), run.pod_resources.clone())
+            let (allocated, actual) = if kubelet_pod.pod_resources.is_object() {
+                (kubelet_pod.pod_resources.clone(), kubelet_pod.pod_resources.clone())
             } else {
-                (total(run, |c| &c.allocated), total(run, |c| &c.actual))
+                (total(kubelet_pod, |c| &c.allocated), total(kubelet_pod, |c| &c.actual))
             };
             status["allocatedResources"] = allocated["requests"].clone();
             status["resources"] = actual;
@@ -76,11 +77,11 @@ fn render(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool
     status
 }
 
-fn total(run: &KubeletPod, of: impl Fn(&KubeletContainer) -> &Value) -> Value {
+fn total(kubelet_pod: &KubeletPod, of: impl Fn(&KubeletContainer) -> &Value) -> Value {
     let mut sum = json!({});
     for section in ["requests", "limits"] {
         for resource in ["cpu", "memory"] {
-            let amounts = run.containers.iter().map(|c| resources::amount(of(c), section, resource));
+            let amounts = kubelet_pod.containers.iter().map(|c| resources::amount(of(c), section, resource));
             let known: Option<Vec<i64>> =
                 if section == "limits" { amounts.collect() } else { Some(amounts.flatten().collect()) };
             let Some(known) = known.filter(|k| !k.is_empty()) else { continue };
@@ -91,7 +92,7 @@ fn total(run: &KubeletPod, of: impl Fn(&KubeletContainer) -> &Value) -> Value {
     sum
 }
 
-fn address(uid: &str) -> String {
+fn pod_ip(uid: &str) -> String {
     let hash = crate::sandbox::clock::fnv(uid);
     format!("10.244.{}.{}", (hash >> 8) & 0xff, hash & 0xff)
 }
@@ -107,33 +108,34 @@ fn finished_init_containers(spec: &Value, at: &str) -> Vec<Value> {
         .collect()
 }
 
-fn container_status(run: &KubeletContainer) -> Value {
-    let running = matches!(run.state, ContainerState::Running { .. });
-    let state = match &run.state {
+fn container_status(container: &KubeletContainer) -> Value {
+    let running = matches!(container.state, ContainerState::Running { .. });
+    let state = match &container.state {
         ContainerState::Waiting { reason, message } if message.is_empty() => json!({"waiting": {"reason": reason}}),
         ContainerState::Waiting { reason, message } => json!({"waiting": {"reason": reason, "message": message}}),
         ContainerState::Running { since } => json!({"running": {"startedAt": since}}),
         ContainerState::Terminated(end) => json!({"terminated": end}),
     };
     let mut status = json!({
-        "name": run.name, "image": run.image, "imageID": "", "restartCount": run.restarts, "ready": run.ready,
-        "started": running, "state": state,
-        "lastState": run.last.as_ref().map_or(json!({}), |last| json!({"terminated": last})),
+        "name": container.name, "image": container.image, "imageID": "", "restartCount": container.restarts,
+        "ready": container.ready, "started": running, "state": state,
+        "lastState": container.last.as_ref().map_or(json!({}), |last| json!({"terminated": last})),
     });
-    if !run.id.is_empty() {
-        status["containerID"] = run.id.clone().into();
-        status["allocatedResources"] = run.allocated.get("requests").cloned().unwrap_or_else(|| json!({}));
+    if !container.id.is_empty() {
+        status["containerID"] = container.id.clone().into();
+        status["allocatedResources"] = container.allocated.get("requests").cloned().unwrap_or_else(|| json!({}));
         // Like a real kubelet, report the allocated resources for a container that is not running.
-        status["resources"] = if running { run.actual.clone() } else { run.allocated.clone() };
+        status["resources"] = if running { container.actual.clone() } else { container.allocated.clone() };
     }
     status
 }
 
-fn conditions(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
-    let mut list = resize_conditions(run);
+fn conditions(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
+    let mut list = resize_conditions(kubelet_pod);
     list.extend(condition(pod, "DisruptionTarget").and_then(Value::as_object).cloned());
-    let ended = run.stopping && run.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)));
-    let unready: Vec<&str> = run.containers.iter().filter(|c| !c.ready).map(|c| c.name.as_str()).collect();
+    let ended =
+        kubelet_pod.stopping && kubelet_pod.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)));
+    let unready: Vec<&str> = kubelet_pod.containers.iter().filter(|c| !c.ready).map(|c| c.name.as_str()).collect();
     let (reason, message) = if ended {
         ("PodCompleted", String::new())
     } else {
@@ -145,7 +147,7 @@ fn conditions(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: 
         condition(pod, gate["conditionType"].as_str().unwrap_or_default()).is_some_and(|c| c["status"] == "True")
     });
     for (kind, is_true) in [
-        ("PodReadyToStartContainers", run.started && !ended),
+        ("PodReadyToStartContainers", kubelet_pod.started && !ended),
         ("Initialized", true),
         ("Ready", ready && node_ready && gates_pass),
         ("ContainersReady", ready),
@@ -165,7 +167,7 @@ fn conditions(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: 
     }
     for entry in &mut list {
         if minor >= 34 && !entry.contains_key("observedGeneration") {
-            entry.insert("observedGeneration".into(), run.observed.into());
+            entry.insert("observedGeneration".into(), kubelet_pod.observed.into());
         }
         if minor < 34 {
             entry.remove("observedGeneration");
@@ -180,7 +182,7 @@ fn conditions(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: 
     Value::Array(list.into_iter().map(Value::Object).collect())
 }
 
-fn resize_conditions(run: &KubeletPod) -> Vec<Map<String, Value>> {
+fn resize_conditions(kubelet_pod: &KubeletPod) -> Vec<Map<String, Value>> {
     let mut list = Vec::new();
     let mut add = |kind: &str, generation: i64, since: &str, reason: Option<&str>, message: Option<&str>| {
         let mut entry = Map::new();
@@ -197,10 +199,10 @@ fn resize_conditions(run: &KubeletPod) -> Vec<Map<String, Value>> {
         }
         list.push(entry);
     };
-    if let Some(p) = &run.pending {
+    if let Some(p) = &kubelet_pod.pending {
         add("PodResizePending", p.generation, &p.since, Some(p.reason), Some(&p.message));
     }
-    if let Some(p) = &run.progress {
+    if let Some(p) = &kubelet_pod.progress {
         add("PodResizeInProgress", p.generation, &p.since, p.error.as_ref().map(|_| "Error"), p.error.as_deref());
     }
     list

@@ -13,14 +13,14 @@ use crate::sandbox::kubelet::ContainerState;
 use crate::sandbox::quantity;
 use crate::sandbox::state::SandboxState;
 
-/// CFS periods per second.
-const PERIODS: f64 = 10.0;
+/// The rate of CFS periods.
+const PERIODS_PER_SECOND: f64 = 10.0;
 
 /// Tolerance for floating-point error when rounding down.
 const ROUNDING: f64 = 1e-6;
 
 /// CPU demand, in millicores, below which a container starts almost no CFS periods.
-const IDLE: i64 = 5;
+const IDLE_MILLICORES: i64 = 5;
 
 /// While child processes lack memory: kills per second, and the share of requests that fail.
 const OOM_KILL_RATE: f64 = 0.1;
@@ -34,12 +34,12 @@ struct UsageInterval {
     to: Option<Timestamp>,
     /// The container ID, which changes on restart.
     id: String,
-    pace: ContainerLoad,
+    load: ContainerLoad,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 struct ContainerLoad {
-    /// Millicores. Without a limit there are no CFS counters.
+    /// The CPU limit in millicores. Without a limit there are no CFS counters.
     limit: Option<i64>,
     demand: i64,
     granted: Option<i64>,
@@ -68,9 +68,9 @@ pub(crate) struct Meter {
 pub(crate) struct CadvisorSample {
     pub id: String,
     pub usage_seconds: f64,
-    /// `(periods, throttled)`, where there is a limit.
+    /// Total and throttled CFS periods; `None` without a CPU limit.
     pub periods: Option<(f64, f64)>,
-    /// Bytes.
+    /// The working set in bytes.
     pub memory: f64,
     /// Total time throttled.
     pub throttled_seconds: f64,
@@ -99,7 +99,7 @@ impl Meters {
     /// Closes the meters of a deleted pod.
     pub(crate) fn end(&mut self, uid: &str, now: Timestamp) {
         let first = (uid.to_owned(), String::new());
-        for (_, meter) in self.0.range_mut(first..).take_while(|((of, _), _)| of == uid) {
+        for (_, meter) in self.0.range_mut(first..).take_while(|((pod_uid, _), _)| pod_uid == uid) {
             meter.record(None, now);
         }
     }
@@ -108,23 +108,23 @@ impl Meters {
 /// Updates a pod's meters after a change.
 pub(crate) fn record_pod(state: &mut SandboxState, uid: &str) {
     let now = state.clock.wall();
-    let Some(run) = state.kubelets.pods.get(uid) else { return };
-    let Some(pod) = state.get(&PODS, &run.key) else { return };
+    let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
+    let Some(pod) = state.get(&PODS, &kubelet_pod.key) else { return };
     let behaviour = state.rules.of(&pod);
-    for container in &run.containers {
+    for container in &kubelet_pod.containers {
         let running = matches!(container.state, ContainerState::Running { .. });
-        let pace = running.then(|| (container.id.clone(), ContainerLoad::of(&behaviour, &container.actual)));
+        let load = running.then(|| (container.id.clone(), ContainerLoad::of(&behaviour, &container.actual)));
         let meter = state.meters.0.entry((uid.to_owned(), container.name.clone())).or_insert_with(|| Meter {
-            namespace: run.key.0.clone(),
-            pod: run.key.1.clone(),
+            namespace: kubelet_pod.key.0.clone(),
+            pod: kubelet_pod.key.1.clone(),
             uid: uid.to_owned(),
-            node: run.node.clone(),
+            node: kubelet_pod.node.clone(),
             container: container.name.clone(),
             image: container.image.clone(),
-            past: PastUsage::of(&run.key.1, &behaviour, now),
+            past: PastUsage::of(&kubelet_pod.key.1, &behaviour, now),
             intervals: Vec::new(),
         });
-        meter.record(pace, now);
+        meter.record(load, now);
     }
 }
 
@@ -176,44 +176,44 @@ impl Meter {
 
     fn record(&mut self, running: Option<(String, ContainerLoad)>, now: Timestamp) {
         if let Some(last) = self.intervals.last_mut().filter(|last| last.to.is_none()) {
-            if running.as_ref().is_some_and(|(id, pace)| *id == last.id && *pace == last.pace) {
+            if running.as_ref().is_some_and(|(id, load)| *id == last.id && *load == last.load) {
                 return;
             }
             last.to = Some(now);
         }
-        self.intervals.extend(running.map(|(id, pace)| UsageInterval { from: now, to: None, id, pace }));
+        self.intervals.extend(running.map(|(id, load)| UsageInterval { from: now, to: None, id, load }));
     }
 
     /// The sample at `at` for the instance running then. Counters are delayed by the kubelet's lag.
     #[expect(clippy::cast_precision_loss, reason = "milliseconds of a test have few digits")]
     pub(crate) fn scrape(&self, at: Timestamp) -> Option<CadvisorSample> {
-        let now = self.intervals.iter().find(|s| s.from <= at && s.to.is_none_or(|to| to > at))?;
-        if now.pace.unscraped {
+        let current = self.intervals.iter().find(|s| s.from <= at && s.to.is_none_or(|to| to > at))?;
+        if current.load.unscraped {
             return None;
         }
-        let read = at.as_millisecond() - now.pace.lag_ms;
+        let read_at = at.as_millisecond() - current.load.lag_ms;
         let (mut usage_seconds, mut periods, mut throttled) = (0.0, 0.0, 0.0);
         let (mut oom_kills, mut requests) = (0.0, RequestCounts::default());
-        for stretch in self.intervals.iter().filter(|stretch| stretch.id == now.id) {
-            let end = stretch.to.map_or(read, |to| to.as_millisecond().min(read));
-            let seconds = (end - stretch.from.as_millisecond()).max(0) as f64 / 1e3;
-            let pace = &stretch.pace;
-            usage_seconds += seconds * pace.usage() as f64 / 1e3;
-            let served = seconds * f64::from(pace.request_rate);
-            let failed = if pace.kills_children { served * OOM_ERROR_RATE } else { 0.0 };
+        for interval in self.intervals.iter().filter(|interval| interval.id == current.id) {
+            let end = interval.to.map_or(read_at, |to| to.as_millisecond().min(read_at));
+            let seconds = (end - interval.from.as_millisecond()).max(0) as f64 / 1e3;
+            let load = &interval.load;
+            usage_seconds += seconds * load.usage() as f64 / 1e3;
+            let served = seconds * f64::from(load.request_rate);
+            let failed = if load.kills_children { served * OOM_ERROR_RATE } else { 0.0 };
             requests.failed += failed;
-            requests.slow += (served - failed) * pace.throttled();
-            requests.fast += (served - failed) * (1.0 - pace.throttled());
-            oom_kills += if pace.kills_children { (seconds * OOM_KILL_RATE).floor() } else { 0.0 };
-            if pace.limit.is_some() && pace.demand >= IDLE {
-                periods += seconds * PERIODS;
-                throttled += seconds * PERIODS * pace.throttled();
+            requests.slow += (served - failed) * load.throttled();
+            requests.fast += (served - failed) * (1.0 - load.throttled());
+            oom_kills += if load.kills_children { (seconds * OOM_KILL_RATE).floor() } else { 0.0 };
+            if load.limit.is_some() && load.demand >= IDLE_MILLICORES {
+                periods += seconds * PERIODS_PER_SECOND;
+                throttled += seconds * PERIODS_PER_SECOND * load.throttled();
             }
         }
-        let periods = now.pace.limit.map(|_| ((periods + ROUNDING).floor(), (throttled + ROUNDING).floor()));
-        let (memory, throttled_seconds) = (now.pace.memory as f64, throttled / PERIODS);
+        let periods = current.load.limit.map(|_| ((periods + ROUNDING).floor(), (throttled + ROUNDING).floor()));
+        let (memory, throttled_seconds) = (current.load.memory as f64, throttled / PERIODS_PER_SECOND);
         Some(CadvisorSample {
-            id: now.id.clone(),
+            id: current.id.clone(),
             usage_seconds,
             periods,
             memory,
@@ -232,7 +232,7 @@ mod tests {
         Timestamp::from_second(second).expect("a second")
     }
 
-    fn pace(limit: Option<i64>, demand: i64) -> ContainerLoad {
+    fn load(limit: Option<i64>, demand: i64) -> ContainerLoad {
         ContainerLoad {
             limit,
             demand,
@@ -252,10 +252,10 @@ mod tests {
     }
 
     #[test]
-    fn counters_continue_across_a_resize_and_lag() {
+    fn counters_continue_across_a_resize_with_a_lag() {
         let mut meter = meter();
-        meter.record(Some(("a".into(), pace(Some(60), 75))), at(0));
-        meter.record(Some(("a".into(), pace(Some(30), 75))), at(100));
+        meter.record(Some(("a".into(), load(Some(60), 75))), at(0));
+        meter.record(Some(("a".into(), load(Some(30), 75))), at(100));
         let before = meter.scrape(at(100)).expect("it runs");
         assert_eq!(before.periods, Some((900.0, 180.0)));
         // Because of the lag, the counters do not reflect the new limit yet.
@@ -269,10 +269,10 @@ mod tests {
     #[test]
     fn a_restart_resets_the_counters() {
         let mut meter = meter();
-        meter.record(Some(("a".into(), pace(Some(60), 30))), at(0));
+        meter.record(Some(("a".into(), load(Some(60), 30))), at(0));
         meter.record(None, at(50));
         assert_eq!(meter.scrape(at(55)), None);
-        meter.record(Some(("b".into(), pace(Some(60), 30))), at(60));
+        meter.record(Some(("b".into(), load(Some(60), 30))), at(60));
         let second = meter.scrape(at(80)).expect("it runs");
         assert_eq!((second.id.as_str(), second.periods), ("b", Some((100.0, 0.0))));
     }
@@ -280,9 +280,9 @@ mod tests {
     #[test]
     fn without_a_limit_there_are_no_periods_and_a_starved_container_is_not_throttled() {
         let mut meter = meter();
-        meter.record(Some(("a".into(), pace(None, 75))), at(0));
+        meter.record(Some(("a".into(), load(None, 75))), at(0));
         assert_eq!(meter.scrape(at(60)).expect("it runs").periods, None);
-        let starved = ContainerLoad { granted: Some(20), ..pace(Some(60), 75) };
+        let starved = ContainerLoad { granted: Some(20), ..load(Some(60), 75) };
         assert_eq!((starved.usage(), starved.throttled()), (20, 0.0));
     }
 }

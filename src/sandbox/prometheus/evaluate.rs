@@ -114,8 +114,8 @@ fn map(mut matrix: Matrix, function: impl Fn(f64) -> f64) -> Matrix {
     matrix
 }
 
-/// Extrapolates to each end of the range, or by half a scrape interval where the series starts or ends within it. A
-/// restart starts a new series here, so counters never reset.
+/// The per-second rate. It extrapolates to each end of the range, or by half a scrape interval if the series starts or
+/// ends inside the range. Counter resets are not handled, because a restart starts a new series in the sandbox.
 #[expect(clippy::cast_precision_loss, reason = "milliseconds of weeks have few digits")]
 fn rate(points: &[(i64, f64)], start: i64, end: i64) -> Option<f64> {
     let [(first_at, first), .., (last_at, last)] = points else { return None };
@@ -187,7 +187,7 @@ fn top(matrix: &Matrix, by: &[String]) -> Matrix {
     matrix.keys().cloned().zip(points).collect()
 }
 
-/// Series match on all their labels.
+/// Applies a binary operator. Series are matched on all their labels.
 fn binary(
     operator: &str,
     mut left: Matrix,

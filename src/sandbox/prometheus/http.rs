@@ -13,11 +13,12 @@ use crate::sandbox::state::SandboxState;
 
 const HISTOGRAM: &str = "http_server_request_duration_seconds";
 
-/// Some of the bounds that the semantic conventions advise.
+/// A subset of the bucket bounds that the OpenTelemetry semantic conventions recommend.
 const BOUNDS: [&str; 7] = ["0.005", "0.01", "0.025", "0.1", "0.25", "1", "+Inf"];
 
-/// The duration of a request, and of one that hits a throttled period.
+/// The duration of an unthrottled request.
 const FAST_SECONDS: f64 = 0.008;
+/// The duration of a request that hits a throttled period.
 const SLOW_SECONDS: f64 = 0.2;
 
 type Points = Vec<(Timestamp, f64)>;
@@ -67,7 +68,7 @@ fn select(state: &SandboxState, selector: &Selector, at: Timestamp) -> BTreeMap<
             }
         }
         for ((status, bound), points) in by_status_and_bound {
-            let own = [
+            let identity = [
                 ("__name__", name),
                 ("container", &meter.container),
                 ("http_response_status_code", status),
@@ -75,8 +76,8 @@ fn select(state: &SandboxState, selector: &Selector, at: Timestamp) -> BTreeMap<
                 ("namespace", &meter.namespace),
                 ("pod", &meter.pod),
             ];
-            let own = own.into_iter().filter(|(_, value)| !value.is_empty());
-            let mut labels = own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Labels>();
+            let identity = identity.into_iter().filter(|(_, value)| !value.is_empty());
+            let mut labels = identity.map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Labels>();
             labels.extend(state.prometheus.labels.clone());
             let label = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
             if selector.matchers.iter().all(|matcher| matcher.matches(label(&matcher.label))) {

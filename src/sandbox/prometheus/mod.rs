@@ -20,7 +20,7 @@ use super::apiserver::request;
 use super::clock::fnv;
 use super::state::SandboxState;
 
-/// A Service that discovery finds, for the `sandbox` and `demo` commands.
+/// The manifests of a Service that kapr's Prometheus discovery finds, for the `sandbox` and `demo` commands.
 pub const PROMETHEUS_SERVICE: &str = "
 apiVersion: v1
 kind: Namespace
@@ -142,7 +142,7 @@ pub(super) fn route<'a>(state: &SandboxState, path: &'a str) -> Option<Result<Pr
     let key = (namespace.to_owned(), name.to_owned());
     Some(match state.get(&super::apiserver::registry::SERVICES, &key) {
         None => Err(status(404, "NotFound", &format!("services {name:?} not found"))),
-        Some(found) if found["metadata"]["labels"]["app.kubernetes.io/name"] != "prometheus" => {
+        Some(object) if object["metadata"]["labels"]["app.kubernetes.io/name"] != "prometheus" => {
             Err(status(503, "ServiceUnavailable", &format!("no endpoints available for service {name:?}")))
         }
         Some(_) => Ok(PrometheusRoute::Proxied(rest)),
@@ -153,15 +153,15 @@ pub(super) fn route<'a>(state: &SandboxState, path: &'a str) -> Option<Result<Pr
 pub(super) fn handle(
     state: &SandboxState,
     method: &str,
-    place: PrometheusRoute<'_>,
+    route: PrometheusRoute<'_>,
     query: &str,
     body: &[u8],
 ) -> Option<PrometheusReply> {
-    let path = match place {
+    let path = match route {
         PrometheusRoute::Direct(path) | PrometheusRoute::Proxied(path) => path,
     };
     match state.prometheus.mode {
-        PrometheusMode::Stopped => return place.refused(),
+        PrometheusMode::Stopped => return route.refused(),
         PrometheusMode::LoginPage => {
             return Some(PrometheusReply::plain(200, "text/html", "<!doctype html><title>Sign in</title>"));
         }
@@ -190,12 +190,13 @@ pub(super) fn handle(
 
 fn evaluate(state: &SandboxState, params: &BTreeMap<String, String>) -> PrometheusReply {
     let now = state.clock.wall();
-    let bad =
-        |what: &str, why: &str| PrometheusReply::error(400, "bad_data", &format!("invalid parameter {what:?}: {why}"));
-    let at = match params.get("time").map(|text| time(text).ok_or(text)) {
+    let bad_parameter = |parameter: &str, reason: &str| {
+        PrometheusReply::error(400, "bad_data", &format!("invalid parameter {parameter:?}: {reason}"))
+    };
+    let at = match params.get("time").map(|text| parse_time(text).ok_or(text)) {
         None => now,
         Some(Ok(at)) => at,
-        Some(Err(text)) => return bad("time", &format!("cannot parse {text:?} to a valid timestamp")),
+        Some(Err(text)) => return bad_parameter("time", &format!("cannot parse {text:?} to a valid timestamp")),
     };
     let empty = String::new();
     let query = params.get("query").unwrap_or(&empty);
@@ -204,7 +205,7 @@ fn evaluate(state: &SandboxState, params: &BTreeMap<String, String>) -> Promethe
     }
     let expression = match parse(query) {
         Ok(expression) => expression,
-        Err(why) => return bad("query", &why),
+        Err(reason) => return bad_parameter("query", &reason),
     };
     let (kind, result) = match expression {
         Expression::Time => ("scalar", json!([seconds(at), seconds(at).to_string()])),
@@ -215,7 +216,7 @@ fn evaluate(state: &SandboxState, params: &BTreeMap<String, String>) -> Promethe
         }
         expression => match compute(state, &expression, at, now) {
             Ok(result) => result,
-            Err(reason) => return bad("query", &reason),
+            Err(reason) => return bad_parameter("query", &reason),
         },
     };
     success(state, kind, &result)
@@ -230,7 +231,7 @@ fn success(state: &SandboxState, kind: &str, result: &Value) -> PrometheusReply 
     PrometheusReply::json(200, &body)
 }
 
-fn time(text: &str) -> Option<Timestamp> {
+fn parse_time(text: &str) -> Option<Timestamp> {
     let number = text.parse::<f64>().ok()?;
     #[expect(clippy::cast_possible_truncation, reason = "`as` saturates, and jiff refuses what is out of range")]
     let ms = (number * 1e3).trunc() as i64;
@@ -317,32 +318,36 @@ fn past_samples(state: &SandboxState, selector: &Selector, at: Timestamp, window
 
 /// The selector's samples in `(at - window, at]`.
 fn samples(state: &SandboxState, selector: &Selector, at: Timestamp, window: Duration, now: Timestamp) -> Samples {
-    let mut found = past_samples(state, selector, at, window);
+    let mut series = past_samples(state, selector, at, window);
     for meter in state.meters.all().filter(|meter| may_match(selector, meter)) {
         let mut instances = BTreeMap::<String, Vec<(Timestamp, CadvisorSample)>>::new();
         for scraped in scrapes(state, meter, at, window, now) {
-            if let Some(gauge) = meter.scrape(scraped) {
-                instances.entry(gauge.id.clone()).or_default().push((scraped, gauge));
+            if let Some(sample) = meter.scrape(scraped) {
+                instances.entry(sample.id.clone()).or_default().push((scraped, sample));
             }
         }
-        for (id, gauges) in instances {
+        for (id, instance_samples) in instances {
             for (metric, value) in METRICS {
-                let points = gauges.iter().filter_map(|(at, gauge)| Some((*at, value(gauge)?))).collect::<Vec<_>>();
+                let points =
+                    instance_samples.iter().filter_map(|(at, sample)| Some((*at, value(sample)?))).collect::<Vec<_>>();
                 let labels = labels(state, meter, &id, metric);
                 let label = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
-                let fits = selector.matchers.iter().all(|matcher| matcher.matches(label(&matcher.label)));
-                if fits && !points.is_empty() && !state.prometheus.dropped.iter().any(|dropped| dropped == metric) {
-                    found.insert(labels, points);
+                let is_selected = selector.matchers.iter().all(|matcher| matcher.matches(label(&matcher.label)));
+                if is_selected
+                    && !points.is_empty()
+                    && !state.prometheus.dropped.iter().any(|dropped| dropped == metric)
+                {
+                    series.insert(labels, points);
                 }
             }
         }
     }
-    found
+    series
 }
 
-fn encode(found: Samples, is_range: bool, at: Timestamp) -> Value {
+fn encode(samples: Samples, is_range: bool, at: Timestamp) -> Value {
     let point = |(at, value): &(Timestamp, f64)| json!([seconds(*at), value.to_string()]);
-    let series = found.into_iter().filter_map(|(labels, points)| {
+    let series = samples.into_iter().filter_map(|(labels, points)| {
         Some(if is_range {
             json!({"metric": labels, "values": points.iter().map(point).collect::<Vec<_>>()})
         } else {
@@ -384,17 +389,17 @@ fn scrapes(
         .filter_map(|ms| Timestamp::from_millisecond(ms).ok())
 }
 
-type Read = fn(&CadvisorSample) -> Option<f64>;
+type Accessor = fn(&CadvisorSample) -> Option<f64>;
 
 /// The exported metrics and their accessors.
-const METRICS: [(&str, Read); 6] = [
-    ("container_cpu_cfs_periods_total", |gauge| gauge.periods.map(|(periods, _)| periods)),
-    ("container_cpu_cfs_throttled_periods_total", |gauge| gauge.periods.map(|(_, throttled)| throttled)),
-    ("container_cpu_usage_seconds_total", |gauge| Some(gauge.usage_seconds)),
-    ("container_memory_working_set_bytes", |gauge| Some(gauge.memory)),
-    ("container_oom_events_total", |gauge| Some(gauge.oom_kills)),
+const METRICS: [(&str, Accessor); 6] = [
+    ("container_cpu_cfs_periods_total", |sample| sample.periods.map(|(periods, _)| periods)),
+    ("container_cpu_cfs_throttled_periods_total", |sample| sample.periods.map(|(_, throttled)| throttled)),
+    ("container_cpu_usage_seconds_total", |sample| Some(sample.usage_seconds)),
+    ("container_memory_working_set_bytes", |sample| Some(sample.memory)),
+    ("container_oom_events_total", |sample| Some(sample.oom_kills)),
     // Under cgroup v2, throttling counts as waiting for CPU.
-    ("container_pressure_cpu_waiting_seconds_total", |gauge| Some(gauge.throttled_seconds)),
+    ("container_pressure_cpu_waiting_seconds_total", |sample| Some(sample.throttled_seconds)),
 ];
 
 fn labels(state: &SandboxState, meter: &Meter, id: &str, metric: &str) -> Labels {

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::sandbox::behavior::Behaviour;
 
-/// Sparse, because every query computes its samples anew.
+/// Longer than the live scrape interval, because every query recomputes its samples.
 const SCRAPE_INTERVAL_MS: i64 = 120_000;
 
 const DAY_SECONDS: f64 = 86_400.0;
@@ -16,7 +16,7 @@ const DAY_SECONDS: f64 = 86_400.0;
 const CPU_SWING: f64 = 0.6;
 const MEMORY_SWING: f64 = 0.15;
 
-/// The container restarted this many scrapes before its end, and needed its startup memory for one sample.
+/// The predecessor restarted this many scrapes before it ended. That one sample shows its startup memory.
 const RESTART_AGE: i64 = 4000;
 
 #[derive(Clone, Debug)]

@@ -87,15 +87,15 @@ struct Parser<'a> {
 impl<'a> Parser<'a> {
     fn error(&self) -> String {
         let rest = self.text[self.at..].chars().next();
-        let found = rest.map_or_else(|| "end of input".to_owned(), |c| format!("character {c:?}"));
-        format!("1:{}: parse error: unexpected {found}", self.at + 1)
+        let unexpected = rest.map_or_else(|| "end of input".to_owned(), |c| format!("character {c:?}"));
+        format!("1:{}: parse error: unexpected {unexpected}", self.at + 1)
     }
 
-    fn take(&mut self, word: &str) -> Option<()> {
-        self.text[self.at..].starts_with(word).then(|| self.at += word.len())
+    fn take(&mut self, token: &str) -> Option<()> {
+        self.text[self.at..].starts_with(token).then(|| self.at += token.len())
     }
 
-    fn spaces(&mut self) {
+    fn skip_spaces(&mut self) {
         self.at += self.text[self.at..].bytes().take_while(u8::is_ascii_whitespace).count();
     }
 
@@ -111,7 +111,7 @@ impl<'a> Parser<'a> {
         let Some(operators) = OPERATORS.get(precedence) else { return self.term() };
         let mut left = self.expression(precedence + 1)?;
         loop {
-            self.spaces();
+            self.skip_spaces();
             let Some(operator) = operators.iter().copied().find(|operator| self.take(operator).is_some()) else {
                 return Some(left);
             };
@@ -125,7 +125,7 @@ impl<'a> Parser<'a> {
 
     fn term(&mut self) -> Option<Expression> {
         self.terms = Some(self.terms + 1).filter(|terms| *terms <= MAX_TERMS)?;
-        self.spaces();
+        self.skip_spaces();
         let rest = &self.text[self.at..];
         let number = &rest[..rest.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count()];
         if !number.is_empty() {
@@ -171,7 +171,7 @@ impl<'a> Parser<'a> {
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let mut items = vec![item(self)?];
         while self.take(",").is_some() {
-            self.spaces();
+            self.skip_spaces();
             items.push(item(self)?);
         }
         self.take(")").map(|()| items)
@@ -195,14 +195,14 @@ impl<'a> Parser<'a> {
 
     fn matchers(&mut self, matchers: &mut Vec<Matcher>) -> Option<()> {
         loop {
-            self.spaces();
+            self.skip_spaces();
             if self.take("}").is_some() {
                 return Some(());
             }
             let label = self.name().to_owned();
-            self.spaces();
+            self.skip_spaces();
             let operator = ["=~", "!~", "!=", "="].into_iter().find(|operator| self.take(operator).is_some())?;
-            self.spaces();
+            self.skip_spaces();
             let value = self.quoted()?;
             // Prometheus anchors every regular expression.
             let regex = || Regex::new(&format!("^(?s:{value})$")).ok();
@@ -213,7 +213,7 @@ impl<'a> Parser<'a> {
                 _ => Test::Equal,
             };
             matchers.push(Matcher { label, test, value });
-            self.spaces();
+            self.skip_spaces();
             if self.take(",").is_none() && !self.text[self.at..].starts_with('}') {
                 return None;
             }
@@ -245,7 +245,7 @@ impl<'a> Parser<'a> {
         let number: u64 = self.text[self.at..self.at + digits].parse().ok()?;
         self.at += digits;
         let units = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
-        let unit = units.into_iter().find_map(|(word, ms)| self.take(word).map(|()| ms))?;
+        let unit = units.into_iter().find_map(|(suffix, ms)| self.take(suffix).map(|()| ms))?;
         self.take(terminator)?;
         number.checked_mul(unit).map(Duration::from_millis)
     }
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn selectors_are_read() {
+    fn selectors_are_parsed() {
         let Ok(Expression::Select(selector)) = parse(r#"{__name__=~"a|b",namespace="shop",container!=""}[300s]"#)
         else {
             panic!("not read");

@@ -9,7 +9,7 @@ use crate::sandbox::apiserver::registry::Kind;
 use crate::sandbox::quantity;
 use crate::sandbox::resources;
 
-fn set(object: &mut Value, field: &str, value: impl Into<Value>) {
+fn set_default(object: &mut Value, field: &str, value: impl Into<Value>) {
     if object.get(field).is_none_or(Value::is_null) {
         object[field] = value.into();
     }
@@ -19,29 +19,29 @@ fn set(object: &mut Value, field: &str, value: impl Into<Value>) {
 pub(crate) fn apply(kind: &Kind, object: &mut Value) -> Result<(), StatusError> {
     match kind.plural {
         "pods" => {
-            quantities(&mut object["spec"], resources::normalise)?;
-            pod_spec(&mut object["spec"]);
+            rewrite_quantities(&mut object["spec"], resources::normalise)?;
+            default_pod_spec(&mut object["spec"]);
         }
         "deployments" | "replicasets" | "statefulsets" | "daemonsets" => {
-            quantities(&mut object["spec"]["template"]["spec"], resources::canonical)?;
-            pod_spec(&mut object["spec"]["template"]["spec"]);
-            workload(kind.plural, &mut object["spec"]);
+            rewrite_quantities(&mut object["spec"]["template"]["spec"], resources::canonical)?;
+            default_pod_spec(&mut object["spec"]["template"]["spec"]);
+            default_workload(kind.plural, &mut object["spec"]);
         }
         "jobs" => {
-            quantities(&mut object["spec"]["template"]["spec"], resources::canonical)?;
-            pod_spec(&mut object["spec"]["template"]["spec"]);
+            rewrite_quantities(&mut object["spec"]["template"]["spec"], resources::canonical)?;
+            default_pod_spec(&mut object["spec"]["template"]["spec"]);
             for (field, value) in [("parallelism", 1), ("completions", 1), ("backoffLimit", 6)] {
-                set(&mut object["spec"], field, value);
+                set_default(&mut object["spec"], field, value);
             }
         }
-        "secrets" => set(object, "type", "Opaque"),
-        "namespaces" => set(&mut object["spec"], "finalizers", json!(["kubernetes"])),
+        "secrets" => set_default(object, "type", "Opaque"),
+        "namespaces" => set_default(&mut object["spec"], "finalizers", json!(["kubernetes"])),
         _ => {}
     }
     Ok(())
 }
 
-fn quantities(spec: &mut Value, rewrite: fn(&mut Value) -> Result<(), String>) -> Result<(), StatusError> {
+fn rewrite_quantities(spec: &mut Value, rewrite: fn(&mut Value) -> Result<(), String>) -> Result<(), StatusError> {
     rewrite(spec).map_err(|text| {
         let message = "quantities must match the regular expression \
                        '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'";
@@ -49,52 +49,52 @@ fn quantities(spec: &mut Value, rewrite: fn(&mut Value) -> Result<(), String>) -
     })
 }
 
-fn workload(plural: &str, spec: &mut Value) {
-    set(spec, "revisionHistoryLimit", 10);
+fn default_workload(plural: &str, spec: &mut Value) {
+    set_default(spec, "revisionHistoryLimit", 10);
     match plural {
         "deployments" => {
-            set(spec, "replicas", 1);
-            set(spec, "progressDeadlineSeconds", 600);
-            set(spec, "strategy", json!({}));
-            set(&mut spec["strategy"], "type", "RollingUpdate");
+            set_default(spec, "replicas", 1);
+            set_default(spec, "progressDeadlineSeconds", 600);
+            set_default(spec, "strategy", json!({}));
+            set_default(&mut spec["strategy"], "type", "RollingUpdate");
             if spec["strategy"]["type"] == "RollingUpdate" {
-                set(&mut spec["strategy"], "rollingUpdate", json!({}));
-                set(&mut spec["strategy"]["rollingUpdate"], "maxSurge", "25%");
-                set(&mut spec["strategy"]["rollingUpdate"], "maxUnavailable", "25%");
+                set_default(&mut spec["strategy"], "rollingUpdate", json!({}));
+                set_default(&mut spec["strategy"]["rollingUpdate"], "maxSurge", "25%");
+                set_default(&mut spec["strategy"]["rollingUpdate"], "maxUnavailable", "25%");
             }
         }
-        "replicasets" => set(spec, "replicas", 1),
+        "replicasets" => set_default(spec, "replicas", 1),
         "statefulsets" => {
-            set(spec, "replicas", 1);
-            set(spec, "podManagementPolicy", "OrderedReady");
-            set(spec, "updateStrategy", json!({"type": "RollingUpdate", "rollingUpdate": {}}));
+            set_default(spec, "replicas", 1);
+            set_default(spec, "podManagementPolicy", "OrderedReady");
+            set_default(spec, "updateStrategy", json!({"type": "RollingUpdate", "rollingUpdate": {}}));
             if spec["updateStrategy"]["rollingUpdate"].is_object() {
-                set(&mut spec["updateStrategy"]["rollingUpdate"], "partition", 0);
+                set_default(&mut spec["updateStrategy"]["rollingUpdate"], "partition", 0);
             }
         }
         _ => {
-            set(spec, "updateStrategy", json!({}));
-            set(&mut spec["updateStrategy"], "type", "RollingUpdate");
+            set_default(spec, "updateStrategy", json!({}));
+            set_default(&mut spec["updateStrategy"], "type", "RollingUpdate");
             if spec["updateStrategy"]["type"] == "RollingUpdate" {
-                set(&mut spec["updateStrategy"], "rollingUpdate", json!({}));
-                set(&mut spec["updateStrategy"]["rollingUpdate"], "maxSurge", 0);
-                set(&mut spec["updateStrategy"]["rollingUpdate"], "maxUnavailable", 1);
+                set_default(&mut spec["updateStrategy"], "rollingUpdate", json!({}));
+                set_default(&mut spec["updateStrategy"]["rollingUpdate"], "maxSurge", 0);
+                set_default(&mut spec["updateStrategy"]["rollingUpdate"], "maxUnavailable", 1);
             }
         }
     }
 }
 
-fn pod_spec(spec: &mut Value) {
-    set(spec, "restartPolicy", "Always");
-    set(spec, "terminationGracePeriodSeconds", 30);
-    set(spec, "dnsPolicy", "ClusterFirst");
-    set(spec, "schedulerName", "default-scheduler");
-    set(spec, "securityContext", json!({}));
+fn default_pod_spec(spec: &mut Value) {
+    set_default(spec, "restartPolicy", "Always");
+    set_default(spec, "terminationGracePeriodSeconds", 30);
+    set_default(spec, "dnsPolicy", "ClusterFirst");
+    set_default(spec, "schedulerName", "default-scheduler");
+    set_default(spec, "securityContext", json!({}));
     for field in ["containers", "initContainers"] {
         for container in spec[field].as_array_mut().into_iter().flatten() {
-            set(container, "terminationMessagePath", "/dev/termination-log");
-            set(container, "terminationMessagePolicy", "File");
-            set(container, "imagePullPolicy", "IfNotPresent");
+            set_default(container, "terminationMessagePath", "/dev/termination-log");
+            set_default(container, "terminationMessagePolicy", "File");
+            set_default(container, "imagePullPolicy", "IfNotPresent");
         }
     }
     if spec.get("initContainers").is_some_and(Value::is_null) {
@@ -104,11 +104,11 @@ fn pod_spec(spec: &mut Value) {
 
 /// Prepares a new pod for storage: defaults, `QoS` class and phase `Pending`.
 pub(crate) fn pod(pod: &mut Value) {
-    pod_spec(&mut pod["spec"]);
+    default_pod_spec(&mut pod["spec"]);
     pod_resources::fill(&mut pod["spec"]);
-    set(&mut pod["spec"], "priority", 0);
-    set(&mut pod["spec"], "enableServiceLinks", true);
-    set(&mut pod["spec"], "serviceAccountName", "default");
+    set_default(&mut pod["spec"], "priority", 0);
+    set_default(&mut pod["spec"], "enableServiceLinks", true);
+    set_default(&mut pod["spec"], "serviceAccountName", "default");
     pod["status"] = json!({"phase": "Pending", "qosClass": resources::qos(&pod["spec"])});
 }
 

@@ -20,14 +20,14 @@ pub(crate) fn fill(spec: &mut Value) {
     }
     for resource in RESOURCES {
         let pod_level = |spec: &Value, section: &str| amount(&spec["resources"], section, resource);
-        let container_amount =
+        let has_amount =
             |section: &str, container: &Value| amount(&container["resources"], section, resource).is_some();
-        let requested = containers(spec).any(|container| container_amount("requests", container));
-        let limited = containers(spec).all(|container| container_amount("limits", container));
-        let together = |section: &str| resources::aggregate(spec, section).get(resource);
-        let request = if requested { Some(together("requests")) } else { pod_level(spec, "limits") };
+        let any_requests = containers(spec).any(|container| has_amount("requests", container));
+        let all_limited = containers(spec).all(|container| has_amount("limits", container));
+        let aggregate = |section: &str| resources::aggregate(spec, section).get(resource);
+        let request = if any_requests { Some(aggregate("requests")) } else { pod_level(spec, "limits") };
         let request = pod_level(spec, "requests").or(request);
-        let limit = limited.then(|| together("limits").max(request.unwrap_or(0)));
+        let limit = all_limited.then(|| aggregate("limits").max(request.unwrap_or(0)));
         let limit = pod_level(spec, "limits").or(limit);
         for (section, value) in [("requests", request), ("limits", limit)] {
             if let Some(value) = value.filter(|_| pod_level(spec, section).is_none()) {
@@ -75,7 +75,7 @@ pub(crate) fn check(spec: &Value) -> Vec<Cause> {
 
 /// Rejects a resize that removes pod-level resources.
 pub(crate) fn removals(old: &Value, new: &Value) -> Vec<Cause> {
-    let gone = |section: &&str| {
+    let has_removal = |section: &&str| {
         let mut keys = old["resources"][*section].as_object().into_iter().flatten().map(|(key, _)| key);
         keys.any(|key| new["resources"][*section].get(key).is_none())
     };
@@ -83,7 +83,7 @@ pub(crate) fn removals(old: &Value, new: &Value) -> Vec<Cause> {
         let detail = format!("pod-level resource {section} cannot be removed");
         Cause::forbidden(format!("spec.resources.{section}"), &detail)
     };
-    ["requests", "limits"].iter().filter(|section| gone(section)).map(|section| forbidden(section)).collect()
+    ["requests", "limits"].iter().filter(|section| has_removal(section)).map(|section| forbidden(section)).collect()
 }
 
 #[cfg(test)]
@@ -111,12 +111,12 @@ mod tests {
     fn missing_values_default_from_the_containers(
         #[case] pod_level: Value,
         #[case] containers: Value,
-        #[case] want: Value,
+        #[case] expected: Value,
     ) {
         let containers = containers.as_array().unwrap().iter().map(|resources| json!({"resources": resources}));
         let mut spec = json!({"resources": pod_level, "containers": containers.collect::<Vec<_>>()});
         resources::normalise(&mut spec).unwrap();
         fill(&mut spec);
-        assert_eq!(spec["resources"], want);
+        assert_eq!(spec["resources"], expected);
     }
 }

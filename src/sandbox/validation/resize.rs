@@ -57,24 +57,24 @@ pub(crate) fn check(old: &Value, new: &Value, minor: u32) -> Result<(), StatusEr
     let mut causes = defaults::check_containers(&new["spec"], "spec");
     causes.extend(pod_resources::check(&new["spec"]));
     causes.extend(pod_resources::removals(&old["spec"], &new["spec"]));
-    let moved = same_containers(old, new);
-    if !moved.is_empty() {
-        causes.extend(moved);
+    let container_causes = check_same_containers(old, new);
+    if !container_causes.is_empty() {
+        causes.extend(container_causes);
         return refuse(&causes);
     }
     if resources::qos(&old["spec"]) != resources::qos(&new["spec"]) {
         let class = resources::qos(&old["spec"]);
         causes.push(Cause::invalid("spec", class, "Pod QOS Class may not change as a result of resizing"));
     }
-    removals(old, new, &mut causes);
+    check_removals(old, new, &mut causes);
     if minor == 33 {
-        memory_limits_of_1_33(old, new, &mut causes);
+        check_memory_limits_on_1_33(old, new, &mut causes);
     }
-    only_cpu_and_memory(old, new, minor, &mut causes);
+    check_only_cpu_and_memory(old, new, minor, &mut causes);
     if causes.is_empty() { Ok(()) } else { refuse(&causes) }
 }
 
-fn same_containers(old: &Value, new: &Value) -> Vec<Cause> {
+fn check_same_containers(old: &Value, new: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     for field in ["containers", "initContainers"] {
         let list = |pod: &Value| pod["spec"][field].as_array().cloned().unwrap_or_default();
@@ -97,13 +97,13 @@ fn pairs<'a>(old: &'a Value, new: &'a Value, field: &'a str) -> impl Iterator<It
     list(old).zip(list(new)).enumerate().map(|(i, (a, b))| (i, a, b))
 }
 
-fn removals(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
+fn check_removals(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
     for field in ["containers", "initContainers"] {
         for (index, before, after) in pairs(old, new, field) {
             for (section, label) in [("requests", "requests"), ("limits", "limits")] {
                 let keys = before["resources"][section].as_object().into_iter().flatten().map(|(key, _)| key);
-                let gone = keys.into_iter().any(|key| after["resources"][section].get(key).is_none());
-                if gone {
+                let has_removal = keys.into_iter().any(|key| after["resources"][section].get(key).is_none());
+                if has_removal {
                     let at = format!("spec.{field}[{index}].resources.{section}");
                     causes.push(Cause::forbidden(at, &format!("resource {label} cannot be removed")));
                 }
@@ -112,7 +112,7 @@ fn removals(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
     }
 }
 
-fn memory_limits_of_1_33(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
+fn check_memory_limits_on_1_33(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
     for (index, before, after) in pairs(old, new, "containers") {
         let policies = before["resizePolicy"].as_array().into_iter().flatten();
         let restarts =
@@ -136,8 +136,8 @@ fn memory_limits_of_1_33(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
     }
 }
 
-fn only_cpu_and_memory(old: &Value, new: &Value, minor: u32, causes: &mut Vec<Cause>) {
-    let other_than_mutable = |container: &Value| {
+fn check_only_cpu_and_memory(old: &Value, new: &Value, minor: u32, causes: &mut Vec<Cause>) {
+    let immutable_part = |container: &Value| {
         let mut container = container.clone();
         for section in ["requests", "limits"] {
             if let Some(map) = container["resources"][section].as_object_mut() {
@@ -151,13 +151,13 @@ fn only_cpu_and_memory(old: &Value, new: &Value, minor: u32, causes: &mut Vec<Ca
     };
     let changed = ["containers", "initContainers"]
         .into_iter()
-        .any(|field| pairs(old, new, field).any(|(_, a, b)| other_than_mutable(a) != other_than_mutable(b)));
+        .any(|field| pairs(old, new, field).any(|(_, a, b)| immutable_part(a) != immutable_part(b)));
     if changed {
         causes.push(Cause::forbidden("spec", "only cpu and memory resources are mutable"));
     }
-    let ordinary = pairs(old, new, "initContainers")
+    let resizes_init_container = pairs(old, new, "initContainers")
         .any(|(_, a, b)| a["restartPolicy"] != "Always" && !resources::same(&a["resources"], &b["resources"]));
-    if ordinary && minor < 36 {
+    if resizes_init_container && minor < 36 {
         causes.push(Cause::forbidden("spec", "resources for non-sidecar init containers are immutable"));
     }
 }

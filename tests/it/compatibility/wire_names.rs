@@ -1,7 +1,8 @@
-//! The field names and enum values of everything that is serialized, read from the source so that rare outputs are covered too.
+//! Pins the field names and enum values of everything that is serialized. They are read from the source, so that rare
+//! outputs are covered too.
 //!
-//! Each line of the pinned file is the set of names of one type, variant, `json!` object or code table. It has no Rust names or paths, so
-//! moves and renames leave it alone. Append new lines; never change an existing one.
+//! Each line of the pinned file is the set of names of one type, variant, `json!` object or code table. The file has no
+//! Rust names or paths, so moves and renames do not affect it. Append new lines; never change an existing one.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,8 +19,8 @@ type Names = BTreeSet<String>;
 #[derive(Default)]
 struct Collector {
     groups: BTreeSet<Names>,
-    /// In this file, `json!` builds output and not an API request.
-    prints: bool,
+    /// Whether `json!` in the current file builds output rather than an API request.
+    is_output_file: bool,
 }
 
 /// The comma-separated arguments of `#[NAME(…)]`.
@@ -32,7 +33,7 @@ fn arguments(attributes: &[Attribute], name: &str) -> Vec<String> {
     text.replace([' ', '"'], "").split(',').map(str::to_owned).collect()
 }
 
-fn has(attributes: &[Attribute], name: &str, argument: &str) -> bool {
+fn has_argument(attributes: &[Attribute], name: &str, argument: &str) -> bool {
     arguments(attributes, name).iter().any(|item| item.rsplit("::").next() == Some(argument))
 }
 
@@ -52,8 +53,9 @@ fn wire_name(ident: &Ident, attributes: &[Attribute], rule: Option<&str>) -> Str
 }
 
 fn field_names(fields: &Fields, rule: Option<&str>) -> Names {
-    let serialized =
-        fields.iter().filter(|field| !has(&field.attrs, "serde", "skip") && !has(&field.attrs, "serde", "flatten"));
+    let serialized = fields.iter().filter(|field| {
+        !has_argument(&field.attrs, "serde", "skip") && !has_argument(&field.attrs, "serde", "flatten")
+    });
     serialized.filter_map(|field| Some(wire_name(field.ident.as_ref()?, &field.attrs, rule))).collect()
 }
 
@@ -64,19 +66,19 @@ fn string(expression: &syn::Expr) -> Option<String> {
 
 impl Visit<'_> for Collector {
     fn visit_item_mod(&mut self, item: &syn::ItemMod) {
-        if !has(&item.attrs, "cfg", "test") {
+        if !has_argument(&item.attrs, "cfg", "test") {
             visit::visit_item_mod(self, item);
         }
     }
 
     fn visit_item_struct(&mut self, item: &syn::ItemStruct) {
-        if has(&item.attrs, "derive", "Serialize") {
+        if has_argument(&item.attrs, "derive", "Serialize") {
             self.groups.insert(field_names(&item.fields, serde_option(&item.attrs, "rename_all").as_deref()));
         }
     }
 
     fn visit_item_enum(&mut self, item: &syn::ItemEnum) {
-        if !has(&item.attrs, "derive", "Serialize") || has(&item.attrs, "serde", "untagged") {
+        if !has_argument(&item.attrs, "derive", "Serialize") || has_argument(&item.attrs, "serde", "untagged") {
             return;
         }
         let [tag, rule, field_rule] =
@@ -97,7 +99,7 @@ impl Visit<'_> for Collector {
     }
 
     fn visit_macro(&mut self, call: &syn::Macro) {
-        if self.prints && call.path.segments.last().is_some_and(|last| last.ident == "json") {
+        if self.is_output_file && call.path.segments.last().is_some_and(|last| last.ident == "json") {
             let (entry, text) = (Regex::new(r#""(\w+)" :(?: "(\w+)")?"#).unwrap(), call.tokens.to_string());
             let name = |captures: regex::Captures<'_>| {
                 captures.iter().skip(1).flatten().map(|part| part.as_str()).collect::<Vec<_>>().join("=")
@@ -106,15 +108,15 @@ impl Visit<'_> for Collector {
         }
     }
 
-    /// `out["key"] = …`
+    /// Collects the key of `out["key"] = …`.
     fn visit_expr_assign(&mut self, assign: &syn::ExprAssign) {
-        if let (true, syn::Expr::Index(target)) = (self.prints, &*assign.left) {
+        if let (true, syn::Expr::Index(target)) = (self.is_output_file, &*assign.left) {
             self.groups.insert(string(&target.index).into_iter().collect());
         }
         visit::visit_expr_assign(self, assign);
     }
 
-    /// A table of codes, such as the reasons why a pod is ineligible. Each column is one group.
+    /// Collects a `match` that is a table of codes, such as ineligibility reasons. Each column is one group.
     fn visit_expr_match(&mut self, table: &syn::ExprMatch) {
         let rows = table.arms.iter().map(|arm| match &*arm.body {
             syn::Expr::Array(row) => row.elems.iter().collect(),
@@ -123,7 +125,10 @@ impl Visit<'_> for Collector {
         let rows = rows.collect::<Vec<_>>();
         for column in 0..rows.iter().map(Vec::len).max().unwrap_or_default() {
             let codes = rows.iter().filter_map(|row| string(row.get(column)?)).collect::<Names>();
-            if !self.prints && codes.len() >= 4 && codes.iter().all(|code| !code.is_empty() && !code.contains(' ')) {
+            if !self.is_output_file
+                && codes.len() >= 4
+                && codes.iter().all(|code| !code.is_empty() && !code.contains(' '))
+            {
                 self.groups.insert(codes);
             }
         }
@@ -138,7 +143,8 @@ fn collect(path: &Path, collector: &mut Collector) {
     if path.is_dir() {
         path.read_dir().unwrap().for_each(|entry| collect(&entry.unwrap().path(), collector));
     } else if path.extension().is_some_and(|extension| extension == "rs") {
-        collector.prints = ["src/render", "src/commands", "src/error.rs"].iter().any(|folder| path.starts_with(folder));
+        collector.is_output_file =
+            ["src/render", "src/commands", "src/error.rs"].iter().any(|folder| path.starts_with(folder));
         collector.visit_file(&syn::parse_file(&std::fs::read_to_string(path).unwrap()).unwrap());
     }
 }

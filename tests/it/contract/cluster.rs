@@ -52,8 +52,8 @@ pub async fn on_real(version: Version, case: &str, run: impl AsyncFnOnce(&Cluste
     let outcome = std::panic::AssertUnwindSafe(run(&cluster)).catch_unwind().await;
     // Clean up after a failure too, because leftover pods use capacity that other cases need.
     let namespaces: Api<Namespace> = Api::all(cluster.client.clone());
-    let now = DeleteParams::background();
-    namespaces.delete(&cluster.namespace, &now).await.expect("the namespace is deleted");
+    let params = DeleteParams::background();
+    namespaces.delete(&cluster.namespace, &params).await.expect("the namespace is deleted");
     if let Err(panic) = outcome {
         std::panic::resume_unwind(panic);
     }
@@ -85,11 +85,12 @@ impl Cluster {
         self.api()
     }
 
-    /// Creates a pod from a spec and waits until it is ready.
+    /// Creates a pod with these resources and waits until it is ready.
     pub async fn pod(&self, name: &str, resources: Value) -> Value {
         self.pod_of(pod(name, resources)).await
     }
 
+    /// Creates a pod from a manifest and waits until it is ready.
     pub async fn pod_of(&self, pod: Value) -> Value {
         let name = pod["metadata"]["name"].as_str().expect("a name").to_owned();
         self.create(pod).await.expect("the pod is created");
@@ -130,13 +131,13 @@ impl Cluster {
         &self,
         method: &str,
         path: &str,
-        kind: &str,
+        content_type: &str,
         body: Vec<u8>,
     ) -> Result<Value, ApiErrorResponse> {
         let request = http::Request::builder()
             .method(method)
             .uri(path)
-            .header("content-type", kind)
+            .header("content-type", content_type)
             .header("accept", "application/json")
             .body(kube::client::Body::from(body))
             .expect("a request");

@@ -5,9 +5,10 @@ use serde_json::{Value, json};
 use super::cluster::{ApiErrorResponse, Cluster, burstable};
 use super::objects::wait_for;
 
-async fn budget(cluster: &Cluster, min: usize, allowed: u64) {
+/// Creates a PDB and waits until it allows `allowed` disruptions.
+async fn create_budget(cluster: &Cluster, min_available: usize, allowed: u64) {
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "p"},
-        "spec": {"minAvailable": min, "selector": {"matchLabels": {"app": "contract"}}}});
+        "spec": {"minAvailable": min_available, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
     let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/p", cluster.namespace);
     let is_ready = |p: &Value| p["status"]["observedGeneration"] == 1 && p["status"]["disruptionsAllowed"] == allowed;
@@ -22,7 +23,7 @@ async fn evict(cluster: &Cluster, name: &str, options: Value) -> Result<Value, A
 
 pub async fn budget_allows_none(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
-    budget(cluster, 1, 0).await;
+    create_budget(cluster, 1, 0).await;
     let refusal = evict(cluster, "a", json!({})).await.expect_err("the budget allows none");
     let expected = "Cannot evict pod as it would violate the pod's disruption budget.";
     assert_eq!(refusal.all(), (429, "TooManyRequests", expected));
@@ -34,7 +35,7 @@ pub async fn budget_allows_none(cluster: &Cluster) {
 pub async fn budget_counts_down(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
     cluster.pod("b", burstable()).await;
-    budget(cluster, 1, 1).await;
+    create_budget(cluster, 1, 1).await;
     evict(cluster, "a", json!({})).await.expect("one may go");
     let refusal = evict(cluster, "b", json!({})).await.expect_err("not the other");
     assert_eq!((refusal.code, refusal.cause()), (429, "DisruptionBudget"));

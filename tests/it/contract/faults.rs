@@ -20,11 +20,14 @@ pub async fn memory_limit_below_usage(cluster: &Cluster) {
     let progress = condition(&pod, "PodResizeInProgress").expect("just seen");
     assert_eq!(progress["reason"], "Error");
     let message = progress["message"].as_str().expect("a message");
-    let container = "attempting to set container \"app\" memory limit (33554432) below current usage (";
+    let container_error = "attempting to set container \"app\" memory limit (33554432) below current usage (";
     // The kubelet may also mention the pod-level limit, depending on the age of its stats.
-    let expected = "[attempting to set pod memory limit (33554432) below current usage (";
+    let pod_error = "[attempting to set pod memory limit (33554432) below current usage (";
     let rest = message.strip_prefix("cannot decrease memory limits: ").expect("the expected prefix");
-    assert!(rest.starts_with(container) || (rest.starts_with(expected) && rest.contains(container)), "{message}");
+    assert!(
+        rest.starts_with(container_error) || (rest.starts_with(pod_error) && rest.contains(container_error)),
+        "{message}"
+    );
     assert_eq!(app_status(&pod)["resources"]["limits"]["memory"], "100Mi", "the old limit stays");
     assert_eq!(pod["status"]["observedGeneration"], pod["metadata"]["generation"]);
     let restored =

@@ -24,6 +24,7 @@ fn time(seconds: i64) -> String {
     Timestamp::from_second(at.as_second()).expect("a time").to_string()
 }
 
+/// Adds the API version, kind and name to a lifecycle object.
 pub fn named(kind: &str, name: &str, mut rest: Value) -> Value {
     rest["apiVersion"] = "lifecycle.k8s.io/v1alpha1".into();
     rest["kind"] = kind.into();
@@ -47,7 +48,7 @@ fn conditions(failed: &str, reason: &str) -> Value {
     json!([condition("Failed", failed), condition("TargetEvicted", "False")])
 }
 
-/// The complete status that a driver writes.
+/// The complete Eviction status, as the controller or kapr in drive mode writes it.
 fn status(states: [&str; 3], started: [Option<&str>; 3], failed: &str) -> Value {
     let targets: Vec<Value> = [(A, 1001), (B, 1000), (EVICTOR, 100)]
         .iter()
@@ -80,7 +81,7 @@ async fn start_eviction(cluster: &Cluster) -> String {
 }
 
 #[track_caller]
-fn refused(response: Result<Value, ApiErrorResponse>, code: u16, expected: &str) {
+fn assert_refused(response: Result<Value, ApiErrorResponse>, code: u16, expected: &str) {
     let refusal = response.expect_err(expected);
     assert_eq!(refusal.code, code, "{refusal:?}");
     assert!(refusal.message().ends_with(expected), "expected the end\n{expected}\nin\n{}", refusal.message());
@@ -113,7 +114,7 @@ pub async fn lifecycle_discovery(cluster: &Cluster) {
     ] {
         with_responders["metadata"]["name"] = "q".into();
         with_responders["spec"]["evictionResponders"] = json!([{"name": name, "priority": priority}]);
-        refused(cluster.create(with_responders.clone()).await, 422, expected);
+        assert_refused(cluster.create(with_responders.clone()).await, 422, expected);
     }
 }
 
@@ -124,14 +125,14 @@ pub async fn eviction_requests(cluster: &Cluster) {
         named("EvictionRequest", "r", json!({"spec": spec}))
     };
     let expected = "spec.target.pod.uid: Invalid value: \"x\": must be a lowercase UUID in 8-4-4-4-12 format";
-    refused(cluster.create(request("kapr.dev/cli", "x")).await, 422, expected);
-    refused(cluster.create(request("", UID)).await, 422, "spec.requester: Required value");
+    assert_refused(cluster.create(request("kapr.dev/cli", "x")).await, 422, expected);
+    assert_refused(cluster.create(request("", UID)).await, 422, "spec.requester: Required value");
     let created = cluster.create(request("kapr.dev/cli", UID)).await.expect("a request");
     assert_eq!((&created["metadata"]["generation"], &created["status"]), (&json!(1), &json!({})));
     let merge = "application/merge-patch+json";
     let at = path(cluster, "evictionrequests/r");
     let other = cluster.send("PATCH", &at, merge, &json!({"spec": {"requester": "b.io/c"}})).await;
-    refused(other, 422, "spec.requester: Invalid value: null: field is immutable");
+    assert_refused(other, 422, "spec.requester: Invalid value: null: field is immutable");
     let withdrawn = cluster.send("PATCH", &at, merge, &json!({"spec": {"intent": "Withdrawn"}})).await;
     assert_eq!(withdrawn.expect("it may be withdrawn")["metadata"]["generation"], 2);
     let status = |generation: Value, failed: &str| {
@@ -144,9 +145,9 @@ pub async fn eviction_requests(cluster: &Cluster) {
         cluster.send("PATCH", &at, APPLY, &body).await.expect("the conditions of a request go both ways");
     }
     let expected = "status.observedGeneration: Invalid value: 1: may not be decreased from 2";
-    refused(cluster.send("PATCH", &at, APPLY, &status(json!(1), "False")).await, 422, expected);
+    assert_refused(cluster.send("PATCH", &at, APPLY, &status(json!(1), "False")).await, 422, expected);
     let expected = "status.observedGeneration: Invalid value: null: field cannot be cleared once set";
-    refused(cluster.send("PATCH", &at, APPLY, &status(Value::Null, "False")).await, 422, expected);
+    assert_refused(cluster.send("PATCH", &at, APPLY, &status(Value::Null, "False")).await, 422, expected);
 }
 
 pub async fn first_status_of_an_eviction(cluster: &Cluster) {
@@ -173,13 +174,13 @@ pub async fn first_status_of_an_eviction(cluster: &Cluster) {
         ),
     ] {
         let body = status(states, [start.map(String::as_str), None, None], failed);
-        refused(apply(cluster, "e/status", "driver", body).await, 422, &expected);
+        assert_refused(apply(cluster, "e/status", "driver", body).await, 422, &expected);
     }
     let mut partial = status(active, [Some(&now), None, None], "False");
     partial["status"].as_object_mut().map(|s| s.remove("responders"));
     let expected = "status.responders: Invalid value: null: must be the same length as status.targetResponders and contain \
         the same keys]";
-    refused(apply(cluster, "e/status", "driver", partial).await, 422, expected);
+    assert_refused(apply(cluster, "e/status", "driver", partial).await, 422, expected);
     let canceled = status(waiting, [None, None, None], "True");
     let written = apply(cluster, "e/status", "driver", canceled).await.expect("canceled before it began");
     assert_eq!(written["status"]["conditions"][0]["status"], "True");
@@ -187,28 +188,33 @@ pub async fn first_status_of_an_eviction(cluster: &Cluster) {
 
 pub async fn reports_of_a_responder(cluster: &Cluster) {
     let start = start_eviction(cluster).await;
-    let say = |name: &'static str, fields: Value| apply(cluster, "e/status", "mine", report(name, fields));
+    let report_as = |name: &'static str, fields: Value| apply(cluster, "e/status", "mine", report(name, fields));
     let (early, late, now) = (time(-20), time(40), time(0));
     let at = "status.responders[0]";
     let expected = format!("{at}.heartbeatTime: Invalid value: \"{early}\": must occur after {at}.startTime");
-    refused(say(A, json!({"heartbeatTime": early})).await, 422, &expected);
+    assert_refused(report_as(A, json!({"heartbeatTime": early})).await, 422, &expected);
     let expected = format!("{at}.heartbeatTime: Invalid value: \"{late}\": must be set to the present time");
-    refused(say(A, json!({"heartbeatTime": late})).await, 422, &expected);
+    assert_refused(report_as(A, json!({"heartbeatTime": late})).await, 422, &expected);
     let expected = "status.responders[0].message: Too long: may not be more than 4000 characters";
-    refused(say(A, json!({"message": "x".repeat(4001)})).await, 422, expected);
-    refused(say(B, json!({"heartbeatTime": now})).await, 422, "field is immutable");
+    assert_refused(report_as(A, json!({"message": "x".repeat(4001)})).await, 422, expected);
+    assert_refused(report_as(B, json!({"heartbeatTime": now})).await, 422, "field is immutable");
     let expected = "must be the same length as status.targetResponders and contain the same keys";
-    refused(say("c.example.com/x", json!({"heartbeatTime": now})).await, 422, expected);
-    let output = say(A, json!({"heartbeatTime": now, "expectedCompletionTime": time(600), "message": "half"})).await;
-    let output = &output.expect("a report")["status"]["responders"][0];
-    assert_eq!((&output["message"], &output["startTime"]), (&json!("half"), &json!(start)));
-    refused(say(A, json!({"message": "half"})).await, 422, "heartbeatTime: Required value: is required once set");
-    let less = say(A, json!({"heartbeatTime": now})).await.expect("omitted fields are removed");
-    assert_eq!(less["status"]["responders"][0], json!({"name": A, "startTime": start, "heartbeatTime": now}));
-    let done = say(A, json!({"heartbeatTime": now, "completionTime": now})).await.expect("the end");
+    assert_refused(report_as("c.example.com/x", json!({"heartbeatTime": now})).await, 422, expected);
+    let reported =
+        report_as(A, json!({"heartbeatTime": now, "expectedCompletionTime": time(600), "message": "half"})).await;
+    let reported = &reported.expect("a report")["status"]["responders"][0];
+    assert_eq!((&reported["message"], &reported["startTime"]), (&json!("half"), &json!(start)));
+    assert_refused(
+        report_as(A, json!({"message": "half"})).await,
+        422,
+        "heartbeatTime: Required value: is required once set",
+    );
+    let trimmed = report_as(A, json!({"heartbeatTime": now})).await.expect("omitted fields are removed");
+    assert_eq!(trimmed["status"]["responders"][0], json!({"name": A, "startTime": start, "heartbeatTime": now}));
+    let done = report_as(A, json!({"heartbeatTime": now, "completionTime": now})).await.expect("the end");
     assert_eq!(done["status"]["targetResponders"][0]["state"], "Active", "the server does not advance responders");
     let expected = "completionTime: Invalid value: null: field cannot be cleared once set";
-    refused(say(A, json!({"heartbeatTime": now})).await, 422, expected);
+    assert_refused(report_as(A, json!({"heartbeatTime": now})).await, 422, expected);
 }
 
 pub async fn responder_state_transitions(cluster: &Cluster) {
@@ -219,25 +225,25 @@ pub async fn responder_state_transitions(cluster: &Cluster) {
     let early = drive(["Interrupted", "Active", "Inactive"], [first, Some(&now), None], "False").await;
     let expected = "must stay Active because the responder is in progress and it should report \
         status.responders.heartbeatTime or status.responders.completionTime";
-    refused(early, 422, expected);
-    let two_active = drive(["Active", "Inactive", "Inactive"], [first, None, None], "True").await;
+    assert_refused(early, 422, expected);
+    let failed_while_active = drive(["Active", "Inactive", "Inactive"], [first, None, None], "True").await;
     let expected = "state: Invalid value: \"Active\": must be one of: Canceled, Completed, Interrupted, because the eviction \
         request has finished processing";
-    refused(two_active, 422, expected);
+    assert_refused(failed_while_active, 422, expected);
     let done = report(A, json!({"completionTime": now}));
     apply(cluster, "e/status", "mine", done.clone()).await.expect("the end of the first");
     let moved = drive(["Completed", "Active", "Inactive"], [first, Some(&now), None], "False").await.expect("its turn");
     let first_report = json!({"name": A, "startTime": start, "completionTime": now});
     assert_eq!(moved["status"]["responders"][0], first_report, "the responder's fields are kept");
     let late = report(A, json!({"completionTime": now, "message": "late"}));
-    refused(apply(cluster, "e/status", "mine", late).await, 422, "field is immutable");
+    assert_refused(apply(cluster, "e/status", "mine", late).await, 422, "field is immutable");
     apply(cluster, "e/status", "mine", done).await.expect("the same again is no change");
     let canceled = ["Completed", "Canceled", "Inactive"];
     drive(canceled, [first, Some(&now), None], "True").await.expect("canceled in one write");
     let reverted = drive(canceled, [first, Some(&now), None], "False").await;
-    refused(reverted, 422, "Failed condition status cannot be reverted");
+    assert_refused(reverted, 422, "Failed condition status cannot be reverted");
     let reactivated = drive(["Completed", "Canceled", "Active"], [first, Some(&now), Some(&now)], "True").await;
-    refused(reactivated, 422, "must be one of: Inactive, because final state is immutable");
+    assert_refused(reactivated, 422, "must be one of: Inactive, because final state is immutable");
 }
 
 pub async fn field_managers(cluster: &Cluster) {
@@ -245,28 +251,28 @@ pub async fn field_managers(cluster: &Cluster) {
     let at = format!(".status.responders[name=\"{A}\"]");
     let other = report(A, json!({"startTime": time(5)}));
     let expected = format!("conflict with \"driver\" with subresource \"status\": {at}.startTime");
-    refused(apply(cluster, "e/status", "mine", other).await, 409, &expected);
+    assert_refused(apply(cluster, "e/status", "mine", other).await, 409, &expected);
     let now = time(0);
     apply(cluster, "e/status", "mine", report(A, json!({"heartbeatTime": now}))).await.expect("mine");
     let expected = format!("conflict with \"mine\" with subresource \"status\": {at}.heartbeatTime");
     let foreign = report(A, json!({"heartbeatTime": time(9)}));
-    refused(apply(cluster, "e/status", "other", foreign.clone()).await, 409, &expected);
+    assert_refused(apply(cluster, "e/status", "other", foreign.clone()).await, 409, &expected);
     apply(cluster, "e/status", "other&force=true", foreign).await.expect("forced");
-    let mut dead = report(A, json!({"message": "for another"}));
-    dead["metadata"]["uid"] = UID.into();
+    let mut wrong_uid = report(A, json!({"message": "for another"}));
+    wrong_uid["metadata"]["uid"] = UID.into();
     let expected = format!("metadata.uid: Invalid value: \"{UID}\": field is immutable");
-    refused(apply(cluster, "e/status", "third&force=true", dead).await, 422, &expected);
-    refused(apply(cluster, "nobody/status", "mine", report(A, json!({}))).await, 404, "\"nobody\" not found");
+    assert_refused(apply(cluster, "e/status", "third&force=true", wrong_uid).await, 422, &expected);
+    assert_refused(apply(cluster, "nobody/status", "mine", report(A, json!({}))).await, 404, "\"nobody\" not found");
     let guarded = json!({"metadata": {"uid": UID}, "spec": target()});
     let expected = format!("uid mismatch: the provided object specified uid {UID}, and no existing object was found");
-    refused(apply(cluster, "nobody", "driver", guarded).await, 409, &expected);
+    assert_refused(apply(cluster, "nobody", "driver", guarded).await, 409, &expected);
     let managers = apply(cluster, "e", "driver", json!({"spec": target()})).await.expect("no change");
     let managers = managers["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
-    let own_entry = managers.iter().find(|m| m["manager"] == "other").expect("the forced one");
+    let forced_entry = managers.iter().find(|m| m["manager"] == "other").expect("the forced one");
     let owned = json!({".": {}, "f:heartbeatTime": {}, "f:name": {}});
     let item = format!("k:{{\"name\":\"{A}\"}}");
-    assert_eq!(own_entry["fieldsV1"], json!({"f:status": {"f:responders": {item: owned}}}));
-    assert_eq!((&own_entry["operation"], &own_entry["subresource"]), (&json!("Apply"), &json!("status")));
+    assert_eq!(forced_entry["fieldsV1"], json!({"f:status": {"f:responders": {item: owned}}}));
+    assert_eq!((&forced_entry["operation"], &forced_entry["subresource"]), (&json!("Apply"), &json!("status")));
 }
 
 pub async fn evictions_are_garbage_collected(cluster: &Cluster) {

@@ -49,14 +49,14 @@ fn worker(name: &str, script: &str, demand: &str, limits: &Value) -> Value {
             "resources": {"requests": requests, "limits": limits}}]}})
 }
 
-/// About 6 ms of work every 86 ms for each thousand.
+/// A script that alternates between a busy loop and 80 ms of sleep. Each thousand iterations take about 6 ms.
 fn bursts(thousands: u32) -> String {
     format!("while :; do i=0; while [ $i -lt {thousands}000 ]; do i=$((i+1)); done; usleep 80000; done")
 }
 
 fn throttling() -> Box<dyn Evaluator> {
-    let evaluators_of = vec!["cpu-throttling".parse().expect("it is known")];
-    evaluators(&AnalysisPolicy { evaluators: evaluators_of, ..AnalysisPolicy::default() }).remove(0)
+    let selected = vec!["cpu-throttling".parse().expect("it is known")];
+    evaluators(&AnalysisPolicy { evaluators: selected, ..AnalysisPolicy::default() }).remove(0)
 }
 
 fn queries(cluster: &Cluster) -> Vec<String> {
@@ -77,22 +77,24 @@ fn workload(cluster: &Cluster) -> WorkloadRef {
 async fn states(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> BTreeMap<String, SampleState> {
     let pods = cluster.pods().list(&kube::api::ListParams::default()).await.expect("pods");
     let names = StringInterner::default();
-    let seen = |pod| serde_json::from_value::<PartialPod>(serde_json::to_value(pod).expect("json")).expect("a pod");
-    let views = pods.items.iter().filter_map(|pod| pod_view(&seen(pod), &names));
+    let partial = |pod| serde_json::from_value::<PartialPod>(serde_json::to_value(pod).expect("json")).expect("a pod");
+    let views = pods.items.iter().filter_map(|pod| pod_view(&partial(pod), &names));
     let views = views.map(|view| (view.uid.clone(), view)).collect::<BTreeMap<PodUid, PodView>>();
-    let none = BTreeMap::new();
+    let no_restarts = BTreeMap::new();
     let canary = |view: &'_ PodView| (view.uid.clone(), view.name.to_string());
     let named = views.values().map(canary).collect::<Vec<_>>();
     let canaries = named
         .iter()
-        .map(|(uid, name)| (uid, CanaryPod { name: name.as_str(), restarts_before: &none, resize_restarts: &none }))
+        .map(|(uid, name)| {
+            (uid, CanaryPod { name: name.as_str(), restarts_before: &no_restarts, resize_restarts: &no_restarts })
+        })
         .collect();
     let targeted = ["app".into()].into();
     let expected = ExpectedPods::new(&workload(cluster), &targeted, &canaries, &[].into(), &views);
     let lag = Duration::from_secs(3);
     let window = Window { end, lookback: LOOKBACK, interval: Duration::from_secs(1), lag };
-    let answer = prometheus.query_all(&queries(cluster), end).await.expect("an answer");
-    let samples = read_samples(&*throttling(), &expected, &answer, &window);
+    let result = prometheus.query_all(&queries(cluster), end).await.expect("an answer");
+    let samples = read_samples(&*throttling(), &expected, &result, &window);
     samples.into_iter().map(|sample| (sample.name.to_string(), sample.state)).collect()
 }
 
@@ -110,7 +112,7 @@ async fn wait(
     .await
 }
 
-/// The value of `work-0`.
+/// The measured throttling ratio of pod `work-0`.
 fn value(states: &BTreeMap<String, SampleState>) -> Option<Decimal> {
     Some(states["work-0"].measured()?.value)
 }
@@ -155,13 +157,13 @@ pub async fn prometheus_counters(cluster: &Cluster) {
     assert!(throttled.value > decimal("0.3") && throttled.whole > 150, "{throttled:?}");
     assert_eq!(throttled.limit, Some(20));
     assert!(throttled.usage.is_some_and(|usage| usage <= 25), "{throttled:?}");
-    let SampleState::Measured(free) = &states["work-1"] else { panic!("{states:?}") };
-    assert!(free.value < decimal("0.1"), "{free:?}");
+    let SampleState::Measured(unthrottled) = &states["work-1"] else { panic!("{states:?}") };
+    assert!(unthrottled.value < decimal("0.1"), "{unthrottled:?}");
     assert_eq!(states["work-2"], SampleState::NotApplicable);
     assert_eq!(states["work-3"], SampleState::Idle);
     // A container without a CPU limit has a usage counter but no CFS period counters.
-    let answer = prometheus.query_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
-    let metrics = answer.series.iter().filter(|series| &*series.labels.pod == "work-2");
+    let result = prometheus.query_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
+    let metrics = result.series.iter().filter(|series| &*series.labels.pod == "work-2");
     let metrics = metrics.map(|series| series.labels.metric.to_string()).collect::<Vec<_>>();
     assert_eq!(metrics, ["container_cpu_usage_seconds_total"]);
 }
@@ -191,8 +193,8 @@ pub async fn prometheus_after_a_restart(cluster: &Cluster) {
     wait(cluster, &prometheus, |states| states["work-0"] == SampleState::Restarted).await;
     // The restarted container gets its own series after the next scrape.
     eventually("a series for the restarted container", async || {
-        let answer = prometheus.query_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
-        let periods = answer.series.iter().filter(|series| &*series.labels.metric == "container_cpu_cfs_periods_total");
+        let result = prometheus.query_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
+        let periods = result.series.iter().filter(|series| &*series.labels.metric == "container_cpu_cfs_periods_total");
         let ids = periods.map(|series| &series.labels.id).collect::<std::collections::BTreeSet<_>>();
         (ids.len() == 2).then_some(())
     })
@@ -211,17 +213,17 @@ pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
         "spec": {"selector": {"app": "way"}, "ports": [{"name": "web", "port": 80, "targetPort": port}]}});
     cluster.create(service).await.expect("the service is created");
     let connection = Connection::from_client(cluster.client.clone(), cluster.namespace.as_str());
-    let way = |text: String| PrometheusSource {
+    let source = |text: String| PrometheusSource {
         service: Some(text.parse().expect("a service")),
         via: ServiceTransport::PortForward,
         ..PrometheusSource::default()
     };
-    let named = connect(&way(format!("{}/way:web", cluster.namespace)), &connection, &cluster.namespace)
+    let prometheus = connect(&source(format!("{}/way:web", cluster.namespace)), &connection, &cluster.namespace)
         .expect("settings that work");
-    let there = now(&named).await;
-    let answer = named.instant_query("up", there).await.expect("an answer");
-    assert!(!answer.series.is_empty());
-    let wrong = connect(&way(format!("{}/way:grpc", cluster.namespace)), &connection, &cluster.namespace)
+    let server_time = now(&prometheus).await;
+    let result = prometheus.instant_query("up", server_time).await.expect("an answer");
+    assert!(!result.series.is_empty());
+    let wrong = connect(&source(format!("{}/way:grpc", cluster.namespace)), &connection, &cluster.namespace)
         .expect("settings that work");
     let problem = wrong.time().await.expect_err("no such port").problem;
     assert!(matches!(&problem, MetricsErrorKind::Settings(text) if text.contains("has no such port")), "{problem}");

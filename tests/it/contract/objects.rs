@@ -23,7 +23,7 @@ pub async fn config_map_compare_and_swap(cluster: &Cluster) {
     assert!(
         matches!(stale, Err(kube::Error::Api(s)) if s.code == 409 && s.reason == "Conflict" && s.message == expected)
     );
-    let path = format!("{}/c", cluster.collection(&created_kind("ConfigMap")));
+    let path = format!("{}/c", cluster.collection(&object_of_kind("ConfigMap")));
     let mut replacement = config_map("c", "4");
     replacement["metadata"]["resourceVersion"] = old.into();
     let refusal = cluster.send("PUT", &path, "application/json", &replacement).await.expect_err("stale");
@@ -34,7 +34,7 @@ pub async fn config_map_compare_and_swap(cluster: &Cluster) {
     assert_eq!(refusal.all(), (409, "AlreadyExists", "configmaps \"c\" already exists"));
 }
 
-fn created_kind(kind: &str) -> Value {
+fn object_of_kind(kind: &str) -> Value {
     json!({"kind": kind})
 }
 
@@ -53,17 +53,19 @@ pub async fn lease_conflict(cluster: &Cluster) {
     assert_eq!((refusal.code, refusal.reason()), (409, "Conflict"));
 
     // Acquire without a prior read: a `test` for null passes on a missing field.
-    let free = json!([{"op": "test", "path": "/spec/holderIdentity", "value": null},
+    let acquire_if_free = json!([{"op": "test", "path": "/spec/holderIdentity", "value": null},
         {"op": "add", "path": "/spec/holderIdentity", "value": "c"}]);
-    let refusal = cluster.send("PATCH", &path, "application/json-patch+json", &free).await.expect_err("b holds it");
+    let refusal =
+        cluster.send("PATCH", &path, "application/json-patch+json", &acquire_if_free).await.expect_err("b holds it");
     assert_eq!((refusal.code, refusal.reason()), (422, "Invalid"));
-    let freed = json!({"spec": {"holderIdentity": null}});
-    cluster.send("PATCH", &path, "application/merge-patch+json", &freed).await.expect("given back");
-    let acquired = cluster.send("PATCH", &path, "application/json-patch+json", &free).await.expect("it is free");
+    let release = json!({"spec": {"holderIdentity": null}});
+    cluster.send("PATCH", &path, "application/merge-patch+json", &release).await.expect("given back");
+    let acquired =
+        cluster.send("PATCH", &path, "application/json-patch+json", &acquire_if_free).await.expect("it is free");
     assert_eq!(acquired["spec"]["holderIdentity"], "c");
 }
 
-pub async fn pages(cluster: &Cluster) {
+pub async fn pagination(cluster: &Cluster) {
     for n in 0..5 {
         cluster.create(config_map(&format!("page-{n}"), "")).await.expect("a ConfigMap");
     }
@@ -82,7 +84,7 @@ pub async fn pages(cluster: &Cluster) {
     }
     names.retain(|n| n.starts_with("page-"));
     assert_eq!(names, ["page-0", "page-1", "page-2", "page-3", "page-4"]);
-    let path = format!("{}?limit=1&continue=abc", cluster.collection(&created_kind("ConfigMap")));
+    let path = format!("{}?limit=1&continue=abc", cluster.collection(&object_of_kind("ConfigMap")));
     let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("no token");
     assert_eq!(refusal.code, 400);
 }
@@ -106,7 +108,7 @@ async fn events(cluster: &Cluster, params: WatchParams, version: &str, count: us
 pub async fn watch_from_a_version(cluster: &Cluster) {
     let created = cluster.create(config_map("w", "1")).await.expect("a ConfigMap");
     cluster.patch_config_map("w", json!({"data": {"k": "2"}})).await.expect("a patch");
-    let path = format!("{}/w", cluster.collection(&created_kind("ConfigMap")));
+    let path = format!("{}/w", cluster.collection(&object_of_kind("ConfigMap")));
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
     let params = WatchParams::default().fields("metadata.name=w");
     let received = events(cluster, params, version(&created), 2).await;
@@ -138,7 +140,7 @@ pub async fn label_selector(cluster: &Cluster) {
         let names: Vec<String> = list.items.into_iter().filter_map(|m| m.metadata.name).collect();
         assert_eq!(names, expected, "{selector}");
     }
-    let path = format!("{}?fieldSelector=foo%3Dbar", cluster.collection(&created_kind("Pod")));
+    let path = format!("{}?fieldSelector=foo%3Dbar", cluster.collection(&object_of_kind("Pod")));
     let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("no such field");
     assert_eq!(refusal.all(), (400, "BadRequest", "field label not supported: foo"));
 }
@@ -184,7 +186,7 @@ pub async fn deployment_generations(cluster: &Cluster) {
     assert!(name.starts_with(&format!("web-{hash}-")), "{name}");
 }
 
-pub async fn stateful_names(cluster: &Cluster) {
+pub async fn stateful_set_reuses_pod_names(cluster: &Cluster) {
     let mut set = workload("StatefulSet", 2);
     set["spec"]["serviceName"] = "web".into();
     cluster.create(set).await.expect("a StatefulSet");
@@ -204,7 +206,7 @@ pub async fn stateful_names(cluster: &Cluster) {
 
 pub async fn delete_preconditions(cluster: &Cluster) {
     let created = cluster.create(config_map("d", "1")).await.expect("a ConfigMap");
-    let path = format!("{}/d", cluster.collection(&created_kind("ConfigMap")));
+    let path = format!("{}/d", cluster.collection(&object_of_kind("ConfigMap")));
     let other = "00000000-0000-0000-0000-000000000000";
     let options = json!({"preconditions": {"uid": other}});
     let refusal = cluster.send("DELETE", &path, "application/json", &options).await.expect_err("the UID differs");
@@ -222,7 +224,7 @@ pub async fn delete_preconditions(cluster: &Cluster) {
 }
 
 pub async fn delete_with_a_body_ignores_the_query(cluster: &Cluster) {
-    let path = |name: &str| format!("{}/{name}?dryRun=All", cluster.collection(&created_kind("ConfigMap")));
+    let path = |name: &str| format!("{}/{name}?dryRun=All", cluster.collection(&object_of_kind("ConfigMap")));
     for name in ["kept", "gone"] {
         cluster.create(config_map(name, "")).await.expect("a ConfigMap");
     }

@@ -12,11 +12,11 @@ const MERGE: &str = "application/merge-patch+json";
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const POLICIES: &str = "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies";
 
-fn base() -> Value {
+fn base_resources() -> Value {
     json!({"limits": {"memory": "64Mi"}, "requests": {"cpu": "100m", "memory": "64Mi"}})
 }
 
-fn want() -> Value {
+fn target_resources() -> Value {
     json!({"limits": {"memory": "64Mi"}, "requests": {"cpu": "50m", "memory": "64Mi"}})
 }
 
@@ -29,7 +29,7 @@ fn web(replicas: u32, resources: Value) -> Value {
 
 /// A patch of the resources of container `app`, and of its image.
 #[expect(clippy::needless_pass_by_value, reason = "called with json!")]
-fn app(resources: Value, image: &str) -> Value {
+fn app_patch(resources: Value, image: &str) -> Value {
     let mut container = json!({"name": "app", "resources": resources});
     if !image.is_empty() {
         container["image"] = image.into();
@@ -40,7 +40,7 @@ fn app(resources: Value, image: &str) -> Value {
 /// The policies that kapr generates for `app=requests.cpu=50m`.
 fn drafts(cluster: &Cluster, workload: &Value, new_pod: Option<&Value>, owner: &str) -> Vec<PolicyManifest> {
     let target = kapr::source::set::parse_all(&["app=requests.cpu=50m".to_owned()]).unwrap();
-    let order = PersistRequest {
+    let request = PersistRequest {
         workload: WorkloadRef {
             kind: WorkloadKind::Deployment,
             namespace: cluster.namespace.clone(),
@@ -57,7 +57,7 @@ fn drafts(cluster: &Cluster, workload: &Value, new_pod: Option<&Value>, owner: &
     };
     let new_pod = new_pod
         .map(|pod| TemplateResources::of(&json!({"metadata": {"uid": "-"}, "spec": {"template": pod}})).unwrap());
-    match decide(&order, &TemplateResources::of(workload).unwrap(), new_pod.as_ref(), &[]) {
+    match decide(&request, &TemplateResources::of(workload).unwrap(), new_pod.as_ref(), &[]) {
         PersistDecision::Write { drafts } => drafts,
         other => panic!("{other:?}"),
     }
@@ -79,7 +79,7 @@ async fn remove(cluster: &Cluster, draft: &PolicyManifest) {
 }
 
 /// The resources of `app` and the template's revision annotation.
-fn state(workload: &Value) -> (Value, Option<&str>) {
+fn resources_and_revision(workload: &Value) -> (Value, Option<&str>) {
     let template = &workload["spec"]["template"];
     let containers = template["spec"]["containers"].as_array().unwrap();
     let app = containers.iter().find(|container| container["name"] == "app").unwrap();
@@ -87,7 +87,7 @@ fn state(workload: &Value) -> (Value, Option<&str>) {
 }
 
 pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
-    let created = cluster.create(web(0, base())).await.expect("a Deployment");
+    let created = cluster.create(web(0, base_resources())).await.expect("a Deployment");
     let draft = drafts(cluster, &created, None, "").remove(0);
     if cluster.minor < 36 {
         let refusal = cluster.send("GET", POLICIES, "application/json", &Value::Null).await.expect_err("no such kind");
@@ -98,35 +98,56 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     let path = format!("/apis/apps/v1/namespaces/{}/deployments/web", cluster.namespace);
     let patch = async |kind: &str, body: &Value| cluster.send("PATCH", &path, kind, body).await.expect("a patch");
     let probe = format!("{path}?dryRun=All");
-    let dry_run = async || cluster.send("PATCH", &probe, STRATEGIC, &app(base(), "probe")).await.expect("a dry run");
-    eventually("the policy to take effect", async || (state(&dry_run().await).0 == want()).then_some(())).await;
-    let mark = Some("7777777777");
+    let dry_run = async || {
+        cluster.send("PATCH", &probe, STRATEGIC, &app_patch(base_resources(), "probe")).await.expect("a dry run")
+    };
+    eventually("the policy to take effect", async || {
+        (resources_and_revision(&dry_run().await).0 == target_resources()).then_some(())
+    })
+    .await;
+    let revision = Some("7777777777");
     let labels = patch(MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await;
-    assert_eq!(state(&labels), (base(), None), "the template does not change");
-    let image = patch(STRATEGIC, &app(json!({}), "kapr.test/busybox:2")).await;
-    assert_eq!(state(&image), (want(), mark));
+    assert_eq!(resources_and_revision(&labels), (base_resources(), None), "the template does not change");
+    let image = patch(STRATEGIC, &app_patch(json!({}), "kapr.test/busybox:2")).await;
+    assert_eq!(resources_and_revision(&image), (target_resources(), revision));
     assert_eq!(image["metadata"]["annotations"]["kapr.dev/persisted-revision"], "7777777777");
-    let stale = patch(STRATEGIC, &app(base(), "")).await;
-    assert_eq!(state(&stale), (want(), mark), "an old manifest does not revert the values");
+    let stale = patch(STRATEGIC, &app_patch(base_resources(), "")).await;
+    assert_eq!(
+        resources_and_revision(&stale),
+        (target_resources(), revision),
+        "an old manifest does not revert the values"
+    );
     assert_eq!(stale["metadata"]["generation"], image["metadata"]["generation"], "and rolls nothing out");
-    let stale = patch(STRATEGIC, &app(base(), "kapr.test/busybox:1")).await;
-    assert_eq!(state(&stale), (want(), mark), "with another change it is the same");
-    let mut declared = base();
+    let stale = patch(STRATEGIC, &app_patch(base_resources(), "kapr.test/busybox:1")).await;
+    assert_eq!(resources_and_revision(&stale), (target_resources(), revision), "with another change it is the same");
+    let mut declared = base_resources();
     declared["requests"]["cpu"] = "70m".into();
-    assert_eq!(state(&patch(STRATEGIC, &app(declared.clone(), "")).await), (declared, None), "a user's own values win");
-    assert_eq!(state(&patch(STRATEGIC, &app(base(), "")).await), (want(), mark), "the old ones do not");
+    assert_eq!(
+        resources_and_revision(&patch(STRATEGIC, &app_patch(declared.clone(), "")).await),
+        (declared, None),
+        "a user's own values win"
+    );
+    assert_eq!(
+        resources_and_revision(&patch(STRATEGIC, &app_patch(base_resources(), "")).await),
+        (target_resources(), revision),
+        "the old ones do not"
+    );
     patch(MERGE, &json!({"metadata": {"annotations": {"kapr.dev/persist": "off"}}})).await;
-    assert_eq!(state(&patch(STRATEGIC, &app(base(), "")).await).0, base(), "opted out");
+    assert_eq!(
+        resources_and_revision(&patch(STRATEGIC, &app_patch(base_resources(), "")).await).0,
+        base_resources(),
+        "opted out"
+    );
 
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("it is deleted");
-    eventually("the name to be free", async || cluster.create(web(0, base())).await.ok()).await;
-    let image = patch(STRATEGIC, &app(json!({}), "kapr.test/busybox:2")).await;
-    assert_eq!(state(&image), (base(), None), "another workload of this name is not ours");
+    eventually("the name to be free", async || cluster.create(web(0, base_resources())).await.ok()).await;
+    let image = patch(STRATEGIC, &app_patch(json!({}), "kapr.test/busybox:2")).await;
+    assert_eq!(resources_and_revision(&image), (base_resources(), None), "another workload of this name is not ours");
     remove(cluster, &draft).await;
 }
 
 pub async fn new_pods_get_the_values(cluster: &Cluster) {
-    let created = cluster.create(web(1, base())).await.expect("a Deployment");
+    let created = cluster.create(web(1, base_resources())).await.expect("a Deployment");
     let path = cluster.pod_path("");
     let path = path.trim_end_matches('/');
     let mut draft = None;
@@ -141,7 +162,8 @@ pub async fn new_pods_get_the_values(cluster: &Cluster) {
             draft = Some(policy);
         }
         let containers = pod["spec"]["containers"].as_array().unwrap();
-        if containers.iter().any(|container| container["name"] == "app" && container["resources"] == want()) {
+        if containers.iter().any(|container| container["name"] == "app" && container["resources"] == target_resources())
+        {
             return Some(pod.clone());
         }
         let name = format!("{path}/{}", pod["metadata"]["name"].as_str().unwrap());
@@ -154,7 +176,7 @@ pub async fn new_pods_get_the_values(cluster: &Cluster) {
 }
 
 /// Requests default to limits in pods, but not in templates.
-pub async fn a_template_keeps_limits_alone(cluster: &Cluster) {
+pub async fn a_template_does_not_default_requests(cluster: &Cluster) {
     let created = cluster.create(web(0, json!({"limits": {"cpu": "0.1"}}))).await.expect("a Deployment");
-    assert_eq!(state(&created).0, json!({"limits": {"cpu": "100m"}}));
+    assert_eq!(resources_and_revision(&created).0, json!({"limits": {"cpu": "100m"}}));
 }

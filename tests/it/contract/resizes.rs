@@ -16,8 +16,8 @@ pub async fn status_order(cluster: &Cluster) {
     assert_eq!(response["status"]["observedGeneration"], 1);
     assert_eq!(actual_cpu(&response), "10m");
     let (last, observed) = cluster.follow("a", version(&response), |p| applied(p, "20m")).await;
-    let of_new = |p: &&Value| p["status"]["observedGeneration"] == 2;
-    for state in observed.iter().filter(of_new).filter(|p| actual_cpu(p) == "10m") {
+    let is_new_generation = |p: &&Value| p["status"]["observedGeneration"] == 2;
+    for state in observed.iter().filter(is_new_generation).filter(|p| actual_cpu(p) == "10m") {
         // New generation, old resources: only the condition shows that the resize is in progress.
         assert_eq!(app_status(state)["allocatedResources"]["cpu"], "20m");
         let progress = condition(state, "PodResizeInProgress").expect("it is in progress");
@@ -26,7 +26,7 @@ pub async fn status_order(cluster: &Cluster) {
     }
     if cluster.sandbox.is_some() {
         // A real kubelet under load may write both steps as one.
-        let first = observed.iter().find(of_new).expect("the kubelet saw it");
+        let first = observed.iter().find(is_new_generation).expect("the kubelet saw it");
         assert_eq!(actual_cpu(first), "10m");
     }
     assert_eq!(app_status(&last)["restartCount"], 0);
@@ -51,9 +51,9 @@ pub async fn dry_run(cluster: &Cluster) {
     let response = response.expect("the dry run is accepted");
     assert_eq!(response["spec"]["containers"][0]["resources"]["requests"]["cpu"], "20m");
     assert_eq!(response["metadata"]["generation"], 2);
-    let now = cluster.get("a").await;
-    assert_eq!(now["metadata"]["generation"], 1);
-    assert_eq!(now["spec"]["containers"][0]["resources"]["requests"]["cpu"], "10m");
+    let stored = cluster.get("a").await;
+    assert_eq!(stored["metadata"]["generation"], 1);
+    assert_eq!(stored["spec"]["containers"][0]["resources"]["requests"]["cpu"], "10m");
     let path = cluster.pod_path("a/resize?dryRun=wrong");
     let response = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &json!({})).await;
     assert_eq!(response.expect_err("no such dry run").code, 422);
@@ -141,7 +141,7 @@ pub async fn adds_a_limit(cluster: &Cluster) {
 }
 
 /// Pod-level resources default from the containers, and defaulted values constrain a resize like explicit ones.
-pub async fn whole_pod(cluster: &Cluster) {
+pub async fn pod_level_resources(cluster: &Cluster) {
     let mut new = pod("a", burstable());
     new["spec"]["resources"] = json!({"limits": {"cpu": "100m", "memory": "64Mi"}});
     let before = cluster.pod_of(new).await;
@@ -184,19 +184,19 @@ pub async fn events(cluster: &Cluster) {
     } else {
         &[("ResizeCompleted", "Pod resize completed: ")]
     };
-    for (reason, start) in expected {
+    for (reason, prefix) in expected {
         let find = |list: &Value| list["items"].as_array()?.iter().find(|event| event["reason"] == *reason).cloned();
         let list = wait_for(cluster, &path, |list| find(list).is_some()).await;
         let event = find(&list).expect("it was there");
         let message = event["message"].as_str().expect("a message");
-        let tail: Value =
-            serde_json::from_str(message.strip_prefix(start).expect("the expected prefix")).expect("JSON");
+        let details: Value =
+            serde_json::from_str(message.strip_prefix(prefix).expect("the expected prefix")).expect("JSON");
         let generation = if cluster.minor >= 35 { json!(2) } else { Value::Null };
-        assert_eq!(tail["generation"], generation);
-        assert_eq!(tail["containers"][0]["name"], "app");
+        assert_eq!(details["generation"], generation);
+        assert_eq!(details["containers"][0]["name"], "app");
         if cluster.sandbox.is_some() {
             // A real kubelet can report the old values with the new generation, so events are not reliable.
-            assert_eq!(tail["containers"][0]["resources"]["requests"]["cpu"], "20m");
+            assert_eq!(details["containers"][0]["resources"]["requests"]["cpu"], "20m");
         }
         assert_eq!((&event["type"], &event["source"]["component"]), (&json!("Normal"), &json!("kubelet")));
     }

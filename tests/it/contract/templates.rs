@@ -37,7 +37,7 @@ impl<'a> Web<'a> {
         self.cluster.send("PATCH", &self.path, STRATEGIC, patch).await
     }
 
-    /// Patches the workload and waits until its controller has observed that.
+    /// Patches the workload and waits until its controller has observed the new generation.
     async fn patch(&self, patch: Value) -> Value {
         let written = self.try_patch(&patch).await.expect("a patch");
         self.until(|web| web["status"]["observedGeneration"] == written["metadata"]["generation"]).await
@@ -73,12 +73,12 @@ impl<'a> Web<'a> {
         items.filter(|item| item["metadata"]["deletionTimestamp"].is_null()).cloned().collect()
     }
 
-    /// Its ReplicaSets or `ControllerRevisions`, the newest last.
+    /// The workload's ReplicaSets or `ControllerRevisions`, newest last.
     async fn templates(&self, plural: &str) -> Vec<Value> {
         let mut list = self.list(&format!("/apis/apps/v1/namespaces/{}/{plural}", self.cluster.namespace)).await;
         let number = |object: &Value| {
-            let note = &object["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
-            object["revision"].as_u64().or_else(|| note.as_str()?.parse().ok())
+            let annotation = &object["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
+            object["revision"].as_u64().or_else(|| annotation.as_str()?.parse().ok())
         };
         list.sort_by_key(number);
         list
@@ -123,27 +123,27 @@ impl<'a> Web<'a> {
     }
 
     /// The distinct CPU requests and images of the pods.
-    async fn all(&self) -> Vec<[String; 2]> {
+    async fn distinct_specs(&self) -> Vec<[String; 2]> {
         let mut all: Vec<_> = self.pods().await.into_values().map(|[_, cpu, image]| [cpu, image]).collect();
         all.dedup();
         all
     }
 }
 
-/// A template's new CPU request, and image.
+/// A pod template patch that sets the CPU request and image.
 fn template(cpu: &str, image: &str) -> Value {
     let container = json!({"name": "app", "image": image, "resources": {"requests": {"cpu": cpu}}});
     json!({"spec": {"containers": [container]}})
 }
 
-const FIRST: &str = "kapr.test/busybox:1";
-const SECOND: &str = "kapr.test/busybox:2";
+const IMAGE_1: &str = "kapr.test/busybox:1";
+const IMAGE_2: &str = "kapr.test/busybox:2";
 
 pub async fn a_deployment_matches_replica_sets_by_template(cluster: &Cluster) {
     let web = Web::create(cluster, "Deployment", 2).await;
     let old = web.resize().await;
     let read = web.until(|_| true).await;
-    let held = json!({"paused": true, "template": template("20m", FIRST)});
+    let held = json!({"paused": true, "template": template("20m", IMAGE_1)});
     let held = web.patch(json!({"metadata": {"resourceVersion": version(&read)}, "spec": held})).await;
     let late = json!({"metadata": {"resourceVersion": version(&read)}, "spec": {"paused": null}});
     assert_eq!(web.try_patch(&late).await.expect_err("it was changed since").code, 409);
@@ -154,18 +154,18 @@ pub async fn a_deployment_matches_replica_sets_by_template(cluster: &Cluster) {
 
     web.patch(json!({"spec": {"replicas": 3}})).await;
     web.until(|web| web["status"]["readyReplicas"] == 3).await;
-    let young = web.pods().await.into_iter().find(|(name, _)| !old.contains_key(name)).expect("a third");
-    assert_eq!(young.1[1], "10m", "of the template that there is");
+    let new_pod = web.pods().await.into_iter().find(|(name, _)| !old.contains_key(name)).expect("a third");
+    assert_eq!(new_pod.1[1], "10m", "of the template that there is");
     let pods = web.resize().await;
 
     let set = web.templates("replicasets").await.remove(0);
     let name = set["metadata"]["name"].as_str().expect("a name");
     let path = format!("/apis/apps/v1/namespaces/{}/replicasets/{name}", cluster.namespace);
-    let mut equivalent = template("0.02", FIRST);
+    let mut equivalent = template("0.02", IMAGE_1);
     equivalent["spec"]["containers"][0]["resources"]["limits"] = json!({"memory": "0.03125Gi"});
     cluster.send("PATCH", &path, STRATEGIC, &json!({"spec": {"template": equivalent}})).await.expect("a patch");
     web.until(|web| web["status"]["updatedReplicas"] == 3).await;
-    assert_eq!(web.replace(&young.0).await.0, "20m");
+    assert_eq!(web.replace(&new_pod.0).await.0, "20m");
     web.patch(json!({"spec": {"paused": null}})).await;
     let done = web.rolled_out().await;
     assert_eq!(done["status"]["collisionCount"], Value::Null);
@@ -173,19 +173,19 @@ pub async fn a_deployment_matches_replica_sets_by_template(cluster: &Cluster) {
     assert!(old.keys().all(|name| now[name] == pods[name]), "{old:?} {now:?}");
     assert_eq!(web.templates("replicasets").await.len(), 1);
 
-    web.patch(json!({"spec": {"template": template("20m", SECOND)}})).await;
+    web.patch(json!({"spec": {"template": template("20m", IMAGE_2)}})).await;
     web.rolled_out().await;
-    assert_eq!(web.all().await, [["20m", SECOND]]);
+    assert_eq!(web.distinct_specs().await, [["20m", IMAGE_2]]);
     let undone = web.templates("replicasets").await.remove(0)["spec"]["template"]["spec"].clone();
     web.patch(json!({"spec": {"template": {"spec": undone}}})).await;
     web.rolled_out().await;
-    assert_eq!(web.all().await, [["20m", FIRST]]);
+    assert_eq!(web.distinct_specs().await, [["20m", IMAGE_1]]);
     let sets = web.templates("replicasets").await;
     assert_eq!((sets.len(), &sets[1]["metadata"]["name"]), (2, &set["metadata"]["name"]), "the first is the newest");
 
-    web.patch(json!({"spec": {"template": template("10m", FIRST)}})).await;
+    web.patch(json!({"spec": {"template": template("10m", IMAGE_1)}})).await;
     let done = web.rolled_out().await;
-    assert_eq!(web.all().await, [["10m", FIRST]]);
+    assert_eq!(web.distinct_specs().await, [["10m", IMAGE_1]]);
     assert_eq!(done["status"]["collisionCount"], 1, "the name of its ReplicaSet was taken");
 }
 
@@ -193,7 +193,7 @@ pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
     let web = Web::create(cluster, "StatefulSet", 2).await;
     web.resize().await;
     let strategy = json!({"rollingUpdate": {"partition": 100}});
-    let held = web.patch(json!({"spec": {"updateStrategy": strategy, "template": template("20m", FIRST)}})).await;
+    let held = web.patch(json!({"spec": {"updateStrategy": strategy, "template": template("20m", IMAGE_1)}})).await;
     let (current, update) = (&held["status"]["currentRevision"], &held["status"]["updateRevision"]);
     assert_ne!(current, update);
     assert_eq!(held["status"]["currentReplicas"], 2);
@@ -219,20 +219,20 @@ pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
     assert_eq!((&now["web-0"], &now["web-2"]), (&pods["web-0"], &pods["web-2"]));
     assert_eq!(web.replace("web-0").await.0, "20m");
 
-    web.patch(json!({"spec": {"template": template("20m", SECOND)}})).await;
+    web.patch(json!({"spec": {"template": template("20m", IMAGE_2)}})).await;
     web.rolled_out().await;
-    assert_eq!(web.all().await, [["20m", SECOND]]);
-    web.patch(json!({"spec": {"template": template("20m", FIRST)}})).await;
+    assert_eq!(web.distinct_specs().await, [["20m", IMAGE_2]]);
+    web.patch(json!({"spec": {"template": template("20m", IMAGE_1)}})).await;
     assert_eq!(&web.rolled_out().await["status"]["updateRevision"], update, "it came back");
     let numbers: Vec<Value> =
         web.templates("controllerrevisions").await.iter().map(|revision| revision["revision"].clone()).collect();
     assert_eq!(numbers, [1, 3, 4], "with the highest number");
 
     web.patch(json!({"spec": {"updateStrategy": {"$retainKeys": ["type"], "type": "OnDelete"}}})).await;
-    let held = web.patch(json!({"spec": {"template": template("20m", SECOND)}})).await;
+    let held = web.patch(json!({"spec": {"template": template("20m", IMAGE_2)}})).await;
     assert_eq!(&held["status"]["currentRevision"], update);
     assert_eq!(web.replace("web-1").await.1[HASH], held["status"]["updateRevision"]);
-    assert_eq!(web.pods().await["web-2"][2], FIRST, "it was not replaced");
+    assert_eq!(web.pods().await["web-2"][2], IMAGE_1, "it was not replaced");
 }
 
 pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
@@ -241,7 +241,7 @@ pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
     let name = pods.keys().next().expect("one pod");
     let original = web.until(|_| true).await["spec"]["updateStrategy"].clone();
     let held = json!({"$retainKeys": ["type"], "type": "OnDelete", "rollingUpdate": null});
-    let held = web.patch(json!({"spec": {"updateStrategy": held, "template": template("20m", FIRST)}})).await;
+    let held = web.patch(json!({"spec": {"updateStrategy": held, "template": template("20m", IMAGE_1)}})).await;
     assert_eq!(held["spec"]["updateStrategy"], json!({"type": "OnDelete"}));
     web.until(|web| web["status"]["updatedNumberScheduled"].as_u64().unwrap_or(0) == 0).await;
     let revisions = web.templates("controllerrevisions").await;
@@ -255,11 +255,11 @@ pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
     let (cpu, labels) = web.replace(name).await;
     assert_eq!((cpu.as_str(), &labels[HASH]), ("20m", hash));
 
-    web.patch(json!({"spec": {"template": template("20m", SECOND)}})).await;
+    web.patch(json!({"spec": {"template": template("20m", IMAGE_2)}})).await;
     web.rolled_out().await;
-    assert_eq!(web.all().await, [["20m", SECOND]]);
+    assert_eq!(web.distinct_specs().await, [["20m", IMAGE_2]]);
     let held = json!({"$retainKeys": ["type"], "type": "OnDelete"});
-    web.patch(json!({"spec": {"updateStrategy": held, "template": template("10m", FIRST)}})).await;
+    web.patch(json!({"spec": {"updateStrategy": held, "template": template("10m", IMAGE_1)}})).await;
     let pods = web.pods().await;
     let (cpu, labels) = web.replace(pods.keys().next().expect("one pod")).await;
     let newest = web.templates("controllerrevisions").await.pop().expect("revisions");

@@ -1,4 +1,4 @@
-//! A response for 5,000 pods is streamed without being buffered, and judged within a second.
+//! A response for 5,000 pods is streamed without being buffered, and evaluated within a second.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -32,12 +32,12 @@ const METRICS: [&str; 3] = [
 ];
 
 /// A transport that generates series on demand.
-struct Large {
+struct LargeTransport {
     /// The points shared by every series.
     points: Arc<str>,
 }
 
-impl Large {
+impl LargeTransport {
     fn new() -> Self {
         let points =
             (0..POINTS).map(|k| format!(r#"[{}.781,"{}"]"#, 1_796_000_000 + k * 15, k * 150)).collect::<Vec<_>>();
@@ -45,7 +45,7 @@ impl Large {
     }
 }
 
-impl Transport for Large {
+impl Transport for LargeTransport {
     fn send(&self, _call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         let all = PODS * CONTAINERS * METRICS.len();
         let head = r#"{"status":"success","data":{"resultType":"matrix","result":["#.to_owned();
@@ -82,30 +82,30 @@ fn five_thousand_pods_within_sixty_megabytes() {
     if std::env::var_os(ALONE).is_some() {
         // Pause the clock so that a slow machine does not hit the query timeout.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        return runtime.unwrap().block_on(within_the_limits());
+        return runtime.unwrap().block_on(check_memory_and_time());
     }
     let name = "metrics::large::five_thousand_pods_within_sixty_megabytes";
-    let mut alone = Command::new(std::env::current_exe().unwrap());
-    let ran = alone.args([name, "--exact", "--nocapture"]).env(ALONE, "yes").output().unwrap();
-    let output = String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned();
-    assert!(ran.status.success() && output.contains("1 passed"), "{output}");
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    let finished = child.args([name, "--exact", "--nocapture"]).env(ALONE, "yes").output().unwrap();
+    let output = String::from_utf8_lossy(&[finished.stdout, finished.stderr].concat()).into_owned();
+    assert!(finished.status.success() && output.contains("1 passed"), "{output}");
 }
 
-async fn within_the_limits() {
-    let large = Large::new();
-    let text = (0..6).map(|i| series(i, &large.points).len()).sum::<usize>() * PODS;
+async fn check_memory_and_time() {
+    let large = LargeTransport::new();
+    let response_bytes = (0..6).map(|i| series(i, &large.points).len()).sum::<usize>() * PODS;
     let prometheus = Prometheus::new("large".to_owned(), Box::new(large));
-    assert!(text > 60 << 20, "the answer is too small to show anything: {text} bytes");
+    assert!(response_bytes > 60 << 20, "the answer is too small to show anything: {response_bytes} bytes");
     let (before, start) = (memory("VmHWM:"), Instant::now());
-    let answer = prometheus.instant_query("…", Timestamp::UNIX_EPOCH).await.unwrap();
-    assert_eq!(answer.series.len(), PODS * CONTAINERS * METRICS.len());
-    assert_eq!((answer.series[7].trace.samples, answer.series[7].trace.count()), (75, 74 * 150));
-    eprintln!("{} MB of text in {:?}", text >> 20, start.elapsed());
+    let result = prometheus.instant_query("…", Timestamp::UNIX_EPOCH).await.unwrap();
+    assert_eq!(result.series.len(), PODS * CONTAINERS * METRICS.len());
+    assert_eq!((result.series[7].trace.samples, result.series[7].trace.count()), (75, 74 * 150));
+    eprintln!("{} MB of text in {:?}", response_bytes >> 20, start.elapsed());
     if let (Some(before), Some(after)) = (before, memory("VmHWM:")) {
         eprintln!("{} KB more at the highest", after - before);
         assert!(after - before < 60 << 10, "{} KB", after - before);
     }
-    judged_in_a_second(&answer);
+    check_measurement_time(&result);
 }
 
 fn container() -> ExpectedContainer {
@@ -115,7 +115,7 @@ fn container() -> ExpectedContainer {
 
 /// Uses the response as both current data and baseline. Both counters are equal, so every pod is and was fully
 /// throttled.
-fn judged_in_a_second(answer: &QueryResult) {
+fn check_measurement_time(result: &QueryResult) {
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
     let pods = (0..PODS).map(|i| ExpectedPod {
         uid: PodUid::new(&format!("{i:08}-1111-2222-3333-444455556666")),
@@ -133,20 +133,20 @@ fn judged_in_a_second(answer: &QueryResult) {
         lookback: policy.lookback,
     };
     let end = Timestamp::from_second(1_796_000_000 + (POINTS - 1) * 15 + 1).unwrap();
-    let question = build_queries(&evaluators, &[0], &selector, end, None).remove(0);
-    assert!(question.queries.iter().all(|query| query.len() < 200), "{:?}", question.queries);
+    let request = build_queries(&evaluators, &[0], &selector, end, None).remove(0);
+    assert!(request.queries.iter().all(|query| query.len() < 200), "{:?}", request.queries);
     let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
     let start = Instant::now();
-    let answers = EvaluatorResults { current: answer, baseline: Some((end, answer)) };
-    let look = Measurement::new(&policy, &*evaluators[0], &question, &expected, answers, &server);
+    let results = EvaluatorResults { current: result, baseline: Some((end, result)) };
+    let measurement = Measurement::new(&policy, &*evaluators[0], &request, &expected, results, &server);
     let took = start.elapsed();
-    assert_eq!(look.outcome, MeasurementOutcome::Judged(Verdict::Pass), "{:?}", look.pods.first());
-    assert_eq!((look.canary.pods, look.control.pods), (PODS / 2, PODS / 2));
+    assert_eq!(measurement.outcome, MeasurementOutcome::Judged(Verdict::Pass), "{:?}", measurement.pods.first());
+    assert_eq!((measurement.canary.pods, measurement.control.pods), (PODS / 2, PODS / 2));
     // One second in a release build. A debug build beside other tests can only catch quadratic behavior, which would
     // take many minutes.
-    let most = if cfg!(debug_assertions) { 60 } else { 1 };
-    assert!(took < Duration::from_secs(most), "{took:?}");
+    let limit_seconds = if cfg!(debug_assertions) { 60 } else { 1 };
+    assert!(took < Duration::from_secs(limit_seconds), "{took:?}");
     // The recorded form is far smaller than the record limit.
-    let kept = serde_json::to_vec(&look.for_record()).unwrap();
-    assert!(kept.len() < 20_000, "{} bytes", kept.len());
+    let recorded = serde_json::to_vec(&measurement.for_record()).unwrap();
+    assert!(recorded.len() < 20_000, "{} bytes", recorded.len());
 }

@@ -10,12 +10,12 @@ use super::by_url;
 
 const EMPTY: &str = r#"{"status":"success","data":{"resultType":"matrix","result":[]}}"#;
 
-async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, MetricsErrorKind> {
+async fn query_with_response(status: u16, content_type: &str, body: &str) -> Result<usize, MetricsErrorKind> {
     let server = MockServer::start().await;
     let template = ResponseTemplate::new(status).set_body_raw(body.to_owned(), content_type);
     Mock::given(path("/api/v1/query")).respond_with(template).mount(&server).await;
-    let answer = by_url(&server.uri(), |_| {}).instant_query("up[1m]", Timestamp::UNIX_EPOCH).await;
-    answer.map(|answer| answer.series.len()).map_err(|error| error.problem)
+    let result = by_url(&server.uri(), |_| {}).instant_query("up[1m]", Timestamp::UNIX_EPOCH).await;
+    result.map(|result| result.series.len()).map_err(|error| error.problem)
 }
 
 #[rstest]
@@ -72,17 +72,17 @@ async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, 
 #[tokio::test]
 async fn error_responses_are_classified(
     #[case] status: u16,
-    #[case] kind: &str,
+    #[case] content_type: &str,
     #[case] body: &str,
-    #[case] want: &str,
+    #[case] expected: &str,
 ) {
-    let output = answered(status, kind, body).await.unwrap_err().to_string();
-    assert!(output.starts_with(want), "{output}");
+    let message = query_with_response(status, content_type, body).await.unwrap_err().to_string();
+    assert!(message.starts_with(expected), "{message}");
 }
 
 #[tokio::test]
 async fn an_empty_result_is_not_an_error() {
-    assert_eq!(answered(200, "application/json", EMPTY).await, Ok(0));
+    assert_eq!(query_with_response(200, "application/json", EMPTY).await, Ok(0));
 }
 
 #[tokio::test]
@@ -98,18 +98,18 @@ async fn a_rejected_post_is_retried_once_as_get() {
     let server = MockServer::start().await;
     let refused = ResponseTemplate::new(403).set_body_raw("no POST here", "text/plain");
     Mock::given(method("POST")).respond_with(refused).expect(1).mount(&server).await;
-    let answer = ResponseTemplate::new(200).set_body_raw(EMPTY, "application/json");
-    Mock::given(method("GET")).respond_with(answer).expect(1).mount(&server).await;
-    let answer = by_url(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await;
-    assert_eq!(answer.map(|answer| answer.series.len()), Ok(0));
+    let response = ResponseTemplate::new(200).set_body_raw(EMPTY, "application/json");
+    Mock::given(method("GET")).respond_with(response).expect(1).mount(&server).await;
+    let result = by_url(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await;
+    assert_eq!(result.map(|result| result.series.len()), Ok(0));
 }
 
 #[tokio::test]
-async fn warnings_and_infos_come_with_the_answer() {
+async fn warnings_and_infos_are_returned_with_the_result() {
     let server = MockServer::start().await;
     let body = r#"{"status":"success","data":{"resultType":"vector","result":[]},"warnings":["store down"],"infos":["not a counter"]}"#;
-    let answer = ResponseTemplate::new(200).set_body_raw(body, "application/json");
-    Mock::given(method("POST")).respond_with(answer).mount(&server).await;
-    let answer = by_url(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap();
-    assert_eq!((answer.warnings, answer.infos), (vec!["store down".to_owned()], vec!["not a counter".to_owned()]));
+    let response = ResponseTemplate::new(200).set_body_raw(body, "application/json");
+    Mock::given(method("POST")).respond_with(response).mount(&server).await;
+    let result = by_url(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap();
+    assert_eq!((result.warnings, result.infos), (vec!["store down".to_owned()], vec!["not a counter".to_owned()]));
 }

@@ -16,7 +16,7 @@ use wiremock::{Mock, MockServer, Request, ResponseTemplate};
 use super::by_url;
 
 /// A server's rejection of a request; `None` if it accepts it.
-type Refuses = fn(&ReceivedQuery) -> Option<(u16, &'static str)>;
+type RejectionRule = fn(&ReceivedQuery) -> Option<(u16, &'static str)>;
 
 struct ReceivedQuery {
     method: String,
@@ -24,7 +24,7 @@ struct ReceivedQuery {
     header: Box<dyn Fn(&str) -> String + Send>,
     url: BTreeMap<String, String>,
     /// URL and form parameters together.
-    all: BTreeMap<String, String>,
+    params: BTreeMap<String, String>,
 }
 
 impl ReceivedQuery {
@@ -34,56 +34,60 @@ impl ReceivedQuery {
             url.query_pairs().map(|(name, value)| (name.into_owned(), value.into_owned())).collect::<BTreeMap<_, _>>()
         };
         let url = pairs(request.url.query().unwrap_or_default());
-        let mut all = url.clone();
-        all.extend(pairs(&String::from_utf8_lossy(&request.body)));
+        let mut params = url.clone();
+        params.extend(pairs(&String::from_utf8_lossy(&request.body)));
         let headers = request.headers.clone();
         let header = move |name: &str| headers.get(name).map_or("", |value| value.to_str().unwrap()).to_owned();
         let (method, path) = (request.method.to_string(), request.url.path().to_owned());
-        Self { method, path, header: Box::new(header), url, all }
+        Self { method, path, header: Box::new(header), url, params }
     }
 
     fn metric(&self) -> &str {
-        self.all["query"].split(['{', '(']).next().unwrap()
+        self.params["query"].split(['{', '(']).next().unwrap()
     }
 }
 
 /// Requires exact metric names and rejects unknown parameters.
-fn google(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
-    if asked.path != "/v1/projects/p-1/location/global/prometheus/api/v1/query" {
+fn google(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
+    if query.path != "/v1/projects/p-1/location/global/prometheus/api/v1/query" {
         return Some((404, "<html>"));
     }
-    if asked.all.keys().any(|name| !["query", "time", "timeout"].contains(&name.as_str())) {
-        let words = r#"{"error":{"code":400,"message":"Unknown name: Cannot bind query parameter.","status":"INVALID_ARGUMENT"}}"#;
-        return Some((400, words));
+    if query.params.keys().any(|name| !["query", "time", "timeout"].contains(&name.as_str())) {
+        let message = r#"{"error":{"code":400,"message":"Unknown name: Cannot bind query parameter.","status":"INVALID_ARGUMENT"}}"#;
+        return Some((400, message));
     }
-    exact(asked)
+    require_exact_metric_name(query)
 }
 
-fn exact(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
-    let words = r#"{"status":"error","errorType":"bad_data","error":"the metric name can only be matched with ="}"#;
-    asked.metric().is_empty().then_some((400, words))
+fn require_exact_metric_name(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
+    let message = r#"{"status":"error","errorType":"bad_data","error":"the metric name can only be matched with ="}"#;
+    query.metric().is_empty().then_some((400, message))
 }
 
-fn azure(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
-    if (asked.header)("authorization") == "Bearer entra" { exact(asked) } else { Some((401, "no token")) }
+fn azure(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
+    if (query.header)("authorization") == "Bearer entra" {
+        require_exact_metric_name(query)
+    } else {
+        Some((401, "no token"))
+    }
 }
 
-fn grafana(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
+fn grafana(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
     // 881234:glc
-    let words = r#"{"status":"error","error":"authentication error: invalid token"}"#;
-    ((asked.header)("authorization") != "Basic ODgxMjM0OmdsYw==").then_some((401, words))
+    let message = r#"{"status":"error","error":"authentication error: invalid token"}"#;
+    ((query.header)("authorization") != "Basic ODgxMjM0OmdsYw==").then_some((401, message))
 }
 
-fn mimir(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
-    ((asked.header)("x-scope-orgid") != "team-a").then_some((401, "no org id"))
+fn mimir(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
+    ((query.header)("x-scope-orgid") != "team-a").then_some((401, "no org id"))
 }
 
 /// `OpenShift`'s tenancy port: requires the namespace in the URL and rejects POST.
-fn tenancy(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
-    if asked.url.get("namespace").map(String::as_str) != Some("shop") {
+fn tenancy(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
+    if query.url.get("namespace").map(String::as_str) != Some("shop") {
         return Some((400, "Bad Request. The \"namespace\" query parameter must be provided.\n"));
     }
-    (asked.method != "GET").then_some((403, "Forbidden"))
+    (query.method != "GET").then_some((403, "Forbidden"))
 }
 
 const fn accept_all(_: &ReceivedQuery) -> Option<(u16, &'static str)> {
@@ -95,33 +99,33 @@ pub async fn victoria() -> MockServer {
     server(accept_all, r#""isPartial":true,"#).await
 }
 
-async fn server(refuses: Refuses, before_data: &'static str) -> MockServer {
+async fn server(rejects: RejectionRule, extra_fields: &'static str) -> MockServer {
     let server = MockServer::start().await;
-    let answer = move |request: &Request| {
-        let asked = ReceivedQuery::of(request);
-        if let Some((status, words)) = refuses(&asked) {
-            let kind = if words.starts_with('{') { "application/json" } else { "text/plain" };
-            return ResponseTemplate::new(status).set_body_raw(words, kind);
+    let respond = move |request: &Request| {
+        let query = ReceivedQuery::of(request);
+        if let Some((status, message)) = rejects(&query) {
+            let content_type = if message.starts_with('{') { "application/json" } else { "text/plain" };
+            return ResponseTemplate::new(status).set_body_raw(message, content_type);
         }
-        if asked.metric() == "time" {
+        if query.metric() == "time" {
             let now = Timestamp::now().as_second();
             let body = format!(r#"{{"status":"success","data":{{"resultType":"scalar","result":[{now},"{now}"]}}}}"#);
             return ResponseTemplate::new(200).set_body_raw(body, "application/json");
         }
         let series = format!(
             r#"{{"metric":{{"__name__":"{}","pod":"web-0","container":"app"}},"values":[[1,"1"],[2,"2"]]}}"#,
-            asked.metric()
+            query.metric()
         );
         let body =
-            format!(r#"{{"status":"success",{before_data}"data":{{"resultType":"matrix","result":[{series}]}}}}"#);
+            format!(r#"{{"status":"success",{extra_fields}"data":{{"resultType":"matrix","result":[{series}]}}}}"#);
         ResponseTemplate::new(200).set_body_raw(body, "application/json")
     };
-    Mock::given(any()).respond_with(answer).mount(&server).await;
+    Mock::given(any()).respond_with(respond).mount(&server).await;
     server
 }
 
 /// Runs the `cpu-throttling` queries and returns the metric names in the result.
-async fn ask(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Result<Vec<String>, MetricsError> {
+async fn query_throttling(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Result<Vec<String>, MetricsError> {
     let policy = AnalysisPolicy { evaluators: vec!["cpu-throttling".parse().unwrap()], ..AnalysisPolicy::default() };
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
     let selector = SeriesSelector {
@@ -130,8 +134,8 @@ async fn ask(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Result<Ve
         lookback: policy.lookback,
     };
     let prometheus = by_url(url, change).for_namespace("shop", &policy.prometheus.label_names);
-    let answer = prometheus.query_all(&evaluators(&policy)[0].queries(&selector), Timestamp::UNIX_EPOCH).await?;
-    Ok(answer.series.iter().map(|series| series.labels.metric.to_string()).collect())
+    let result = prometheus.query_all(&evaluators(&policy)[0].queries(&selector), Timestamp::UNIX_EPOCH).await?;
+    Ok(result.series.iter().map(|series| series.labels.metric.to_string()).collect())
 }
 
 #[rstest]
@@ -143,15 +147,15 @@ async fn ask(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Result<Ve
 #[case::openshift_tenancy_named_in_the_address(tenancy, "?namespace=shop")]
 #[case::thanos(accept_all, "?partial_response=false")]
 #[tokio::test]
-async fn each_server_accepts_the_queries(#[case] refuses: Refuses, #[case] path: &str) {
-    let server = server(refuses, "").await;
+async fn each_server_accepts_the_queries(#[case] rejects: RejectionRule, #[case] path: &str) {
+    let server = server(rejects, "").await;
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, content: &str| {
         std::fs::write(folder.path().join(name), content).unwrap();
         Some(folder.path().join(name).to_string_lossy().into_owned())
     };
     let url = format!("{}{path}", server.uri());
-    let metrics = ask(&url, |source| match path {
+    let metrics = query_throttling(&url, |source| match path {
         "" => source.bearer_token_file = file("token", "entra\n"),
         "/api/prom" => {
             source.basic_user = Some("881234".to_owned());
@@ -175,24 +179,30 @@ async fn each_server_accepts_the_queries(#[case] refuses: Refuses, #[case] path:
 )]
 #[case::victoria(accept_all, "", "returned a partial result (isPartial): a storage node is unavailable")]
 #[tokio::test]
-async fn a_rejection_includes_the_server_message(#[case] refuses: Refuses, #[case] path: &str, #[case] want: &str) {
-    let server = server(refuses, r#""isPartial":true,"#).await;
-    let error = ask(&format!("{}{path}", server.uri()), |_| {}).await.unwrap_err();
-    assert_eq!(error.problem.to_string(), want);
-    assert_eq!(error.is_permanent(), !want.contains("isPartial"));
+async fn a_rejection_includes_the_server_message(
+    #[case] rejects: RejectionRule,
+    #[case] path: &str,
+    #[case] expected: &str,
+) {
+    let server = server(rejects, r#""isPartial":true,"#).await;
+    let error = query_throttling(&format!("{}{path}", server.uri()), |_| {}).await.unwrap_err();
+    assert_eq!(error.problem.to_string(), expected);
+    assert_eq!(error.is_permanent(), !expected.contains("isPartial"));
 }
 
 /// URL credentials, a query token and a header are each sent, and redacted when the server echoes them.
 #[tokio::test]
-async fn secrets_are_sent_and_not_repeated() {
-    let repeats: Refuses = |asked| {
-        assert_eq!((asked.header)("authorization"), "Basic YW5hOmh1bnRlcjI=");
-        assert_eq!((asked.url["token"].as_str(), (asked.header)("x-api-key").as_str()), ("hunter2b", "hunter2c"));
+async fn secrets_are_sent_and_redacted_in_errors() {
+    let echo_secrets: RejectionRule = |query| {
+        assert_eq!((query.header)("authorization"), "Basic YW5hOmh1bnRlcjI=");
+        assert_eq!((query.url["token"].as_str(), (query.header)("x-api-key").as_str()), ("hunter2b", "hunter2c"));
         Some((403, "no right for hunter2, hunter2b, hunter2c"))
     };
-    let server = server(repeats, "").await;
+    let server = server(echo_secrets, "").await;
     let url = server.uri().replace("http://", "http://ana:hunter2@") + "?token=hunter2b";
-    let error = ask(&url, |source| source.headers = BTreeMap::from([("X-Api-Key".to_owned(), "hunter2c".to_owned())]));
+    let error = query_throttling(&url, |source| {
+        source.headers = BTreeMap::from([("X-Api-Key".to_owned(), "hunter2c".to_owned())])
+    });
     let output = error.await.unwrap_err().to_string();
     assert!(
         output.contains("refused the request (403): no right for REDACTED, ") && !output.contains("hunter2"),

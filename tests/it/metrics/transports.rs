@@ -20,7 +20,7 @@ const SCALAR: &str =
 #[tokio::test]
 async fn a_url_with_a_prefix_a_token_and_a_tenant() {
     let server = MockServer::start().await;
-    let answer = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
+    let response = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
     let tokens = tempfile::tempdir().unwrap();
     let file = tokens.path().join("token");
     for token in ["first", "second"] {
@@ -29,7 +29,7 @@ async fn a_url_with_a_prefix_a_token_and_a_tenant() {
             .and(header("x-scope-orgid", "team-a"))
             .and(header("content-type", "application/x-www-form-urlencoded"))
             .and(body_string_contains("query=time%28%29"))
-            .respond_with(answer.clone())
+            .respond_with(response.clone())
             .expect(1)
             .mount(&server)
             .await;
@@ -52,18 +52,18 @@ async fn a_url_with_a_prefix_a_token_and_a_tenant() {
 #[tokio::test]
 async fn the_ca_file_verifies_the_server() {
     let server = MockServer::start().await;
-    let answer = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
-    Mock::given(path("/api/v1/query")).respond_with(answer).expect(2).mount(&server).await;
-    let front = TlsTerminator::start(*server.address()).await;
+    let response = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
+    Mock::given(path("/api/v1/query")).respond_with(response).expect(2).mount(&server).await;
+    let terminator = TlsTerminator::start(*server.address()).await;
     let folder = tempfile::tempdir().unwrap();
-    let believes = |name: &str, pem: String| {
+    let client_trusting = |name: &str, pem: String| {
         let file = folder.path().join(name).to_string_lossy().into_owned();
         std::fs::write(&file, pem).unwrap();
-        by_url(&format!("https://{}", front.address), |source| source.ca_file = Some(file))
+        by_url(&format!("https://{}", terminator.address), |source| source.ca_file = Some(file))
     };
-    believes("authority", front.authority.pem()).time().await.unwrap();
-    believes("server", front.certificate.clone()).time().await.unwrap();
-    let error = believes("other", Authority::new("other").pem()).time().await.unwrap_err();
+    client_trusting("authority", terminator.authority.pem()).time().await.unwrap();
+    client_trusting("server", terminator.certificate.clone()).time().await.unwrap();
+    let error = client_trusting("other", Authority::new("other").pem()).time().await.unwrap_err();
     assert!(matches!(error.problem, MetricsErrorKind::Unreachable(_)), "{error}");
 }
 
@@ -108,16 +108,16 @@ async fn through_the_api_server() {
     let (sandbox, connection) = sandbox().await;
     let prometheus = connect(&service("default/prom:http-web"), &connection, "default").unwrap();
     assert_eq!(prometheus.time().await.unwrap().as_second(), sandbox.now().as_second());
-    let asked = sandbox.requests().pop().unwrap();
+    let request = sandbox.requests().pop().unwrap();
     assert_eq!(
-        (asked.method.as_str(), asked.path.as_str()),
+        (request.method.as_str(), request.path.as_str()),
         ("POST", "/api/v1/namespaces/default/services/prom:http-web/proxy/api/v1/query")
     );
 
     sandbox.prometheus(|prometheus| prometheus.mode = PrometheusMode::Stopped);
     let error = prometheus.time().await.unwrap_err();
-    let want = "service default/prom:http-web through the API server: temporarily unavailable (503): error trying to reach service";
-    assert!(error.to_string().starts_with(want), "{error}");
+    let expected = "service default/prom:http-web through the API server: temporarily unavailable (503): error trying to reach service";
+    assert!(error.to_string().starts_with(expected), "{error}");
     assert!(!error.is_permanent());
 
     let other = connect(&service("default/web:http-web"), &connection, "default").unwrap();
@@ -128,16 +128,16 @@ async fn through_the_api_server() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_sandbox_fails_in_the_ways_of_a_real_one() {
+async fn sandbox_failure_modes_are_classified() {
     let (sandbox, _) = sandbox().await;
     let prometheus = SandboxTransport::prometheus(&sandbox);
-    let fails = async |answers: PrometheusMode| {
-        sandbox.prometheus(|prometheus| prometheus.mode = answers);
+    let error_in_mode = async |mode: PrometheusMode| {
+        sandbox.prometheus(|prometheus| prometheus.mode = mode);
         prometheus.time().await.unwrap_err().problem
     };
-    assert!(matches!(fails(PrometheusMode::Stopped).await, MetricsErrorKind::Unreachable(_)));
-    assert!(matches!(fails(PrometheusMode::LoginPage).await, MetricsErrorKind::NotPrometheus(_)));
-    assert!(matches!(fails(PrometheusMode::Redirect).await, MetricsErrorKind::NotPrometheus(_)));
-    assert!(matches!(fails(PrometheusMode::TimedOut).await, MetricsErrorKind::Unavailable { status: 503, .. }));
-    assert!(matches!(fails(PrometheusMode::Truncated).await, MetricsErrorKind::Truncated(_)));
+    assert!(matches!(error_in_mode(PrometheusMode::Stopped).await, MetricsErrorKind::Unreachable(_)));
+    assert!(matches!(error_in_mode(PrometheusMode::LoginPage).await, MetricsErrorKind::NotPrometheus(_)));
+    assert!(matches!(error_in_mode(PrometheusMode::Redirect).await, MetricsErrorKind::NotPrometheus(_)));
+    assert!(matches!(error_in_mode(PrometheusMode::TimedOut).await, MetricsErrorKind::Unavailable { status: 503, .. }));
+    assert!(matches!(error_in_mode(PrometheusMode::Truncated).await, MetricsErrorKind::Truncated(_)));
 }

@@ -67,15 +67,15 @@ impl CrashingLifecycle {
 
 /// Drives the evictions of these pods. `None` if the process crashed.
 pub async fn run_until_crash(
-    port: &CrashingLifecycle,
+    lifecycle: &CrashingLifecycle,
     clock: &dyn Clock,
     namespace: &str,
     targets: &[Target],
 ) -> Option<EvictResult> {
     let mut ignore = |_: jiff::Timestamp, _: &Event| {};
     tokio::select! {
-        result = process(port, clock, namespace, targets, Mode::Drive, &mut ignore) => Some(result),
-        () = port.crashed.notified() => None,
+        result = process(lifecycle, clock, namespace, targets, Mode::Drive, &mut ignore) => Some(result),
+        () = lifecycle.crashed.notified() => None,
     }
 }
 
@@ -89,7 +89,7 @@ pub async fn process<L: Lifecycle + Sync>(
     report: &mut (dyn FnMut(jiff::Timestamp, &Event) + Send),
 ) -> EvictResult {
     // Keep the sender alive, so that the stop channel stays open.
-    let (_signals, stops) = mpsc::unbounded_channel::<EvictStopReason>();
+    let (_stop_sender, stops) = mpsc::unbounded_channel::<EvictStopReason>();
     process_until(lifecycle, clock, namespace, targets, (mode, stops), report).await
 }
 
@@ -103,7 +103,7 @@ pub async fn process_until<L: Lifecycle + Sync>(
     report: &mut (dyn FnMut(jiff::Timestamp, &Event) + Send),
 ) -> EvictResult {
     let operator = "ann@laptop".to_owned();
-    let by = EvictionRunner { lifecycle, clock, namespace: namespace.to_owned(), operator, context: None };
+    let runner = EvictionRunner { lifecycle, clock, namespace: namespace.to_owned(), operator, context: None };
     let spec = EvictionSpec {
         targets: targets.to_vec(),
         mode,
@@ -112,7 +112,7 @@ pub async fn process_until<L: Lifecycle + Sync>(
         deadline: None,
         stops,
     };
-    by.evict(spec, report).await
+    runner.evict(spec, report).await
 }
 
 impl Lifecycle for CrashingLifecycle {
@@ -122,14 +122,14 @@ impl Lifecycle for CrashingLifecycle {
 
     async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {
         let number = self.writes.fetch_add(1, Ordering::Relaxed) + 1;
-        if matches!(self.crash_point, Some(LifecycleCrashPoint::Before(last)) if last == number) {
+        if matches!(self.crash_point, Some(LifecycleCrashPoint::Before(crash_at)) if crash_at == number) {
             self.crash().await;
         }
         let written = self.inner.write(namespace, write).await;
         if let LifecycleWriteResult::Refused { message, .. } = &written {
             self.refused.lock().unwrap().push(format!("{message}: {write:?}"));
         }
-        if matches!(self.crash_point, Some(LifecycleCrashPoint::After(last)) if last == number) {
+        if matches!(self.crash_point, Some(LifecycleCrashPoint::After(crash_at)) if crash_at == number) {
             self.crash().await;
         }
         written

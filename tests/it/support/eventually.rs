@@ -27,7 +27,7 @@ pub fn eventually_blocking<T>(description: &str, mut probe: impl FnMut() -> Opti
             return value;
         }
         assert!(std::time::Instant::now() < deadline, "timed out waiting for: {description}");
-        // Leaves most of the CPU to the cluster.
+        // Sleep four times as long as the probe took, to leave most of the CPU to the cluster.
         std::thread::sleep((started.elapsed() * 4).max(INTERVAL));
     }
 }

@@ -1,5 +1,5 @@
 //! A fault-injecting proxy for a real or sandbox API server. It serves TLS, because clients send no credentials over
-//! plain HTTP. A hook picks the fault for each request. Must not depend on the product.
+//! plain HTTP. A hook picks the fault for each request. Must not depend on the `kapr` crate.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -108,12 +108,12 @@ impl Proxy {
                 let (forwarder, acceptor) = (forwarder.clone(), acceptor.clone());
                 let service = service_fn(move |request| {
                     let forwarder = forwarder.clone();
-                    async move { forwarder.answer(request).await }
+                    async move { forwarder.handle(request).await }
                 });
                 tokio::spawn(async move {
                     let Ok(socket) = acceptor.accept(socket).await else { return };
-                    let served = hyper::server::conn::http1::Builder::new();
-                    let _ = served.serve_connection(TokioIo::new(socket), service).await;
+                    let server = hyper::server::conn::http1::Builder::new();
+                    let _ = server.serve_connection(TokioIo::new(socket), service).await;
                 });
             }
         });
@@ -141,7 +141,7 @@ impl Proxy {
 }
 
 impl Forwarder {
-    async fn answer(&self, request: Request<Incoming>) -> Result<Response<ProxyBody>, Reset> {
+    async fn handle(&self, request: Request<Incoming>) -> Result<Response<ProxyBody>, Reset> {
         let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let proxied = ProxiedRequest {
             query: request.uri().query().unwrap_or_default().to_owned(),
@@ -155,20 +155,20 @@ impl Forwarder {
             ProxyFault::Delayed(wait) => tokio::time::sleep(wait).await,
             _ => {}
         }
-        let response = self.pass(request).await?;
+        let response = self.forward(request).await?;
         match fault {
             ProxyFault::RefusedAfter(code) => Ok(status(code)),
             ProxyFault::ResetAfter => Err(Reset),
             ProxyFault::Truncated | ProxyFault::ResetMidBody => {
-                halve(response, fault == ProxyFault::ResetMidBody).await
+                truncate(response, fault == ProxyFault::ResetMidBody).await
             }
-            ProxyFault::WatchClosed(after) => Ok(end(response, after, b"")),
-            ProxyFault::WatchExpired(after) => Ok(end(response, after, EXPIRED)),
+            ProxyFault::WatchClosed(after) => Ok(end_watch(response, after, b"")),
+            ProxyFault::WatchExpired(after) => Ok(end_watch(response, after, EXPIRED)),
             _ => Ok(response),
         }
     }
 
-    async fn pass(&self, request: Request<Incoming>) -> Result<Response<ProxyBody>, Reset> {
+    async fn forward(&self, request: Request<Incoming>) -> Result<Response<ProxyBody>, Reset> {
         let (mut parts, body) = request.into_parts();
         let bytes = body.collect().await.map_err(|_| Reset)?.to_bytes();
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
@@ -229,24 +229,24 @@ fn full_body(bytes: Bytes) -> ProxyBody {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
-async fn halve(response: Response<ProxyBody>, torn: bool) -> Result<Response<ProxyBody>, Reset> {
+async fn truncate(response: Response<ProxyBody>, reset: bool) -> Result<Response<ProxyBody>, Reset> {
     let (parts, body) = response.into_parts();
     let bytes = body.collect().await?.to_bytes();
     let half = bytes.slice(..bytes.len() / 2);
-    if !torn {
+    if !reset {
         return Ok(Response::from_parts(parts, full_body(half)));
     }
-    let pieces = futures::stream::iter([Ok(Frame::data(half)), Err(Reset)]);
-    Ok(Response::from_parts(parts, StreamBody::new(pieces).boxed_unsync()))
+    let frames = futures::stream::iter([Ok(Frame::data(half)), Err(Reset)]);
+    Ok(Response::from_parts(parts, StreamBody::new(frames).boxed_unsync()))
 }
 
 /// A 410 watch event, captured from a real server.
 const EXPIRED: &[u8] = include_bytes!("../../fixtures/wire/expired.pb");
 
-fn end(response: Response<ProxyBody>, after: Duration, last: &'static [u8]) -> Response<ProxyBody> {
+fn end_watch(response: Response<ProxyBody>, after: Duration, last: &'static [u8]) -> Response<ProxyBody> {
     let (parts, body) = response.into_parts();
     let lines = body.into_data_stream().take_until(Box::pin(tokio::time::sleep(after)));
     let last = futures::stream::iter(Some(Ok(Bytes::from(last))).filter(|_| !last.is_empty()));
-    let pieces = lines.chain(last).map(|chunk| chunk.map(Frame::data));
-    Response::from_parts(parts, StreamBody::new(pieces).boxed_unsync())
+    let frames = lines.chain(last).map(|chunk| chunk.map(Frame::data));
+    Response::from_parts(parts, StreamBody::new(frames).boxed_unsync())
 }

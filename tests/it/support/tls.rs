@@ -1,5 +1,5 @@
 //! TLS for test servers, with a CA generated per test. Clients send credentials only over TLS. Must not depend on the
-//! product.
+//! `kapr` crate.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -82,13 +82,13 @@ pub(crate) fn delete(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply
     options.check(kind, &object)?;
     if !options.dry_run {
         if options.propagation.as_deref() == Some("Orphan") {
-            orphan(state, &object);
+            orphan_dependents(state, &object);
         }
         start(state, kind, &key, options.grace);
     }
-    let left = state.get(kind, &key);
-    let object = match (left, kind.plural) {
-        (Some(left), _) => left,
+    let remaining = state.get(kind, &key);
+    let object = match (remaining, kind.plural) {
+        (Some(remaining), _) => remaining,
         (None, "pods") => object,
         (None, _) => Arc::new(json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success",
             "details": {"name": key.1, "kind": kind.plural, "uid": object["metadata"]["uid"]}})),
@@ -107,7 +107,7 @@ pub(crate) fn delete_collection(state: &mut SandboxState, req: &ApiRequest) -> R
     Ok(Reply::List { items, metadata })
 }
 
-fn orphan(state: &mut SandboxState, owner: &Value) {
+fn orphan_dependents(state: &mut SandboxState, owner: &Value) {
     let uid = owner["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
     for dependent in state.all_dependents(&uid) {
         let Some(kind) = crate::sandbox::state::kind_of(dependent.id) else { continue };
@@ -126,8 +126,8 @@ pub(crate) fn start(state: &mut SandboxState, kind: &'static Kind, key: &Key, gr
         return;
     }
     let Some(object) = state.get(kind, key) else { return };
-    let finalizers = object["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
-    if !finalizers && kind.plural != "namespaces" {
+    let has_finalizers = object["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
+    if !has_finalizers && kind.plural != "namespaces" {
         state.remove(kind, key);
         return;
     }
@@ -145,21 +145,21 @@ pub(crate) fn start(state: &mut SandboxState, kind: &'static Kind, key: &Key, gr
 /// Starts a pod's graceful deletion. An unscheduled or terminated pod has no grace period.
 pub(crate) fn pod_gracefully(state: &mut SandboxState, key: &Key, grace: Option<u64>) {
     let Some(pod) = state.get(&PODS, key) else { return };
-    let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
+    let is_terminated = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
     let default_grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
     let unscheduled = pod["spec"]["nodeName"].is_null();
-    let grace = if ended || unscheduled { 0 } else { grace.unwrap_or(default_grace) };
-    let finalizers = pod["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
-    if grace == 0 && !finalizers {
+    let grace = if is_terminated || unscheduled { 0 } else { grace.unwrap_or(default_grace) };
+    let has_finalizers = pod["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
+    if grace == 0 && !has_finalizers {
         state.remove(&PODS, key);
         return;
     }
-    let until = state.clock.stamp_in(Duration::from_secs(grace));
+    let deadline = state.clock.stamp_in(Duration::from_secs(grace));
     state.update(&PODS, key, |pod| {
         let metadata = &mut pod["metadata"];
         if metadata.get("deletionTimestamp").is_none() {
             let generation = metadata["generation"].as_i64().unwrap_or(0) + 1;
-            metadata["deletionTimestamp"] = until.into();
+            metadata["deletionTimestamp"] = deadline.into();
             metadata["deletionGracePeriodSeconds"] = grace.into();
             metadata["generation"] = generation.into();
         }

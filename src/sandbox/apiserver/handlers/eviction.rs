@@ -20,15 +20,15 @@ pub(crate) fn evict(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
     let key = (req.target.namespace_key().to_owned(), req.target.name().to_owned());
     let pod = state.get(&PODS, &key).ok_or_else(|| StatusError::not_found(&PODS, &key.1))?;
     options.check(&PODS, &pod)?;
-    let counts = health(&pod).alive && pod["status"]["phase"] == "Running" && !is_deleting(&pod);
-    if counts {
+    let counts_against_budget = health(&pod).alive && pod["status"]["phase"] == "Running" && !is_deleting(&pod);
+    if counts_against_budget {
         consume_disruption(state, &key, &pod, options.dry_run)?;
     }
     if !options.dry_run {
         deletes::start(state, &PODS, &key, options.grace);
     }
-    let done = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
-    Ok(Reply::Object { code: 201, object: Arc::new(done) })
+    let success = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
+    Ok(Reply::Object { code: 201, object: Arc::new(success) })
 }
 
 /// Consumes one disruption from the pod's PDB, or returns the rejection.
@@ -44,28 +44,28 @@ fn consume_disruption(state: &mut SandboxState, key: &Key, pod: &Value, dry_run:
             "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
         return Err(StatusError::new(500, "InternalError", message));
     }
-    let Some(name) = budgets.first() else { return Ok(()) };
+    let Some(budget_key) = budgets.first() else { return Ok(()) };
     // The PDB's status may be stale.
-    disruption::sync(state, name);
-    let Some(stored) = state.get(&BUDGETS, name) else { return Ok(()) };
-    let status = &stored["status"];
+    disruption::sync(state, budget_key);
+    let Some(budget) = state.get(&BUDGETS, budget_key) else { return Ok(()) };
+    let status = &budget["status"];
     let number = |field: &str| status[field].as_i64().unwrap_or(0);
     let ready = health(pod).ready;
-    let policy = stored["spec"]["unhealthyPodEvictionPolicy"].as_str();
-    let unhealthy_may_go = policy == Some("AlwaysAllow") || number("currentHealthy") >= number("desiredHealthy");
-    if !ready && unhealthy_may_go {
+    let policy = budget["spec"]["unhealthyPodEvictionPolicy"].as_str();
+    let may_evict_unhealthy = policy == Some("AlwaysAllow") || number("currentHealthy") >= number("desiredHealthy");
+    if !ready && may_evict_unhealthy {
         return Ok(());
     }
     if number("disruptionsAllowed") > 0 {
         if !dry_run {
-            let left = number("disruptionsAllowed") - 1;
-            state.update(&BUDGETS, name, |b| b["status"]["disruptionsAllowed"] = left.into());
+            let remaining = number("disruptionsAllowed") - 1;
+            state.update(&BUDGETS, budget_key, |b| b["status"]["disruptionsAllowed"] = remaining.into());
         }
         return Ok(());
     }
     let reason = format!(
         "The disruption budget {} needs {} healthy pods and has {} currently",
-        name.1,
+        budget_key.1,
         number("desiredHealthy"),
         number("currentHealthy")
     );

@@ -22,7 +22,7 @@ pub(crate) struct FieldManagerWrite {
 }
 
 impl FieldManagerWrite {
-    /// Its `managedFields` entry, without the fields.
+    /// The `managedFields` entry for this write, without `fieldsV1`.
     pub(crate) fn entry(&self) -> Value {
         let mut entry = json!({"manager": self.manager, "operation": self.operation, "apiVersion": self.api_version,
             "time": self.time, "fieldsType": "FieldsV1"});
@@ -34,7 +34,7 @@ impl FieldManagerWrite {
 }
 
 /// A list's merge key, and whether its items merge field by field. Lists without a key are atomic.
-fn list(field: &str) -> Option<(&'static str, bool)> {
+fn list_merge_key(field: &str) -> Option<(&'static str, bool)> {
     Some(match field {
         "ownerReferences" => ("uid", false),
         "requesters" | "targetResponders" => ("name", false),
@@ -46,7 +46,7 @@ fn list(field: &str) -> Option<(&'static str, bool)> {
 
 /// The fields that one manager owns.
 struct Entry {
-    /// The `managedFields` entry, without its fields.
+    /// The `managedFields` entry, without `fieldsV1`.
     head: Value,
     fields: Fields,
 }
@@ -78,15 +78,15 @@ pub(crate) fn apply(
 ) -> Result<Value, StatusError> {
     let applied = managed_part(applied, writer.subresource.as_deref());
     let sent = fields_of(&applied);
-    let mut entries = read(live);
-    let is_changed = |path: &Path| at(live, path) != at(&applied, path);
+    let mut entries = read_entries(live);
+    let is_changed = |path: &Path| value_at(live, path) != value_at(&applied, path);
     let mut conflicts: Vec<(Path, String)> = Vec::new();
     for entry in entries.iter_mut().filter(|e| !e.is_of(writer)) {
-        let lost: Fields = entry.fields.intersection(&sent).filter(|p| is_changed(p)).cloned().collect();
+        let contested: Fields = entry.fields.intersection(&sent).filter(|p| is_changed(p)).cloned().collect();
         if !force {
-            conflicts.extend(lost.iter().map(|path| (path.clone(), entry.display())));
+            conflicts.extend(contested.iter().map(|path| (path.clone(), entry.display())));
         }
-        entry.fields.retain(|path| !lost.contains(path));
+        entry.fields.retain(|path| !contested.contains(path));
     }
     if !conflicts.is_empty() {
         return Err(conflict(conflicts));
@@ -95,16 +95,16 @@ pub(crate) fn apply(
     merge(&mut merged, &applied, "");
     let owned = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
     let others: Fields = entries.iter().flat_map(|e| e.fields.iter().cloned()).collect();
-    let gone: Vec<&Path> = owned.iter().flatten().filter(|p| !sent.contains(*p) && !others.contains(*p)).collect();
+    let omitted: Vec<&Path> = owned.iter().flatten().filter(|p| !sent.contains(*p) && !others.contains(*p)).collect();
     // Remove whole items first: an item cannot be found once its key field is gone.
-    for path in gone.iter().filter(|p| is_item(p)).chain(gone.iter().filter(|p| !is_item(p))) {
+    for path in omitted.iter().filter(|p| is_item(p)).chain(omitted.iter().filter(|p| !is_item(p))) {
         remove(&mut merged, path);
     }
-    if owned.as_ref() == Some(&sent) && without_fields(&merged) == without_fields(live) {
+    if owned.as_ref() == Some(&sent) && without_managed_fields(&merged) == without_managed_fields(live) {
         return Ok(live.clone());
     }
     entries.push(Entry { head: writer.entry(), fields: sent });
-    write(&mut merged, entries);
+    write_entries(&mut merged, entries);
     Ok(merged)
 }
 
@@ -114,17 +114,20 @@ pub(crate) fn record_update(old: Option<&Value>, new: &mut Value, writer: &Field
     let before = old.map_or(Value::Null, |old| managed_part(old, sub));
     let after = managed_part(new, sub);
     let present = fields_of(&after);
-    let changed: Fields = present.iter().filter(|path| at(&before, path) != at(&after, path)).cloned().collect();
-    let mut entries = old.map(read).unwrap_or_default();
+    let changed: Fields =
+        present.iter().filter(|path| value_at(&before, path) != value_at(&after, path)).cloned().collect();
+    let mut entries = old.map(read_entries).unwrap_or_default();
     for entry in &mut entries {
-        entry.fields.retain(|path| !changed.contains(path) && (at(&before, path).is_none() || present.contains(path)));
+        entry
+            .fields
+            .retain(|path| !changed.contains(path) && (value_at(&before, path).is_none() || present.contains(path)));
     }
     if !changed.is_empty() {
-        let own_entry = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
-        let fields = own_entry.into_iter().flatten().chain(changed).collect();
+        let owned = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
+        let fields = owned.into_iter().flatten().chain(changed).collect();
         entries.push(Entry { head: writer.entry(), fields });
     }
-    write(new, entries);
+    write_entries(new, entries);
 }
 
 /// The part of an object that this endpoint accepts, without identifying metadata.
@@ -152,30 +155,30 @@ fn is_item(path: &Path) -> bool {
 /// The paths of an object's leaf fields.
 fn fields_of(object: &Value) -> Fields {
     let mut fields = Fields::new();
-    leaves(object, "", &mut Vec::new(), &mut fields);
+    collect_leaves(object, "", &mut Vec::new(), &mut fields);
     // An empty or absent top-level section has no owner.
     fields.retain(|path| path.len() > 1);
     fields
 }
 
-fn leaves(value: &Value, field: &str, path: &mut Path, fields: &mut Fields) {
-    match (value, list(field)) {
+fn collect_leaves(value: &Value, field: &str, path: &mut Path, fields: &mut Fields) {
+    match (value, list_merge_key(field)) {
         (Value::Null, _) => {}
         (Value::Object(map), _) if !map.is_empty() => {
             for (key, value) in map {
                 path.push(format!("f:{key}"));
-                leaves(value, key, path, fields);
+                collect_leaves(value, key, path, fields);
                 path.pop();
             }
         }
-        (Value::Array(items), Some((key, is_atomic))) => {
+        (Value::Array(items), Some((key, merges_by_field))) => {
             for item in items {
                 path.push(format!("k:{}", json!({key: item[key]})));
-                if is_atomic {
+                if merges_by_field {
                     path.push(".".to_owned());
                     fields.insert(path.clone());
                     path.pop();
-                    leaves(item, "", path, fields);
+                    collect_leaves(item, "", path, fields);
                 } else {
                     fields.insert(path.clone());
                 }
@@ -194,11 +197,11 @@ fn item_position(items: &[Value], step: &str) -> Option<usize> {
 }
 
 /// The value at a path. For a `.` path, null means that the item exists.
-fn at<'a>(object: &'a Value, path: &[String]) -> Option<&'a Value> {
-    static THERE: Value = Value::Null;
+fn value_at<'a>(object: &'a Value, path: &[String]) -> Option<&'a Value> {
+    static ITEM_EXISTS: Value = Value::Null;
     path.iter().try_fold(object, |value, step| match step.strip_prefix("f:") {
         Some(field) => value.get(field).filter(|v| !v.is_null()),
-        None if step == "." => Some(&THERE),
+        None if step == "." => Some(&ITEM_EXISTS),
         None => value.as_array().and_then(|items| items.get(item_position(items, step)?)),
     })
 }
@@ -234,7 +237,7 @@ fn remove(object: &mut Value, path: &[String]) {
 }
 
 fn merge(target: &mut Value, applied: &Value, field: &str) {
-    match (applied, list(field)) {
+    match (applied, list_merge_key(field)) {
         (Value::Null, _) => {}
         (Value::Object(map), _) => {
             if !target.is_object() {
@@ -244,14 +247,14 @@ fn merge(target: &mut Value, applied: &Value, field: &str) {
                 merge(&mut target[key], value, key);
             }
         }
-        (Value::Array(items), Some((key, is_atomic))) => {
+        (Value::Array(items), Some((key, merges_by_field))) => {
             if !target.is_array() {
                 *target = json!([]);
             }
             let Some(list) = target.as_array_mut() else { return };
             for item in items {
                 match list.iter_mut().find(|old| old[key] == item[key]) {
-                    Some(old) if is_atomic => merge(old, item, ""),
+                    Some(old) if merges_by_field => merge(old, item, ""),
                     Some(old) => *old = item.clone(),
                     None => list.push(item.clone()),
                 }
@@ -268,18 +271,21 @@ fn conflict(mut conflicts: Vec<(Path, String)>) -> StatusError {
         .map(|(path, owner)| Cause {
             reason: "FieldManagerConflict",
             message: format!("conflict with {owner}"),
-            field: display(path),
+            field: format_path(path),
         })
         .collect();
     let message = if let [(path, owner)] = conflicts.as_slice() {
-        format!("Apply failed with 1 conflict: conflict with {owner}: {}", display(path))
+        format!("Apply failed with 1 conflict: conflict with {owner}: {}", format_path(path))
     } else {
         let managers: BTreeSet<&String> = conflicts.iter().map(|(_, owner)| owner).collect();
         let mut lines = Vec::new();
         for manager in managers {
             lines.push(format!("conflicts with {manager}:"));
             lines.extend(
-                conflicts.iter().filter(|(_, owner)| owner == manager).map(|(path, _)| format!("- {}", display(path))),
+                conflicts
+                    .iter()
+                    .filter(|(_, owner)| owner == manager)
+                    .map(|(path, _)| format!("- {}", format_path(path))),
             );
         }
         format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
@@ -290,7 +296,7 @@ fn conflict(mut conflicts: Vec<(Path, String)>) -> StatusError {
 }
 
 /// Formats a path: `.status.responders[name="a"].message`.
-fn display(path: &Path) -> String {
+fn format_path(path: &Path) -> String {
     let step = |step: &String| {
         if let Some(field) = step.strip_prefix("f:") {
             return format!(".{field}");
@@ -303,13 +309,13 @@ fn display(path: &Path) -> String {
     path.iter().map(step).collect()
 }
 
-fn without_fields(object: &Value) -> Value {
+fn without_managed_fields(object: &Value) -> Value {
     let mut object = object.clone();
     object["metadata"].as_object_mut().map(|m| m.remove("managedFields"));
     object
 }
 
-fn read(object: &Value) -> Vec<Entry> {
+fn read_entries(object: &Value) -> Vec<Entry> {
     let list = object["metadata"]["managedFields"].as_array();
     let entry = |value: &Value| {
         let mut head = value.clone();
@@ -328,15 +334,15 @@ fn flatten(tree: &Value, path: &mut Path, fields: &mut Fields) {
         }
         return;
     };
-    for (step, below) in map {
+    for (step, subtree) in map {
         path.push(step.clone());
-        flatten(below, path, fields);
+        flatten(subtree, path, fields);
         path.pop();
     }
 }
 
 /// Writes `managedFields` in the server's order.
-fn write(object: &mut Value, mut entries: Vec<Entry>) {
+fn write_entries(object: &mut Value, mut entries: Vec<Entry>) {
     entries.retain(|entry| !entry.fields.is_empty());
     let text = |entry: &Entry, field: &str| entry.head[field].as_str().unwrap_or_default().to_owned();
     entries.sort_by_key(|e| ["operation", "time", "manager", "subresource"].map(|field| text(e, field)));

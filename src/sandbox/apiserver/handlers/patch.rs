@@ -50,7 +50,7 @@ fn as_map(value: &mut Value) -> &mut Map<String, Value> {
     value.as_object_mut().expect("made an object on the line above")
 }
 
-/// Strategic merge: like a JSON merge, but lists with a merge key are joined.
+/// Strategic merge: like a JSON merge, but lists with a merge key are merged item by item.
 pub(crate) fn strategic(target: &mut Value, patch: Value, parent: &str) {
     let Value::Object(mut patch) = patch else {
         *target = patch;
@@ -80,9 +80,9 @@ pub(crate) fn strategic(target: &mut Value, patch: Value, parent: &str) {
     }
 }
 
-fn delete_primitives(list: Option<&mut Value>, gone: &Value) {
-    if let (Some(Value::Array(list)), Value::Array(gone)) = (list, gone) {
-        list.retain(|item| !gone.contains(item));
+fn delete_primitives(list: Option<&mut Value>, deleted: &Value) {
+    if let (Some(Value::Array(list)), Value::Array(deleted)) = (list, deleted) {
+        list.retain(|item| !deleted.contains(item));
     }
 }
 
@@ -109,12 +109,12 @@ fn merge_list(list: &mut Value, items: Vec<Value>, parent: &str, field: &str) {
         items.iter().filter(|i| i.get("$patch").is_none()).filter_map(|i| i.get(key).cloned()).collect();
     let before: Vec<Value> = old.iter().filter_map(|o| o.get(key).cloned()).collect();
     for item in items {
-        join(old, item, key, field);
+        merge_item(old, item, key, field);
     }
     reorder(old, key, &patch_order, &before);
 }
 
-fn join(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
+fn merge_item(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
     let at = list.iter().position(|o| o.get(key).is_some() && o.get(key) == item.get(key));
     let deletes = item.get("$patch").and_then(Value::as_str) == Some("delete");
     match (at, deletes) {
@@ -131,22 +131,24 @@ fn join(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
     }
 }
 
-/// Orders a merged list as a real server does: patched items in patch order, the others in their own, interleaved by
-/// original position, with new items first. A patch that lists two containers in reverse therefore reorders them.
+/// Orders a merged list as a real server does. Patched items follow the patch's order and the others keep their order.
+/// The two groups are interleaved by original position, with new items first. A patch that lists two containers in
+/// reverse therefore reorders them.
 fn reorder(list: &mut Vec<Value>, key: &str, patch_order: &[Value], before: &[Value]) {
     let position = |order: &[Value], item: &Value| order.iter().position(|k| Some(k) == item.get(key));
-    let (mut named_ones, others): (Vec<Value>, Vec<Value>) =
+    let (mut patched, others): (Vec<Value>, Vec<Value>) =
         std::mem::take(list).into_iter().partition(|item| position(patch_order, item).is_some());
-    named_ones.sort_by_key(|item| position(patch_order, item));
-    let (mut first, mut rest) = (named_ones.into_iter().peekable(), others.into_iter().peekable());
-    while let Some(item) = first.peek() {
-        let comes_now = rest.peek().is_none_or(|other| match (position(before, item), position(before, other)) {
-            (Some(a), Some(b)) => a < b,
-            _ => true,
-        });
-        list.extend(if comes_now { first.next() } else { rest.next() });
+    patched.sort_by_key(|item| position(patch_order, item));
+    let (mut patched, mut others) = (patched.into_iter().peekable(), others.into_iter().peekable());
+    while let Some(item) = patched.peek() {
+        let is_patched_next =
+            others.peek().is_none_or(|other| match (position(before, item), position(before, other)) {
+                (Some(a), Some(b)) => a < b,
+                _ => true,
+            });
+        list.extend(if is_patched_next { patched.next() } else { others.next() });
     }
-    list.extend(rest);
+    list.extend(others);
 }
 
 /// Applies an RFC 6902 patch atomically.
@@ -154,7 +156,8 @@ fn json_patch(object: &mut Value, patch: &Value) -> Result<(), StatusError> {
     let operations = patch.as_array().ok_or_else(|| StatusError::bad_request("invalid JSON patch"))?;
     for operation in operations {
         let done = match serde_json::from_value(operation.clone()) {
-            // Unlike the RFC, the API server lets a test for null pass on a missing path. Taking a free lease relies on that.
+            // Unlike the RFC, the API server lets a test for null pass on a missing path. Acquiring a free lease
+            // relies on that.
             Ok(json_patch::PatchOperation::Test(test)) => {
                 (object.pointer(test.path.as_str()).unwrap_or(&Value::Null) == &test.value).then_some(())
             }
@@ -236,7 +239,7 @@ mod tests {
     #[test]
     fn other_content_types_are_refused() {
         assert_eq!(apply("text/plain", &pod(), b"{}").map_err(|f| f.code), Err(415));
-        let path = apply("application/strategic-merge-patch+json", &pod(), b"{bad").map_err(|f| f.message);
-        assert_eq!(path, Err("invalid JSON patch".to_owned()));
+        let message = apply("application/strategic-merge-patch+json", &pod(), b"{bad").map_err(|f| f.message);
+        assert_eq!(message, Err("invalid JSON patch".to_owned()));
     }
 }

@@ -26,6 +26,7 @@ pub(crate) struct WatchStart {
     pub filter: Filter,
     pub timeout: Option<u64>,
     pub bookmarks: bool,
+    /// Whether to send a bookmark that marks the end of the initial events.
     pub initial_end: bool,
 }
 
@@ -74,9 +75,9 @@ pub(crate) fn list(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Stat
     let mut version = state.store.version();
     let mut rest: Box<dyn Iterator<Item = (&Key, &Arc<Value>)>> = state.store.list(id, filter.namespace.as_deref());
     if let Some(token) = req.param("continue") {
-        let (at, key) = read_token(token)?;
-        state.store.check_version(id, at).map_err(|_| token_expired())?;
-        version = at;
+        let (token_version, key) = decode_token(token)?;
+        state.store.check_version(id, token_version).map_err(|_| token_expired())?;
+        version = token_version;
         rest = state.store.after(id, &key);
     }
     let mut matching = rest.filter(|((ns, _), object)| filter.passes(ns, object));
@@ -87,7 +88,7 @@ pub(crate) fn list(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Stat
             let page: Vec<(&Key, &Arc<Value>)> = matching.by_ref().take(limit).collect();
             let remaining = matching.count();
             if let Some((key, _)) = page.last().filter(|_| remaining > 0) {
-                metadata["continue"] = token(version, key).into();
+                metadata["continue"] = encode_token(version, key).into();
                 if filter.labels.is_everything() && filter.fields.is_everything() {
                     metadata["remainingItemCount"] = remaining.into();
                 }
@@ -99,11 +100,11 @@ pub(crate) fn list(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Stat
     Ok(Reply::List { items, metadata })
 }
 
-fn token(version: u64, key: &Key) -> String {
+fn encode_token(version: u64, key: &Key) -> String {
     base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json!([version, key.0, key.1]).to_string())
 }
 
-fn read_token(token: &str) -> Result<(u64, Key), StatusError> {
+fn decode_token(token: &str) -> Result<(u64, Key), StatusError> {
     let read = || -> Option<(u64, Key)> {
         let bytes = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(token).ok()?;
         let (version, namespace, name) = serde_json::from_slice(&bytes).ok()?;

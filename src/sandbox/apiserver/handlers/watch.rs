@@ -18,16 +18,16 @@ use crate::sandbox::apiserver::storage::Change;
 /// A real server closes watches after 30 to 60 minutes.
 const DEFAULT_TIMEOUT: Duration = Duration::from_mins(45);
 /// A server sends bookmarks about once a minute.
-const BOOKMARK: Duration = Duration::from_mins(1);
+const BOOKMARK_INTERVAL: Duration = Duration::from_mins(1);
 
 struct Watch {
     shared: Arc<Shared>,
     kind: &'static Kind,
     format: ResponseFormat,
-    from: WatchStart,
+    start: WatchStart,
     versions: tokio::sync::watch::Receiver<u64>,
-    ends: Instant,
-    bookmark: Instant,
+    deadline: Instant,
+    next_bookmark: Instant,
     has_ended: bool,
 }
 
@@ -36,13 +36,21 @@ pub(crate) fn lines(
     shared: Arc<Shared>,
     kind: &'static Kind,
     format: ResponseFormat,
-    from: WatchStart,
+    start: WatchStart,
 ) -> impl Stream<Item = Bytes> + Send {
     let now = Instant::now();
-    let deadline = now + from.timeout.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
+    let deadline = now + start.timeout.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
     let versions = shared.versions();
-    let watch =
-        Watch { shared, kind, format, from, versions, ends: deadline, bookmark: now + BOOKMARK, has_ended: false };
+    let watch = Watch {
+        shared,
+        kind,
+        format,
+        start,
+        versions,
+        deadline,
+        next_bookmark: now + BOOKMARK_INTERVAL,
+        has_ended: false,
+    };
     stream::unfold(watch, |mut watch| async move {
         let chunk = watch.next().await?;
         Some((chunk, watch))
@@ -61,16 +69,16 @@ impl Watch {
             if !chunk.is_empty() {
                 return Some(Bytes::from(chunk));
             }
-            let wake = self.ends.min(self.bookmark);
+            let wake = self.deadline.min(self.next_bookmark);
             tokio::select! {
                 biased;
                 changed = self.versions.changed() => changed.ok()?,
                 () = tokio::time::sleep_until(wake) => {
-                    if Instant::now() >= self.ends {
+                    if Instant::now() >= self.deadline {
                         return None;
                     }
-                    self.bookmark = Instant::now() + BOOKMARK;
-                    if self.from.bookmarks {
+                    self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
+                    if self.start.bookmarks {
                         return Some(Bytes::from(self.bookmark_line(false)));
                     }
                 }
@@ -81,57 +89,57 @@ impl Watch {
     /// Encodes all pending events.
     fn read(&mut self) -> Vec<u8> {
         let mut chunk = Vec::new();
-        for object in std::mem::take(&mut self.from.first) {
-            self.line(&mut chunk, "ADDED", &object);
+        for object in std::mem::take(&mut self.start.first) {
+            self.write_event(&mut chunk, "ADDED", &object);
         }
-        if std::mem::take(&mut self.from.initial_end) {
+        if std::mem::take(&mut self.start.initial_end) {
             chunk.extend(self.bookmark_line(true));
         }
         let changes = self.shared.world(|state| {
-            let changes = state.store.since(self.kind.id, self.from.version);
+            let changes = state.store.since(self.kind.id, self.start.version);
             (changes, state.store.version())
         });
         match changes {
             (Ok(changes), newest) => {
                 for change in &changes {
-                    self.change(&mut chunk, change);
+                    self.write_change(&mut chunk, change);
                 }
-                self.from.version = newest;
+                self.start.version = newest;
             }
             (Err(failure), _) => {
                 self.has_ended = true;
-                Self::error(&mut chunk, &failure);
+                Self::write_error(&mut chunk, &failure);
             }
         }
         chunk
     }
 
-    fn change(&self, chunk: &mut Vec<u8>, change: &Change) {
-        let filter = &self.from.filter;
-        let now = !change.deleted && filter.passes(&change.namespace, &change.object);
-        let before = change.before.as_ref().is_some_and(|b| filter.passes(&change.namespace, b));
-        match (before, now) {
-            (false, true) => self.line(chunk, "ADDED", &change.object),
-            (true, true) => self.line(chunk, "MODIFIED", &change.object),
-            (true, false) => self.line(chunk, "DELETED", &change.object),
+    fn write_change(&self, chunk: &mut Vec<u8>, change: &Change) {
+        let filter = &self.start.filter;
+        let matches_now = !change.deleted && filter.passes(&change.namespace, &change.object);
+        let matched_before = change.before.as_ref().is_some_and(|b| filter.passes(&change.namespace, b));
+        match (matched_before, matches_now) {
+            (false, true) => self.write_event(chunk, "ADDED", &change.object),
+            (true, true) => self.write_event(chunk, "MODIFIED", &change.object),
+            (true, false) => self.write_event(chunk, "DELETED", &change.object),
             (false, false) => {}
         }
     }
 
-    fn line(&self, chunk: &mut Vec<u8>, kind: &str, object: &Value) {
-        chunk.extend_from_slice(format!("{{\"type\":\"{kind}\",\"object\":").as_bytes());
+    fn write_event(&self, chunk: &mut Vec<u8>, event_type: &str, object: &Value) {
+        chunk.extend_from_slice(format!("{{\"type\":\"{event_type}\",\"object\":").as_bytes());
         let now = self.shared.world(|state| state.clock.wall().as_second());
         self.format.write_one(self.kind, object, now, chunk);
         chunk.extend_from_slice(b"}\n");
     }
 
-    fn error(chunk: &mut Vec<u8>, failure: &StatusError) {
+    fn write_error(chunk: &mut Vec<u8>, failure: &StatusError) {
         let line = json!({"type": "ERROR", "object": failure.body()});
         chunk.extend_from_slice(format!("{line}\n").as_bytes());
     }
 
     fn bookmark_line(&self, initial: bool) -> Vec<u8> {
-        let mut metadata = json!({"resourceVersion": self.from.version.to_string(), "creationTimestamp": null});
+        let mut metadata = json!({"resourceVersion": self.start.version.to_string(), "creationTimestamp": null});
         if initial {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }

@@ -35,23 +35,24 @@ fn create_object(
     let (kind, target) = (req.target.kind, &req.target);
     object["kind"] = kind.kind.into();
     object["apiVersion"] = kind.api_version().into();
-    let name = new_name(state, kind, &mut object)?;
+    let name = ensure_name(state, kind, &mut object)?;
     if kind.namespaced {
-        let space = target.namespace_key().to_owned();
-        if object["metadata"]["namespace"].as_str().is_some_and(|ns| ns != space) {
+        let namespace = target.namespace_key().to_owned();
+        if object["metadata"]["namespace"].as_str().is_some_and(|ns| ns != namespace) {
             return Err(StatusError::bad_request(
                 "the namespace of the provided object does not match the namespace sent on the request",
             ));
         }
-        let Some(namespace) = state.get(&NAMESPACES, &(String::new(), space.clone())) else {
-            return Err(StatusError::not_found(&NAMESPACES, &space));
+        let Some(namespace_object) = state.get(&NAMESPACES, &(String::new(), namespace.clone())) else {
+            return Err(StatusError::not_found(&NAMESPACES, &namespace));
         };
-        if is_deleting(&namespace) {
-            let reason = format!("unable to create new content in namespace {space} because it is being terminated");
-            let message = format!("namespace {space} is being terminated");
+        if is_deleting(&namespace_object) {
+            let reason =
+                format!("unable to create new content in namespace {namespace} because it is being terminated");
+            let message = format!("namespace {namespace} is being terminated");
             return Err(StatusError::forbidden(kind, &name, &reason).with_cause("NamespaceTerminating", Some(&message)));
         }
-        object["metadata"]["namespace"] = space.into();
+        object["metadata"]["namespace"] = namespace.into();
     }
     if kind.plural == "pods" {
         admission::mutate_pod(state, &mut object)?;
@@ -76,7 +77,7 @@ fn create_object(
     }
     let stored = state.put(kind, object);
     if kind.id == NAMESPACES.id {
-        service_account(state, &name);
+        create_default_service_account(state, &name);
     }
     Ok(stored)
 }
@@ -89,15 +90,15 @@ pub(crate) fn create_namespace(state: &mut SandboxState, name: &str) {
         json!({"kind": "Namespace", "apiVersion": "v1", "metadata": metadata, "spec": {"finalizers": ["kubernetes"]},
             "status": {"phase": "Active"}}),
     );
-    service_account(state, name);
+    create_default_service_account(state, name);
 }
 
-fn service_account(state: &mut SandboxState, namespace: &str) {
+fn create_default_service_account(state: &mut SandboxState, namespace: &str) {
     let metadata = state.metadata(namespace, "default");
     state.put(&SERVICE_ACCOUNTS, json!({"kind": "ServiceAccount", "apiVersion": "v1", "metadata": metadata}));
 }
 
-fn new_name(state: &mut SandboxState, kind: &Kind, object: &mut Value) -> Result<String, StatusError> {
+fn ensure_name(state: &mut SandboxState, kind: &Kind, object: &mut Value) -> Result<String, StatusError> {
     if let Some(name) = object["metadata"]["name"].as_str().filter(|n| !n.is_empty()) {
         return Ok(name.to_owned());
     }
@@ -106,10 +107,10 @@ fn new_name(state: &mut SandboxState, kind: &Kind, object: &mut Value) -> Result
         return Err(StatusError::invalid(kind.group, kind.kind, "", &[cause]));
     };
     let prefix = prefix.to_owned();
-    let space = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
+    let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     let name = loop {
         let name = format!("{prefix}{}", state.ids.suffix());
-        if state.store.get(kind.id, &space, &name).is_none() {
+        if state.store.get(kind.id, &namespace, &name).is_none() {
             break name;
         }
     };
@@ -157,7 +158,7 @@ pub(crate) fn update(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply
         );
         return Err(StatusError::conflict(kind, &key.1, &reason));
     }
-    finish(state, req, &old, written, dry_run)
+    commit_update(state, req, &old, written, dry_run)
 }
 
 pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
@@ -199,7 +200,7 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
     } else {
         patch::apply(req.media_type(), &base, &req.body)?
     };
-    finish(state, req, &old, patched, dry_run)
+    commit_update(state, req, &old, patched, dry_run)
 }
 
 fn key(req: &ApiRequest) -> Key {
@@ -207,7 +208,7 @@ fn key(req: &ApiRequest) -> Key {
 }
 
 /// The update path shared by PUT and PATCH.
-fn finish(
+fn commit_update(
     state: &mut SandboxState,
     req: &ApiRequest,
     old: &Arc<Value>,
@@ -229,20 +230,20 @@ fn finish(
         }
         return Err(StatusError::invalid(kind.group, kind.kind, name, &[cause]));
     }
-    let owners = written["metadata"]["managedFields"].clone();
+    let merged_ownership = written["metadata"]["managedFields"].clone();
     if let Some(floor) = state.rules.of(old).cpu_floor.filter(|_| sub == Some("resize")) {
         admission::raise_cpu(&mut written, floor);
     }
-    let mut new = strategy(kind, sub, old, written, req, state.minor())?;
+    let mut new = apply_update_strategy(kind, sub, old, written, req, state.minor())?;
     lifecycle::check(kind, sub, Some(old), &new, state.clock.wall())?;
     if lifecycle::owns(kind) && req.is_apply() {
-        new["metadata"]["managedFields"] = owners;
+        new["metadata"]["managedFields"] = merged_ownership;
     }
     if sub.is_none() && kind.group == "apps" {
         policies::on_update(&state.policies, kind, old, &mut new);
         defaults::check(kind, &new)?;
     }
-    if sub == Some("resize") && resized(old, &new) {
+    if sub == Some("resize") && spec_changed(old, &new) {
         admission::check_resize(state, old, &new)?;
     }
     if kind.has_generation && sub != Some("status") && new["spec"] != old["spec"] {
@@ -250,11 +251,11 @@ fn finish(
         new["metadata"]["generation"] = generation.into();
     }
     if new == **old {
-        return Ok(answer(sub, old.clone()));
+        return Ok(reply(sub, old.clone()));
     }
     update_managed_fields(state, req, Some(old), &mut new);
     if dry_run {
-        return Ok(answer(sub, Arc::new(new)));
+        return Ok(reply(sub, Arc::new(new)));
     }
     let finalizers = new["metadata"]["finalizers"].as_array().map_or(0, Vec::len);
     let stored = state.put(kind, new);
@@ -265,20 +266,20 @@ fn finish(
     {
         state.remove(kind, &key(req));
     }
-    Ok(answer(sub, stored))
+    Ok(reply(sub, stored))
 }
 
-fn resized(old: &Value, new: &Value) -> bool {
+fn spec_changed(old: &Value, new: &Value) -> bool {
     old["spec"] != new["spec"]
 }
 
-fn answer(sub: Option<&str>, object: Arc<Value>) -> Reply {
+fn reply(sub: Option<&str>, object: Arc<Value>) -> Reply {
     let object = if sub == Some("scale") { Arc::new(scale::of(&object)) } else { object };
     Reply::Object { code: 200, object }
 }
 
 /// The update strategy: which parts of a written object the resource or subresource accepts.
-fn strategy(
+fn apply_update_strategy(
     kind: &Kind,
     sub: Option<&str>,
     old: &Value,
@@ -302,7 +303,7 @@ fn strategy(
                 let cause = Cause::invalid("spec.replicas", &text, "must be greater than or equal to 0");
                 return Err(StatusError::invalid("autoscaling", "Scale", req.target.name(), &[cause]));
             }
-            Ok(restore(kind, old, new))
+            Ok(restore_metadata(kind, old, new))
         }
         Some("resize") => {
             decode(kind, &mut written, req)?;
@@ -320,9 +321,9 @@ fn strategy(
                     }
                 }
             }
-            let new = restore(kind, old, written);
+            let new = restore_metadata(kind, old, written);
             defaults::check(kind, &new)?;
-            immutable(kind, old, &new)?;
+            check_immutable_fields(kind, old, &new)?;
             Ok(new)
         }
     }
@@ -359,7 +360,7 @@ fn go_map(value: &Value) -> String {
 }
 
 /// Restores server-owned metadata.
-fn restore(kind: &Kind, old: &Value, mut new: Value) -> Value {
+fn restore_metadata(kind: &Kind, old: &Value, mut new: Value) -> Value {
     new["kind"] = kind.kind.into();
     new["apiVersion"] = kind.api_version().into();
     for field in [
@@ -384,11 +385,11 @@ fn restore(kind: &Kind, old: &Value, mut new: Value) -> Value {
     new
 }
 
-const POD_UPDATE: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
+const POD_UPDATE_FORBIDDEN: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
     `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
     tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
-fn immutable(kind: &Kind, old: &Value, new: &Value) -> Result<(), StatusError> {
+fn check_immutable_fields(kind: &Kind, old: &Value, new: &Value) -> Result<(), StatusError> {
     let name = old["metadata"]["name"].as_str().unwrap_or_default();
     if kind.id == PODS.id {
         let masked = |pod: &Value| {
@@ -404,7 +405,7 @@ fn immutable(kind: &Kind, old: &Value, new: &Value) -> Result<(), StatusError> {
             spec
         };
         if masked(old) != masked(new) {
-            return Err(StatusError::invalid("", kind.kind, name, &[Cause::forbidden("spec", POD_UPDATE)]));
+            return Err(StatusError::invalid("", kind.kind, name, &[Cause::forbidden("spec", POD_UPDATE_FORBIDDEN)]));
         }
     }
     if kind.group == "apps" && old["spec"]["selector"] != new["spec"]["selector"] {

@@ -41,7 +41,7 @@ pub(crate) fn check(
         }
         (Some("status"), Some(old)) => status::of_request(&old["status"], &new["status"]),
         (_, Some(old)) => check_spec_update(kind, &old["spec"], &new["spec"]),
-        (_, None) => spec(kind, &new["spec"]),
+        (_, None) => check_new_spec(kind, &new["spec"]),
     };
     let name = new["metadata"]["name"].as_str().unwrap_or_default();
     if causes.is_empty() { Ok(()) } else { Err(StatusError::invalid(kind.group, kind.kind, name, &causes)) }
@@ -65,8 +65,8 @@ pub(crate) fn whole_seconds(status: &mut Value) {
 }
 
 fn check_spec_update(kind: &Kind, old: &Value, new: &Value) -> Vec<Cause> {
-    let fixed: &[&str] = if kind.id == EVICTION_REQUESTS.id { &["target", "requester"] } else { &["target"] };
-    let mut causes: Vec<Cause> = fixed
+    let immutable: &[&str] = if kind.id == EVICTION_REQUESTS.id { &["target", "requester"] } else { &["target"] };
+    let mut causes: Vec<Cause> = immutable
         .iter()
         .filter(|field| old[**field] != new[**field])
         .map(|field| invalid(format!("spec.{field}"), "null", "field is immutable"))
@@ -77,7 +77,7 @@ fn check_spec_update(kind: &Kind, old: &Value, new: &Value) -> Vec<Cause> {
     causes
 }
 
-fn spec(kind: &Kind, spec: &Value) -> Vec<Cause> {
+fn check_new_spec(kind: &Kind, spec: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     let pod = &spec["target"]["pod"];
     if pod.is_object() {
@@ -157,9 +157,12 @@ fn is_reserved(domain: &str) -> bool {
 }
 
 fn is_subdomain(text: &str) -> bool {
-    let letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let label =
-        |part: &str| part.starts_with(letter) && part.ends_with(letter) && part.chars().all(|c| letter(c) || c == '-');
+    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let label = |part: &str| {
+        part.starts_with(is_alphanumeric)
+            && part.ends_with(is_alphanumeric)
+            && part.chars().all(|c| is_alphanumeric(c) || c == '-')
+    };
     text.len() <= 253 && text.split('.').all(label)
 }
 

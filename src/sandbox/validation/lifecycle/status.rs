@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{EVICTOR, RESERVED_PRIORITY, invalid, one_of, text};
 use crate::sandbox::apiserver::error::Cause;
 
-/// The heartbeat deadline.
+/// How long an active responder may go without a heartbeat.
 const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
 /// Allowed clock skew.
 const SKEW: Duration = Duration::from_secs(30);
@@ -20,8 +20,8 @@ const STATES: [&str; 5] = ["Active", "Canceled", "Completed", "Inactive", "Inter
 const FINAL_STATES: [&str; 3] = ["Canceled", "Completed", "Interrupted"];
 
 pub(super) fn of_request(old: &Value, new: &Value) -> Vec<Cause> {
-    let mut causes = generation(old, new);
-    causes.extend(conditions(new));
+    let mut causes = check_generation(old, new);
+    causes.extend(check_conditions(new));
     causes
 }
 
@@ -35,19 +35,19 @@ pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause
             after.is_some_and(|a| a["status"] != "False" && before.is_some_and(|b| b["reason"] == a["reason"]));
         if was_true && !is_preserved {
             let detail = format!("{kind} condition status cannot be reverted");
-            causes.push(invalid("status.conditions", &shown_conditions(new), &detail));
+            causes.push(invalid("status.conditions", &format_conditions(new), &detail));
         }
         is_final |= (was_true && !is_preserved) || after.is_some_and(|c| c["status"] == "True");
     }
-    causes.extend(targets(old, new, is_final, now));
-    causes.extend(reports(old, new, now));
-    causes.extend(generation(old, new));
-    causes.extend(conditions(new));
+    causes.extend(check_target_responders(old, new, is_final, now));
+    causes.extend(check_reports(old, new, now));
+    causes.extend(check_generation(old, new));
+    causes.extend(check_conditions(new));
     for (index, requester) in items(new, "requesters").iter().enumerate() {
         let field = format!("status.requesters[{index}].intent");
         causes.extend(one_of(&field, &requester["intent"], &["Eviction", "Withdrawn"]));
     }
-    causes.extend(fixed_fields(old, new));
+    causes.extend(check_fields(old, new));
     causes
 }
 
@@ -63,7 +63,7 @@ fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
     items(status, "conditions").iter().find(|c| c["type"] == kind)
 }
 
-fn generation(old: &Value, new: &Value) -> Vec<Cause> {
+fn check_generation(old: &Value, new: &Value) -> Vec<Cause> {
     const FIELD: &str = "status.observedGeneration";
     let mut causes = Vec::new();
     match (old["observedGeneration"].as_i64(), new["observedGeneration"].as_i64()) {
@@ -81,7 +81,7 @@ fn generation(old: &Value, new: &Value) -> Vec<Cause> {
     causes
 }
 
-fn conditions(new: &Value) -> Vec<Cause> {
+fn check_conditions(new: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, condition) in items(new, "conditions").iter().enumerate() {
         let at = |field: &str| format!("status.conditions[{index}].{field}");
@@ -111,7 +111,8 @@ pub(crate) fn in_order(responders: &[Value]) -> Vec<&Value> {
 struct ResponderTransition<'a> {
     before: Vec<&'a Value>,
     active: Option<usize>,
-    left: bool,
+    /// Whether the write moves the active responder to another state.
+    active_has_ended: bool,
     is_final: bool,
 }
 
@@ -121,10 +122,11 @@ impl ResponderTransition<'_> {
         let state = |at: usize| self.before.get(at).and_then(|r| r["state"].as_str()).unwrap_or_default();
         let all_done = self.before.last().is_some_and(|last| FINAL_STATES.iter().any(|state| last["state"] == *state));
         let settled = !self.before.is_empty() && self.active.is_none() && (self.is_final || all_done);
-        let next = self.before.is_empty() && index == 0 || self.left && self.active.map(|a| a + 1) == Some(index);
+        let next =
+            self.before.is_empty() && index == 0 || self.active_has_ended && self.active.map(|a| a + 1) == Some(index);
         if settled || self.active.is_some_and(|active| index < active) {
             (vec![state(index)], "final state is immutable")
-        } else if self.active == Some(index) && self.left {
+        } else if self.active == Some(index) && self.active_has_ended {
             (FINAL_STATES.to_vec(), "this responder must reach a final state")
         } else if self.active == Some(index) && self.is_final {
             (FINAL_STATES.to_vec(), "the eviction request has finished processing")
@@ -140,12 +142,12 @@ impl ResponderTransition<'_> {
     }
 }
 
-fn targets(old: &Value, new: &Value, is_final: bool, now: Timestamp) -> Vec<Cause> {
+fn check_target_responders(old: &Value, new: &Value, is_final: bool, now: Timestamp) -> Vec<Cause> {
     const FIELD: &str = "status.targetResponders";
     let (before, after) = (items(old, "targetResponders"), items(new, "targetResponders"));
     let display = || match after {
         [] => "null".to_owned(),
-        list => format!("[{}]", list.iter().map(shown_target).collect::<Vec<_>>().join(",")),
+        list => format!("[{}]", list.iter().map(format_target).collect::<Vec<_>>().join(",")),
     };
     if !before.is_empty() {
         if before.len() != after.len() {
@@ -157,13 +159,13 @@ fn targets(old: &Value, new: &Value, is_final: bool, now: Timestamp) -> Vec<Caus
     }
     let (sorted, before) = (in_order(after), in_order(before));
     let active = before.iter().position(|r| r["state"] == "Active");
-    let left = active.is_some_and(|active| sorted.get(active).is_some_and(|r| r["state"] != "Active"));
-    let transition = ResponderTransition { before, active, left, is_final };
+    let active_has_ended = active.is_some_and(|active| sorted.get(active).is_some_and(|r| r["state"] != "Active"));
+    let transition = ResponderTransition { before, active, active_has_ended, is_final };
     let mut causes = Vec::new();
     for (rank, responder) in sorted.into_iter().enumerate() {
         let position = after.iter().position(|r| r["name"] == responder["name"]).unwrap_or(rank);
         let report = find_by_name(items(new, "responders"), &responder["name"]);
-        causes.extend(target(
+        causes.extend(check_target_responder(
             responder,
             &format!("{FIELD}[{position}]"),
             report,
@@ -175,7 +177,7 @@ fn targets(old: &Value, new: &Value, is_final: bool, now: Timestamp) -> Vec<Caus
     causes
 }
 
-fn target(
+fn check_target_responder(
     responder: &Value,
     at: &str,
     report: Option<&Value>,
@@ -186,7 +188,7 @@ fn target(
     let name = responder["name"].as_str().unwrap_or_default();
     let Some(report) = report else {
         let detail = format!("{name:?} has to be tracked in status.responders first");
-        return vec![invalid(at, &shown_target(responder), &detail)];
+        return vec![invalid(at, &format_target(responder), &detail)];
     };
     let mut causes = Vec::new();
     if let Some(priority) = responder["priority"].as_i64() {
@@ -222,12 +224,12 @@ fn target(
     causes
 }
 
-fn reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
+fn check_reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
     const FIELD: &str = "status.responders";
     let (targets, after) = (items(new, "targetResponders"), items(new, "responders"));
     let display = || match after {
         [] => "null".to_owned(),
-        list => format!("[{}]", list.iter().map(shown_report).collect::<Vec<_>>().join(",")),
+        list => format!("[{}]", list.iter().map(format_report).collect::<Vec<_>>().join(",")),
     };
     if targets.len() != after.len() {
         let detail = "must be the same length as status.targetResponders and contain the same keys";
@@ -242,9 +244,9 @@ fn reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
         let active = find_by_name(targets, &report["name"]).is_some_and(|target| target["state"] == "Active");
         let before = find_by_name(items(old, "responders"), &report["name"]);
         if !active && before.is_some_and(|before| before != report) {
-            causes.push(invalid(at, &shown_report(report), "field is immutable"));
+            causes.push(invalid(at, &format_report(report), "field is immutable"));
         } else {
-            causes.extend(times(before.unwrap_or(&Value::Null), report, active, &at, now));
+            causes.extend(check_timestamps(before.unwrap_or(&Value::Null), report, active, &at, now));
         }
     }
     causes
@@ -255,7 +257,7 @@ fn time(report: &Value, field: &str) -> Option<Timestamp> {
 }
 
 /// Validates a responder's timestamps.
-fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Vec<Cause> {
+fn check_timestamps(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Vec<Cause> {
     let start = time(new, "startTime");
     let is_near = |time: Timestamp| time > now - SKEW && time < now + SKEW;
     let mut causes = Vec::new();
@@ -270,7 +272,7 @@ fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Ve
             continue;
         }
         let Some(after) = after.filter(|after| before != Some(*after)) else { continue };
-        // `fixed_fields` rejects a changed start or completion time.
+        // `check_fields` rejects a changed start or completion time.
         if before.is_some() && matches!(field, "startTime" | "completionTime") {
             continue;
         }
@@ -293,9 +295,9 @@ fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Ve
 }
 
 /// Validates set-once fields and individual field formats.
-fn fixed_fields(old: &Value, new: &Value) -> Vec<Cause> {
+fn check_fields(old: &Value, new: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let mut fixed = |before: &Value, after: &Value, field: String| {
+    let mut check_set_once = |before: &Value, after: &Value, field: String| {
         if !before.is_null() && before != after {
             let action = if after.is_null() { "cleared" } else { "modified" };
             causes.push(invalid(field, "null", &format!("field cannot be {action} once set")));
@@ -303,12 +305,12 @@ fn fixed_fields(old: &Value, new: &Value) -> Vec<Cause> {
     };
     for (index, target) in items(new, "targetResponders").iter().enumerate() {
         let before = find_by_name(items(old, "targetResponders"), &target["name"]).unwrap_or(&Value::Null);
-        fixed(&before["priority"], &target["priority"], format!("status.targetResponders[{index}].priority"));
+        check_set_once(&before["priority"], &target["priority"], format!("status.targetResponders[{index}].priority"));
     }
     for (index, report) in items(new, "responders").iter().enumerate() {
         let before = find_by_name(items(old, "responders"), &report["name"]).unwrap_or(&Value::Null);
         for field in ["startTime", "completionTime"] {
-            fixed(&before[field], &report[field], format!("status.responders[{index}].{field}"));
+            check_set_once(&before[field], &report[field], format!("status.responders[{index}].{field}"));
         }
     }
     for (index, target) in items(new, "targetResponders").iter().enumerate() {
@@ -330,11 +332,11 @@ fn fixed_fields(old: &Value, new: &Value) -> Vec<Cause> {
     causes
 }
 
-fn shown_target(target: &Value) -> String {
+fn format_target(target: &Value) -> String {
     format!(r#"{{"Name":{},"Priority":{},"State":{}}}"#, target["name"], target["priority"], target["state"])
 }
 
-fn shown_report(report: &Value) -> String {
+fn format_report(report: &Value) -> String {
     format!(
         r#"{{"Name":{},"StartTime":{},"HeartbeatTime":{},"ExpectedCompletionTime":{},"CompletionTime":{},"Message":{}}}"#,
         report["name"],
@@ -346,7 +348,7 @@ fn shown_report(report: &Value) -> String {
     )
 }
 
-fn shown_conditions(status: &Value) -> String {
+fn format_conditions(status: &Value) -> String {
     let display = |c: &Value| {
         format!(
             r#"{{"type":{},"status":{},"lastTransitionTime":{},"reason":{},"message":{}}}"#,

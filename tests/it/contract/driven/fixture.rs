@@ -34,7 +34,7 @@ pub struct DriveFixture<'a> {
 pub struct Driver {
     stop: mpsc::UnboundedSender<EvictStopReason>,
     task: JoinHandle<EvictResult>,
-    port: Arc<CrashingLifecycle>,
+    lifecycle: Arc<CrashingLifecycle>,
 }
 
 /// A pod named `web` with these responders.
@@ -66,14 +66,14 @@ impl<'a> DriveFixture<'a> {
     /// Starts evicting the pod in drive mode.
     pub fn drive(&self) -> Driver {
         let connection = Connection::from_client(self.cluster.client.clone(), &self.cluster.namespace);
-        let port = Arc::new(CrashingLifecycle::without_crash(KubeLifecycle::new(&connection, "kubectl-kapr")));
+        let lifecycle = Arc::new(CrashingLifecycle::without_crash(KubeLifecycle::new(&connection, "kubectl-kapr")));
         let (stop, stops) = mpsc::unbounded_channel();
         let (clock, namespace) = (Arc::clone(&self.cluster.clock), self.cluster.namespace.clone());
-        let (targets, by) = ([self.target.clone()], Arc::clone(&port));
+        let (targets, task_lifecycle) = ([self.target.clone()], Arc::clone(&lifecycle));
         let task = tokio::spawn(async move {
-            process_until(&*by, &*clock, &namespace, &targets, (Mode::Drive, stops), &mut |_, _| {}).await
+            process_until(&*task_lifecycle, &*clock, &namespace, &targets, (Mode::Drive, stops), &mut |_, _| {}).await
         });
-        Driver { stop, task, port }
+        Driver { stop, task, lifecycle }
     }
 
     /// Waits until any recorded Eviction state satisfies the predicate.
@@ -86,12 +86,12 @@ impl<'a> DriveFixture<'a> {
         states.iter().rfind(|state| predicate(state)).cloned().expect("it was seen")
     }
 
-    /// Waits for this shape and returns the state that had it.
+    /// Waits for an Eviction state with this [`shape`] summary, and returns that state.
     pub async fn shape(&self, expected: &str) -> Value {
         self.until(expected, |state| shape(state) == expected).await
     }
 
-    /// The distinct Eviction states observed so far.
+    /// The summaries of the Eviction states observed so far, without consecutive duplicates.
     pub fn shapes(&self) -> Vec<String> {
         let mut shapes = self.states.borrow().iter().map(shape).collect::<Vec<_>>();
         shapes.retain(|shape| shape.contains(' '));
@@ -101,15 +101,15 @@ impl<'a> DriveFixture<'a> {
 
     /// Waits until responder `name` is active, then reports `fields`. Returns the timestamp used.
     pub async fn report_as(&self, name: &str, fields: impl Fn(&str) -> Value) -> String {
-        let is_its_turn = |state: &Value| {
+        let is_active = |state: &Value| {
             let responders = state["status"]["targetResponders"].as_array().into_iter().flatten();
             responders.into_iter().any(|responder| responder["name"] == name && responder["state"] == "Active")
         };
-        let eviction = self.until(&format!("{name} to be active"), is_its_turn).await;
+        let eviction = self.until(&format!("{name} to be active"), is_active).await;
         let path = format!("{}/status", eviction["metadata"]["name"].as_str().expect("a name"));
         // Forced, because kapr owns the evictor's entry.
         let manager = format!("{}&force=true", name.replace('/', "-"));
-        let now = in_seconds(self.cluster.clock.now());
+        let now = whole_seconds(self.cluster.clock.now());
         apply(self.cluster, &path, &manager, report(name, fields(&now))).await.expect("the responder is active");
         now
     }
@@ -157,13 +157,13 @@ impl Driver {
     /// Waits for the result and asserts that no write was rejected.
     pub async fn end(self) -> EvictResult {
         let result = tokio::time::timeout(TIMEOUT, self.task).await.expect("it ends").expect("it does not panic");
-        assert_eq!(self.port.refused(), Vec::<String>::new());
+        assert_eq!(self.lifecycle.refused(), Vec::<String>::new());
         result
     }
 }
 
 /// Truncates to seconds, as the API does.
-fn in_seconds(at: jiff::Timestamp) -> String {
+fn whole_seconds(at: jiff::Timestamp) -> String {
     Timestamp::from_second(at.as_second()).expect("a time").to_string()
 }
 
@@ -172,8 +172,8 @@ pub fn seconds_between(from: &Value, to: &Value) -> i64 {
     time(to) - time(from)
 }
 
-/// `pod-1-web DAI`: the name, one letter per responder (`I` inactive, `A` active, `D` completed, `X` interrupted, `C`
-/// canceled), then the final reason, if any.
+/// Summarizes an Eviction, as in `pod-1-web DAI`: its name, one letter per responder (`I` inactive, `A` active, `D`
+/// completed, `X` interrupted, `C` canceled), then the final reason, if any.
 pub fn shape(eviction: &Value) -> String {
     let letter = |responder: &Value| match responder["state"].as_str() {
         Some("Completed") => 'D',
@@ -184,13 +184,13 @@ pub fn shape(eviction: &Value) -> String {
     let status = &eviction["status"];
     let states = status["targetResponders"].as_array().into_iter().flatten().map(letter).collect::<String>();
     let conditions = status["conditions"].as_array().into_iter().flatten();
-    let verdict = conditions.into_iter().find(|condition| condition["status"] == "True");
-    let verdict = verdict.map(|condition| match condition["type"].as_str() {
+    let final_reason = conditions.into_iter().find(|condition| condition["status"] == "True");
+    let final_reason = final_reason.map(|condition| match condition["type"].as_str() {
         // The reason is PodDeleted or PodTerminal, depending on watch timing.
         Some("TargetEvicted") => "evicted".to_owned(),
         _ => condition["reason"].as_str().unwrap_or_default().to_owned(),
     });
     let name = eviction["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-    let parts = [name, states, verdict.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
+    let parts = [name, states, final_reason.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join(" ")
 }

@@ -13,7 +13,7 @@ use self::fixture::{DriveFixture, SECOND, seconds_between, shape, with_responder
 use super::cluster::Cluster;
 use super::lifecycle::{A, B, EVICTOR, apply};
 
-const BOTH: &[(&str, i32)] = &[(B, 1000), (A, 1001)];
+const TWO_RESPONDERS: &[(&str, i32)] = &[(B, 1000), (A, 1001)];
 
 pub async fn a_plain_pod(cluster: &Cluster) {
     let fixture = DriveFixture::begin(cluster, with_responders(&[])).await;
@@ -28,24 +28,24 @@ pub async fn a_plain_pod(cluster: &Cluster) {
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
     let end = fixture.shape("pod-1-web D evicted").await;
     assert_eq!(fixture.shapes(), ["pod-1-web A", "pod-1-web D evicted"]);
-    let output = &end["status"]["responders"][0];
-    assert_eq!(output["expectedCompletionTime"], output["completionTime"]);
-    assert!(output["message"].as_str().is_some_and(|message| message.contains("fully terminated")), "{output}");
-    let response = fixture.request_status("second").await;
-    let plain = |conditions: &Value| {
+    let report = &end["status"]["responders"][0];
+    assert_eq!(report["expectedCompletionTime"], report["completionTime"]);
+    assert!(report["message"].as_str().is_some_and(|message| message.contains("fully terminated")), "{report}");
+    let request_status = fixture.request_status("second").await;
+    let summarize = |conditions: &Value| {
         let all = conditions.as_array().expect("conditions").iter();
         all.map(|condition| [&condition["type"], &condition["status"], &condition["reason"]].map(Value::to_string))
             .collect::<Vec<_>>()
     };
-    assert_eq!(plain(&response["conditions"]), plain(&end["status"]["conditions"]));
-    assert_eq!(response["observedGeneration"], 1);
+    assert_eq!(summarize(&request_status["conditions"]), summarize(&end["status"]["conditions"]));
+    assert_eq!(request_status["observedGeneration"], 1);
 }
 
 /// Responders are ordered by priority, then by domain. One write completes a responder and activates the next.
 pub async fn order_of_responders(cluster: &Cluster) {
     let names = ["z.acme.com/a", "acme.com/z", "a.acme.com/z", "a.acme.com/b", "acme.io/a", "acme.dev/a"];
-    let equal = names.map(|name| (name, 5000)).into_iter().chain([(A, 1001), (B, 1002)]).collect::<Vec<_>>();
-    let fixture = DriveFixture::begin(cluster, with_responders(&equal)).await;
+    let responders = names.map(|name| (name, 5000)).into_iter().chain([(A, 1001), (B, 1002)]).collect::<Vec<_>>();
+    let fixture = DriveFixture::begin(cluster, with_responders(&responders)).await;
     let driver = fixture.drive();
     let initial = fixture.shape("pod-1-web AIIIIIIII").await;
     let order = initial["status"]["targetResponders"].as_array().expect("a list").iter();
@@ -60,13 +60,13 @@ pub async fn order_of_responders(cluster: &Cluster) {
     }
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
     let shapes = fixture.shapes();
-    let turns = (0..9).map(|done| format!("pod-1-web {}A{}", "D".repeat(done), "I".repeat(8 - done)));
-    assert_eq!(shapes[..9], turns.collect::<Vec<_>>());
+    let expected_shapes = (0..9).map(|done| format!("pod-1-web {}A{}", "D".repeat(done), "I".repeat(8 - done)));
+    assert_eq!(shapes[..9], expected_shapes.collect::<Vec<_>>());
 }
 
 /// A responder is interrupted 20 minutes after its start or last heartbeat.
-pub async fn silence(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+pub async fn silent_responders_are_interrupted(cluster: &Cluster) {
+    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
     let driver = fixture.drive();
     let second = fixture.shape("pod-1-web XAI").await;
     let started = |index: usize| &second["status"]["responders"][index]["startTime"];
@@ -80,8 +80,8 @@ pub async fn silence(cluster: &Cluster) {
 
 /// The active responder deletes the pod itself, then has five seconds for its final report.
 pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
-    for (name, sends_heartbeats) in [("speaks", true), ("silent", false)] {
-        let mut pod = with_responders(BOTH);
+    for (name, reports_completion) in [("speaks", true), ("silent", false)] {
+        let mut pod = with_responders(TWO_RESPONDERS);
         pod["metadata"]["name"] = name.into();
         let fixture = DriveFixture::begin(cluster, pod).await;
         fixture.request(name, SECOND, "Eviction").await;
@@ -96,17 +96,17 @@ pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
             messages.any(|message| message == "Target is evicted, but waiting for the last active responder update.")
         };
         fixture.until("that it is waited for", is_waiting).await;
-        if sends_heartbeats {
+        if reports_completion {
             fixture.complete(A).await;
         }
         assert_eq!(driver.end().await.outcome, Outcome::Evicted);
-        let first = if sends_heartbeats { 'D' } else { 'X' };
+        let first = if reports_completion { 'D' } else { 'X' };
         fixture.shape(&format!("pod-1-{name} {first}II evicted")).await;
     }
 }
 
 pub async fn a_pod_that_terminates_by_itself(cluster: &Cluster) {
-    let mut pod = with_responders(BOTH);
+    let mut pod = with_responders(TWO_RESPONDERS);
     pod["spec"]["restartPolicy"] = "Never".into();
     pod["spec"]["containers"][0]["command"] = json!(["sleep", "5"]);
     let fixture = DriveFixture::begin(cluster, pod).await;
@@ -124,41 +124,41 @@ pub async fn a_pod_that_terminates_by_itself(cluster: &Cluster) {
 }
 
 /// The backoff doubles with each rejection. The first attempt after the PDB is deleted succeeds.
-pub async fn a_budget(cluster: &Cluster) {
-    let tries = if cluster.sandbox.is_some() { 9 } else { 3 };
+pub async fn backoff_while_a_budget_blocks(cluster: &Cluster) {
+    let attempts = if cluster.sandbox.is_some() { 9 } else { 3 };
     let fixture = DriveFixture::begin(cluster, with_responders(&[])).await;
     fixture.request("second", SECOND, "Eviction").await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
     let driver = fixture.drive();
-    let mut output = Vec::new();
-    for number in 1..=tries {
+    let mut attempt_states = Vec::new();
+    for number in 1..=attempts {
         let prefix = format!("(attempts={number}): ");
         let has_message = |state: &Value| {
             state["status"]["responders"][0]["message"].as_str().is_some_and(|message| message.contains(&prefix))
         };
-        output.push(fixture.until(&prefix, has_message).await);
+        attempt_states.push(fixture.until(&prefix, has_message).await);
     }
     // The first state with an attempt count has that attempt's time; later ones are heartbeats.
-    let first = &output[0]["status"]["responders"][0]["startTime"];
-    let third = &output[2]["status"]["responders"][0]["heartbeatTime"];
+    let first = &attempt_states[0]["status"]["responders"][0]["startTime"];
+    let third = &attempt_states[2]["status"]["responders"][0]["heartbeatTime"];
     // 5 s + 10 s of backoff, or more if a busy API server sends Retry-After.
     assert!((14..40).contains(&seconds_between(first, third)), "{first} {third}");
     let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/all", cluster.namespace);
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
     let end = fixture.shape("pod-1-web D evicted").await;
-    let last = &output[tries - 1]["status"]["responders"][0]["heartbeatTime"];
+    let last = &attempt_states[attempts - 1]["status"]["responders"][0]["heartbeatTime"];
     let wait = seconds_between(last, &end["status"]["responders"][0]["completionTime"]);
-    // 20 s after the third rejection, capped at 10 minutes.
-    let expected = if tries == 3 { 19..30 } else { 400..620 };
+    // The backoff is 20 s after the third rejection, and has reached its 10-minute cap after the ninth.
+    let expected = if attempts == 3 { 19..30 } else { 400..620 };
     assert!(expected.contains(&wait), "{wait}");
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
 }
 
 /// If all responders complete and the pod still exists, a new Eviction starts.
-pub async fn all_decline(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+pub async fn all_responders_decline(cluster: &Cluster) {
+    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
@@ -184,7 +184,7 @@ pub async fn all_decline(cluster: &Cluster) {
 
 /// The eviction is canceled, in one write, only when the last requester withdraws.
 pub async fn requesters_come_and_go(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
     // A requester with a responder's name.
     fixture.request("second", A, "Eviction").await;
     let driver = fixture.drive();
@@ -205,7 +205,7 @@ pub async fn requesters_come_and_go(cluster: &Cluster) {
 
 /// After a withdrawal the next Eviction begins with the first responder, for old and new requesters.
 pub async fn requested_again_after_a_withdrawal(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
     fixture.request("second", SECOND, "Withdrawn").await;
     let driver = fixture.drive();
     fixture.complete(A).await;
@@ -228,10 +228,10 @@ pub async fn requested_again_after_a_withdrawal(cluster: &Cluster) {
     assert_eq!(second.next_back().as_deref(), Some("pod-2-web DAI"));
 }
 
-/// Deleting the only request withdraws the eviction. Canceling the responder races with garbage collection, so
-/// `core::eviction` tests that instead.
+/// Deleting the only request withdraws the eviction. The responder's cancellation races with garbage collection, so it
+/// is tested in `core::eviction` instead.
 pub async fn deleted_request(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
     let driver = fixture.drive();
     let initial = fixture.shape("pod-1-web AII").await;
     fixture.delete_request(initial["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
@@ -243,12 +243,12 @@ pub async fn deleted_request(cluster: &Cluster) {
 
 /// An existing Eviction is adopted, and a duplicate is failed.
 pub async fn manually_created_evictions(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
     let target = json!({"target": {"pod": {"name": "web", "uid": fixture.target.uid}}});
     apply(cluster, "first", "hand", json!({"spec": target})).await.expect("an Eviction");
     let driver = fixture.drive();
-    let taken_over = fixture.shape("first AII").await;
-    assert_eq!(taken_over["metadata"]["labels"]["kapr.dev/cli"], "requester");
+    let adopted = fixture.shape("first AII").await;
+    assert_eq!(adopted["metadata"]["labels"]["kapr.dev/cli"], "requester");
     apply(cluster, "second", "hand", json!({"spec": target})).await.expect("an Eviction");
     let rejected = fixture.shape("second EvictionInvalid").await;
     let expected = "Active Eviction already exists for the same target.";
@@ -260,7 +260,7 @@ pub async fn manually_created_evictions(cluster: &Cluster) {
 
 /// `status.requesters` holds at most 100 entries, with active requesters first.
 pub async fn many_requesters(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
     for number in 0..101 {
         let intent = if number == 50 { "Withdrawn" } else { "Eviction" };
         fixture.request(&format!("r{number}"), &format!("r{number}.example.com/x"), intent).await;
@@ -276,7 +276,7 @@ pub async fn many_requesters(cluster: &Cluster) {
 
 /// Evicting a deleted pod creates no Eviction and leaves a new pod of the same name alone.
 pub async fn a_reused_pod_name(cluster: &Cluster) {
-    let mut fixture = DriveFixture::begin(cluster, with_responders(BOTH)).await;
+    let mut fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
     fixture.target.uid = PodUid::new("11111111-1111-4111-8111-111111111111");
     assert_eq!(fixture.drive().end().await.outcome, Outcome::Evicted);
     assert_eq!(fixture.shapes(), Vec::<String>::new());
