@@ -1,4 +1,4 @@
-//! The search of `commit` for 10 and 100 workloads in a repository of 10,000 files. Needs kubectl and helm.
+//! Times the manifest search of `commit` for 10 and 100 workloads in 10,000 files. Requires kubectl and helm.
 //!
 //!     benches/run commit
 
@@ -25,7 +25,7 @@ fn deployment(name: &str, resources: &str) -> String {
 
 /// Even services are kustomizations and odd ones are charts, each with a test and a production Application.
 fn service(index: usize) -> Vec<(String, String)> {
-    let (name, block) = (format!("service-{index}"), "{requests: {cpu: 100m}}");
+    let (name, resources) = (format!("service-{index}"), "{requests: {cpu: 100m}}");
     let is_chart = index % 2 == 1;
     let mut files = if is_chart {
         vec![
@@ -35,12 +35,12 @@ fn service(index: usize) -> Vec<(String, String)> {
     } else {
         vec![
             ("base/kustomization.yaml".to_owned(), "resources: [web.yaml]\n".to_owned()),
-            ("base/web.yaml".to_owned(), deployment(&name, block)),
+            ("base/web.yaml".to_owned(), deployment(&name, resources)),
         ]
     };
     for environment in ["test", "prod"] {
         let source = if is_chart {
-            files.push((format!("values-{environment}.yaml"), format!("resources: {block}\n")));
+            files.push((format!("values-{environment}.yaml"), format!("resources: {resources}\n")));
             format!("{{path: {name}, helm: {{valueFiles: [values-{environment}.yaml]}}}}")
         } else {
             files.push((format!("{environment}/kustomization.yaml"), "resources: [../base]\n".to_owned()));

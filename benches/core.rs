@@ -51,7 +51,7 @@ fn container(desired: Resources) -> ContainerView {
 
 fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
     let before = resources("app=requests.cpu=100m,requests.memory=64Mi,limits.memory=256Mi");
-    let one = |n: usize| {
+    let pod = |n: usize| {
         let uid = PodUid::new(&format!("{n:08x}-1c5e-4b7a-9f0d-0123456789ab"));
         let view = PodView {
             name: format!("payments-7d4b9c6f5-{n:05}").into(),
@@ -77,7 +77,7 @@ fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
         };
         (uid, view)
     };
-    (0..count).map(one).collect()
+    (0..count).map(pod).collect()
 }
 
 fn workload() -> WorkloadView {
@@ -111,7 +111,7 @@ fn policy(count: usize) -> Policy {
     }
 }
 
-fn started(count: usize) -> Rollout {
+fn started_rollout(count: usize) -> Rollout {
     let run = RunStarted {
         run: 1,
         revision: Revision::try_from("ab".repeat(32)).expect("a valid revision"),
@@ -133,22 +133,22 @@ fn started(count: usize) -> Rollout {
     Rollout::new(workload().reference, record.run.expect("a run"), MINOR)
 }
 
-struct World {
+struct ClusterState {
     pods: BTreeMap<PodUid, PodView>,
     workload: ObservedWorkload,
 }
 
-impl World {
+impl ClusterState {
     fn new(count: usize) -> Self {
         Self { pods: pods(count), workload: ObservedWorkload::Present(Box::new(workload())) }
     }
 
-    fn observation(&self, answers: Vec<(PodUid, ResizePatchResult)>) -> Observation<'_> {
-        self.after(None, answers)
+    fn observation(&self, responses: Vec<(PodUid, ResizePatchResult)>) -> Observation<'_> {
+        self.incremental_observation(None, responses)
     }
 
     /// An observation in which only these pods changed since the last reconcile.
-    fn after<'a>(
+    fn incremental_observation<'a>(
         &'a self,
         changed: Option<&'a BTreeSet<PodUid>>,
         responses: Vec<(PodUid, ResizePatchResult)>,
@@ -156,14 +156,14 @@ impl World {
         Observation { changed, responses, ..Observation::new(Timestamp::UNIX_EPOCH, &self.pods, &self.workload) }
     }
 
-    /// The API server accepted this pod's patch.
+    /// Updates the pod's spec, as if the API server had accepted its patch.
     fn accept(&mut self, uid: &PodUid) {
         let pod = self.pods.get_mut(uid).expect("a pod");
         pod.generation = 2;
         pod.containers.get_mut("app").expect("the container").desired = target()["app"];
     }
 
-    /// Every pod has the target in both spec and status.
+    /// Sets the target in every pod's spec and status, as if the kubelet had applied it.
     fn apply(&mut self) {
         for pod in self.pods.values_mut() {
             (pod.generation, pod.observed_generation) = (2, Some(2));
@@ -173,7 +173,7 @@ impl World {
     }
 }
 
-fn plans(criterion: &mut Criterion) {
+fn bench_plan(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("plan");
     for count in SIZES {
         let (pods, workload, target, policy) = (pods(count), workload(), target(), policy(count));
@@ -185,36 +185,40 @@ fn plans(criterion: &mut Criterion) {
     group.finish();
 }
 
-fn steps(criterion: &mut Criterion) {
+fn bench_reconcile(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("step");
     for count in SIZES {
-        let mut world = World::new(count);
+        let mut cluster = ClusterState::new(count);
         group.throughput(Throughput::Elements(count as u64));
         group.bench_function(BenchmarkId::new("take", count), |bencher| {
             bencher.iter_batched(
-                || started(count),
-                |rollout| black_box(reconcile(rollout, &world.observation(Vec::new()))),
+                || started_rollout(count),
+                |rollout| black_box(reconcile(rollout, &cluster.observation(Vec::new()))),
                 BatchSize::PerIteration,
             );
         });
-        let taken = reconcile(started(count), &world.observation(Vec::new())).rollout;
+        let in_flight = reconcile(started_rollout(count), &cluster.observation(Vec::new())).rollout;
         // One patch response while the whole workload is in flight.
-        let (none, first) = (BTreeSet::new(), world.pods.keys().next().cloned().expect("a pod"));
-        world.accept(&first);
+        let (no_changes, first) = (BTreeSet::new(), cluster.pods.keys().next().cloned().expect("a pod"));
+        cluster.accept(&first);
         group.bench_function(BenchmarkId::new("answer", count), |bencher| {
             bencher.iter_batched(
-                || (taken.clone(), vec![(first.clone(), ResizePatchResult::Accepted)]),
-                |(rollout, answers)| black_box(reconcile(rollout, &world.after(Some(&none), answers))),
+                || (in_flight.clone(), vec![(first.clone(), ResizePatchResult::Accepted)]),
+                |(rollout, responses)| {
+                    black_box(reconcile(rollout, &cluster.incremental_observation(Some(&no_changes), responses)))
+                },
                 BatchSize::PerIteration,
             );
         });
-        world.apply();
-        let answers = world.pods.keys().map(|uid| (uid.clone(), ResizePatchResult::Accepted)).collect();
-        let pausing = reconcile(taken, &world.observation(answers)).rollout;
+        cluster.apply();
+        let responses = cluster.pods.keys().map(|uid| (uid.clone(), ResizePatchResult::Accepted)).collect();
+        let pausing = reconcile(in_flight, &cluster.observation(responses)).rollout;
         group.bench_function(BenchmarkId::new("quiet", count), |bencher| {
             bencher.iter_batched(
                 || pausing.clone(),
-                |rollout| black_box(reconcile(rollout, &world.after(Some(&none), Vec::new()))),
+                |rollout| {
+                    black_box(reconcile(rollout, &cluster.incremental_observation(Some(&no_changes), Vec::new())))
+                },
                 BatchSize::PerIteration,
             );
         });
@@ -225,6 +229,6 @@ fn steps(criterion: &mut Criterion) {
 criterion_group! {
     name = core;
     config = Criterion::default().sample_size(20).measurement_time(Duration::from_secs(3)).warm_up_time(Duration::from_secs(1));
-    targets = plans, steps
+    targets = bench_plan, bench_reconcile
 }
 criterion_main!(core);

@@ -1,4 +1,4 @@
-//! Reading of the API server's audit log.
+//! Reads the API server's audit log.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::environment::Environment;
 
-/// The time from which the log is read. The API server rotates it every 100 MB.
+/// A start time for reading the audit log. A time is used because the API server rotates the file every 100 MB.
 pub struct Mark {
     folder: PathBuf,
     at: Timestamp,
@@ -55,7 +55,7 @@ impl Mark {
 
     /// The requests completed since the mark.
     pub fn since(&self) -> Result<Vec<AuditEvent>> {
-        let mut found = Vec::new();
+        let mut events = Vec::new();
         for entry in std::fs::read_dir(&self.folder)? {
             let entry = entry?;
             let is_audit = entry.file_name().to_str().is_some_and(|name| name.starts_with("audit"));
@@ -65,11 +65,11 @@ impl Mark {
             for line in BufReader::new(File::open(entry.path())?).lines() {
                 let Ok(event) = serde_json::from_str::<AuditEvent>(&line?) else { continue };
                 if event.stage == "ResponseComplete" && event.request_received_timestamp >= self.at {
-                    found.push(event);
+                    events.push(event);
                 }
             }
         }
-        Ok(found)
+        Ok(events)
     }
 }
 
@@ -94,8 +94,8 @@ impl AuditEvent {
 
 /// The time from the first of these requests to the last response, at the server.
 pub fn span<'a>(events: impl Iterator<Item = &'a AuditEvent> + Clone) -> Duration {
-    let first = events.clone().map(|one| one.request_received_timestamp).min();
-    let last = events.map(|one| one.stage_timestamp).max();
+    let first = events.clone().map(|event| event.request_received_timestamp).min();
+    let last = events.map(|event| event.stage_timestamp).max();
     match (first, last) {
         (Some(first), Some(last)) => last.duration_since(first).unsigned_abs(),
         _ => Duration::ZERO,

@@ -1,4 +1,4 @@
-//! The baseline client: the same patches over one HTTP/2 connection, and nothing else.
+//! The baseline ("bare") client, which sends the same patches as kapr and does nothing else.
 
 use std::process::Command;
 
@@ -20,7 +20,7 @@ use crate::environment::Pod;
 
 const USER_AGENT: &str = "kapr-bench-bare";
 
-/// One HTTP/2 connection.
+/// A minimal API client on a single HTTP/2 connection.
 pub struct Bare {
     address: String,
     /// The bearer token of the test cluster's user.
@@ -33,15 +33,16 @@ impl Bare {
     pub fn new() -> Result<Self> {
         let config = Command::new("kubectl").args(["config", "view", "--raw", "--minify", "-o=json"]).output()?;
         let config = serde_json::from_slice::<Value>(&config.stdout).context("kubectl has no cluster")?;
-        let text =
-            |at: &str| config.pointer(at).and_then(Value::as_str).with_context(|| format!("no {at} in the kubeconfig"));
-        let mut trusted = RootCertStore::empty();
-        trusted.add(CertificateDer::from_pem_file(text("/clusters/0/cluster/certificate-authority")?)?)?;
+        let text = |pointer: &str| {
+            config.pointer(pointer).and_then(Value::as_str).with_context(|| format!("no {pointer} in the kubeconfig"))
+        };
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(text("/clusters/0/cluster/certificate-authority")?)?)?;
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         let https = hyper_rustls::HttpsConnectorBuilder::new()
-            .with_tls_config(ClientConfig::builder().with_root_certificates(trusted).with_no_client_auth())
+            .with_tls_config(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
             .https_only()
             .enable_http2()
             .wrap_connector(tcp);
@@ -57,37 +58,37 @@ impl Bare {
         &self,
         method: Method,
         path: &str,
-        kind: &str,
+        content_type: &str,
         body: Vec<u8>,
     ) -> Result<http::Response<Incoming>> {
         // Request protobuf as kapr does; encoding JSON costs the server more.
-        let form = if path.contains("/resize") { "application/vnd.kubernetes.protobuf" } else { "application/json" };
+        let accept = if path.contains("/resize") { "application/vnd.kubernetes.protobuf" } else { "application/json" };
         let request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.address))
             .header("user-agent", USER_AGENT)
             .header("authorization", format!("Bearer {}", self.token))
-            .header("content-type", kind)
-            .header("accept", form)
+            .header("content-type", content_type)
+            .header("accept", accept)
             .body(Full::from(body))?;
         Ok(self.client.request(request).await?)
     }
 
-    async fn value(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> Result<Value> {
-        let answer = self.send(method, path, kind, body).await?;
-        let status = answer.status();
-        let bytes = answer.into_body().collect().await?.to_bytes();
+    async fn send_json(&self, method: Method, path: &str, content_type: &str, body: Vec<u8>) -> Result<Value> {
+        let response = self.send(method, path, content_type, body).await?;
+        let status = response.status();
+        let bytes = response.into_body().collect().await?.to_bytes();
         ensure!(status.is_success(), "{path}: {status} {}", String::from_utf8_lossy(&bytes));
         serde_json::from_slice(&bytes).context("not JSON")
     }
 
     pub async fn get(&self, path: &str) -> Result<Value> {
-        self.value(Method::GET, path, "application/json", Vec::new()).await
+        self.send_json(Method::GET, path, "application/json", Vec::new()).await
     }
 
     pub async fn apply(&self, path: &str, object: &Value) -> Result<()> {
         let path = format!("{path}?fieldManager=kapr-bench&force=true");
-        self.value(Method::PATCH, &path, "application/apply-patch+yaml", object.to_string().into_bytes())
+        self.send_json(Method::PATCH, &path, "application/apply-patch+yaml", object.to_string().into_bytes())
             .await
             .map(drop)
     }
@@ -102,9 +103,9 @@ impl Bare {
         // A different field manager would add a managedFields entry to each pod.
         let path = format!("/api/v1/namespaces/{namespace}/pods/{}/resize?fieldManager=kubectl-kapr", pod.name);
         let body = patch(&pod.uid, cpu).to_string().into_bytes();
-        let answer = self.send(Method::PATCH, &path, "application/strategic-merge-patch+json", body).await?;
-        let status = answer.status();
-        answer.into_body().collect().await?;
+        let response = self.send(Method::PATCH, &path, "application/strategic-merge-patch+json", body).await?;
+        let status = response.status();
+        response.into_body().collect().await?;
         ensure!(status.is_success(), "{path}: {status}");
         Ok(())
     }

@@ -21,7 +21,7 @@ pub struct Environment {
     pub bare: Bare,
 }
 
-/// Equally sized Deployments in their own namespace, reused by later parts of the same size.
+/// Equally sized Deployments in their own namespace, reused by later benchmarks of the same size.
 #[expect(clippy::struct_field_names, reason = "the number of workloads, next to their pods")]
 pub struct Workloads<'a> {
     pub env: &'a Environment,
@@ -49,56 +49,57 @@ impl Environment {
         })
     }
 
-    /// Creates `workloads` Deployments of `each` pods and waits until they have settled.
-    pub async fn shop(&self, workloads: usize, each: usize, heavy: bool) -> Result<Workloads<'_>> {
-        let namespace = format!("kapr-bench-{}{each}", if heavy { "heavy-" } else { "" });
+    /// Creates `workloads` Deployments of `replicas` pods and waits until they have settled.
+    pub async fn shop(&self, workloads: usize, replicas: usize, heavy: bool) -> Result<Workloads<'_>> {
+        let namespace = format!("kapr-bench-{}{replicas}", if heavy { "heavy-" } else { "" });
         let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         self.bare.apply(&format!("/api/v1/namespaces/{namespace}"), &object).await?;
         let path = format!("/apis/apps/v1/namespaces/{namespace}/deployments");
-        let there = self.bare.get(&path).await?["items"].as_array().map_or(0, Vec::len);
-        for at in 0..workloads.max(there) {
-            let (name, pods) = (format!("web-{at}"), if at < workloads { each } else { 0 });
+        let existing = self.bare.get(&path).await?["items"].as_array().map_or(0, Vec::len);
+        for index in 0..workloads.max(existing) {
+            let (name, pods) = (format!("web-{index}"), if index < workloads { replicas } else { 0 });
             self.bare.apply(&format!("{path}/{name}"), &deployment(&name, pods, heavy)).await?;
         }
-        let pods = self.settled(&namespace, workloads * each).await?;
+        let pods = self.wait_settled(&namespace, workloads * replicas).await?;
         let millicores = Cell::new(pods.iter().map(|pod| pod.millicores).max().unwrap_or_default());
         Ok(Workloads { env: self, namespace, workloads, pods, millicores })
     }
 
     /// Waits until there are `count` pods with no resize in flight, and returns them.
-    async fn settled(&self, namespace: &str, count: usize) -> Result<Vec<Pod>> {
-        let (path, begun, mut version) = (format!("/api/v1/namespaces/{namespace}/pods"), Instant::now(), Value::Null);
+    async fn wait_settled(&self, namespace: &str, count: usize) -> Result<Vec<Pod>> {
+        let (path, started, mut version) =
+            (format!("/api/v1/namespaces/{namespace}/pods"), Instant::now(), Value::Null);
         loop {
             // A full list would slow the nodes down, so first wait for the resource version to stop changing.
-            let now = self.bare.get(&format!("{path}?limit=1")).await?["metadata"]["resourceVersion"].take();
-            if std::mem::replace(&mut version, now) == version
-                && let Some(pods) = self.pods_at_rest(&path).await?.filter(|pods| pods.len() == count)
+            let latest = self.bare.get(&format!("{path}?limit=1")).await?["metadata"]["resourceVersion"].take();
+            if std::mem::replace(&mut version, latest) == version
+                && let Some(pods) = self.list_settled_pods(&path).await?.filter(|pods| pods.len() == count)
             {
                 return Ok(pods);
             }
-            ensure!(begun.elapsed() < SETTLE_TIMEOUT, "the pods of {namespace} do not settle");
+            ensure!(started.elapsed() < SETTLE_TIMEOUT, "the pods of {namespace} do not settle");
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
 
-    /// `None` if any pod has not settled.
-    async fn pods_at_rest(&self, path: &str) -> Result<Option<Vec<Pod>>> {
-        let (mut all, mut next) = (Vec::new(), String::new());
+    /// Lists the pods, or returns `None` if any has not settled.
+    async fn list_settled_pods(&self, path: &str) -> Result<Option<Vec<Pod>>> {
+        let (mut pods, mut continue_token) = (Vec::new(), String::new());
         loop {
-            let page = self.bare.get(&format!("{path}?limit=500&continue={next}")).await?;
-            all.extend(page["items"].as_array().context("not a list")?.iter().map(at_rest));
-            page["metadata"]["continue"].as_str().unwrap_or_default().clone_into(&mut next);
-            if next.is_empty() {
-                return Ok(all.into_iter().collect());
+            let page = self.bare.get(&format!("{path}?limit=500&continue={continue_token}")).await?;
+            pods.extend(page["items"].as_array().context("not a list")?.iter().map(settled_pod));
+            page["metadata"]["continue"].as_str().unwrap_or_default().clone_into(&mut continue_token);
+            if continue_token.is_empty() {
+                return Ok(pods.into_iter().collect());
             }
         }
     }
 }
 
 impl Workloads<'_> {
-    /// A request above every pod's, so that each patch changes something and needs node capacity.
+    /// A CPU request higher than any pod has, so that each patch changes something and needs node capacity.
     pub fn more_cpu(&self) -> String {
-        self.millicores.update(|most| most + 1);
+        self.millicores.update(|highest| highest + 1);
         format!("{}m", self.millicores.get())
     }
 
@@ -110,25 +111,25 @@ impl Workloads<'_> {
         command
     }
 
-    /// A `plan` for this value, or a `rollout` in one step without a pause.
+    /// A `plan` or `rollout` command that sets this CPU request. A rollout has one step and no pause.
     pub fn change(&self, verb: &str, cpu: &str) -> Result<Command> {
         let mut command = self.kapr(verb);
         if self.workloads == 1 {
             command.args(["--set", &format!("app=requests.cpu={cpu}")]);
         } else {
-            let one = |at: usize| {
+            let recommendation = |index: usize| {
                 let spec = json!({
-                    "workload": {"kind": "Deployment", "name": format!("web-{at}")},
+                    "workload": {"kind": "Deployment", "name": format!("web-{index}")},
                     "containers": [{"name": "app", "requests": {"cpu": cpu}}],
                 });
                 json!({"apiVersion": "kapr.dev/v1alpha1", "kind": "Recommendation", "spec": spec}).to_string()
             };
             let file = self.env.cluster.join("kapr-bench.yaml");
-            std::fs::write(&file, (0..self.workloads).map(one).collect::<Vec<_>>().join("\n---\n"))?;
+            std::fs::write(&file, (0..self.workloads).map(recommendation).collect::<Vec<_>>().join("\n---\n"))?;
             command.arg("-f").arg(file).args(["--parallel", "auto"]);
         }
         if verb == "rollout" {
-            // One process simulates all nodes and handles their pods sequentially.
+            // The timeout is long because one process simulates all nodes and resizes their pods sequentially.
             command.args(["--steps", "100%", "--pause", "0s", "--min-ready", "0s", "--resize-timeout", "10m", "--yes"]);
         }
         Ok(command)
@@ -136,11 +137,11 @@ impl Workloads<'_> {
 
     /// Waits until the nodes have applied every change.
     pub async fn settle(&self) -> Result<()> {
-        self.env.settled(&self.namespace, self.pods.len()).await.map(drop)
+        self.env.wait_settled(&self.namespace, self.pods.len()).await.map(drop)
     }
 }
 
-/// `heavy` adds a second container, and thirty environment variables and a probe to each.
+/// `heavy` adds a second container, and gives each container thirty environment variables and a probe.
 fn deployment(name: &str, pods: usize, heavy: bool) -> Value {
     let container = |name: &&str| {
         let mut container = json!({
@@ -148,8 +149,9 @@ fn deployment(name: &str, pods: usize, heavy: bool) -> Value {
             "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "16Mi"}},
         });
         if heavy {
-            container["env"] =
-                (0..30).map(|at| json!({"name": format!("SHOP_SETTING_{at}"), "value": "x".repeat(40)})).collect();
+            container["env"] = (0..30)
+                .map(|index| json!({"name": format!("SHOP_SETTING_{index}"), "value": "x".repeat(40)}))
+                .collect();
             container["readinessProbe"] = json!({"httpGet": {"path": "/ready", "port": 8080}});
         }
         container
@@ -168,31 +170,31 @@ fn deployment(name: &str, pods: usize, heavy: bool) -> Value {
 }
 
 /// The pod, if its status is current and it is not terminating.
-fn at_rest(pod: &Value) -> Option<Pod> {
+fn settled_pod(pod: &Value) -> Option<Pod> {
     let (meta, status) = (&pod["metadata"], &pod["status"]);
     let cpu = status["containerStatuses"][0]["resources"]["requests"]["cpu"].as_str()?;
     let (name, uid) = (meta["name"].as_str()?.to_owned(), meta["uid"].as_str()?.to_owned());
-    let rests = status["observedGeneration"] == meta["generation"] && meta["deletionTimestamp"].is_null();
-    rests.then_some(Pod { name, uid, millicores: cpu.strip_suffix('m')?.parse().ok()? })
+    let is_settled = status["observedGeneration"] == meta["generation"] && meta["deletionTimestamp"].is_null();
+    is_settled.then_some(Pod { name, uid, millicores: cpu.strip_suffix('m')?.parse().ok()? })
 }
 
 /// Runs the command and returns its duration, or fails with its stderr.
 pub fn run(command: &mut Command) -> Result<Duration> {
-    let begun = Instant::now();
-    let done = command.output().with_context(|| format!("cannot start {}", command.get_program().display()))?;
-    let took = begun.elapsed();
-    ensure!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
+    let started = Instant::now();
+    let output = command.output().with_context(|| format!("cannot start {}", command.get_program().display()))?;
+    let took = started.elapsed();
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(took)
 }
 
 /// The median; the upper one for an even count.
-pub fn median(all: impl IntoIterator<Item = Duration>) -> Duration {
-    let mut all = Vec::from_iter(all);
-    all.sort();
-    all.get(all.len() / 2).copied().unwrap_or_default()
+pub fn median(durations: impl IntoIterator<Item = Duration>) -> Duration {
+    let mut durations = Vec::from_iter(durations);
+    durations.sort();
+    durations.get(durations.len() / 2).copied().unwrap_or_default()
 }
 
-/// `count / of` as a float.
-pub fn per(count: usize, of: usize) -> Result<f64> {
-    Ok(f64::from(u32::try_from(count)?) / f64::from(u32::try_from(of)?))
+/// `count / total` as a float.
+pub fn per(count: usize, total: usize) -> Result<f64> {
+    Ok(f64::from(u32::try_from(count)?) / f64::from(u32::try_from(total)?))
 }

@@ -25,19 +25,19 @@ pub fn print_line(line: &str) -> Result<()> {
     Ok(out.flush()?)
 }
 
-/// `wave:1000`, or `memory:300x100` for 300 workloads with 100 pods each.
-async fn measure(env: &Environment, word: &str, rounds: usize) -> Result<()> {
-    let (part, size) = word.split_once(':').unwrap_or((word, "1000"));
-    let (workloads, each) = size.split_once('x').unwrap_or(("1", size));
-    let shop = env.shop(workloads.parse()?, each.parse()?, part == "heavy");
-    match part {
+/// Runs the benchmark that `arg` names: `wave:1000`, or `memory:300x100` for 300 workloads with 100 pods each.
+async fn measure(env: &Environment, arg: &str, rounds: usize) -> Result<()> {
+    let (benchmark, size) = arg.split_once(':').unwrap_or((arg, "1000"));
+    let (workloads, replicas) = size.split_once('x').unwrap_or(("1", size));
+    let fleet = env.shop(workloads.parse()?, replicas.parse()?, benchmark == "heavy");
+    match benchmark {
         "start" => startup::measure(env),
-        "wave" => wave::measure(&shop.await?, rounds).await,
-        "latency" => latency::measure(&shop.await?).await,
-        "memory" | "heavy" => memory::measure(&shop.await?).await,
-        "view" => memory::view(&shop.await?).await,
-        "pause" => requests::pause(&shop.await?).await,
-        "limited" => requests::limited(&shop.await?).await,
+        "wave" => wave::measure(&fleet.await?, rounds).await,
+        "latency" => latency::measure(&fleet.await?).await,
+        "memory" | "heavy" => memory::measure(&fleet.await?).await,
+        "view" => memory::view(&fleet.await?).await,
+        "pause" => requests::pause(&fleet.await?).await,
+        "limited" => requests::limited(&fleet.await?).await,
         _ => anyhow::bail!("unknown part"),
     }
 }
@@ -45,11 +45,11 @@ async fn measure(env: &Environment, word: &str, rounds: usize) -> Result<()> {
 fn main() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let (env, mut rounds) = (Environment::from_env()?, 5);
-    for word in std::env::args().skip(1) {
-        match word.strip_prefix("--rounds=") {
+    for arg in std::env::args().skip(1) {
+        match arg.strip_prefix("--rounds=") {
             Some(number) => rounds = number.parse().context("--rounds takes a number")?,
             None => {
-                runtime.block_on(measure(&env, &word, rounds)).with_context(|| format!("cannot measure {word}"))?;
+                runtime.block_on(measure(&env, &arg, rounds)).with_context(|| format!("cannot measure {arg}"))?;
             }
         }
     }

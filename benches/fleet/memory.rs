@@ -11,7 +11,7 @@ use crate::environment::{Workloads, median, run};
 use crate::print_line;
 use crate::requests;
 
-/// Alternating runs of `plan` and kubectl; the median is reported.
+/// How many times `plan` and kubectl each run, alternately. The median is reported.
 const ROUNDS: usize = 5;
 
 /// The resource usage of a process.
@@ -22,112 +22,112 @@ pub struct ProcessUsage {
     pub processor: Duration,
 }
 
-pub async fn measure(shop: &Workloads<'_>) -> Result<()> {
-    let (cpu, mut gets, mut plans) = (shop.more_cpu(), Vec::new(), Vec::new());
+pub async fn measure(fleet: &Workloads<'_>) -> Result<()> {
+    let (cpu, mut gets, mut plans) = (fleet.more_cpu(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        gets.push(run(Command::new("kubectl").args(["get", "pods", "-n", &shop.namespace]))?);
-        plans.push(used(&mut shop.change("plan", &cpu)?)?);
+        gets.push(run(Command::new("kubectl").args(["get", "pods", "-n", &fleet.namespace]))?);
+        plans.push(used(&mut fleet.change("plan", &cpu)?)?);
     }
     let (get, plan) = (median(gets), median(plans.iter().map(|plan| plan.wall)));
     let peak = plans.iter().map(|plan| plan.peak).fold(0.0, f64::max);
     print_line(&format!(
         "{} pods in {} workloads (targets at 10,000 pods: 60 MB, plan 0.25)",
-        shop.pods.len(),
-        shop.workloads
+        fleet.pods.len(),
+        fleet.workloads
     ))?;
     print_line(&format!(
         "  plan {plan:.2?}, {peak:.0} MB; kubectl get pods {get:.2?}: {:.2}",
         plan.div_duration_f64(get)
     ))?;
-    let mark = Mark::now(shop.env)?;
-    let rollout = used(&mut shop.change("rollout", &cpu)?)?;
-    shop.settle().await?;
+    let mark = Mark::now(fleet.env)?;
+    let rollout = used(&mut fleet.change("rollout", &cpu)?)?;
+    fleet.settle().await?;
     let events = mark.since()?;
     for (name, ProcessUsage { peak, wall, processor }) in
-        [("rollout", rollout), ("status", used(&mut shop.kapr("status"))?)]
+        [("rollout", rollout), ("status", used(&mut fleet.kapr("status"))?)]
     {
         print_line(&format!("  {name} {wall:.2?}, {peak:.0} MB, {processor:.1?} of processor time"))?;
     }
-    for form in ["-o=wide", "-o=json", "-o=yaml"].into_iter().filter(|_| shop.workloads == 1) {
-        let plan = used(shop.change("plan", &shop.more_cpu())?.arg(form))?.peak;
+    for output_flag in ["-o=wide", "-o=json", "-o=yaml"].into_iter().filter(|_| fleet.workloads == 1) {
+        let plan = used(fleet.change("plan", &fleet.more_cpu())?.arg(output_flag))?.peak;
         print_line(&format!(
-            "  {form}: plan {plan:.0} MB, status {:.0} MB",
-            used(shop.kapr("status").arg(form))?.peak
+            "  {output_flag}: plan {plan:.0} MB, status {:.0} MB",
+            used(fleet.kapr("status").arg(output_flag))?.peak
         ))?;
     }
-    if shop.workloads == 1 {
-        let ProcessUsage { peak, wall, .. } = used(shop.kapr("rollback").arg("--yes"))?;
+    if fleet.workloads == 1 {
+        let ProcessUsage { peak, wall, .. } = used(fleet.kapr("rollback").arg("--yes"))?;
         print_line(&format!("  rollback {wall:.2?}, {peak:.0} MB"))?;
     }
-    requests::tell(shop, &events)
+    requests::tell(fleet, &events)
 }
 
 /// Runs the command to completion and measures it.
 pub fn used(command: &mut Command) -> Result<ProcessUsage> {
-    let begun = Instant::now();
-    let mut errors = tempfile::tempfile()?;
-    let mut child = command.stdout(Stdio::null()).stderr(errors.try_clone()?).spawn()?;
+    let started = Instant::now();
+    let mut stderr = tempfile::tempfile()?;
+    let mut child = command.stdout(Stdio::null()).stderr(stderr.try_clone()?).spawn()?;
     let mut peak = 0.0;
-    let (ended, processor) = loop {
-        let processor = processor_time(&child)?;
-        peak = high_water(&child).unwrap_or(peak);
-        if let Some(ended) = child.try_wait()? {
-            break (ended, processor);
+    let (status, processor) = loop {
+        let processor = cpu_time(&child)?;
+        peak = peak_memory_mb(&child).unwrap_or(peak);
+        if let Some(status) = child.try_wait()? {
+            break (status, processor);
         }
         std::thread::sleep(Duration::from_millis(10));
     };
-    let wall = begun.elapsed();
-    if !ended.success() {
+    let wall = started.elapsed();
+    if !status.success() {
         let mut output = String::new();
-        errors.rewind()?;
-        errors.read_to_string(&mut output)?;
+        stderr.rewind()?;
+        stderr.read_to_string(&mut output)?;
         bail!("{command:?}: {output}");
     }
     Ok(ProcessUsage { peak, wall, processor })
 }
 
-fn high_water(child: &Child) -> Option<f64> {
+fn peak_memory_mb(child: &Child) -> Option<f64> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", child.id())).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     line.trim().trim_end_matches(" kB").parse::<f64>().ok().map(|kib| kib * 1_024.0 / 1e6)
 }
 
 /// Measures the live view during a pause with every pod at target.
-pub async fn view(shop: &Workloads<'_>) -> Result<()> {
-    const QUIET: Duration = Duration::from_secs(30);
-    let large = shop.pods.len();
-    let mut rollout = shop.change("rollout", &shop.more_cpu())?;
+pub async fn view(fleet: &Workloads<'_>) -> Result<()> {
+    const IDLE_WINDOW: Duration = Duration::from_secs(30);
+    let pod_count = fleet.pods.len();
+    let mut rollout = fleet.change("rollout", &fleet.more_cpu())?;
     // The last of a repeated flag wins.
     rollout.args(["--pause", "1h", "--progress", "tty"]).stdout(Stdio::null()).stderr(Stdio::null());
     let mut child = rollout.spawn()?;
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         tokio::time::sleep(Duration::from_secs(10)).await;
-        let status = shop.kapr("status").args(["-o", "json"]).output()?;
+        let status = fleet.kapr("status").args(["-o", "json"]).output()?;
         if String::from_utf8_lossy(&status.stdout).contains("\"Pausing\"") {
             break;
         }
         ensure!(child.try_wait()?.is_none(), "the rollout ended early");
-        ensure!(begun.elapsed() < Duration::from_mins(15), "timed out waiting for the pause");
+        ensure!(started.elapsed() < Duration::from_mins(15), "timed out waiting for the pause");
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let before = processor_time(&child)?;
-    tokio::time::sleep(QUIET).await;
-    let share = processor_time(&child)?.saturating_sub(before).div_duration_f64(QUIET) * 100.0;
-    let peak = high_water(&child).unwrap_or_default();
+    let before = cpu_time(&child)?;
+    tokio::time::sleep(IDLE_WINDOW).await;
+    let cpu_percent = cpu_time(&child)?.saturating_sub(before).div_duration_f64(IDLE_WINDOW) * 100.0;
+    let peak = peak_memory_mb(&child).unwrap_or_default();
     print_line(&format!(
-        "live view of {large} pods in a pause: {share:.2} % of a core (target < 2), peak {peak:.1} MB"
+        "live view of {pod_count} pods in a pause: {cpu_percent:.2} % of a core (target < 2), peak {peak:.1} MB"
     ))?;
     run(Command::new("kill").args(["-INT", &child.id().to_string()]))?;
     child.wait()?;
-    run(shop.kapr("abort").arg("--yes")).map(drop)
+    run(fleet.kapr("abort").arg("--yes")).map(drop)
 }
 
 /// User and system time.
-fn processor_time(child: &Child) -> Result<Duration> {
+fn cpu_time(child: &Child) -> Result<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id()))?;
     let fields = stat.rsplit_once(')').context("a stat line")?.1.split_whitespace().collect::<Vec<_>>();
-    let field = |at: usize| fields.get(at).and_then(|text| text.parse::<u64>().ok()).context("a number");
+    let field = |index: usize| fields.get(index).and_then(|text| text.parse::<u64>().ok()).context("a number");
     // In ticks of 10 ms.
     Ok(Duration::from_millis(10 * (field(11)? + field(12)?)))
 }

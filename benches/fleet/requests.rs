@@ -11,38 +11,47 @@ use crate::environment::{Workloads, per, run};
 use crate::print_line;
 
 /// Prints kapr's requests: patches, per-workload requests and shared ones.
-pub fn tell(shop: &Workloads<'_>, events: &[AuditEvent]) -> Result<()> {
+pub fn tell(fleet: &Workloads<'_>, events: &[AuditEvent]) -> Result<()> {
     let (patches, others): (Vec<_>, Vec<_>) =
-        events.iter().filter(|one| one.is_of_kapr()).partition(|one| one.is_resize());
-    let (own, shared): (Vec<_>, Vec<_>) =
-        others.into_iter().partition(|one| one.object_ref.name.contains("web-") || one.uri.contains("%3Dweb-"));
-    print_line(&format!("  patches for each pod: {:.3}", per(patches.len(), shop.pods.len())?))?;
-    print_line(&format!("  for each workload: {:.1} ({})", per(own.len(), shop.workloads)?, by_kind(&own)))?;
-    print_line(&format!("  for all together: {} ({})", shared.len(), by_kind(&shared)))
+        events.iter().filter(|event| event.is_of_kapr()).partition(|event| event.is_resize());
+    let (per_workload, shared): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|event| event.object_ref.name.contains("web-") || event.uri.contains("%3Dweb-"));
+    print_line(&format!("  patches for each pod: {:.3}", per(patches.len(), fleet.pods.len())?))?;
+    print_line(&format!(
+        "  for each workload: {:.1} ({})",
+        per(per_workload.len(), fleet.workloads)?,
+        counts_by_request(&per_workload)
+    ))?;
+    print_line(&format!("  for all together: {} ({})", shared.len(), counts_by_request(&shared)))
 }
 
-fn by_kind(events: &[&AuditEvent]) -> String {
+fn counts_by_request(events: &[&AuditEvent]) -> String {
     let mut counts = BTreeMap::<_, usize>::new();
-    for one in events {
-        let what = if one.object_ref.resource.is_empty() { &one.uri } else { &one.object_ref.resource };
-        *counts.entry((what, &one.verb)).or_default() += 1;
+    for event in events {
+        let resource = if event.object_ref.resource.is_empty() { &event.uri } else { &event.object_ref.resource };
+        *counts.entry((resource, &event.verb)).or_default() += 1;
     }
-    counts.iter().map(|((what, verb), count)| format!("{count} {verb} {what}")).collect::<Vec<_>>().join(", ")
+    counts.iter().map(|((resource, verb), count)| format!("{count} {verb} {resource}")).collect::<Vec<_>>().join(", ")
 }
 
-/// All workloads at once, with a pause of a minute.
-pub async fn pause(shop: &Workloads<'_>) -> Result<()> {
-    let mark = Mark::now(shop.env)?;
-    run(shop.change("rollout", &shop.more_cpu())?.args(["--pause", "1m", "--parallel", &shop.workloads.to_string()]))?;
-    shop.settle().await?;
-    print_line(&format!("{} workloads that pause for a minute", shop.workloads))?;
-    tell(shop, &mark.since()?)
+/// Counts the requests of a rollout of all workloads at once, with a one-minute pause.
+pub async fn pause(fleet: &Workloads<'_>) -> Result<()> {
+    let mark = Mark::now(fleet.env)?;
+    run(fleet.change("rollout", &fleet.more_cpu())?.args([
+        "--pause",
+        "1m",
+        "--parallel",
+        &fleet.workloads.to_string(),
+    ]))?;
+    fleet.settle().await?;
+    print_line(&format!("{} workloads that pause for a minute", fleet.workloads))?;
+    tell(fleet, &mark.since()?)
 }
 
 /// Runs as a user whom API Priority and Fairness limits to a few concurrent requests and no queue.
-pub async fn limited(shop: &Workloads<'_>) -> Result<()> {
+pub async fn limited(fleet: &Workloads<'_>) -> Result<()> {
     const NAME: &str = "kapr-bench";
-    const FLOWS: &str = "flowcontrol.apiserver.k8s.io/v1";
+    const FLOW_CONTROL_API: &str = "flowcontrol.apiserver.k8s.io/v1";
     let level = json!({"spec": {"type": "Limited", "limited": {
         "nominalConcurrencyShares": 1, "borrowingLimitPercent": 0, "limitResponse": {"type": "Reject"},
     }}});
@@ -56,21 +65,22 @@ pub async fn limited(shop: &Workloads<'_>) -> Result<()> {
     });
     for (version, kind, mut object) in [
         ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", binding),
-        (FLOWS, "PriorityLevelConfiguration", level),
-        (FLOWS, "FlowSchema", flow),
+        (FLOW_CONTROL_API, "PriorityLevelConfiguration", level),
+        (FLOW_CONTROL_API, "FlowSchema", flow),
     ] {
         (object["apiVersion"], object["kind"], object["metadata"]) =
             (version.into(), kind.into(), json!({"name": NAME}));
-        shop.env.bare.apply(&format!("/apis/{version}/{}s/{NAME}", kind.to_lowercase()), &object).await?;
+        fleet.env.bare.apply(&format!("/apis/{version}/{}s/{NAME}", kind.to_lowercase()), &object).await?;
     }
     run(Command::new("kubectl").args(["wait", "flowschema", NAME, "--for=condition=Dangling=False"]))?;
-    let mark = Mark::now(shop.env)?;
-    let took = run(shop.change("rollout", &shop.more_cpu())?.args(["--as", NAME]))?;
-    shop.settle().await?;
-    let refused = mark.since()?.iter().filter(|one| one.is_of_kapr() && one.response_status.code == 429).count();
-    ensure!(refused > 0, "the server throttled no request");
+    let mark = Mark::now(fleet.env)?;
+    let took = run(fleet.change("rollout", &fleet.more_cpu())?.args(["--as", NAME]))?;
+    fleet.settle().await?;
+    let throttled =
+        mark.since()?.iter().filter(|event| event.is_of_kapr() && event.response_status.code == 429).count();
+    ensure!(throttled > 0, "the server throttled no request");
     print_line(&format!(
-        "{} pods under priority and fairness: {took:.1?}, {refused} requests answered with 429",
-        shop.pods.len()
+        "{} pods under priority and fairness: {took:.1?}, {throttled} requests answered with 429",
+        fleet.pods.len()
     ))
 }

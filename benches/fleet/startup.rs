@@ -11,15 +11,15 @@ use crate::print_line;
 const ROUNDS: usize = 21;
 
 pub fn measure(env: &Environment) -> Result<()> {
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let (mut kapr, mut kubectl) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        ours.push(run(Command::new(&env.program).arg("--help"))?);
-        theirs.push(run(Command::new("kubectl").arg("--help"))?);
+        kapr.push(run(Command::new(&env.program).arg("--help"))?);
+        kubectl.push(run(Command::new("kubectl").arg("--help"))?);
     }
-    let (ours, theirs): (Duration, Duration) = (median(ours), median(theirs));
+    let (kapr, kubectl): (Duration, Duration) = (median(kapr), median(kubectl));
     print_line(&format!(
-        "--help: {ours:.2?}, kubectl's {theirs:.2?}: ratio {:.3} (target <= 0.2)",
-        ours.as_secs_f64() / theirs.as_secs_f64()
+        "--help: {kapr:.2?}, kubectl's {kubectl:.2?}: ratio {:.3} (target <= 0.2)",
+        kapr.as_secs_f64() / kubectl.as_secs_f64()
     ))?;
     let size = std::fs::metadata(&env.program)?.len();
     let (whole, tenths) = (size / 1_000_000, size / 100_000 % 10);

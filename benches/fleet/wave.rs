@@ -1,4 +1,4 @@
-//! A wave: every pod of a workload patched once.
+//! Times a wave, in which every pod of a workload is patched once, against the bare client and kubectl.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -12,9 +12,9 @@ use crate::environment::{Workloads, median, per, run};
 use crate::memory::used;
 use crate::print_line;
 
-/// Pods patched by the kubectl loops; their time is scaled to the whole wave.
-const ONE_BY_ONE: usize = 60;
-const EIGHT_AT_ONCE: usize = 240;
+/// The number of pods that each kubectl loop patches. The measured time is extrapolated to all pods.
+const SEQUENTIAL_SAMPLE: usize = 60;
+const PARALLEL_SAMPLE: usize = 240;
 
 /// A wave's timing from the audit log.
 struct Wave {
@@ -22,49 +22,49 @@ struct Wave {
     patched: Duration,
     /// From the first patch to the last pod status update.
     applied: Duration,
-    of_kapr: Vec<AuditEvent>,
+    kapr_requests: Vec<AuditEvent>,
 }
 
 impl Wave {
-    async fn since(mark: &Mark, shop: &Workloads<'_>) -> Result<Self> {
-        shop.settle().await?;
+    async fn since(mark: &Mark, fleet: &Workloads<'_>) -> Result<Self> {
+        fleet.settle().await?;
         let mut events = mark.since()?;
-        let patches = events.iter().filter(|one| one.is_resize());
-        ensure!(patches.clone().count() == shop.pods.len(), "expected one patch per pod in the audit log");
+        let patches = events.iter().filter(|event| event.is_resize());
+        ensure!(patches.clone().count() == fleet.pods.len(), "expected one patch per pod in the audit log");
         let (patched, applied) =
-            (span(patches), span(events.iter().filter(|one| one.is_resize() || one.is_status_update())));
+            (span(patches), span(events.iter().filter(|event| event.is_resize() || event.is_status_update())));
         events.retain(AuditEvent::is_of_kapr);
-        Ok(Self { patched, applied, of_kapr: events })
+        Ok(Self { patched, applied, kapr_requests: events })
     }
 }
 
 /// Alternates kapr and the bare client for `rounds` rounds. Compares means, because the server collects garbage in only
 /// some rounds and a median would hide that.
-pub async fn measure(shop: &Workloads<'_>, rounds: usize) -> Result<()> {
-    let (env, count) = (shop.env, shop.pods.len());
-    let loops = loops(shop).await?;
-    shop.settle().await?;
+pub async fn measure(fleet: &Workloads<'_>, rounds: usize) -> Result<()> {
+    let (env, count) = (fleet.env, fleet.pods.len());
+    let kubectl_times = time_kubectl_loops(fleet).await?;
+    fleet.settle().await?;
     print_line(&format!("wave of {count} pods"))?;
-    let (mut bares, mut waves, mut walls) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut bare_waves, mut kapr_waves, mut wall_times) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
         let mark = Mark::now(env)?;
-        env.bare.wave(&shop.namespace, &shop.pods, &shop.more_cpu()).await?;
-        let bare = Wave::since(&mark, shop).await?;
+        env.bare.wave(&fleet.namespace, &fleet.pods, &fleet.more_cpu()).await?;
+        let bare = Wave::since(&mark, fleet).await?;
         let mark = Mark::now(env)?;
-        let used = used(&mut shop.change("rollout", &shop.more_cpu())?)?;
-        let wave = Wave::since(&mark, shop).await?;
+        let usage = used(&mut fleet.change("rollout", &fleet.more_cpu())?)?;
+        let wave = Wave::since(&mark, fleet).await?;
         print_line(&format!(
             "  patched {:.2?} (bare {:.2?}), applied {:.2?} (bare {:.2?}); {:.0} MB, {:.1?} of processor time",
-            wave.patched, bare.patched, wave.applied, bare.applied, used.peak, used.processor
+            wave.patched, bare.patched, wave.applied, bare.applied, usage.peak, usage.processor
         ))?;
-        bares.push(bare);
-        waves.push(wave);
-        walls.push(used.wall);
+        bare_waves.push(bare);
+        kapr_waves.push(wave);
+        wall_times.push(usage.wall);
     }
-    let compare = |name: &str, of: fn(&Wave) -> Duration| {
+    let compare = |name: &str, metric: fn(&Wave) -> Duration| {
         let mean =
-            |all: &[Wave]| u32::try_from(rounds.max(1)).map(|rounds| all.iter().map(of).sum::<Duration>() / rounds);
-        let (wave, bare) = (mean(&waves)?, mean(&bares)?);
+            |all: &[Wave]| u32::try_from(rounds.max(1)).map(|rounds| all.iter().map(metric).sum::<Duration>() / rounds);
+        let (wave, bare) = (mean(&kapr_waves)?, mean(&bare_waves)?);
         print_line(&format!(
             "  {name} in {wave:.2?}, by the bare client in {bare:.2?}: {:.2} (target <= 1.15)",
             wave.div_duration_f64(bare)
@@ -72,39 +72,39 @@ pub async fn measure(shop: &Workloads<'_>, rounds: usize) -> Result<()> {
     };
     compare("patched", |wave| wave.patched)?;
     compare("applied", |wave| wave.applied)?;
-    let wall = median(walls);
-    for (name, time, target) in [("kubectl loop", loops.0, "<= 0.10"), ("xargs -P 8", loops.1, "< 1")] {
+    let wall = median(wall_times);
+    for (name, time, target) in [("kubectl loop", kubectl_times.0, "<= 0.10"), ("xargs -P 8", kubectl_times.1, "< 1")] {
         let ratio = wall.div_duration_f64(time);
         print_line(&format!("  whole command ({wall:.1?}) against {name} ({time:.1?}): {ratio:.3} (target {target})"))?;
     }
-    let events = &waves.last().context("no round")?.of_kapr;
-    let (each, writes) = (per(events.len(), count)?, events.iter().filter(|one| one.writes_record()).count());
-    print_line(&format!("  requests per resized pod: {each:.3} (target <= 1.05); writes of the record: {writes}"))
+    let events = &kapr_waves.last().context("no round")?.kapr_requests;
+    let (per_pod, writes) = (per(events.len(), count)?, events.iter().filter(|event| event.writes_record()).count());
+    print_line(&format!("  requests per resized pod: {per_pod:.3} (target <= 1.05); writes of the record: {writes}"))
 }
 
 /// kubectl's time for the same patches, sequentially and eight at a time, scaled to all pods.
-async fn loops(shop: &Workloads<'_>) -> Result<(Duration, Duration)> {
-    let pods = &shop.pods;
-    let all = u32::try_from(pods.len())?;
-    let scale = |took: Duration, of: usize| Ok::<_, anyhow::Error>(took * all / u32::try_from(of)?);
+async fn time_kubectl_loops(fleet: &Workloads<'_>) -> Result<(Duration, Duration)> {
+    let pods = &fleet.pods;
+    let total = u32::try_from(pods.len())?;
+    let scale = |took: Duration, sample_size: usize| Ok::<_, anyhow::Error>(took * total / u32::try_from(sample_size)?);
     let kubectl = |pod: &str, body: String| {
-        let words = ["patch", "pod", pod, "-n", &shop.namespace, "--subresource", "resize", "-p"];
-        words.map(str::to_owned).into_iter().chain([body])
+        let args = ["patch", "pod", pod, "-n", &fleet.namespace, "--subresource", "resize", "-p"];
+        args.map(str::to_owned).into_iter().chain([body])
     };
-    let (few, value) = (&pods[..ONE_BY_ONE.min(pods.len())], shop.more_cpu());
-    let begun = Instant::now();
-    for pod in few {
-        run(Command::new("kubectl").args(kubectl(&pod.name, patch(&pod.uid, &value).to_string())))?;
+    let (sequential_pods, cpu) = (&pods[..SEQUENTIAL_SAMPLE.min(pods.len())], fleet.more_cpu());
+    let started = Instant::now();
+    for pod in sequential_pods {
+        run(Command::new("kubectl").args(kubectl(&pod.name, patch(&pod.uid, &cpu).to_string())))?;
     }
-    let one_by_one = scale(begun.elapsed(), few.len())?;
-    shop.settle().await?;
-    let more = &pods[..EIGHT_AT_ONCE.min(pods.len())];
-    let mut body = patch("", &shop.more_cpu());
+    let sequential = scale(started.elapsed(), sequential_pods.len())?;
+    fleet.settle().await?;
+    let parallel_pods = &pods[..PARALLEL_SAMPLE.min(pods.len())];
+    let mut body = patch("", &fleet.more_cpu());
     // xargs sends the same body to every pod, so it cannot have a UID.
     if let Some(object) = body.as_object_mut() {
         object.remove("metadata");
     }
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut xargs = Command::new("xargs")
         .args(["-P", "8", "-I", "{}", "kubectl"])
         .args(kubectl("{}", body.to_string()))
@@ -112,16 +112,16 @@ async fn loops(shop: &Workloads<'_>) -> Result<(Duration, Duration)> {
         .stdout(Stdio::null())
         .spawn()?;
     let mut input = xargs.stdin.take().context("a pipe")?;
-    for pod in more {
+    for pod in parallel_pods {
         writeln!(input, "{}", pod.name)?;
     }
     drop(input);
     ensure!(xargs.wait()?.success(), "xargs");
-    let eight = scale(begun.elapsed(), more.len())?;
+    let parallel = scale(started.elapsed(), parallel_pods.len())?;
     print_line(&format!(
-        "kubectl patch for {all} pods: one by one {one_by_one:.1?} (from {}), xargs -P 8 {eight:.1?} (from {})",
-        few.len(),
-        more.len()
+        "kubectl patch for {total} pods: one by one {sequential:.1?} (from {}), xargs -P 8 {parallel:.1?} (from {})",
+        sequential_pods.len(),
+        parallel_pods.len()
     ))?;
-    Ok((one_by_one, eight))
+    Ok((sequential, parallel))
 }

@@ -101,7 +101,7 @@ const NEVER: &[(&str, &str)] = &[
 const MAX_LINES: usize = 500;
 
 /// The maximum distance, in lines, from a sleep up to its polling loop.
-const LOOP_WITHIN: usize = 40;
+const MAX_LOOP_DISTANCE: usize = 40;
 
 /// File names that do not predict the content.
 const VAGUE_NAMES: &[&str] = &["utils", "util", "helpers", "helper", "common", "misc", "manager", "imp"];
@@ -114,8 +114,8 @@ struct Source {
 impl Source {
     /// The first folder or file below `src`; `None` for tests.
     fn layer(&self) -> Option<&str> {
-        let below = self.path.strip_prefix("src").ok()?;
-        let first = below.iter().next()?.to_str()?;
+        let relative = self.path.strip_prefix("src").ok()?;
+        let first = relative.iter().next()?.to_str()?;
         Some(first.strip_suffix(".rs").unwrap_or(first))
     }
 
@@ -151,18 +151,18 @@ fn sources() -> Vec<Source> {
 
 /// Whether `line` contains `word` as a whole identifier.
 fn has_word(line: &str, word: &str) -> bool {
-    let is_name = |c: char| c.is_alphanumeric() || c == '_';
+    let is_identifier_char = |c: char| c.is_alphanumeric() || c == '_';
     line.match_indices(word).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         let after = line[at + word.len()..].chars().next();
-        let begins_earlier = before.is_some_and(is_name);
-        let ends_later = word.ends_with(is_name) && after.is_some_and(is_name);
+        let begins_earlier = before.is_some_and(is_identifier_char);
+        let ends_later = word.ends_with(is_identifier_char) && after.is_some_and(is_identifier_char);
         !begins_earlier && !ends_later
     })
 }
 
 /// The top-level modules that a line refers to as `crate::MODULE`.
-fn imported(line: &str) -> impl Iterator<Item = &str> {
+fn imported_modules(line: &str) -> impl Iterator<Item = &str> {
     line.match_indices("crate::").map(move |(at, word)| {
         let rest = &line[at + word.len()..];
         &rest[..rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len())]
@@ -174,7 +174,7 @@ fn is_this_file(source: &Source) -> bool {
     source.path == Path::new("tests/it/architecture.rs")
 }
 
-fn expect_none(violations: &[String]) {
+fn assert_no_violations(violations: &[String]) {
     assert!(violations.is_empty(), "{} violations\n{}\n", violations.len(), violations.join("\n"));
 }
 
@@ -191,7 +191,7 @@ fn imports_follow_the_layers() {
             continue;
         };
         for (line, code) in source.code() {
-            for other in imported(code).filter(|other| *other != layer && !allowed.contains(other)) {
+            for other in imported_modules(code).filter(|other| *other != layer && !allowed.contains(other)) {
                 // Skip items of lib.rs itself, such as macros.
                 if LAYERS.iter().any(|(name, _)| *name == other) {
                     violations.push(source.violation(line, format!("{layer} may not import {other}")));
@@ -199,7 +199,7 @@ fn imports_follow_the_layers() {
             }
         }
     }
-    expect_none(&violations);
+    assert_no_violations(&violations);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn libraries_stay_in_their_layers() {
             }
         }
     }
-    expect_none(&violations);
+    assert_no_violations(&violations);
 }
 
 #[test]
@@ -239,7 +239,7 @@ fn files_have_a_header_a_clear_name_and_a_bounded_size() {
             violations.push(source.violation(1, format!("`{stem}` says nothing: name the file after its main thing")));
         }
     }
-    expect_none(&violations);
+    assert_no_violations(&violations);
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn no_debugging_leftovers() {
             }
         }
     }
-    expect_none(&violations);
+    assert_no_violations(&violations);
 }
 
 /// A test polls for a condition with a deadline, or advances tokio's paused clock. A fixed sleep is too short on a slow
@@ -269,7 +269,7 @@ fn tests_do_not_sleep() {
         }
         let lines = source.code().map(|(_, code)| code).collect::<Vec<_>>();
         for (index, code) in lines.iter().enumerate().filter(|(_, code)| code.contains("sleep(")) {
-            let above = &lines[index.saturating_sub(LOOP_WITHIN)..index];
+            let above = &lines[index.saturating_sub(MAX_LOOP_DISTANCE)..index];
             let indent = |line: &str| line.len() - line.trim_start().len();
             // The loop that contains the line is the nearest one that is indented less.
             let in_loop = above.iter().rev().any(|line| {
@@ -282,7 +282,7 @@ fn tests_do_not_sleep() {
             }
         }
     }
-    expect_none(&violations);
+    assert_no_violations(&violations);
 }
 
 #[test]
@@ -291,5 +291,5 @@ fn word_matching_respects_identifier_boundaries() {
     assert!(!has_word("use mykube::Api;", "kube::"));
     assert!(has_word("let x: HashMap<u8, u8>;", "HashMap"));
     assert!(!has_word("let x: MyHashMap;", "HashMap") && !has_word("let x: HashMaps;", "HashMap"));
-    assert_eq!(imported("use crate::core::x; crate::store::y").collect::<Vec<_>>(), ["core", "store"]);
+    assert_eq!(imported_modules("use crate::core::x; crate::store::y").collect::<Vec<_>>(), ["core", "store"]);
 }

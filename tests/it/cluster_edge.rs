@@ -42,13 +42,13 @@ async fn the_server_authenticates_and_impersonates() {
 
 /// Polls, because a new binding can take seconds to reach the authorizer.
 async fn wait_missing(kubeconfig: &std::path::Path, namespace: &str, user: &str, expected: &[&str]) {
-    let end = std::time::Instant::now() + std::time::Duration::from_secs(30);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
     loop {
         let actual = missing(kubeconfig, namespace, user).await;
         if actual == expected {
             return;
         }
-        assert!(std::time::Instant::now() < end, "{user} lacks {actual:?} instead of {expected:?}");
+        assert!(std::time::Instant::now() < deadline, "{user} lacks {actual:?} instead of {expected:?}");
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }
 }
@@ -61,7 +61,7 @@ async fn missing(kubeconfig: &std::path::Path, namespace: &str, user: &str) -> V
 }
 
 /// Permissions that a namespaced role cannot grant.
-const OF_CLUSTER: [&str; 11] = [
+const CLUSTER_SCOPED: [&str; 11] = [
     "get nodes",
     "list pods",
     "list events",
@@ -103,7 +103,7 @@ async fn rbac_yaml_grants_the_resize_that_a_namespace_admin_lacks() {
         &kubeconfig,
         &name,
         "kapr-ann",
-        &[&["patch pods/resize", "get rollouts.argoproj.io", VPA, "list rollouts.argoproj.io"], &OF_CLUSTER[..]]
+        &[&["patch pods/resize", "get rollouts.argoproj.io", VPA, "list rollouts.argoproj.io"], &CLUSTER_SCOPED[..]]
             .concat(),
     )
     .await;
@@ -116,7 +116,7 @@ async fn rbac_yaml_grants_the_resize_that_a_namespace_admin_lacks() {
     }
     // docs/rbac.yaml is sufficient without the admin role.
     bind(&admin, &name, "kapr-rollout", "kapr-eve").await;
-    wait_missing(&kubeconfig, &name, "kapr-eve", &OF_CLUSTER).await;
+    wait_missing(&kubeconfig, &name, "kapr-eve", &CLUSTER_SCOPED).await;
 
     namespaces.delete(&name, &DeleteParams::default()).await.unwrap();
 }

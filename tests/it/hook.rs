@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use wiremock::matchers::{body_partial_json, method};
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-fn job() -> HookInput {
+fn hook_input() -> HookInput {
     let target = Target { name: "web-1".into(), uid: PodUid::new("u-1") };
     let time = "2026-12-01T08:00:00Z".parse().unwrap();
     HookInput {
@@ -56,13 +56,13 @@ fn job() -> HookInput {
 /// Runs a hook to completion. Local-only output lines are returned in brackets.
 async fn run(hook: &impl Hook) -> (HookResult, Vec<String>) {
     let (output, mut lines) = mpsc::unbounded_channel();
-    let (_stay, stop) = oneshot::channel();
-    let ended = hook.run(&job(), output, stop).await;
-    let mut all = Vec::new();
+    let (_stop_sender, stop) = oneshot::channel();
+    let result = hook.run(&hook_input(), output, stop).await;
+    let mut collected = Vec::new();
     while let Some(line) = lines.recv().await {
-        all.push(if line.local_only { format!("[{}]", line.text) } else { line.text });
+        collected.push(if line.local_only { format!("[{}]", line.text) } else { line.text });
     }
-    (ended, all)
+    (result, collected)
 }
 
 #[cfg(unix)]
@@ -73,8 +73,8 @@ async fn run(hook: &impl Hook) -> (HookResult, Vec<String>) {
 #[case("echo too big >&2; exit 3", HookOutcome::Declined, "declined with exit status: 3: too big")]
 #[tokio::test]
 async fn exit_codes(#[case] script: &str, #[case] outcome: HookOutcome, #[case] message: &str) {
-    let (ended, _) = run(&Command(script.to_owned())).await;
-    assert_eq!(ended, HookResult { outcome, message: message.to_owned() });
+    let (result, _) = run(&Command(script.to_owned())).await;
+    assert_eq!(result, HookResult { outcome, message: message.to_owned() });
 }
 
 #[cfg(unix)]
@@ -96,8 +96,8 @@ async fn stopping_a_command_sends_sigterm(#[case] script: &str) {
     let (output, mut lines) = mpsc::unbounded_channel();
     let (stop, stopped) = oneshot::channel();
     let command = Command(script.to_owned());
-    let job = job();
-    let work = command.run(&job, output, stopped);
+    let input = hook_input();
+    let work = command.run(&input, output, stopped);
     let stopping = async {
         assert_eq!(lines.recv().await.unwrap().text, "begun");
         stop.send(()).unwrap();
@@ -124,15 +124,15 @@ async fn http_status_codes(
         "eviction": "pod-1-web-1", "responder": "acme.io/x", "attempt": 2});
     let response = ResponseTemplate::new(status).set_body_string(body);
     Mock::given(method("POST")).and(body_partial_json(pod)).respond_with(response).mount(&server).await;
-    let (ended, lines) = run(&Endpoint::new(&server.uri()).unwrap()).await;
-    assert_eq!(ended, HookResult { outcome, message: message.to_owned() });
+    let (result, lines) = run(&Endpoint::new(&server.uri()).unwrap()).await;
+    assert_eq!(result, HookResult { outcome, message: message.to_owned() });
     assert_eq!(lines.len(), body.lines().count());
 }
 
 #[tokio::test]
 async fn connection_errors_are_retried_and_bad_urls_rejected() {
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let (ended, _) = run(&Endpoint::new("http://127.0.0.1:1/").unwrap()).await;
-    assert_eq!(ended.outcome, HookOutcome::Retry);
+    let (result, _) = run(&Endpoint::new("http://127.0.0.1:1/").unwrap()).await;
+    assert_eq!(result.outcome, HookOutcome::Retry);
     assert!(Endpoint::new("ftp://example.com").is_err() && Endpoint::new("nonsense").is_err());
 }

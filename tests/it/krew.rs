@@ -10,22 +10,21 @@ use serde_json::Value;
 
 const TEMPLATE: &str = "krew-manifest.yaml";
 const TAG: &str = concat!("v", env!("CARGO_PKG_VERSION"));
-/// A placeholder SHA-256.
-const SUM: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+const PLACEHOLDER_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 /// Renders the template as krew-release-bot does.
-fn rendered() -> String {
+fn render_template() -> String {
     let template = std::fs::read_to_string(root().join(TEMPLATE)).unwrap();
     let mut out = String::new();
     for line in template.lines() {
         let indent = &line[..line.len() - line.trim_start().len()];
         let uri = line.trim().strip_prefix("{{addURIAndSha \"").and_then(|rest| rest.strip_suffix("\" .TagName }}"));
         // The bot always indents its second line by four spaces.
-        let filled = uri.map(|uri| format!("{indent}uri: {uri}\n    sha256: {SUM}"));
+        let filled = uri.map(|uri| format!("{indent}uri: {uri}\n    sha256: {PLACEHOLDER_SHA256}"));
         out.push_str(filled.as_deref().unwrap_or(line));
         out.push('\n');
     }
@@ -35,7 +34,7 @@ fn rendered() -> String {
 }
 
 fn manifest() -> Value {
-    serde_saphyr::from_str(&rendered()).unwrap()
+    serde_saphyr::from_str(&render_template()).unwrap()
 }
 
 fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
@@ -84,7 +83,7 @@ fn every_platform_is_valid() {
     }
 }
 
-/// Selectors and archives are unique per platform.
+/// Each platform has its own selector and archive.
 #[test]
 fn platforms_do_not_overlap() {
     let manifest = manifest();
@@ -129,14 +128,14 @@ fn members(archive: &Path) -> Vec<Member> {
         u32::from_str_radix(digits, 8).unwrap()
     };
     let mut files = Vec::new();
-    let mut at = 0;
-    while tar[at] != 0 {
-        let head = &tar[at..at + 512];
-        let name = std::str::from_utf8(&head[..100]).unwrap().trim_end_matches('\0').to_owned();
-        let size = octal(&head[124..136]) as usize;
-        let content = tar[at + 512..at + 512 + size].to_vec();
-        files.push(Member { name, kind: char::from(head[156]), mode: octal(&head[100..108]), content });
-        at += 512 + size.div_ceil(512) * 512;
+    let mut offset = 0;
+    while tar[offset] != 0 {
+        let header = &tar[offset..offset + 512];
+        let name = std::str::from_utf8(&header[..100]).unwrap().trim_end_matches('\0').to_owned();
+        let size = octal(&header[124..136]) as usize;
+        let content = tar[offset + 512..offset + 512 + size].to_vec();
+        files.push(Member { name, kind: char::from(header[156]), mode: octal(&header[100..108]), content });
+        offset += 512 + size.div_ceil(512) * 512;
     }
     files
 }
@@ -173,6 +172,9 @@ fn the_archive_can_be_installed() {
 
 #[test]
 fn the_same_binary_gives_the_same_archive() {
-    let (first, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    assert_eq!(std::fs::read(pack("linux", first.path())).unwrap(), std::fs::read(pack("linux", two.path())).unwrap());
+    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    assert_eq!(
+        std::fs::read(pack("linux", first.path())).unwrap(),
+        std::fs::read(pack("linux", second.path())).unwrap()
+    );
 }

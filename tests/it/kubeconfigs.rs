@@ -57,7 +57,7 @@ impl EchoFixture {
         let https = format!("https://{}", secure.local_addr().unwrap());
         tokio::spawn(async move {
             while let Ok((socket, _)) = plain.accept().await {
-                tokio::spawn(answer(socket, "http".to_owned()));
+                tokio::spawn(serve_echo(socket, "http".to_owned()));
             }
         });
         let (acceptor, known) = (authority.acceptor(&server), Arc::new(known));
@@ -66,10 +66,10 @@ impl EchoFixture {
                 let (acceptor, known) = (acceptor.clone(), known.clone());
                 tokio::spawn(async move {
                     let Ok(socket) = acceptor.accept(socket).await else { return };
-                    let certificates = socket.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let name = known.iter().find(|(certificate, _)| Some(certificate) == certificates);
+                    let peer_certificate = socket.get_ref().1.peer_certificates().and_then(<[_]>::first);
+                    let name = known.iter().find(|(certificate, _)| Some(certificate) == peer_certificate);
                     let name = name.map_or_else(String::new, |(_, name)| format!(" {name}"));
-                    answer(socket, format!("https{name}")).await;
+                    serve_echo(socket, format!("https{name}")).await;
                 });
             }
         });
@@ -87,7 +87,8 @@ impl EchoFixture {
             .replace("DIR", &self.dir.path().display().to_string())
     }
 
-    fn ran(&self) -> bool {
+    /// Whether the credential plugin ran since the last call.
+    fn take_plugin_ran(&self) -> bool {
         std::fs::remove_file(self.dir.path().join("ran")).is_ok()
     }
 }
@@ -96,7 +97,7 @@ async fn listen() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").await.unwrap()
 }
 
-async fn answer(socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, client: String) {
+async fn serve_echo(socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, client: String) {
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
         let summary = format!("{client}{}", summarize(request.headers()));
         async move { Ok::<_, std::convert::Infallible>(Response::new(Full::new(Bytes::from(summary)))) }
@@ -123,7 +124,7 @@ fn summarize(headers: &HeaderMap) -> String {
 }
 
 /// The server's echo of kapr's request, or kapr's error.
-async fn by_kapr(files: &[std::path::PathBuf], args: &str) -> Result<String, String> {
+async fn run_kapr(files: &[std::path::PathBuf], args: &str) -> Result<String, String> {
     let command = KubeFlags::augment_args(clap::Command::new("kapr"));
     let matches = command.try_get_matches_from(std::iter::once("kapr").chain(args.split_whitespace())).unwrap();
     let options = KubeFlags::from_arg_matches(&matches).unwrap().connect_options();
@@ -134,8 +135,8 @@ async fn by_kapr(files: &[std::path::PathBuf], args: &str) -> Result<String, Str
     connection.write.request_text(request).await.map_err(|error| explain(&error))
 }
 
-/// The same for kubectl. `None`, with a notice on stderr, if it is unavailable.
-fn by_kubectl(dir: &Path, files: &[std::path::PathBuf], args: &str) -> Option<Result<String, String>> {
+/// The server's echo of kubectl's request, or kubectl's error. `None` if kubectl is missing or too old.
+fn run_kubectl(dir: &Path, files: &[std::path::PathBuf], args: &str) -> Option<Result<String, String>> {
     let kubectl = std::env::var_os("KAPR_TEST_KUBECTL").unwrap_or_else(|| "kubectl".into());
     let mut command = Command::new(kubectl);
     command.args(["get", "--raw", "/who"]).args(args.split_whitespace()).current_dir(dir).stdin(Stdio::null());
@@ -167,7 +168,7 @@ async fn assert_parity(contents: &[&str], args: &str, expected: &str) {
     };
     let files: Vec<_> = contents.iter().enumerate().map(write_file).collect();
     let args = fixture.fill(args);
-    let agrees = |client: &str, got: &Result<String, String>| match (expected.strip_prefix("refused: "), got) {
+    let assert_expected = |client: &str, got: &Result<String, String>| match (expected.strip_prefix("refused: "), got) {
         (None, Ok(actual)) => assert_eq!(actual, expected, "{client}"),
         (Some(fragment), Err(output)) => {
             assert!(client == "kubectl" || output.contains(fragment), "{client}: {output}");
@@ -175,13 +176,13 @@ async fn assert_parity(contents: &[&str], args: &str, expected: &str) {
         _ => panic!("{client}: {got:?} instead of {expected}"),
     };
     let runs_plugin = expected.contains("of-the-plugin");
-    agrees("kapr", &by_kapr(&files, &args).await);
-    assert_eq!(fixture.ran(), runs_plugin, "kapr and the plugin");
+    assert_expected("kapr", &run_kapr(&files, &args).await);
+    assert_eq!(fixture.take_plugin_ran(), runs_plugin, "kapr and the plugin");
     let dir = fixture.dir.path().to_owned();
-    let by_kubectl = tokio::task::spawn_blocking(move || by_kubectl(&dir, &files, &args)).await.unwrap();
-    if let Some(got) = by_kubectl {
-        agrees("kubectl", &got);
-        assert_eq!(fixture.ran(), runs_plugin, "kubectl and the plugin");
+    let kubectl_result = tokio::task::spawn_blocking(move || run_kubectl(&dir, &files, &args)).await.unwrap();
+    if let Some(got) = kubectl_result {
+        assert_expected("kubectl", &got);
+        assert_eq!(fixture.take_plugin_ran(), runs_plugin, "kubectl and the plugin");
     }
 }
 
@@ -276,8 +277,8 @@ const CERTIFICATE: &str = "client-certificate: ann.crt, client-key: ann.key";
     "https Bearer t"
 )]
 // Server certificate verification.
-#[case::system_authorities("server: HTTPS", "token: t", "", "refused: certificate")]
-#[case::its_own_certificate("server: HTTPS, certificate-authority: server.crt", "token: t", "", "https Bearer t")]
+#[case::system_roots("server: HTTPS", "token: t", "", "refused: certificate")]
+#[case::server_certificate_as_ca("server: HTTPS, certificate-authority: server.crt", "token: t", "", "https Bearer t")]
 #[case::other_authority("server: HTTPS, certificate-authority: other.crt", "token: t", "", "refused: certificate")]
 #[case::insecure("server: HTTPS, insecure-skip-tls-verify: true", "token: t", "", "https Bearer t")]
 #[case::insecure_with_authority(
@@ -360,8 +361,8 @@ const BROKEN: &str = "{apiVersion: v1, kind: Config, current-context: nowhere,
 #[rstest]
 #[case::empty_context_does_not_count(&[EMPTY_FIRST, SECOND], "", "https Bearer t")]
 #[case::first_context_wins(&[SECOND, BROKEN], "", "https Bearer t")]
-#[case::first_entry_wins_as_a_whole(&[SECOND, EMPTY_FIRST], "--context dev", "https Bearer t")]
-#[case::unused_broken_ones(&[BROKEN, SECOND], "--context prod", "https Bearer t")]
+#[case::first_entry_wins_without_merging(&[SECOND, EMPTY_FIRST], "--context dev", "https Bearer t")]
+#[case::unused_broken_entries(&[BROKEN, SECOND], "--context prod", "https Bearer t")]
 #[case::user_that_http_does_not_need(&[BROKEN], "--context plain", "http")]
 #[case::cluster_that_a_server_does_not_need(&[BROKEN], "--server HTTP", "http")]
 #[case::unknown_context(&[BROKEN, SECOND], "--context prd", "refused: context \"prd\" does not exist; known contexts: bare, dev, nothing, nowhere, plain, prod")]

@@ -14,7 +14,7 @@ fn captured_statuses(version: &str, name: &str) -> Vec<PodView> {
     pods.iter().map(|pod| pod_view(pod, &StringInterner::default()).unwrap()).collect()
 }
 
-fn want(cpu: &str, memory_limit: &str) -> ContainerResources {
+fn resources(cpu: &str, memory_limit: &str) -> ContainerResources {
     set::parse_all(&[format!("app=requests.cpu={cpu},requests.memory=32Mi,limits.memory={memory_limit}")]).unwrap()
 }
 
@@ -31,33 +31,34 @@ fn state_name(state: &ResizeState) -> &'static str {
     }
 }
 
-fn read(version: &str, name: &str, want: &ContainerResources) -> String {
+fn state_sequence(version: &str, name: &str, target: &ContainerResources) -> String {
     let states =
-        captured_statuses(version, name).iter().map(|view| state_name(&classify(view, want))).collect::<Vec<_>>();
+        captured_statuses(version, name).iter().map(|view| state_name(&classify(view, target))).collect::<Vec<_>>();
     states.join(" ")
 }
 
 #[rstest]
 fn a_plain_increase(#[values("1.37", "1.34")] version: &str) {
     // The third status has the new generation and allocatedResources, but the old resources.
-    assert_eq!(read(version, "plain", &want("70m", "128Mi")), "Foreign Pending InProgress Applied");
+    assert_eq!(state_sequence(version, "plain", &resources("70m", "128Mi")), "Foreign Pending InProgress Applied");
 }
 
 #[rstest]
-fn with_a_restart(#[values("1.37", "1.34")] version: &str) {
-    assert_eq!(read(version, "restarts", &want("70m", "128Mi")), "Foreign Pending InProgress Applied");
+fn a_resize_with_a_restart(#[values("1.37", "1.34")] version: &str) {
+    assert_eq!(state_sequence(version, "restarts", &resources("70m", "128Mi")), "Foreign Pending InProgress Applied");
     let last = captured_statuses(version, "restarts").pop().unwrap();
     assert_eq!(last.containers["app"].restart_count, 1);
     assert!(last.containers["app"].restarts_on.cpu);
 }
 
 #[rstest]
-fn a_memory_limit_below_use_and_back(#[values("1.37", "1.34")] version: &str) {
-    let lowered = read(version, "hungry", &want("50m", "40Mi"));
+fn a_memory_limit_below_usage_fails_and_is_restored(#[values("1.37", "1.34")] version: &str) {
+    let lowered = state_sequence(version, "hungry", &resources("50m", "40Mi"));
     assert_eq!(lowered, "Foreign Pending InProgress Failed Foreign Foreign");
-    let restored = read(version, "hungry", &want("50m", "128Mi"));
+    let restored = state_sequence(version, "hungry", &resources("50m", "128Mi"));
     assert_eq!(restored, "Applied Foreign Foreign Foreign Pending Applied");
-    let failed = captured_statuses(version, "hungry").into_iter().map(|view| classify(&view, &want("50m", "40Mi")));
+    let failed =
+        captured_statuses(version, "hungry").into_iter().map(|view| classify(&view, &resources("50m", "40Mi")));
     let messages =
         failed.filter_map(|state| if let ResizeState::Failed(message) = state { Some(message) } else { None });
     for message in messages {
@@ -66,13 +67,25 @@ fn a_memory_limit_below_use_and_back(#[values("1.37", "1.34")] version: &str) {
 }
 
 #[rstest]
-fn deferred_and_back(#[values("1.37", "1.34")] version: &str) {
-    assert_eq!(read(version, "deferred", &want("1990m", "128Mi")), "Foreign Pending Deferred Foreign Foreign");
-    assert_eq!(read(version, "deferred", &want("70m", "128Mi")), "Applied Foreign Foreign Pending Applied");
+fn a_deferred_resize_is_reverted(#[values("1.37", "1.34")] version: &str) {
+    assert_eq!(
+        state_sequence(version, "deferred", &resources("1990m", "128Mi")),
+        "Foreign Pending Deferred Foreign Foreign"
+    );
+    assert_eq!(
+        state_sequence(version, "deferred", &resources("70m", "128Mi")),
+        "Applied Foreign Foreign Pending Applied"
+    );
 }
 
 #[test]
 fn infeasible_is_a_condition_on_1_34() {
-    assert_eq!(read("1.34", "infeasible", &want("200", "128Mi")), "Foreign Pending Infeasible Foreign Foreign");
-    assert_eq!(read("1.34", "infeasible", &want("70m", "128Mi")), "Applied Foreign Foreign Pending Applied");
+    assert_eq!(
+        state_sequence("1.34", "infeasible", &resources("200", "128Mi")),
+        "Foreign Pending Infeasible Foreign Foreign"
+    );
+    assert_eq!(
+        state_sequence("1.34", "infeasible", &resources("70m", "128Mi")),
+        "Applied Foreign Foreign Pending Applied"
+    );
 }

@@ -26,7 +26,7 @@ async fn open(options: ConnectOptions, invocation: Invocation) -> Connection {
     Connection::open(options, Environment::default(), invocation).await.unwrap()
 }
 
-async fn answering(template: ResponseTemplate) -> MockServer {
+async fn mock_server(template: ResponseTemplate) -> MockServer {
     let server = MockServer::start().await;
     Mock::given(wiremock::matchers::any()).respond_with(template).mount(&server).await;
     server
@@ -40,7 +40,7 @@ fn pod() -> serde_json::Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web-0"}})
 }
 
-fn busy() -> ResponseTemplate {
+fn too_many_requests() -> ResponseTemplate {
     ResponseTemplate::new(429).set_body_json(json!({
         "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 429,
         "reason": "TooManyRequests", "message": "too busy"
@@ -49,7 +49,7 @@ fn busy() -> ResponseTemplate {
 
 #[tokio::test]
 async fn requests_carry_identity_and_audit_headers() {
-    let server = answering(ResponseTemplate::new(200).set_body_json(pod())).await;
+    let server = mock_server(ResponseTemplate::new(200).set_body_json(pod())).await;
     let invocation =
         Invocation { command: "kubectl kapr rollout".to_owned(), session: "first".to_owned(), hooks: Hooks::default() };
     let tls = TlsTerminator::start(*server.address()).await;
@@ -71,8 +71,8 @@ async fn requests_carry_identity_and_audit_headers() {
     pods(&connection.write).get("web-0").await.unwrap();
 
     let received = server.received_requests().await.unwrap();
-    let values = |at: usize, name: &str| -> Vec<String> {
-        received[at].headers.get_all(name).iter().map(|value| value.to_str().unwrap().to_owned()).collect()
+    let values = |index: usize, name: &str| -> Vec<String> {
+        received[index].headers.get_all(name).iter().map(|value| value.to_str().unwrap().to_owned()).collect()
     };
     assert_eq!(values(0, "user-agent"), [concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION"))]);
     assert_eq!(values(0, "kubectl-command"), ["kubectl kapr rollout"]);
@@ -88,10 +88,10 @@ async fn requests_carry_identity_and_audit_headers() {
 
 #[tokio::test]
 async fn a_write_is_not_retried() {
-    let server = answering(busy().insert_header("Retry-After", "86400")).await;
+    let server = mock_server(too_many_requests().insert_header("Retry-After", "86400")).await;
     let connection = open(options(&server.uri()), Invocation::default()).await;
-    let maps: Api<ConfigMap> = Api::namespaced(connection.write, "shop");
-    let error = maps.create(&PostParams::default(), &ConfigMap::default()).await.unwrap_err();
+    let config_maps: Api<ConfigMap> = Api::namespaced(connection.write, "shop");
+    let error = config_maps.create(&PostParams::default(), &ConfigMap::default()).await.unwrap_err();
     assert_eq!(explain(&error), "too busy");
     assert_eq!(server.received_requests().await.unwrap().len(), 1);
 }
@@ -99,7 +99,7 @@ async fn a_write_is_not_retried() {
 #[tokio::test]
 async fn a_read_is_retried_while_the_server_is_busy() {
     let server = MockServer::start().await;
-    Mock::given(method("GET")).respond_with(busy()).up_to_n_times(2).mount(&server).await;
+    Mock::given(method("GET")).respond_with(too_many_requests()).up_to_n_times(2).mount(&server).await;
     Mock::given(method("GET")).respond_with(ResponseTemplate::new(200).set_body_json(pod())).mount(&server).await;
     let connection = open(options(&server.uri()), Invocation::default()).await;
     pods(&connection.read).get("web-0").await.unwrap();
@@ -120,15 +120,15 @@ async fn a_403_right_after_a_restart_is_transient() {
         .mount(&server)
         .await;
     Mock::given(method("GET")).respond_with(ResponseTemplate::new(200).set_body_json(pod())).mount(&server).await;
-    let maps: Api<ConfigMap> = Api::namespaced(connection.write, "shop");
-    let error = maps.create(&PostParams::default(), &ConfigMap::default()).await.unwrap_err();
+    let config_maps: Api<ConfigMap> = Api::namespaced(connection.write, "shop");
+    let error = config_maps.create(&PostParams::default(), &ConfigMap::default()).await.unwrap_err();
     assert_eq!(request_error(&error).map(|error| !error.may_have_applied()), Some(true), "{error}");
     pods(&connection.read).get("web-0").await.unwrap();
 }
 
 #[tokio::test]
 async fn a_retry_past_the_deadline_returns_the_last_response() {
-    let server = answering(busy().insert_header("Retry-After", "86400")).await;
+    let server = mock_server(too_many_requests().insert_header("Retry-After", "86400")).await;
     let mut options = options(&server.uri());
     options.request_timeout = Some(Duration::from_secs(2));
     let connection = open(options, Invocation::default()).await;
@@ -139,7 +139,7 @@ async fn a_retry_past_the_deadline_returns_the_last_response() {
 
 #[tokio::test]
 async fn an_unresponsive_server_times_out() {
-    let server = answering(ResponseTemplate::new(200).set_delay(Duration::from_mins(1))).await;
+    let server = mock_server(ResponseTemplate::new(200).set_delay(Duration::from_mins(1))).await;
     let mut options = options(&server.uri());
     options.request_timeout = Some(Duration::from_millis(100));
     let connection = open(options, Invocation::default()).await;
@@ -155,7 +155,7 @@ async fn an_unresponsive_server_times_out() {
 }
 
 #[tokio::test]
-async fn a_body_that_stalls_meets_the_deadline_too() {
+async fn a_stalled_body_times_out() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let serving = tokio::spawn(async move {
@@ -196,7 +196,7 @@ async fn a_watch_outlives_the_deadline() {
     let events = format!("{}\n", json!({"type": "ADDED", "object": pod()}));
     let template =
         ResponseTemplate::new(200).set_body_raw(events, "application/json").set_delay(Duration::from_millis(300));
-    let server = answering(template).await;
+    let server = mock_server(template).await;
     let mut options = options(&server.uri());
     options.request_timeout = Some(Duration::from_millis(50));
     let connection = open(options, Invocation::default()).await;
@@ -214,7 +214,7 @@ async fn each_warning_is_reported_once() {
         .set_body_json(pod())
         .append_header("Warning", r#"299 - "unknown field \"x\"""#)
         .append_header("Warning", r#"299 - "v1 Old is deprecated", 299 - "and another""#);
-    let server = answering(template).await;
+    let server = mock_server(template).await;
     let warnings = Arc::new(Mutex::new(Vec::new()));
     let traced = Arc::new(Mutex::new(Vec::new()));
     let (warning_sink, trace) = (Arc::clone(&warnings), Arc::clone(&traced));
@@ -243,7 +243,7 @@ async fn an_html_response_is_reported_as_a_web_page() {
     let page = "<html><title>Please log in</title></html>".repeat(1000);
     for status in [200, 502] {
         let server =
-            answering(ResponseTemplate::new(status).set_body_raw(page.clone(), "text/html; charset=utf-8")).await;
+            mock_server(ResponseTemplate::new(status).set_body_raw(page.clone(), "text/html; charset=utf-8")).await;
         let connection = open(options(&server.uri()), Invocation::default()).await;
         let error = pods(&connection.read).list(&ListParams::default()).await.unwrap_err();
         let text = explain(&error);
@@ -256,7 +256,7 @@ async fn an_html_response_is_reported_as_a_web_page() {
 async fn clock_skew_comes_from_the_date_header() {
     let server_time = jiff::Timestamp::now() + jiff::SignedDuration::from_mins(5);
     let date = jiff::fmt::rfc2822::DateTimePrinter::new().timestamp_to_rfc9110_string(&server_time).unwrap();
-    let server = answering(ResponseTemplate::new(200).set_body_json(pod()).insert_header("Date", date)).await;
+    let server = mock_server(ResponseTemplate::new(200).set_body_json(pod()).insert_header("Date", date)).await;
     let connection = open(options(&server.uri()), Invocation::default()).await;
     assert_eq!(connection.clock_skew(), None);
     pods(&connection.read).get("web-0").await.unwrap();
@@ -264,15 +264,19 @@ async fn clock_skew_comes_from_the_date_header() {
     assert!((skew - jiff::SignedDuration::from_mins(5)).abs() < jiff::SignedDuration::from_secs(3), "{skew}");
 }
 
-fn kubeconfig(dir: &std::path::Path, tls: &TlsTerminator, user: &serde_json::Value) -> std::path::PathBuf {
-    config(
+fn write_tls_kubeconfig(dir: &std::path::Path, tls: &TlsTerminator, user: &serde_json::Value) -> std::path::PathBuf {
+    write_kubeconfig(
         dir,
         &json!({"server": format!("https://{}", tls.address), "certificate-authority-data": tls.authority.data()}),
         user,
     )
 }
 
-fn config(dir: &std::path::Path, cluster: &serde_json::Value, user: &serde_json::Value) -> std::path::PathBuf {
+fn write_kubeconfig(
+    dir: &std::path::Path,
+    cluster: &serde_json::Value,
+    user: &serde_json::Value,
+) -> std::path::PathBuf {
     let file = dir.join("config");
     let text = json!({
         "apiVersion": "v1", "kind": "Config", "current-context": "c",
@@ -284,7 +288,7 @@ fn config(dir: &std::path::Path, cluster: &serde_json::Value, user: &serde_json:
     file
 }
 
-async fn only_token(token: &str) -> (MockServer, TlsTerminator) {
+async fn server_accepting(token: &str) -> (MockServer, TlsTerminator) {
     let server = MockServer::start().await;
     Mock::given(header("authorization", format!("Bearer {token}").as_str()))
         .respond_with(ResponseTemplate::new(200).set_body_json(pod()))
@@ -303,22 +307,22 @@ async fn only_token(token: &str) -> (MockServer, TlsTerminator) {
 #[tokio::test]
 async fn a_401_refreshes_the_credentials() {
     let dir = tempfile::tempdir().unwrap();
-    let (server, tls) = only_token("new").await;
-    let file = kubeconfig(dir.path(), &tls, &json!({"token": "old"}));
+    let (server, tls) = server_accepting("new").await;
+    let file = write_tls_kubeconfig(dir.path(), &tls, &json!({"token": "old"}));
     let options = ConnectOptions { kubeconfig: Some(file), ..ConnectOptions::default() };
     let connection = open(options, Invocation::default()).await;
     // Simulate a new login in another terminal.
-    kubeconfig(dir.path(), &tls, &json!({"token": "new"}));
+    write_tls_kubeconfig(dir.path(), &tls, &json!({"token": "new"}));
     pods(&connection.write).get("web-0").await.unwrap();
     pods(&connection.read).get("web-0").await.unwrap();
     assert_eq!(server.received_requests().await.unwrap().len(), 3);
 }
 
 #[tokio::test]
-async fn credentials_that_stay_wrong_are_renewed_once() {
+async fn rejected_credentials_are_refreshed_only_once() {
     let dir = tempfile::tempdir().unwrap();
-    let (server, tls) = only_token("never").await;
-    let file = kubeconfig(dir.path(), &tls, &json!({"token": "old"}));
+    let (server, tls) = server_accepting("never").await;
+    let file = write_tls_kubeconfig(dir.path(), &tls, &json!({"token": "old"}));
     let options = ConnectOptions { kubeconfig: Some(file), ..ConnectOptions::default() };
     let connection = open(options, Invocation::default()).await;
     for _ in 0..3 {
@@ -331,11 +335,11 @@ async fn credentials_that_stay_wrong_are_renewed_once() {
 #[tokio::test]
 async fn a_refresh_rejects_a_changed_server() {
     let dir = tempfile::tempdir().unwrap();
-    let (_server, tls) = only_token("new").await;
-    let file = kubeconfig(dir.path(), &tls, &json!({"token": "old"}));
+    let (_server, tls) = server_accepting("new").await;
+    let file = write_tls_kubeconfig(dir.path(), &tls, &json!({"token": "old"}));
     let options = ConnectOptions { kubeconfig: Some(file), ..ConnectOptions::default() };
     let connection = open(options, Invocation::default()).await;
-    config(dir.path(), &json!({"server": "https://other:6443"}), &json!({"token": "new"}));
+    write_kubeconfig(dir.path(), &json!({"server": "https://other:6443"}), &json!({"token": "new"}));
     let error = connection.reconnect().await.unwrap_err();
     assert!(matches!(error, ConnectError::ServerChanged { .. }));
     let error = pods(&connection.write).get("web-0").await.unwrap_err();
@@ -343,18 +347,18 @@ async fn a_refresh_rejects_a_changed_server() {
 }
 
 /// Connects with `script` as the credential plugin.
-async fn by_plugin(dir: &std::path::Path, tls: &TlsTerminator, script: &str) -> Connection {
+async fn connect_with_plugin(dir: &std::path::Path, tls: &TlsTerminator, script: &str) -> Connection {
     let user = json!({"exec": {
         "apiVersion": "client.authentication.k8s.io/v1", "command": "sh", "args": ["-c", script],
     }});
-    let kubeconfig = Some(kubeconfig(dir, tls, &user));
+    let kubeconfig = Some(write_tls_kubeconfig(dir, tls, &user));
     open(ConnectOptions { kubeconfig, ..ConnectOptions::default() }, Invocation::default()).await
 }
 
 #[tokio::test]
-async fn a_credential_plugin_runs_once_and_again_after_a_401_or_at_the_end() {
+async fn a_credential_plugin_reruns_only_after_a_401_or_expiry() {
     let dir = tempfile::tempdir().unwrap();
-    let (server, tls) = only_token("t3").await;
+    let (server, tls) = server_accepting("t3").await;
     let count = dir.path().join("count");
     // The first token is expired, the second is rejected and the third is valid.
     let script = format!(
@@ -364,7 +368,7 @@ async fn a_credential_plugin_runs_once_and_again_after_a_401_or_at_the_end() {
         echo "{{\"status\": {{\"token\": \"t$n\", \"expirationTimestamp\": $end}}}}""#,
         count = count.display(),
     );
-    let connection = by_plugin(dir.path(), &tls, &script).await;
+    let connection = connect_with_plugin(dir.path(), &tls, &script).await;
     let runs = || std::fs::read_to_string(&count).unwrap().lines().count();
     assert_eq!(runs(), 1);
     for _ in 0..3 {
@@ -376,24 +380,24 @@ async fn a_credential_plugin_runs_once_and_again_after_a_401_or_at_the_end() {
 }
 
 #[tokio::test]
-async fn a_session_shorter_than_a_minute_is_used_to_its_end() {
+async fn a_token_valid_for_under_a_minute_is_used_until_it_expires() {
     let dir = tempfile::tempdir().unwrap();
-    let (_server, tls) = only_token("t1").await;
+    let (_server, tls) = server_accepting("t1").await;
     let count = dir.path().join("count");
-    let end = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(50);
+    let expiry = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(50);
     let script = format!(
         r#"echo run >> {count}
-        echo "{{\"status\": {{\"token\": \"t$(wc -l < {count} | tr -d ' ')\", \"expirationTimestamp\": \"{end}\"}}}}""#,
+        echo "{{\"status\": {{\"token\": \"t$(wc -l < {count} | tr -d ' ')\", \"expirationTimestamp\": \"{expiry}\"}}}}""#,
         count = count.display(),
     );
-    let connection = by_plugin(dir.path(), &tls, &script).await;
+    let connection = connect_with_plugin(dir.path(), &tls, &script).await;
     pods(&connection.write).get("web-0").await.unwrap();
     assert_eq!(std::fs::read_to_string(&count).unwrap().lines().count(), 1);
 }
 
 #[tokio::test]
 async fn a_given_client_is_wrapped_but_not_rebuilt() {
-    let server = answering(ResponseTemplate::new(200).set_body_json(pod())).await;
+    let server = mock_server(ResponseTemplate::new(200).set_body_json(pod())).await;
     let client = kube::Client::try_from(kube::Config::new(server.uri().parse().unwrap())).unwrap();
     let connection = Connection::from_client(client, "shop");
     pods(&connection.read).get("web-0").await.unwrap();

@@ -6,7 +6,7 @@ use kapr::source::{document, set};
 use proptest::prelude::*;
 
 /// A valid text with a few random edits.
-fn damaged(texts: &'static [&'static str]) -> impl Strategy<Value = String> {
+fn mutated(texts: &'static [&'static str]) -> impl Strategy<Value = String> {
     let change = (
         any::<prop::sample::Index>(),
         0usize..8,
@@ -16,10 +16,10 @@ fn damaged(texts: &'static [&'static str]) -> impl Strategy<Value = String> {
     (prop::sample::select(texts), changes).prop_map(|(text, changes)| {
         let mut text = text.to_owned();
         for (at, length, replacement) in changes {
-            let places = text.char_indices().map(|(at, _)| at).chain([text.len()]).collect::<Vec<_>>();
-            let start = at.index(places.len());
-            let end = (start + length).min(places.len() - 1);
-            text.replace_range(places[start]..places[end], &replacement);
+            let offsets = text.char_indices().map(|(at, _)| at).chain([text.len()]).collect::<Vec<_>>();
+            let start = at.index(offsets.len());
+            let end = (start + length).min(offsets.len() - 1);
+            text.replace_range(offsets[start]..offsets[end], &replacement);
         }
         text
     })
@@ -43,7 +43,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn quantities(text in damaged(QUANTITIES)) {
+    fn quantities(text in mutated(QUANTITIES)) {
         // A parsed value must round-trip through its display form.
         if let Ok(cpu) = Millicores::parse(&text) {
             prop_assert_eq!(Millicores::parse(&cpu.to_string()).unwrap(), cpu);
@@ -54,29 +54,29 @@ proptest! {
     }
 
     #[test]
-    fn sets(text in damaged(SETS)) {
+    fn sets(text in mutated(SETS)) {
         match set::parse(&text) {
             Ok((container, values)) => {
-                let again = set::parse(&format!("{container}={values}")).unwrap();
-                prop_assert_eq!(again, (container, values));
+                let reparsed = set::parse(&format!("{container}={values}")).unwrap();
+                prop_assert_eq!(reparsed, (container, values));
             }
             Err(error) => prop_assert!(!error.to_string().chars().any(char::is_control), "{error}"),
         }
     }
 
     #[test]
-    fn steps(text in damaged(STEPS)) {
+    fn steps(text in mutated(STEPS)) {
         if let Ok(steps) = text.parse::<Steps>() {
             prop_assert_eq!(steps.to_string().parse::<Steps>().unwrap(), steps);
         }
     }
 
     #[test]
-    fn files(text in damaged(FILES)) {
+    fn files(text in mutated(FILES)) {
         match document::read("file.yaml", &text, "shop") {
-            Ok(wanted) => {
-                for one in wanted.recommendations {
-                    prop_assert!(!one.recommendation.containers().is_empty());
+            Ok(parsed) => {
+                for loaded in parsed.recommendations {
+                    prop_assert!(!loaded.recommendation.containers().is_empty());
                 }
             }
             Err(diagnostic) => {
@@ -87,7 +87,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_of_any_kind(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let text = String::from_utf8_lossy(&bytes);
         let _ = (Millicores::parse(&text), Bytes::parse(&text), set::parse(&text), text.parse::<Steps>());
         let _ = document::read("file.yaml", &text, "shop");

@@ -28,11 +28,11 @@ fn pages() -> Vec<(PathBuf, String)> {
 
 #[test]
 fn documents_name_commands_that_exist() {
-    let (tree, invocation) = (command(), Regex::new("kubectl kapr ([a-z]+)").unwrap());
+    let (cli, invocation) = (command(), Regex::new("kubectl kapr ([a-z]+)").unwrap());
     let mut unknown = Vec::new();
     for (page, text) in pages() {
-        let missing = invocation.captures_iter(&text).filter(|found| tree.find_subcommand(&found[1]).is_none());
-        unknown.extend(missing.map(|found| format!("{}: {}", page.display(), &found[0])));
+        let missing = invocation.captures_iter(&text).filter(|captures| cli.find_subcommand(&captures[1]).is_none());
+        unknown.extend(missing.map(|captures| format!("{}: {}", page.display(), &captures[0])));
     }
     assert!(unknown.is_empty(), "no such command:\n{}", unknown.join("\n"));
 }
@@ -51,10 +51,10 @@ fn relative_links_resolve() {
     let link = Regex::new(r"\]\(([^:)#\s]*)(?:#([^)]+))?\)").unwrap();
     let mut broken = Vec::new();
     for (page, text) in pages() {
-        for found in link.captures_iter(&text) {
-            let target = if found[1].is_empty() { page.clone() } else { page.with_file_name(&found[1]) };
-            if !target.exists() || found.get(2).is_some_and(|anchor| !has_anchor(&target, anchor.as_str())) {
-                broken.push(format!("{}: {}", page.display(), &found[0]));
+        for captures in link.captures_iter(&text) {
+            let target = if captures[1].is_empty() { page.clone() } else { page.with_file_name(&captures[1]) };
+            if !target.exists() || captures.get(2).is_some_and(|anchor| !has_anchor(&target, anchor.as_str())) {
+                broken.push(format!("{}: {}", page.display(), &captures[0]));
             }
         }
     }

@@ -15,8 +15,7 @@ fn restarts_by_uid(ns: &TestNamespace) -> Vec<(String, u64)> {
     ns.pods("web").iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
 }
 
-/// The same manifest with another request and another image.
-fn changed(manifest: &Value, cpu: &str, image: &str) -> Value {
+fn with_cpu_and_image(manifest: &Value, cpu: &str, image: &str) -> Value {
     let mut manifest = manifest.clone();
     let app = &mut manifest["spec"]["template"]["spec"]["containers"][0];
     (app["resources"]["requests"]["cpu"], app["image"]) = (cpu.into(), image.into());
@@ -30,7 +29,7 @@ struct Workload<'a> {
 }
 
 impl Workload<'_> {
-    /// The template has this value, the workload is released, and `kubectl rollout status` succeeds.
+    /// Asserts that the template has this CPU request, the workload is released, and `kubectl rollout status` succeeds.
     #[track_caller]
     fn assert_settled(&self, cpu: &str) {
         let live = self.ns.get(&[&self.name]);
@@ -42,7 +41,7 @@ impl Workload<'_> {
         self.ns.rolled_out(&self.name);
     }
 
-    fn sets(&self) -> usize {
+    fn replica_set_count(&self) -> usize {
         self.ns.get(&["replicasets"])["items"].as_array().unwrap().len()
     }
 }
@@ -65,7 +64,7 @@ fn a_template_is_adopted_and_rolled_back(
     assert_eq!(output.result()["outcome"], "Persisted");
     web.assert_settled("25m");
     // Applying a manifest with the same value changes nothing.
-    ns.apply(&changed(&manifest, "25m", "kapr.test/busybox:1"));
+    ns.apply(&with_cpu_and_image(&manifest, "25m", "kapr.test/busybox:1"));
     web.assert_settled("25m");
     assert_eq!(restarts_by_uid(&ns), before);
     ns.assert_all_at("web", "requests.cpu", "25m");
@@ -75,14 +74,14 @@ fn a_template_is_adopted_and_rolled_back(
     web.assert_settled(CPU);
     assert_eq!(restarts_by_uid(&ns), before);
     ns.assert_all_at("web", "requests.cpu", CPU);
-    assert!(web.sets() <= 1);
+    assert!(web.replica_set_count() <= 1);
 
-    // With --persist=adopt. Later pod replacements and rollouts work normally.
+    // After --persist=adopt, pod replacements and later rollouts work normally.
     ns.rollout(&web.name, SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
     assert_eq!(restarts_by_uid(&ns), before);
-    let gone = ns.pods("web").remove(0);
-    ns.kubectl(&["delete", "pod", &gone.name, "--wait=false"]);
-    wait_for("its end", || ns.pods("web").iter().all(|pod| pod.uid != gone.uid).then_some(()));
+    let deleted = ns.pods("web").remove(0);
+    ns.kubectl(&["delete", "pod", &deleted.name, "--wait=false"]);
+    wait_for("its end", || ns.pods("web").iter().all(|pod| pod.uid != deleted.uid).then_some(()));
     ns.ready_pods("web", pods);
     ns.assert_all_at("web", "requests.cpu", "25m");
     ns.kubectl(&["set", "image", &web.name, "app=kapr.test/busybox:2"]);
@@ -104,10 +103,10 @@ fn a_later_apply_may_change_the_strategy(
     let manifest = workload(kind, "web", 1, vec![container("app")]);
     ns.start(&manifest, 1);
     ns.rollout(&format!("{}/web", kind.to_lowercase()), SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
-    let mut manifest = changed(&manifest, "25m", "kapr.test/busybox:1");
+    let mut manifest = with_cpu_and_image(&manifest, "25m", "kapr.test/busybox:1");
     let rolling = if kind == "DaemonSet" { json!({"maxUnavailable": 2}) } else { json!({"partition": 1}) };
     manifest["spec"]["updateStrategy"] = json!({"rollingUpdate": rolling});
-    // Fails on a conflict.
+    // Server-side apply would fail with a conflict if kapr still owned the update strategy.
     ns.send(&["apply", "--server-side"], &manifest);
 }
 
@@ -117,7 +116,7 @@ fn a_later_apply_may_change_the_strategy(
 fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "twin");
     let manifest = deployment("web", 2);
-    ns.start(&changed(&manifest, "25m", "kapr.test/busybox:1"), 2);
+    ns.start(&with_cpu_and_image(&manifest, "25m", "kapr.test/busybox:1"), 2);
     ns.apply(&manifest);
     ns.rolled_out("deployment/web");
     ns.ready_pods("web", 2);
@@ -125,10 +124,10 @@ fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38,
     ns.rollout("web", SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
     let web = Workload { ns: &ns, name: "deployment/web".to_owned() };
     web.assert_settled("25m");
-    assert_eq!((restarts_by_uid(&ns), web.sets()), (before, 1));
+    assert_eq!((restarts_by_uid(&ns), web.replica_set_count()), (before, 1));
 }
 
-/// Pods that the old template creates during the hold are resized too.
+/// Pods created from the old template during the hold are resized too.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_34)] version: Version) {
@@ -141,13 +140,13 @@ fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_34)] version: Versio
     held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
     ns.kubectl(&["scale", "deployment/web", "--replicas=3"]);
     ns.ready_pods("web", 3);
-    let mut delivered = changed(&manifest, "25m", "kapr.test/busybox:1");
+    let mut delivered = with_cpu_and_image(&manifest, "25m", "kapr.test/busybox:1");
     delivered["spec"].as_object_mut().unwrap().remove("replicas");
     ns.send(&["apply", "--server-side", "--force-conflicts"], &delivered);
     assert_eq!(held.wait().expect(0).result()["outcome"], "Persisted");
     let web = Workload { ns: &ns, name: "deployment/web".to_owned() };
     web.assert_settled("25m");
-    assert_eq!(web.sets(), 1);
+    assert_eq!(web.replica_set_count(), 1);
     let after = restarts_by_uid(&ns);
     assert!(after.len() == 3 && before.iter().all(|entry| after.contains(entry)), "{before:?} {after:?}");
     ns.assert_all_at("web", "requests.cpu", "25m");
@@ -179,7 +178,7 @@ fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
     let before = restarts_by_uid(&ns);
     let mut held = adopt(&["--hold"]);
     held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
-    ns.apply(&changed(&manifest, "25m", "kapr.test/busybox:2"));
+    ns.apply(&with_cpu_and_image(&manifest, "25m", "kapr.test/busybox:2"));
     let output = held.wait().expect(0);
     assert!(output.stdout.contains("a normal rollout replaces the pods"), "{output:?}");
     web.assert_settled("25m");

@@ -1,5 +1,5 @@
-//! Adoption with the real Argo CD, Flux and Helm: no pod is replaced, whereas the same commit without kapr replaces
-//! all.
+//! Adoption with the real Argo CD, Flux and Helm. No pod is replaced, whereas the same change without kapr replaces
+//! every pod.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -22,7 +22,8 @@ struct Repository {
     path: PathBuf,
 }
 
-fn names() -> impl Iterator<Item = (String, String, usize)> {
+/// `KIND/NAME`, the name and the pod count of each workload.
+fn workload_names() -> impl Iterator<Item = (String, String, usize)> {
     KINDS.into_iter().map(|(kind, pods)| {
         let name = format!("web-{}", kind.to_lowercase());
         (format!("{}/{name}", kind.to_lowercase()), name, pods)
@@ -35,7 +36,7 @@ impl Repository {
         // The application is named after the folder.
         let path = folder.path().join(&ns.namespace);
         std::fs::create_dir(&path).unwrap();
-        for ((_, name, pods), (kind, _)) in names().zip(KINDS) {
+        for ((_, name, pods), (kind, _)) in workload_names().zip(KINDS) {
             let mut manifest = workload(kind, &name, pods, vec![container("app")]);
             manifest["metadata"]["namespace"] = ns.namespace.as_str().into();
             std::fs::write(path.join(format!("{name}.yaml")), kapr::manifest::export::yaml(&manifest)).unwrap();
@@ -72,7 +73,7 @@ impl Repository {
 
     /// Edits every manifest without kapr, and commits.
     fn set_cpu(&self, from: &str, to: &str) {
-        for (_, name, _) in names() {
+        for (_, name, _) in workload_names() {
             let file = self.path.join(format!("{name}.yaml"));
             let text = std::fs::read_to_string(&file).unwrap();
             std::fs::write(file, text.replace(&format!("cpu: {from}"), &format!("cpu: {to}"))).unwrap();
@@ -82,12 +83,12 @@ impl Repository {
 }
 
 fn restarts_by_uid(ns: &TestNamespace) -> Vec<(String, u64)> {
-    let pods = names().flat_map(|(_, name, pods)| ns.ready_pods(&name, pods));
+    let pods = workload_names().flat_map(|(_, name, pods)| ns.ready_pods(&name, pods));
     pods.map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
 }
 
 fn assert_cpu(ns: &TestNamespace, cpu: &str) {
-    for (workload, name, _) in names() {
+    for (workload, name, _) in workload_names() {
         let live = ns.get(&[&workload])["spec"]["template"]["spec"]["containers"][0].clone();
         assert_eq!(live["resources"]["requests"]["cpu"], cpu, "{workload}");
         ns.rolled_out(&workload);
@@ -97,13 +98,13 @@ fn assert_cpu(ns: &TestNamespace, cpu: &str) {
 
 /// Resizes every workload without persisting the values.
 fn validate(ns: &TestNamespace) {
-    for (workload, ..) in names() {
+    for (workload, ..) in workload_names() {
         ns.rollout(&workload, SET, &AT_ONCE).expect(0);
     }
 }
 
 fn adopt(ns: &TestNamespace, command: &[&str]) {
-    let workloads = names().map(|(workload, ..)| workload).collect::<Vec<_>>();
+    let workloads = workload_names().map(|(workload, ..)| workload).collect::<Vec<_>>();
     let workloads = workloads.iter().map(String::as_str).collect::<Vec<_>>();
     ns.spawn(&[&["adopt"], &workloads[..], &["--yes", "--"], command].concat()).wait().expect(0);
 }
@@ -123,8 +124,8 @@ fn is_synced(ns: &TestNamespace, tool: &str, commit: &str) -> bool {
     }
     let status = get("kustomization", "flux-system")["status"].clone();
     let ready = status["conditions"].as_array().into_iter().flatten().find(|condition| condition["type"] == "Ready");
-    let has_it = status["lastAppliedRevision"].as_str().is_some_and(|revision| revision.ends_with(commit));
-    has_it && ready.is_some_and(|ready| ready["status"] == "True")
+    let is_applied = status["lastAppliedRevision"].as_str().is_some_and(|revision| revision.ends_with(commit));
+    is_applied && ready.is_some_and(|ready| ready["status"] == "True")
 }
 
 #[rstest]
@@ -170,9 +171,9 @@ fn sync_replaces_no_pod(version: Version, tool: &str) {
     assert_cpu(&ns, "25m");
 
     // Roll back the pods first, then git.
-    for (workload, ..) in names() {
-        let undone = ns.spawn(&["rollback", &workload, "--yes"]).wait().expect(0);
-        assert!(undone.stderr.contains("revert the change in git"), "{undone:?}");
+    for (workload, ..) in workload_names() {
+        let rollback = ns.spawn(&["rollback", &workload, "--yes"]).wait().expect(0);
+        assert!(rollback.stderr.contains("revert the change in git"), "{rollback:?}");
     }
     repository.set_cpu("25m", CPU);
     adopt(&ns, &[&script, "deliver", path, "--dir", ns.dir()]);
@@ -180,7 +181,7 @@ fn sync_replaces_no_pod(version: Version, tool: &str) {
     assert_eq!(restarts_by_uid(&ns), before);
     assert_cpu(&ns, CPU);
 
-    // Without kapr.
+    // Without kapr, the sync replaces every pod.
     repository.set_cpu(CPU, "30m");
     deliver();
     wait_for_sync("the sync of other values");
@@ -199,7 +200,7 @@ fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_37)] version: Version) 
     let chart = tempfile::tempdir().unwrap();
     std::fs::create_dir(chart.path().join("templates")).unwrap();
     std::fs::write(chart.path().join("Chart.yaml"), "apiVersion: v2\nname: shop\nversion: 0.1.0\n").unwrap();
-    for ((_, name, pods), (kind, _)) in names().zip(KINDS) {
+    for ((_, name, pods), (kind, _)) in workload_names().zip(KINDS) {
         let manifest = workload(kind, &name, pods, vec![container("app")]).to_string();
         let manifest = manifest.replace(&format!("\"{CPU}\""), "\"{{ .Values.cpu }}\"");
         std::fs::write(chart.path().join("templates").join(format!("{name}.yaml")), manifest).unwrap();

@@ -14,16 +14,16 @@ use super::workloads::{deployment, script, workload};
 use super::{Running, TestNamespace, wait_for};
 use crate::metrics::by_url;
 
-/// W = 30 s. The node refreshes its counters every second, so a lag of 3 s is enough.
-const WINDOW: [&str; 3] = ["--analyze=cpu-throttling", "--lookback=30s", "--collection-lag=3s"];
+/// The node refreshes its counters every second, so a collection lag of 3 s is enough.
+const ANALYSIS_FLAGS: [&str; 3] = ["--analyze=cpu-throttling", "--lookback=30s", "--collection-lag=3s"];
 
-/// W, and W + H: the settle time without the scrape interval.
-const LOOKBACK: i32 = 30;
-const GATE: u32 = 33;
+const LOOKBACK_SECONDS: i32 = 30;
+/// The lookback plus the collection lag. The settle gate also adds the scrape interval.
+const SETTLE_SECONDS: u32 = 33;
 
 /// Pods with this CPU limit that work in bursts of about 36 ms, five times a second. A limit of 20m throttles nearly
 /// every period, even on a contended node; 400m never does.
-fn busy(pods: usize, limit: &str) -> Value {
+fn busy_deployment(pods: usize, limit: &str) -> Value {
     let work = "while :; do i=0; while [ $i -lt 6000 ]; do i=$((i+1)); done; usleep 150000; done";
     let mut app = script("app", work);
     app["resources"] = json!({"requests": {"cpu": "10m", "memory": "8Mi"}, "limits": {"cpu": limit, "memory": "16Mi"}});
@@ -32,30 +32,30 @@ fn busy(pods: usize, limit: &str) -> Value {
 
 /// Starts a workload and waits until Prometheus has `seconds` of data for each container. An overloaded node misses
 /// scrapes.
-fn start(place: &TestNamespace, manifest: &Value, pods: usize, seconds: u32) {
-    place.start(manifest, pods);
-    let prometheus = by_url(&place.prometheus(), |_| {});
-    let asked = format!(
+fn start(ns: &TestNamespace, manifest: &Value, pods: usize, seconds: u32) {
+    ns.start(manifest, pods);
+    let prometheus = by_url(&ns.prometheus(), |_| {});
+    let query = format!(
         "container_cpu_usage_seconds_total{{namespace=\"{}\",pod=~\"web-.*\",container=\"app\"}}[10m]",
-        place.namespace
+        ns.namespace
     );
     let runtime = tokio::runtime::Runtime::new().unwrap();
     wait_for("counters of the pods", || {
         let now = Timestamp::now();
-        let answer = runtime.block_on(prometheus.instant_query(&asked, now)).ok()?;
-        let known = answer.series.iter().filter(|series| {
+        let response = runtime.block_on(prometheus.instant_query(&query, now)).ok()?;
+        let complete = response.series.iter().filter(|series| {
             series.trace.samples >= 3 && now.duration_since(series.trace.first.at).as_secs() >= seconds.into()
         });
-        (known.count() == pods).then_some(())
+        (complete.count() == pods).then_some(())
     });
 }
 
-fn analyze(place: &TestNamespace, set: &str, more: &[&str]) -> Running {
-    let url = format!("--prometheus-url={}", place.prometheus());
-    place.spawn_rollout("web", set, &[&WINDOW[..], &[&url], more].concat())
+fn analyze(ns: &TestNamespace, set: &str, extra_args: &[&str]) -> Running {
+    let url = format!("--prometheus-url={}", ns.prometheus());
+    ns.spawn_rollout("web", set, &[&ANALYSIS_FLAGS[..], &[&url], extra_args].concat())
 }
 
-fn looks(events: &[Value]) -> Vec<Value> {
+fn measurements_in(events: &[Value]) -> Vec<Value> {
     events.iter().filter(|event| event["kind"] == "Looked").map(|event| event["look"].clone()).collect()
 }
 
@@ -68,7 +68,7 @@ fn time(value: &Value) -> Timestamp {
 }
 
 /// Seconds from one event to another.
-fn between(from: Timestamp, to: Timestamp) -> f64 {
+fn seconds_between(from: Timestamp, to: Timestamp) -> f64 {
     to.duration_since(from).as_secs_f64()
 }
 
@@ -79,14 +79,14 @@ fn number(value: &Value) -> f64 {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "lowered");
-    start(&place, &busy(3, "400m"), 3, GATE + 5);
-    let ran = analyze(&place, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(3);
-    let looks = looks(&ran.events());
-    assert_eq!(verdicts(&looks), ["Fail", "Fail"], "{looks:#?}");
-    let at = looks.iter().map(|measurement| time(&measurement["at"])).collect::<Vec<_>>();
-    assert!(at[1].duration_since(at[0]).as_secs() >= i64::from(LOOKBACK), "disjoint: {at:?}");
-    for measurement in &looks {
+    let ns = TestNamespace::open(version, "lowered");
+    start(&ns, &busy_deployment(3, "400m"), 3, SETTLE_SECONDS + 5);
+    let output = analyze(&ns, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(3);
+    let measurements = measurements_in(&output.events());
+    assert_eq!(verdicts(&measurements), ["Fail", "Fail"], "{measurements:#?}");
+    let at = measurements.iter().map(|measurement| time(&measurement["at"])).collect::<Vec<_>>();
+    assert!(at[1].duration_since(at[0]).as_secs() >= i64::from(LOOKBACK_SECONDS), "disjoint: {at:?}");
+    for measurement in &measurements {
         assert_eq!(
             (&measurement["canary"]["pods"], &measurement["control"]["pods"]),
             (&json!(1), &json!(2)),
@@ -97,22 +97,22 @@ fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) 
         assert!(number(&measurement["canary"]["past"]) < 0.1, "the past was measured: {measurement:#}");
         assert_eq!(measurement["threshold"], json!(0.25), "{measurement}");
     }
-    let result = ran.result();
+    let result = output.result();
     assert_eq!((&result["outcome"], &result["cause"]["reason"]), (&json!("RolledBack"), &json!("Analysis")));
-    place.assert_all_at("web", "limits.cpu", "400m");
+    ns.assert_all_at("web", "limits.cpu", "400m");
     // One pod was resized and rolled back.
-    let touched = place.pods("web").iter().filter(|pod| pod.json["metadata"]["generation"] == 3).count();
-    assert_eq!(touched, 1);
-    assert_eq!(place.holder("web"), None);
-    is_in_the_record(&place, &at);
+    let resized = ns.pods("web").iter().filter(|pod| pod.json["metadata"]["generation"] == 3).count();
+    assert_eq!(resized, 1);
+    assert_eq!(ns.holder("web"), None);
+    assert_failure_recorded(&ns, &at);
     // The denied revision is refused.
-    let again = analyze(&place, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(7);
-    assert!(again.stderr.contains("denied"), "{}", again.stderr);
+    let rerun = analyze(&ns, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(7);
+    assert!(rerun.stderr.contains("denied"), "{}", rerun.stderr);
 }
 
 /// Checks a failure's samples, query, times and threshold in the record and in `history`.
-fn is_in_the_record(place: &TestNamespace, at: &[Timestamp]) {
-    let record = place.record("deployment-web");
+fn assert_failure_recorded(ns: &TestNamespace, at: &[Timestamp]) {
+    let record = ns.record("deployment-web");
     assert_eq!(record.compacted.denied.len(), 1);
     let run = record.run.as_ref().unwrap();
     let kapr::core::journal::Stage::Ended { outcome: RunOutcome::RolledBack { cause }, .. } = &run.stage else {
@@ -121,175 +121,194 @@ fn is_in_the_record(place: &TestNamespace, at: &[Timestamp]) {
     let Cause::Analysis { evaluator, message, query, seen } = cause else { panic!("{cause:?}") };
     assert_eq!((evaluator.as_str(), &seen[..]), ("cpu-throttling", at));
     assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("(cutoff 0.25)"), "{message}");
-    let selector = format!("namespace=\"{}\"", place.namespace);
+    let selector = format!("namespace=\"{}\"", ns.namespace);
     assert!(query.contains(&selector) && query.ends_with("[30s]"), "{query}");
 
-    let history = place.kapr(&["history", "deploy/web", "--run=1", "-o=json"]).expect(0);
+    let history = ns.kapr(&["history", "deploy/web", "--run=1", "-o=json"]).expect(0);
     let history: Value = serde_json::from_str(&history.stdout).unwrap();
-    let kept = &history["runs"][0]["steps"][0]["looks"];
-    assert_eq!(verdicts(kept.as_array().unwrap()), ["Fail", "Fail"]);
-    let pod = &kept[0]["pods"][0];
+    let recorded = &history["runs"][0]["steps"][0]["looks"];
+    assert_eq!(verdicts(recorded.as_array().unwrap()), ["Fail", "Fail"]);
+    let pod = &recorded[0]["pods"][0];
     assert!(number(&pod["value"]) > 0.3 && pod["whole"].as_u64() >= Some(100), "{pod}");
-    let text = place.kapr(&["history", "deploy/web", "--run=1"]).expect(0).stdout;
+    let text = ns.kapr(&["history", "deploy/web", "--run=1"]).expect(0).stdout;
     assert!(text.contains("cpu-throttling") && text.contains("yes, by this run"), "{text}");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_raised_limit_passes(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "raised");
-    start(&place, &busy(2, "20m"), 2, GATE + 5);
-    let ran = analyze(&place, "app=limits.cpu=400m", &["--steps=1"]).wait().expect(0);
-    let looks = looks(&ran.events());
-    assert_eq!(verdicts(&looks), ["Pass"], "{looks:#?}");
-    assert!(number(&looks[0]["canary"]["mean"]) < 0.1 && number(&looks[0]["canary"]["past"]) > 0.4, "{looks:#?}");
-    assert_eq!(place.count_at("web", "limits.cpu", "400m"), 1);
+    let ns = TestNamespace::open(version, "raised");
+    start(&ns, &busy_deployment(2, "20m"), 2, SETTLE_SECONDS + 5);
+    let output = analyze(&ns, "app=limits.cpu=400m", &["--steps=1"]).wait().expect(0);
+    let measurements = measurements_in(&output.events());
+    assert_eq!(verdicts(&measurements), ["Pass"], "{measurements:#?}");
+    assert!(
+        number(&measurements[0]["canary"]["mean"]) < 0.1 && number(&measurements[0]["canary"]["past"]) > 0.4,
+        "{measurements:#?}"
+    );
+    assert_eq!(ns.count_at("web", "limits.cpu", "400m"), 1);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_already_throttled_workload_that_stays_the_same_passes(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "before");
-    // Always far above the threshold, and the change is harmless.
-    start(&place, &busy(4, "20m"), 4, GATE + 5);
-    let ran = analyze(&place, "app=limits.memory=20Mi", &["--steps=2,100%"]).wait().expect(0);
-    let looks = looks(&ran.events());
-    // With and without a control group. Brief node contention may make a measurement inconclusive, but none may fail.
-    let found = verdicts(&looks);
-    assert!(!found.contains(&"Fail") && found.last() == Some(&"Pass"), "{looks:#?}");
-    assert!(number(&looks[0]["canary"]["mean"]) > 0.25, "{looks:#?}");
+    let ns = TestNamespace::open(version, "before");
+    // Throttling is far above the threshold both before and after this harmless change.
+    start(&ns, &busy_deployment(4, "20m"), 4, SETTLE_SECONDS + 5);
+    let output = analyze(&ns, "app=limits.memory=20Mi", &["--steps=2,100%"]).wait().expect(0);
+    let measurements = measurements_in(&output.events());
+    // Only the first step has a control group. Node contention may make a measurement inconclusive, but none may fail.
+    let actual = verdicts(&measurements);
+    assert!(!actual.contains(&"Fail") && actual.last() == Some(&"Pass"), "{measurements:#?}");
+    assert!(number(&measurements[0]["canary"]["mean"]) > 0.25, "{measurements:#?}");
     let control = |measurement: Option<&Value>| measurement.map(|measurement| measurement["control"]["pods"].clone());
-    assert_eq!((control(looks.first()), control(looks.last())), (Some(json!(2)), Some(Value::Null)));
-    place.assert_all_at("web", "limits.memory", "20Mi");
+    assert_eq!((control(measurements.first()), control(measurements.last())), (Some(json!(2)), Some(Value::Null)));
+    ns.assert_all_at("web", "limits.memory", "20Mi");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn without_a_limit_the_evaluator_is_skipped_with_a_warning(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "unlimited");
-    start(&place, &deployment("web", 2), 2, 8);
-    let ran = analyze(&place, "app=requests.cpu=25m", &["--steps=1"]).wait().expect(0);
-    assert!(ran.stderr.contains("cpu-throttling applies to none of the current pods"), "{}", ran.stderr);
-    let looks = looks(&ran.events());
-    assert_eq!(verdicts(&looks), ["Skipped"]);
-    assert_eq!(looks[0]["pods"][0]["state"], "NotApplicable");
-    let output = ran.of_kind("Notice");
+    let ns = TestNamespace::open(version, "unlimited");
+    start(&ns, &deployment("web", 2), 2, 8);
+    let output = analyze(&ns, "app=requests.cpu=25m", &["--steps=1"]).wait().expect(0);
+    assert!(output.stderr.contains("cpu-throttling applies to none of the current pods"), "{}", output.stderr);
+    let measurements = measurements_in(&output.events());
+    assert_eq!(verdicts(&measurements), ["Skipped"]);
+    assert_eq!(measurements[0]["pods"][0]["state"], "NotApplicable");
+    let notices = output.of_kind("Notice");
     let reported = |notice: &Value| notice["message"].as_str().unwrap().contains("and was skipped");
-    assert!(output.iter().any(reported), "{output:?}");
+    assert!(notices.iter().any(reported), "{notices:?}");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "short");
-    start(&place, &busy(1, "400m"), 1, 8);
-    let refused = |flags: &[&str]| analyze(&place, "app=limits.cpu=200m", flags).wait().expect(7).stderr;
+    let ns = TestNamespace::open(version, "short");
+    start(&ns, &busy_deployment(1, "400m"), 1, 8);
+    let refused = |flags: &[&str]| analyze(&ns, "app=limits.cpu=200m", flags).wait().expect(7).stderr;
     let lag = refused(&["--collection-lag=30s"]);
     assert!(lag.contains("use --lookback 2m or more"), "{lag}");
     // The scrape interval is measured, not configured.
     let interval = refused(&["--lookback=3s", "--collection-lag=0s"]);
     assert!(interval.contains("scrapes these pods every") && interval.contains("use --lookback"), "{interval}");
-    let other = place.rollout("web", "app=limits.cpu=200m", &["--analyze=cpu-throttling"]).expect(7).stderr;
-    assert!(other.contains("--prometheus-url"), "{other}");
-    assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
-    assert!(place.try_kubectl(&["get", "configmap", "kapr-deployment-web"], "").is_err(), "nothing was recorded");
+    let no_url = ns.rollout("web", "app=limits.cpu=200m", &["--analyze=cpu-throttling"]).expect(7).stderr;
+    assert!(no_url.contains("--prometheus-url"), "{no_url}");
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
+    assert!(ns.try_kubectl(&["get", "configmap", "kapr-deployment-web"], "").is_err(), "nothing was recorded");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_threshold_alone_fails_on_the_first_measurement(#[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "plain");
-    start(&place, &busy(2, "400m"), 2, 8);
+    let ns = TestNamespace::open(version, "plain");
+    start(&ns, &busy_deployment(2, "400m"), 2, 8);
     let plain = ["--steps=1", "--control=none", "--looks=1"];
-    let ran = analyze(&place, "app=limits.cpu=20m", &plain).wait().expect(3);
-    let looks = looks(&ran.events());
-    assert_eq!((verdicts(&looks), &looks[0]["control"]), (vec!["Fail"], &Value::Null), "{looks:#?}");
-    place.assert_all_at("web", "limits.cpu", "400m");
+    let output = analyze(&ns, "app=limits.cpu=20m", &plain).wait().expect(3);
+    let measurements = measurements_in(&output.events());
+    assert_eq!(
+        (verdicts(&measurements), &measurements[0]["control"]),
+        (vec!["Fail"], &Value::Null),
+        "{measurements:#?}"
+    );
+    ns.assert_all_at("web", "limits.cpu", "400m");
 }
 
 /// Where in the analysis the process is killed.
 #[derive(Clone, Copy, PartialEq, Debug)]
-enum Moment {
+enum KillPoint {
     Pause,
-    Gate,
-    BetweenLooks,
+    SettleGate,
+    BetweenMeasurements,
 }
 
 /// Seconds allowed for the resumed process to act when it has nothing to wait for.
-const SOON: f64 = 15.0;
+const MAX_REACTION_SECONDS: f64 = 15.0;
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn resume_after_a_kill_repeats_no_wait(
-    #[values(Moment::Pause, Moment::Gate, Moment::BetweenLooks)] moment: Moment,
+    #[values(KillPoint::Pause, KillPoint::SettleGate, KillPoint::BetweenMeasurements)] kill_point: KillPoint,
     #[values(V1_38)] version: Version,
 ) {
-    let place = TestNamespace::open(version, "killed-analysis");
-    start(&place, &busy(2, "400m"), 2, 8);
-    let pause = if moment == Moment::Pause { "--pause=75s" } else { "--pause=1s" };
-    let mut running = analyze(&place, "app=limits.cpu=20m", &["--steps=1", pause]);
+    let ns = TestNamespace::open(version, "killed-analysis");
+    start(&ns, &busy_deployment(2, "400m"), 2, 8);
+    let pause = if kill_point == KillPoint::Pause { "--pause=75s" } else { "--pause=1s" };
+    let mut running = analyze(&ns, "app=limits.cpu=20m", &["--steps=1", pause]);
     let reason = |event: &Value, reason: &str| event["kind"] == "Waiting" && event["on"]["reason"] == reason;
-    running.wait_event(&format!("{moment:?}"), |event| match moment {
-        Moment::Pause => reason(event, "Pause"),
-        Moment::Gate => reason(event, "Settling"),
-        Moment::BetweenLooks => reason(event, "SecondLook"),
+    running.wait_event(&format!("{kill_point:?}"), |event| match kill_point {
+        KillPoint::Pause => reason(event, "Pause"),
+        KillPoint::SettleGate => reason(event, "Settling"),
+        KillPoint::BetweenMeasurements => reason(event, "SecondLook"),
     });
     let killed = running.kill();
-    let before = looks(&killed.events());
-    let reached = time(&killed.of_kind("StepAtTarget")[0]["at"]);
+    let before = measurements_in(&killed.events());
+    let at_target = time(&killed.of_kind("StepAtTarget")[0]["at"]);
 
-    let mut running = place.spawn(&["resume", "deployment/web", "--yes", "-o=json"]);
+    let mut running = ns.spawn(&["resume", "deployment/web", "--yes", "-o=json"]);
     let taken_over = time(&running.wait_event("taken over", |event| event["kind"] == "Started")["at"]);
     let first = time(&running.wait_event("a look", |event| event["kind"] == "Looked")["look"]["at"]);
-    match moment {
-        // The pause ends on its original schedule. The gate started with it and is open by then.
-        Moment::Pause => {
-            let waited = between(reached, first);
-            assert!((74.0..75.0 + SOON).contains(&waited), "{waited} s after the step was at target");
+    match kill_point {
+        // The pause ends on its original schedule. The settle gate ran concurrently and is open by then.
+        KillPoint::Pause => {
+            let waited = seconds_between(at_target, first);
+            assert!((74.0..75.0 + MAX_REACTION_SECONDS).contains(&waited), "{waited} s after the step was at target");
         }
-        // The gate opened before the lease expired.
-        Moment::Gate => {
-            assert!(between(reached, taken_over) > f64::from(GATE));
-            assert!(between(taken_over, first) < SOON, "{} s", between(taken_over, first));
+        // The settle gate opened before the lease expired.
+        KillPoint::SettleGate => {
+            assert!(seconds_between(at_target, taken_over) > f64::from(SETTLE_SECONDS));
+            assert!(
+                seconds_between(taken_over, first) < MAX_REACTION_SECONDS,
+                "{} s",
+                seconds_between(taken_over, first)
+            );
         }
-        Moment::BetweenLooks => {
-            assert!(between(taken_over, first) < SOON, "{} s", between(taken_over, first));
+        KillPoint::BetweenMeasurements => {
+            assert!(
+                seconds_between(taken_over, first) < MAX_REACTION_SECONDS,
+                "{} s",
+                seconds_between(taken_over, first)
+            );
             assert_eq!(verdicts(&before), ["Fail"]);
             let resumed = running.wait().expect(3);
-            let after = looks(&resumed.events());
+            let after = measurements_in(&resumed.events());
             assert_eq!(verdicts(&after), ["Fail"], "the first one counts");
             let seen = &resumed.result()["cause"]["seen"];
             assert_eq!(*seen, json!([before[0]["at"], after[0]["at"]]));
-            assert_eq!(place.last_run("web").steps[0].measurements.len(), 2);
-            place.assert_all_at("web", "limits.cpu", "400m");
+            assert_eq!(ns.last_run("web").steps[0].measurements.len(), 2);
+            ns.assert_all_at("web", "limits.cpu", "400m");
         }
     }
 }
 
 /// A host-network pod that relays to Prometheus, which listens only on the node's 127.0.0.1.
-fn relay(place: &TestNamespace) -> String {
-    let prometheus = place.prometheus().rsplit(':').next().unwrap().parse::<u16>().unwrap();
+fn relay(ns: &TestNamespace) -> String {
+    let prometheus = ns.prometheus().rsplit(':').next().unwrap().parse::<u16>().unwrap();
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let relay = script("app", &format!("exec nc -ll -p {port} -e nc 127.0.0.1 {prometheus}"));
-    let mut way = workload("Deployment", "way", 1, vec![relay]);
-    way["spec"]["template"]["spec"]["hostNetwork"] = true.into();
-    place.start(&way, 1);
+    let mut relay_deployment = workload("Deployment", "way", 1, vec![relay]);
+    relay_deployment["spec"]["template"]["spec"]["hostNetwork"] = true.into();
+    ns.start(&relay_deployment, 1);
     let ports = json!([{"name": "relay", "port": 80, "targetPort": port}, {"name": "web", "port": 81, "targetPort": prometheus}]);
-    place.apply(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "way"},
+    ns.apply(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "way"},
         "spec": {"selector": {"app": "way"}, "ports": ports}}));
-    format!("{}/way", place.namespace)
+    format!("{}/way", ns.namespace)
 }
 
 #[rstest]
 #[case::proxy("proxy", "relay")]
 #[case::port_forward("port-forward", "web")]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn through_the_api_server(#[case] via: &str, #[case] port: &str, #[values(V1_38)] version: Version) {
-    let place = TestNamespace::open(version, "way");
-    let service = format!("--prometheus-service={}:{port}", relay(&place));
-    start(&place, &busy(2, "400m"), 2, 8);
+fn prometheus_is_reached_through_the_api_server(
+    #[case] via: &str,
+    #[case] port: &str,
+    #[values(V1_38)] version: Version,
+) {
+    let ns = TestNamespace::open(version, "way");
+    let service = format!("--prometheus-service={}:{port}", relay(&ns));
+    start(&ns, &busy_deployment(2, "400m"), 2, 8);
     let via = format!("--prometheus-via={via}");
-    let flags = [&WINDOW[..], &[&service, &via, "--steps=1"]].concat();
-    let ran = place.rollout("web", "app=limits.memory=20Mi", &flags).expect(0);
-    assert_eq!(verdicts(&looks(&ran.events())), ["Pass"]);
+    let flags = [&ANALYSIS_FLAGS[..], &[&service, &via, "--steps=1"]].concat();
+    let output = ns.rollout("web", "app=limits.memory=20Mi", &flags).expect(0);
+    assert_eq!(verdicts(&measurements_in(&output.events())), ["Pass"]);
 }

@@ -1,4 +1,4 @@
-//! An Argo Rollout with the real controller.
+//! Rollout, adoption and rollback of an Argo Rollout, with the real Argo Rollouts controller.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -11,7 +11,7 @@ use super::Version::{self, V1_37};
 use super::workloads::{CPU, container, workload};
 use super::{TestNamespace, wait_for};
 
-/// The controller, for the namespace of one test.
+/// An Argo Rollouts controller that watches only the test's namespace. It is killed on drop.
 struct Controller(Child);
 
 impl Controller {
@@ -20,11 +20,11 @@ impl Controller {
         let crds = folder.join("crds/argo-rollouts-1.10.2.yaml");
         ns.kubectl(&["apply", "--server-side", "--force-conflicts", "-f", crds.to_str().unwrap()]);
         ns.kubectl(&["wait", "--for=condition=Established", "crd/rollouts.argoproj.io", "--timeout=30s"]);
-        let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+        let free_port = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
         let log = File::create(format!("{}/log/{}.log", ns.dir(), ns.namespace)).unwrap();
         let child = Command::new(folder.join("rollouts-controller"))
             .args(["--namespaced", "--leader-elect=false", "--namespace", &ns.namespace])
-            .args(["--healthzPort", &free(), "--metricsPort", &free(), "--kubeconfig"])
+            .args(["--healthzPort", &free_port(), "--metricsPort", &free_port(), "--kubeconfig"])
             .arg(&ns.kubeconfig)
             .stdout(Stdio::null())
             .stderr(log)
@@ -49,15 +49,15 @@ fn an_argo_rollout_is_adopted_and_refused_during_an_update(#[values(V1_37)] vers
     web["apiVersion"] = json!("argoproj.io/v1alpha1");
     web["spec"]["strategy"] = json!({"canary": {"steps": [{"setWeight": 34}, {"pause": {}}]}});
     ns.start(&web, 3);
-    let status = || ns.get(&["rollouts.argoproj.io/web"]);
-    wait_for("the Rollout to be healthy", || (status()["status"]["phase"] == "Healthy").then_some(()));
+    let rollout = || ns.get(&["rollouts.argoproj.io/web"]);
+    wait_for("the Rollout to be healthy", || (rollout()["status"]["phase"] == "Healthy").then_some(()));
     let restarts_by_uid =
         || ns.pods("web").iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect::<Vec<_>>();
     let before = restarts_by_uid();
     let assert_settled = |cpu: &str| {
         // Wait until the controller has observed the current generation.
         let current = wait_for("the controller", || {
-            let current = status();
+            let current = rollout();
             let generation = current["metadata"]["generation"].to_string();
             let observed = current["status"]["observedGeneration"] == generation.as_str();
             (observed && current["status"]["phase"] == "Healthy").then_some(current)
@@ -76,7 +76,7 @@ fn an_argo_rollout_is_adopted_and_refused_during_an_update(#[values(V1_37)] vers
 
     let update = json!({"spec": {"template": {"metadata": {"annotations": {"news": "yes"}}}}});
     ns.kubectl(&["patch", "rollouts.argoproj.io/web", "--type=merge", "--patch", &update.to_string()]);
-    wait_for("the canary", || (status()["status"]["phase"] == "Paused").then_some(()));
+    wait_for("the canary", || (rollout()["status"]["phase"] == "Paused").then_some(()));
     let refused = ns.rollout("rollout/web", "app=requests.cpu=25m", &[]).expect(7);
     assert!(refused.stderr.contains("rollout/web is in the middle of an update"), "{}", refused.stderr);
     assert!(ns.pods("web").iter().all(|pod| pod.has("app", "requests.cpu", CPU)));

@@ -1,4 +1,4 @@
-//! Node capacity. These tests fill the node, so they run one at a time.
+//! Resizes that are deferred or fail for lack of capacity. These tests fill the node, so they run one at a time.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -7,14 +7,14 @@ use super::Version::{self, V1_34, V1_38};
 use super::workloads::{CPU, container, deployment, script, workload};
 use super::{Running, TestNamespace, wait_for};
 
-/// A pod that requests this much of the node's two CPUs.
+/// A one-pod Deployment that requests this much of the node's two CPUs.
 fn blocker(cpu: &str) -> Value {
     let mut app = container("app");
     app["resources"]["requests"]["cpu"] = json!(cpu);
     workload("Deployment", "blocker", 1, vec![app])
 }
 
-/// Fits the node, but not beside the blocker.
+/// Fits on the node, but not together with the `blocker` pod.
 const LARGE: &str = "app=requests.cpu=900m";
 
 fn wait_deferred(running: &mut Running) -> String {
@@ -62,7 +62,7 @@ fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_34)] version: Version) {
+fn deferred_for_too_long_can_be_skipped(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "skip");
     ns.start(&deployment("web", 2), 2);
     // Leaves capacity for exactly one of the two resizes.
@@ -70,8 +70,8 @@ fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_34)] version: Versio
     let flags = ["--steps=100%", "--deferred-timeout=3s", "--on-deferred=skip"];
     let output = ns.rollout("web", "app=requests.cpu=700m", &flags).expect(8);
     assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
-    let left_out = output.result()["pods"].as_array().unwrap().iter().filter(|pod| pod["state"] == "Skipped").count();
-    assert_eq!((left_out, ns.count_at("web", "requests.cpu", "700m")), (1, 1));
+    let skipped = output.result()["pods"].as_array().unwrap().iter().filter(|pod| pod["state"] == "Skipped").count();
+    assert_eq!((skipped, ns.count_at("web", "requests.cpu", "700m")), (1, 1));
     wait_for("the pod that was left out at its old values", || {
         (ns.count_at("web", "requests.cpu", CPU) == 1).then_some(())
     });
@@ -84,15 +84,15 @@ fn a_rollback_without_capacity_leaves_no_pending_resize(#[values(V1_38, V1_34)] 
     let mut app = container("app");
     app["resources"]["requests"]["cpu"] = json!("700m");
     ns.start(&workload("Deployment", "web", 2, vec![app]), 2);
-    let way_back = "node localhost: the resize frees 1350m of requests.cpu; if other pods take that capacity, a rollback is Deferred";
+    let warning = "node localhost: the resize frees 1350m of requests.cpu; if other pods take that capacity, a rollback is Deferred";
     let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=25m"]).expect(0);
-    assert!(planned.stdout.contains(way_back), "{}", planned.stdout);
+    assert!(planned.stdout.contains(warning), "{}", planned.stdout);
     ns.rollout("web", "app=requests.cpu=25m", &["--steps=100%", "--deferred-timeout=3s"]).expect(0);
 
     ns.start(&blocker("1400m"), 1);
-    let undone = ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(4);
-    assert!(undone.stderr.contains("node localhost has capacity for none of 2 pods"), "{}", undone.stderr);
-    assert!(ns.pods("web").iter().all(|pod| undone.stderr.contains(&pod.name)), "{}", undone.stderr);
+    let rollback = ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(4);
+    assert!(rollback.stderr.contains("node localhost has capacity for none of 2 pods"), "{}", rollback.stderr);
+    assert!(ns.pods("web").iter().all(|pod| rollback.stderr.contains(&pod.name)), "{}", rollback.stderr);
     // A pending resize would block new pods from the node.
     ns.assert_all_at("web", "requests.cpu", "25m");
 }
@@ -111,10 +111,10 @@ fn a_memory_limit_below_usage_fails_with_the_kubelets_message(#[values(V1_38, V1
             .all(|pod| ns.kubectl(&["exec", &pod.name, "--", "du", "-m", "/dev/shm/held"]).starts_with("40"))
             .then_some(())
     });
-    let result = ns.rollout("web", "app=limits.memory=24Mi", &["--steps=2,100%"]).expect(3);
-    let output = result.pod_messages("Failed").pop().unwrap_or_else(|| panic!("never Failed: {}", result.stdout));
-    assert!(output.contains("below current usage"), "{output}");
-    let cause = result.result()["cause"].clone();
+    let output = ns.rollout("web", "app=limits.memory=24Mi", &["--steps=2,100%"]).expect(3);
+    let message = output.pod_messages("Failed").pop().unwrap_or_else(|| panic!("never Failed: {}", output.stdout));
+    assert!(message.contains("below current usage"), "{message}");
+    let cause = output.result()["cause"].clone();
     assert_eq!(cause["reason"], "ResizeFailed");
     assert!(cause["message"].as_str().unwrap().contains("below current usage"), "{cause}");
     ns.assert_all_at("web", "limits.memory", "96Mi");

@@ -46,19 +46,19 @@ pub struct Pod {
 }
 
 impl TestNamespace {
-    /// Creates the namespace. Panics if that cluster is not running.
+    /// Creates a namespace with `subject` in its name. Panics if no cluster of this version is running.
     pub fn open(version: Version, subject: &str) -> Self {
-        static PLACES: AtomicU32 = AtomicU32::new(0);
+        static NEXT_ID: AtomicU32 = AtomicU32::new(0);
         let Some(dir) = std::env::var_os(version.variable()).map(PathBuf::from) else {
             panic!("{} is not set: run tests/e2e.sh", version.variable());
         };
         let kubectl = std::fs::read_to_string(dir.join("kubectl-dir"))
             .map_or_else(|_| PathBuf::from("kubectl"), |folder| PathBuf::from(folder.trim()).join("kubectl"));
         // Tests with the same subject may share a process.
-        let namespace = format!("e2e-{subject}-{}-{}", std::process::id(), PLACES.fetch_add(1, Ordering::Relaxed));
+        let namespace = format!("e2e-{subject}-{}-{}", std::process::id(), NEXT_ID.fetch_add(1, Ordering::Relaxed));
         let ns = Self { namespace, kubeconfig: dir.join("kubeconfig"), kubectl, dir };
         ns.kubectl(&["create", "namespace", &ns.namespace]);
-        // Admission rejects pods until it exists.
+        // Admission rejects pods until the default service account exists.
         wait_for("the default service account", || ns.try_kubectl(&["get", "serviceaccount", "default"], "").ok());
         ns
     }
@@ -87,8 +87,8 @@ impl TestNamespace {
     }
 
     /// Whether the cluster was started with this component.
-    pub fn has(&self, part: &str) -> bool {
-        self.dir.join(part).exists()
+    pub fn has(&self, component: &str) -> bool {
+        self.dir.join(component).exists()
     }
 
     /// Unpacks a tool bundled with the clusters and returns its directory.
@@ -186,7 +186,7 @@ impl TestNamespace {
         pods
     }
 
-    /// Counts the pods whose `app` container has this value in spec and status. `key` is such as `requests.cpu`.
+    /// Counts the pods whose `app` container has this value in spec and status. Example `key`: `requests.cpu`.
     pub fn count_at(&self, name: &str, key: &str, value: &str) -> usize {
         self.pods(name).iter().filter(|pod| pod.has("app", key, value)).count()
     }
@@ -195,11 +195,11 @@ impl TestNamespace {
     #[track_caller]
     pub fn assert_all_at(&self, name: &str, key: &str, value: &str) {
         let pods = self.pods(name);
-        let others = pods.iter().filter(|pod| !pod.has("app", key, value)).fold(String::new(), |mut text, pod| {
+        let mismatches = pods.iter().filter(|pod| !pod.has("app", key, value)).fold(String::new(), |mut text, pod| {
             let _ = writeln!(text, "{}: {:?}", pod.name, pod.values("app", key));
             text
         });
-        assert!(!pods.is_empty() && others.is_empty(), "not at {key}={value}:\n{others}");
+        assert!(!pods.is_empty() && mismatches.is_empty(), "not at {key}={value}:\n{mismatches}");
     }
 
     /// Resizes a pod with kubectl, as another client would.
@@ -236,10 +236,10 @@ impl Pod {
     pub fn values(&self, container: &str, key: &str) -> (Option<String>, Option<String>) {
         let (kind, resource) = key.split_once('.').unwrap();
         let spec = &self.json["spec"];
-        let want = Self::find([&spec["containers"], &spec["initContainers"]], container);
+        let desired = Self::find([&spec["containers"], &spec["initContainers"]], container);
         let actual = self.status(container);
-        let of = |value: &Value| value["resources"][kind][resource].as_str().map(str::to_owned);
-        (of(&want), of(&actual))
+        let quantity = |value: &Value| value["resources"][kind][resource].as_str().map(str::to_owned);
+        (quantity(&desired), quantity(&actual))
     }
 
     fn status(&self, container: &str) -> Value {

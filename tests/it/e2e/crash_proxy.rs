@@ -26,7 +26,7 @@ pub enum WriteCrashPoint {
 
 pub struct CrashProxy {
     pub kubeconfig: PathBuf,
-    /// Signals that the write was reached.
+    /// Receives a message when the proxy reaches the crash point.
     pub closed: mpsc::Receiver<()>,
     _folder: TempDir,
     _serving: tokio::runtime::Runtime,
@@ -42,10 +42,10 @@ impl CrashProxy {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        // Starting to serve on 127.0.0.1:40123
+        // kubectl prints "Starting to serve on 127.0.0.1:40123".
         let mut line = String::new();
-        let mut reported = std::io::BufReader::new(proxy.stdout.take().unwrap());
-        std::io::BufRead::read_line(&mut reported, &mut line).unwrap();
+        let mut stdout = std::io::BufReader::new(proxy.stdout.take().unwrap());
+        std::io::BufRead::read_line(&mut stdout, &mut line).unwrap();
         let upstream = line.trim().rsplit(' ').next().unwrap().to_owned();
         let serving = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = serving.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
@@ -53,9 +53,9 @@ impl CrashProxy {
         let kubeconfig = folder.path().join("kubeconfig");
         let address = listener.local_addr().unwrap();
         std::fs::write(&kubeconfig, kapr::sandbox::kubeconfig(address)).unwrap();
-        let (close, closed) = mpsc::channel();
-        let gate = Arc::new(CrashProxyState { upstream, crash_point, writes: AtomicUsize::new(0), close });
-        serving.spawn(serve(listener, gate));
+        let (reached, closed) = mpsc::channel();
+        let state = Arc::new(CrashProxyState { upstream, crash_point, writes: AtomicUsize::new(0), reached });
+        serving.spawn(serve(listener, state));
         Self { kubeconfig, closed, _folder: folder, _serving: serving, proxy }
     }
 }
@@ -71,19 +71,19 @@ struct CrashProxyState {
     upstream: String,
     crash_point: WriteCrashPoint,
     writes: AtomicUsize,
-    close: mpsc::Sender<()>,
+    reached: mpsc::Sender<()>,
 }
 
 async fn serve(listener: TcpListener, state: Arc<CrashProxyState>) {
     let client = Client::builder(TokioExecutor::new()).build(HttpConnector::new());
     while let Ok((stream, _)) = listener.accept().await {
         let (state, client) = (Arc::clone(&state), client.clone());
-        let pass = service_fn(move |request| pass(Arc::clone(&state), client.clone(), request));
-        tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), pass));
+        let service = service_fn(move |request| forward(Arc::clone(&state), client.clone(), request));
+        tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }
 
-async fn pass(
+async fn forward(
     state: Arc<CrashProxyState>,
     client: Client<HttpConnector, Incoming>,
     mut request: Request<Incoming>,
@@ -95,17 +95,17 @@ async fn pass(
     let is_write = request.method() != "GET" && !is_ignored;
     let number = if is_write { state.writes.fetch_add(1, Ordering::SeqCst) + 1 } else { 0 };
     if matches!(state.crash_point, WriteCrashPoint::Before(at) if at == number) {
-        return close(&state).await;
+        return signal_and_hang(&state).await;
     }
     *request.uri_mut() = format!("http://{}{path}", state.upstream).parse().expect("a path is one");
     let response = client.request(request).await?;
     if matches!(state.crash_point, WriteCrashPoint::After(at) if at == number) {
-        return close(&state).await;
+        return signal_and_hang(&state).await;
     }
     Ok(response.map(BodyExt::boxed))
 }
 
-async fn close<T>(state: &CrashProxyState) -> T {
-    let _ = state.close.send(());
+async fn signal_and_hang<T>(state: &CrashProxyState) -> T {
+    let _ = state.reached.send(());
     std::future::pending().await
 }

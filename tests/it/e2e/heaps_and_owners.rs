@@ -37,7 +37,7 @@ fn a_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn the_object_of_an_operator_is_named(#[values(V1_38)] version: Version) {
+fn the_refusal_names_the_owning_custom_resource(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "owner");
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     ns.apply(&json!({

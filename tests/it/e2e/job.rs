@@ -8,8 +8,8 @@ use super::Version::{self, V1_37};
 use super::workloads::{CPU, deployment, script, workload};
 use super::{TestNamespace, wait_for};
 
-/// Exits when the container's CPU weight changes.
-const SENSITIVE: &str = "v() { cat /sys/fs/cgroup/cpu/cpu.shares /sys/fs/cgroup/cpu.weight 2>/dev/null; }; was=$(v); while [ \"$(v)\" = \"$was\" ]; do sleep 0.2; done";
+/// A script that exits when the container's CPU weight changes.
+const EXIT_ON_RESIZE: &str = "v() { cat /sys/fs/cgroup/cpu/cpu.shares /sys/fs/cgroup/cpu.weight 2>/dev/null; }; was=$(v); while [ \"$(v)\" = \"$was\" ]; do sleep 0.2; done";
 
 fn recommendation(name: &str) -> Value {
     json!({
@@ -31,11 +31,11 @@ fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
     ns.cluster(&["load", image.to_str().unwrap()]);
     ns.start(&deployment("slow", 2), 2);
     ns.start(&deployment("quick", 1), 1);
-    ns.start(&workload("Deployment", "bad", 1, vec![script("app", SENSITIVE)]), 1);
+    ns.start(&workload("Deployment", "bad", 1, vec![script("app", EXIT_ON_RESIZE)]), 1);
     let file = std::env::temp_dir().join(format!("{}.json", ns.namespace));
     let items = ["slow", "quick", "bad"].map(recommendation);
-    let all = json!({"apiVersion": "v1", "kind": "List", "items": items});
-    std::fs::write(&file, all.to_string()).unwrap();
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
+    std::fs::write(&file, list.to_string()).unwrap();
 
     let flags = ["--steps=1,100%", "--pause=12s", "--min-ready=3s", "--max-failed=1", "--image=kubectl-kapr:e2e"];
     let printed = ns.kapr(&[&["job", "-f", file.to_str().unwrap(), "--name=fleet"], &flags[..]].concat()).expect(0);
@@ -53,8 +53,9 @@ fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
 
     let status = wait_for("the end of the Job", || {
         let status = ns.get(&["job", "fleet"])["status"].clone();
-        let is_over = |of: &Value| ["Complete", "Failed"].contains(&of["type"].as_str()?).then_some(());
-        status["conditions"].as_array()?.iter().find_map(is_over).map(|()| status.clone())
+        let is_finished =
+            |condition: &Value| ["Complete", "Failed"].contains(&condition["type"].as_str()?).then_some(());
+        status["conditions"].as_array()?.iter().find_map(is_finished).map(|()| status.clone())
     });
     assert_eq!(
         (&status["succeeded"], status["failedIndexes"].as_str().map(str::len)),
@@ -67,9 +68,9 @@ fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
     // One run each: the replacement pod resumed the existing run.
     let listed: Value = serde_json::from_str(&ns.kapr(&["status", "-o=json"]).expect(0).stdout).unwrap();
     let runs = listed["items"].as_array().unwrap().iter().map(|item| (&item["run"]["run"], &item["run"]["state"]));
-    let want = ["RolledBack", "ValidatedWithoutPersistence", "ValidatedWithoutPersistence"];
+    let expected = ["RolledBack", "ValidatedWithoutPersistence", "ValidatedWithoutPersistence"];
     assert!(
-        runs.clone().eq(want.map(|state| (json!(1), json!(state))).iter().map(|(run, state)| (run, state))),
+        runs.clone().eq(expected.map(|state| (json!(1), json!(state))).iter().map(|(run, state)| (run, state))),
         "{listed}"
     );
 }

@@ -14,8 +14,8 @@ use super::workloads::{container, workload};
 use super::{Pod, TestNamespace, wait_for};
 use crate::support::rng::SeededRng;
 
-const MOMENTS: u64 = 30;
-/// Small, because all workloads run concurrently: each kill waits a minute for the lease.
+const KILL_COUNT: u64 = 30;
+/// Pods per workload. Kept low because all workloads run concurrently, as each resume waits a minute for the lease.
 const PODS: usize = 3;
 const SET: &str = "app=requests.cpu=8m";
 
@@ -24,16 +24,16 @@ const SET: &str = "app=requests.cpu=8m";
 const WRITES: usize = 8;
 
 /// Slightly longer than an uninterrupted run, with thirty running concurrently.
-const SPAN: Duration = Duration::from_secs(15);
+const KILL_WINDOW: Duration = Duration::from_secs(15);
 
-fn small(name: &str) -> serde_json::Value {
+fn small_deployment(name: &str) -> serde_json::Value {
     let mut app = container("app");
     app["resources"] = json!({"requests": {"cpu": "5m", "memory": "4Mi"}});
     workload("Deployment", name, PODS, vec![app])
 }
 
 /// Returns whether the process was killed before it finished.
-fn killed_at(ns: &TestNamespace, name: &str, delay: Duration) -> bool {
+fn kill_rollout_after(ns: &TestNamespace, name: &str, delay: Duration) -> bool {
     let running = ns.spawn_rollout(name, SET, &["--steps=1,2,100%"]);
     let started = Instant::now();
     wait_for("the moment", || (started.elapsed() >= delay).then_some(()));
@@ -55,15 +55,15 @@ fn finish(ns: &TestNamespace, name: &str) -> bool {
     }
 }
 
-fn check(ns: &TestNamespace, name: &str, succeeded: bool) {
+fn assert_validated(ns: &TestNamespace, name: &str, had_work_left: bool) {
     ns.assert_all_at(name, "requests.cpu", "8m");
     assert!(ns.pods(name).iter().all(|pod| pod.json["metadata"]["generation"] == 2), "{name}: patched twice");
     let run = ns.last_run(name);
     let ended = matches!(&run.stage, Stage::Ended { outcome: RunOutcome::ValidatedWithoutPersistence, .. });
     assert!(ended, "{name}: {:?}", run.stage);
     assert_eq!((run.started.run, run.pods.len()), (1, PODS), "{name}");
-    // If it was killed between ending and releasing, the lease is left to expire.
-    assert!(!succeeded || ns.holder(name).is_none(), "{name}");
+    // A process killed after ending the run but before releasing the lease leaves the lease to expire.
+    assert!(!had_work_left || ns.holder(name).is_none(), "{name}");
 }
 
 #[rstest]
@@ -71,43 +71,43 @@ fn check(ns: &TestNamespace, name: &str, succeeded: bool) {
 fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "kills");
     let ns = Arc::new(ns);
-    let names = (0..MOMENTS).map(|n| format!("web-{n}")).collect::<Vec<_>>();
+    let names = (0..KILL_COUNT).map(|n| format!("web-{n}")).collect::<Vec<_>>();
     for name in &names {
-        ns.apply(&small(name));
+        ns.apply(&small_deployment(name));
     }
     for name in &names {
         drop(ns.ready_pods(name, PODS));
     }
     let mut rng = SeededRng(5);
-    let part = SPAN / u32::try_from(MOMENTS).unwrap();
-    let moments =
-        (0..MOMENTS).map(|n| part * u32::try_from(n).unwrap() + part * u32::try_from(rng.below(1000)).unwrap() / 1000);
-    let threads = names.into_iter().zip(moments).map(|(name, delay)| {
+    let slot = KILL_WINDOW / u32::try_from(KILL_COUNT).unwrap();
+    let delays = (0..KILL_COUNT)
+        .map(|n| slot * u32::try_from(n).unwrap() + slot * u32::try_from(rng.below(1000)).unwrap() / 1000);
+    let threads = names.into_iter().zip(delays).map(|(name, delay)| {
         let ns = ns.clone();
         std::thread::spawn(move || {
-            let killed = killed_at(&ns, &name, delay);
-            let succeeded = finish(&ns, &name);
-            check(&ns, &name, succeeded);
+            let killed = kill_rollout_after(&ns, &name, delay);
+            let had_work_left = finish(&ns, &name);
+            assert_validated(&ns, &name, had_work_left);
             killed
         })
     });
     let threads = threads.collect::<Vec<_>>();
     let killed = threads.into_iter().map(|thread| thread.join().unwrap()).filter(|killed| *killed).count();
-    println!("{killed} of {MOMENTS} processes were killed before their end");
+    println!("{killed} of {KILL_COUNT} processes were killed before their end");
     assert!(killed >= 15, "only {killed}");
 }
 
-/// Runs `adopt` and kills it at this moment. Returns `false` if it ended first.
-fn adopt_killed(ns: &TestNamespace, workload: &str, crash_point: WriteCrashPoint) -> bool {
-    let gate = CrashProxy::open(ns, crash_point);
-    let args = ["adopt", workload, "--yes", "-o=json", "--kubeconfig", gate.kubeconfig.to_str().unwrap()];
+/// Runs `adopt` and kills it at the crash point. Returns `false` if the process ended first.
+fn kill_adoption_at(ns: &TestNamespace, workload: &str, crash_point: WriteCrashPoint) -> bool {
+    let proxy = CrashProxy::open(ns, crash_point);
+    let args = ["adopt", workload, "--yes", "-o=json", "--kubeconfig", proxy.kubeconfig.to_str().unwrap()];
     let mut adopting = ns.spawn(&args);
-    let is_closed = wait_for("the moment, or the end", || {
-        let closed = gate.closed.try_recv().is_ok();
-        (closed || adopting.has_ended()).then_some(closed)
+    let is_reached = wait_for("the moment, or the end", || {
+        let reached = proxy.closed.try_recv().is_ok();
+        (reached || adopting.has_ended()).then_some(reached)
     });
     adopting.kill();
-    is_closed
+    is_reached
 }
 
 /// Finishes the adoption from a new process.
@@ -126,11 +126,12 @@ fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
     let ns = Arc::new(ns);
     let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
     // One more than the highest number of writes, so that the last case is not interrupted.
-    let moments = (1..=WRITES + 2).flat_map(|n| [WriteCrashPoint::Before(n), WriteCrashPoint::After(n)]).enumerate();
-    // One kind per moment: every combination at once would overload two CPUs.
-    let threads = moments.map(|(at, crash_point)| {
-        let kind = kinds[at % kinds.len()];
-        let (ns, name) = (Arc::clone(&ns), format!("web-{at}"));
+    let crash_points =
+        (1..=WRITES + 2).flat_map(|n| [WriteCrashPoint::Before(n), WriteCrashPoint::After(n)]).enumerate();
+    // One kind per crash point: every combination at once would overload two CPUs.
+    let threads = crash_points.map(|(index, crash_point)| {
+        let kind = kinds[index % kinds.len()];
+        let (ns, name) = (Arc::clone(&ns), format!("web-{index}"));
         let mut app = container("app");
         app["resources"] = json!({"requests": {"cpu": "5m", "memory": "4Mi"}});
         ns.apply(&workload(kind, &name, 1, vec![app]));
@@ -138,20 +139,20 @@ fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
             let before = ns.ready_pods(&name, 1);
             let workload = format!("{}/{name}", kind.to_lowercase());
             ns.spawn_rollout(&workload, SET, &["--steps=100%", "--pause=0s"]).wait().expect(0);
-            let killed = adopt_killed(&ns, &workload, crash_point);
+            let killed = kill_adoption_at(&ns, &workload, crash_point);
             finish_adoption(&ns, &workload);
             let spec = ns.get(&[&workload])["spec"].clone();
             let cpu = &spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"];
             let strategy = &spec["updateStrategy"];
-            let is_free = spec["paused"].is_null() && strategy["type"] != "OnDelete";
-            assert!(*cpu == "8m" && is_free, "{workload} {crash_point:?}: {spec}");
+            let is_released = spec["paused"].is_null() && strategy["type"] != "OnDelete";
+            assert!(*cpu == "8m" && is_released, "{workload} {crash_point:?}: {spec}");
             assert_eq!(strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0), 0, "{workload} {crash_point:?}");
             ns.rolled_out(&workload);
             let after = ns.pods(&name);
             let restarts =
                 |pods: &[Pod]| pods.iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect::<Vec<_>>();
             assert_eq!(restarts(&after), restarts(&before), "{workload} {crash_point:?}");
-            assert_eq!(killed, at / 2 < WRITES + usize::from(kind != "Deployment"), "{workload} {crash_point:?}");
+            assert_eq!(killed, index / 2 < WRITES + usize::from(kind != "Deployment"), "{workload} {crash_point:?}");
         })
     });
     for thread in threads.collect::<Vec<_>>() {

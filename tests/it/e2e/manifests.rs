@@ -19,21 +19,21 @@ fn web() -> Value {
     manifest
 }
 
-/// Asserts that the container order and the other values are preserved.
+/// Asserts that the object has the new values, and that its container order and other values are preserved.
 #[track_caller]
 fn assert_values(label: &str, object: &str) {
     let object: Value = serde_json::from_str(object).unwrap_or_else(|error| panic!("{label}: {error}: {object}"));
     let spec = &object["spec"]["template"]["spec"];
-    let blocks = |list: &str| {
+    let resources_of = |list: &str| {
         let items = spec[list].as_array().unwrap().iter();
         items.map(|item| format!("{} {}", item["name"], item["resources"])).collect::<Vec<_>>().join("; ")
     };
     assert_eq!(
-        blocks("containers"),
+        resources_of("containers"),
         r#""log" {"requests":{"cpu":"20m","memory":"16Mi"}}; "app" {"requests":{"cpu":"25m","memory":"16Mi"}}"#,
         "{label}"
     );
-    assert_eq!(blocks("initContainers"), r#""proxy" {"requests":{"cpu":"20m","memory":"20Mi"}}"#, "{label}");
+    assert_eq!(resources_of("initContainers"), r#""proxy" {"requests":{"cpu":"20m","memory":"20Mi"}}"#, "{label}");
 }
 
 #[rstest]
@@ -50,32 +50,32 @@ fn kubectl_accepts_every_export_format(#[values(V1_38)] version: Version) {
         path.to_str().unwrap().to_owned()
     };
     let export = |format: &str| ns.kapr(&["export", "deploy/web", "--format", format]).expect(0).stdout;
-    let dry = ["--dry-run=server", "-o", "json"];
+    let dry_run = ["--dry-run=server", "-o", "json"];
 
     let file = write_file("strategic", &export("strategic"));
     let patch = ["patch", "deploy/web", "--patch-file", &file];
-    assert_values("strategic", &ns.kubectl(&[&patch[..], &dry].concat()));
+    assert_values("strategic", &ns.kubectl(&[&patch[..], &dry_run].concat()));
     let file = write_file("json6902", &export("json6902"));
     let patch = ["patch", "deploy/web", "--type", "json", "--patch-file", &file];
-    assert_values("json6902", &ns.kubectl(&[&patch[..], &dry].concat()));
+    assert_values("json6902", &ns.kubectl(&[&patch[..], &dry_run].concat()));
     let file = write_file("ssa", &export("ssa"));
     let apply = ["apply", "--server-side", "--force-conflicts", "-f", &file];
-    assert_values("ssa", &ns.kubectl(&[&apply[..], &dry].concat()));
+    assert_values("ssa", &ns.kubectl(&[&apply[..], &dry_run].concat()));
 
     write_file("all/web.json", &web().to_string());
     write_file("all/kapr/kustomization.yaml", &export("kustomize"));
     write_file("all/kustomization.yaml", "resources: [web.json]\ncomponents: [kapr]\n");
     let built = ns.kubectl(&["kustomize", folder.path().join("all").to_str().unwrap()]);
-    assert_values("kustomize", &ns.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &built).unwrap());
+    assert_values("kustomize", &ns.try_kubectl(&[&["apply", "-f", "-"], &dry_run[..]].concat(), &built).unwrap());
 
     let file = write_file("web.json", &web().to_string());
     let values = ["--set=app=requests.cpu=25m", "--set=proxy=requests.memory=20Mi"];
     let injected = ns.kapr(&[&["inject", "deploy/web", "-f", &file], &values[..]].concat()).expect(0).stdout;
-    assert_values("inject", &ns.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &injected).unwrap());
+    assert_values("inject", &ns.try_kubectl(&[&["apply", "-f", "-"], &dry_run[..]].concat(), &injected).unwrap());
 }
 
 /// Installs the `VerticalPodAutoscaler` CRD and leaves it in the cluster.
-fn install_autoscalers(ns: &TestNamespace) {
+fn install_vpa_crd(ns: &TestNamespace) {
     let cluster =
         std::path::PathBuf::from(std::env::var_os("KAPR_KUBE_DIR").expect("set by tests/e2e.sh")).join("cluster");
     let unpacked = Command::new(cluster).args(["unpack", "extras"]).output().unwrap();
@@ -84,7 +84,7 @@ fn install_autoscalers(ns: &TestNamespace) {
     ns.kubectl(&["wait", "--for=condition=Established", "crd/verticalpodautoscalers.autoscaling.k8s.io"]);
 }
 
-/// Writes the status as a recommender would.
+/// Writes the VPA's status as its recommender would.
 fn recommend(ns: &TestNamespace, cpu: &str) {
     let status =
         json!({"recommendation": {"containerRecommendations": [{"containerName": "app", "target": {"cpu": cpu}}]}});
@@ -108,7 +108,7 @@ fn autoscaler() -> Value {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_real_autoscaler_is_followed(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "vpa");
-    install_autoscalers(&ns);
+    install_vpa_crd(&ns);
     ns.start(&workload("Deployment", "web", 2, vec![container("app")]), 2);
     ns.apply(&autoscaler());
     recommend(&ns, "25m");

@@ -14,33 +14,31 @@ use super::{Running, TestNamespace, wait_for};
 
 const SET: &str = "app=requests.cpu=25m";
 
-/// Waits until so much time has passed.
-fn let_pass(since: Instant, seconds: u64) {
+fn wait_until_elapsed(since: Instant, seconds: u64) {
     let passed = || (since.elapsed() >= Duration::from_secs(seconds)).then_some(());
     wait_for("time to pass", passed);
 }
 
-/// A run whose second step has just begun.
-fn in_the_second_step(ns: &TestNamespace, extra_args: &[&str]) -> Running {
+fn run_until_second_step(ns: &TestNamespace, extra_args: &[&str]) -> Running {
     ns.start(&deployment("web", 6), 6);
     let mut running = ns.spawn_rollout("web", SET, &[&["--steps=1,100%", "--min-ready=5s"], extra_args].concat());
     running.wait_event("step 1", |event| event["kind"] == "StepStarted" && event["step"] == 1);
     running
 }
 
-fn is_about_the_server(event: &Value) -> bool {
+fn is_api_server_wait(event: &Value) -> bool {
     event["kind"] == "Waiting" && event["on"]["reason"] == "Cluster"
 }
 
 /// Expects a validated run with no rollback and one patch per pod.
-fn ends_well(ns: &TestNamespace, running: Running) {
+fn assert_validated(ns: &TestNamespace, running: Running) {
     let output = running.wait().expect(0);
     assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
     assert!(output.of_kind("RollbackStarted").is_empty());
     ns.assert_all_at("web", "requests.cpu", "25m");
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
     assert_eq!(ns.holder("web"), None);
-    let reported = output.events().into_iter().filter(is_about_the_server).count();
+    let reported = output.events().into_iter().filter(is_api_server_wait).count();
     assert!(reported <= 20, "the outage was reported {reported} times:\n{}", output.stdout);
 }
 
@@ -51,16 +49,16 @@ fn the_run_waits_out_an_api_server_or_etcd_outage(
     #[values(V1_38)] version: Version,
 ) {
     let ns = TestNamespace::open_exclusive(version, "outage");
-    let mut running = in_the_second_step(&ns, &[]);
+    let mut running = run_until_second_step(&ns, &[]);
     ns.cluster(&["stop", process, "--kill"]);
     let since = Instant::now();
-    let reported = running.wait_event("told of it", is_about_the_server);
+    let reported = running.wait_event("told of it", is_api_server_wait);
     assert!(since.elapsed() <= Duration::from_secs(5), "told after {:?}", since.elapsed());
     assert!(!reported["on"]["message"].as_str().unwrap().is_empty(), "{reported}");
-    let_pass(since, 20);
+    wait_until_elapsed(since, 20);
     ns.cluster(&["start", process]);
-    ends_well(&ns, running);
-    // Its watches back off for up to a minute after an outage, which would delay the next test.
+    assert_validated(&ns, running);
+    // Restart the controller manager: its watches back off for up to a minute, which would delay the next test.
     ns.cluster(&["stop", "kube-controller-manager"]);
     ns.cluster(&["start", "kube-controller-manager"]);
 }
@@ -79,12 +77,12 @@ fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
         event["kind"] == "Waiting" && event["on"]["reason"] == "Resizing" && event["on"]["state"] == "Pending"
     });
     assert!(waiting["on"]["until"].is_string(), "{waiting}");
-    let_pass(since, 60);
+    wait_until_elapsed(since, 60);
     wait_for("the pods of a node that is not ready are not ready", || {
         ns.pods("web").iter().all(|pod| !pod.ready).then_some(())
     });
     ns.cluster(&["start", "kubelet"]);
-    ends_well(&ns, running);
+    assert_validated(&ns, running);
 }
 
 #[rstest]
@@ -103,14 +101,14 @@ fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] versio
     });
     running.wait_event("the settle gate", |event| event["on"]["reason"] == "Settling");
     ns.cluster(&["stop", "prometheus"]);
-    let held = running.wait().expect(11);
+    let stopped = running.wait().expect(11);
     ns.cluster(&["start", "prometheus"]);
-    let result = held.result();
+    let result = stopped.result();
     assert_eq!(result["outcome"], "Inconclusive");
     assert!(result["message"].as_str().unwrap().contains("query failed 4 times in a row"), "{result}");
-    let errors = held.of_kind("Looked").into_iter().filter(|event| event["look"]["outcome"]["outcome"] == "Error");
+    let errors = stopped.of_kind("Looked").into_iter().filter(|event| event["look"]["outcome"]["outcome"] == "Error");
     assert_eq!(errors.count(), 4);
-    assert!(held.of_kind("RollbackStarted").is_empty());
+    assert!(stopped.of_kind("RollbackStarted").is_empty());
     let record = ns.record("deployment-web");
     assert!(record.active().is_some() && record.compacted.denied.is_empty(), "{record:?}");
     assert_eq!(ns.count_at("web", "limits.memory", "28Mi"), 1);
@@ -139,7 +137,7 @@ fn drain(ns: &TestNamespace) -> Cordoned<'_> {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_34)] version: Version) {
+fn the_run_continues_if_a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "drained");
     ns.start(&deployment("web", 3), 3);
     let mut running = ns.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s"]);
@@ -155,7 +153,7 @@ fn a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_34)] version: Version
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_drained_node_stays_cordoned(#[values(V1_38)] version: Version) {
+fn the_run_ends_if_a_drained_node_stays_cordoned(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "away");
     ns.start(&deployment("web", 3), 3);
     let flags = ["--steps=1,100%", "--pause=60s", "--resize-timeout=8s"];

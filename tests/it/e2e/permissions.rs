@@ -36,10 +36,10 @@ fn bind(ns: &TestNamespace, user: &str) {
 }
 
 /// Waits for an RBAC change to reach the authorizer.
-fn wait_allowed(ns: &TestNamespace, user: &str, allowed: bool, question: &[&str]) {
+fn wait_allowed(ns: &TestNamespace, user: &str, allowed: bool, can_i_args: &[&str]) {
     let user = format!("--as={user}");
     super::wait_for("the authorizer to know", || {
-        let response = ns.try_kubectl(&[&["auth", "can-i"], question, &[user.as_str()]].concat(), "");
+        let response = ns.try_kubectl(&[&["auth", "can-i"], can_i_args, &[user.as_str()]].concat(), "");
         (response.is_ok() == allowed).then_some(())
     });
 }
@@ -83,7 +83,10 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn check_grants_what_the_built_in_roles_lack(#[values(V1_38)] version: Version, #[values("edit", "admin")] role: &str) {
+fn check_prints_the_grant_that_the_built_in_roles_lack(
+    #[values(V1_38)] version: Version,
+    #[values("edit", "admin")] role: &str,
+) {
     let ns = TestNamespace::open(version, role);
     ns.start(&deployment("web", 2), 2);
     ns.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=grantee"]);
@@ -115,7 +118,7 @@ fn check_grants_what_the_built_in_roles_lack(#[values(V1_38)] version: Version, 
 fn a_revoked_permission_stops_the_run(
     #[values(V1_38)] version: Version,
     #[case] resource: &str,
-    #[case] question: &[&str],
+    #[case] can_i_args: &[&str],
 ) {
     let ns = TestNamespace::open(version, &format!("lost-{}", resource.replace('/', "-")));
     ns.start(&deployment("web", 3), 3);
@@ -143,14 +146,14 @@ fn a_revoked_permission_stops_the_run(
         assert!(matches!(run.stopped, Some(StopReason::Refused { .. })), "{:?}", run.stopped);
     }
 
-    wait_allowed(&ns, "mia", false, question);
-    let early = ns.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(7);
-    assert!(early.stderr.contains(question[0]), "{}", early.stderr);
+    wait_allowed(&ns, "mia", false, can_i_args);
+    let premature = ns.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(7);
+    assert!(premature.stderr.contains(can_i_args[0]), "{}", premature.stderr);
     grant(&ns, &rules(""));
     if resource.is_empty() {
         bind(&ns, "mia");
     }
-    wait_allowed(&ns, "mia", true, question);
+    wait_allowed(&ns, "mia", true, can_i_args);
     ns.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(0);
     ns.assert_all_at("web", "requests.cpu", "25m");
 }

@@ -11,7 +11,7 @@ use super::TestNamespace;
 use super::Version::{self, V1_34, V1_38};
 use super::workloads::{container, deployment, workload};
 
-const TEMPLATE: &str = "--persist=AdmissionOnNextPodTemplateChange";
+const PERSIST_ON_TEMPLATE_CHANGE: &str = "--persist=AdmissionOnNextPodTemplateChange";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
 /// A workload whose template receives a sequence of writes.
@@ -64,18 +64,19 @@ impl PersistFixture<'_> {
     }
 }
 
-const WANT: [&str; 3] = ["25m", "15m", "15m"];
-const BASE: [&str; 3] = ["20m", "10m", "10m"];
+// The CPU requests of the containers `app`, `side` and `proxy`.
+const PERSISTED_CPU: [&str; 3] = ["25m", "15m", "15m"];
+const ORIGINAL_CPU: [&str; 3] = ["20m", "10m", "10m"];
 const SERVER_SIDE: [&str; 4] = ["apply", "--server-side", "--force-conflicts", "--field-manager=flux"];
 
-fn image(version: u8) -> impl Fn(&mut Value) {
+fn set_image(version: u8) -> impl Fn(&mut Value) {
     move |manifest| {
         let containers = &mut manifest["spec"]["template"]["spec"]["containers"];
         containers[0]["image"] = json!(format!("kapr.test/busybox:{version}"));
     }
 }
 
-fn sized(name: &str, cpu: &str, memory: &str) -> Value {
+fn sized_container(name: &str, cpu: &str, memory: &str) -> Value {
     let mut container = container(name);
     container["resources"] = json!({"requests": {"cpu": cpu, "memory": memory}, "limits": {"memory": memory}});
     container
@@ -85,8 +86,8 @@ fn sized(name: &str, cpu: &str, memory: &str) -> Value {
 fn manifest(kind: &str) -> Value {
     let mut side = container("side");
     side["resources"] = json!({"requests": {"cpu": "0.01", "memory": "8Mi"}});
-    let mut manifest = workload(kind, "web", 1, vec![sized("app", "0.02", "16384Ki"), side]);
-    let mut proxy = sized("proxy", "10m", "8Mi");
+    let mut manifest = workload(kind, "web", 1, vec![sized_container("app", "0.02", "16384Ki"), side]);
+    let mut proxy = sized_container("proxy", "10m", "8Mi");
     proxy["restartPolicy"] = json!("Always");
     manifest["spec"]["template"]["spec"]["initContainers"] = json!([proxy]);
     manifest
@@ -104,47 +105,54 @@ fn what_each_write_does_to_the_template(
     ns.start(&fixture.manifest, 1);
     fixture.last.replace(fixture.template());
     let set = "app=requests.cpu=25m,limits.memory=24Mi";
-    let extra_args = ["--set=side=requests.cpu=15m", "--set=proxy=requests.cpu=15m", TEMPLATE, "--persist-warn"];
+    let extra_args =
+        ["--set=side=requests.cpu=15m", "--set=proxy=requests.cpu=15m", PERSIST_ON_TEMPLATE_CHANGE, "--persist-warn"];
     let output = ns.rollout(&name, set, &[&AT_ONCE[..], &extra_args].concat()).expect(0);
     assert_eq!(output.result()["outcome"], "ValidatedAwaitingPersistence");
 
     // Writes that do not change the template do not apply the values.
     if kind != "DaemonSet" {
-        fixture.expect("scale", || fixture.kubectl(&["scale"], &["--replicas=2"]), BASE, false, false);
+        fixture.expect("scale", || fixture.kubectl(&["scale"], &["--replicas=2"]), ORIGINAL_CPU, false, false);
     }
-    fixture.expect("label", || fixture.kubectl(&["label"], &["team=a"]), BASE, false, false);
-    fixture.expect("annotate", || fixture.kubectl(&["annotate"], &["team=a"]), BASE, false, false);
-    fixture.expect("the same manifest", || fixture.send(&["apply"], |_| {}), BASE, false, false);
+    fixture.expect("label", || fixture.kubectl(&["label"], &["team=a"]), ORIGINAL_CPU, false, false);
+    fixture.expect("annotate", || fixture.kubectl(&["annotate"], &["team=a"]), ORIGINAL_CPU, false, false);
+    fixture.expect("the same manifest", || fixture.send(&["apply"], |_| {}), ORIGINAL_CPU, false, false);
     fixture.send(&["diff"], |_| {});
 
     // After an image change, new pods have the values.
-    fixture.expect("a new image", || fixture.send(&["apply"], image(2)), WANT, true, true);
+    fixture.expect("a new image", || fixture.send(&["apply"], set_image(2)), PERSISTED_CPU, true, true);
     ns.rolled_out(&name);
     let pods = super::wait_for("the old pods to go", || {
         let pods = ns.pods("web");
         pods.iter().all(|pod| pod.json["spec"]["containers"][0]["image"] == "kapr.test/busybox:2").then_some(pods)
     });
     assert!(pods.iter().all(|pod| pod.has("app", "requests.cpu", "25m")), "{pods:?}");
-    // The next command to observe this records it.
+    // The next command that sees the updated template records the run as persisted.
     let status = ns.kapr(&["status", &name, "-o=json"]).expect(0);
     assert_eq!(serde_json::from_str::<Value>(&status.stdout).unwrap()["run"]["state"], "Persisted");
     let record = ns.record(&format!("{}-web", kind.to_lowercase()));
     assert!(record.compacted.persistence.unwrap().persisted.is_some());
     if kind != "DaemonSet" {
-        fixture.expect("scale to nothing", || fixture.kubectl(&["scale"], &["--replicas=0"]), WANT, true, false);
+        fixture.expect(
+            "scale to nothing",
+            || fixture.kubectl(&["scale"], &["--replicas=0"]),
+            PERSISTED_CPU,
+            true,
+            false,
+        );
     }
 
-    held(&fixture);
-    own_values(&fixture);
-    opted_out(&fixture);
+    check_old_manifest_is_overridden(&fixture);
+    check_user_values_win(&fixture);
+    check_opt_out_and_recreation(&fixture);
 }
 
 /// Reapplying the old manifest by any method changes nothing.
-fn held(fixture: &PersistFixture<'_>) {
+fn check_old_manifest_is_overridden(fixture: &PersistFixture<'_>) {
     for verb in [&["apply"][..], &["replace"], &SERVER_SIDE] {
         let label = format!("the old manifest by kubectl {verb:?}");
         // `replace` resets the replica count, which is not part of the template.
-        fixture.expect(&label, || fixture.send(verb, image(2)), WANT, true, false);
+        fixture.expect(&label, || fixture.send(verb, set_image(2)), PERSISTED_CPU, true, false);
     }
     if fixture.manifest["kind"] != "DaemonSet" {
         fixture.kubectl(&["scale"], &["--replicas=0"]);
@@ -155,55 +163,67 @@ fn held(fixture: &PersistFixture<'_>) {
             fixture
                 .kubectl(&["set", "resources"], &["-c=app", "--requests=cpu=20m,memory=16Mi", "--limits=memory=16Mi"]);
         },
-        WANT,
+        PERSISTED_CPU,
         true,
         false,
     );
-    fixture.expect("restart", || fixture.kubectl(&["rollout", "restart"], &[]), WANT, true, true);
-    fixture.expect("undo", || fixture.kubectl(&["rollout", "undo"], &["--to-revision=1"]), WANT, true, true);
+    fixture.expect("restart", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED_CPU, true, true);
+    fixture.expect("undo", || fixture.kubectl(&["rollout", "undo"], &["--to-revision=1"]), PERSISTED_CPU, true, true);
     assert_eq!(fixture.template()["spec"]["containers"][0]["image"], "kapr.test/busybox:1", "the image goes back");
 }
 
 /// User-set values win; the other containers keep the persisted ones.
-fn own_values(fixture: &PersistFixture<'_>) {
+fn check_user_values_win(fixture: &PersistFixture<'_>) {
     let set_values = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = json!("30m");
     };
-    fixture.expect("own values", || fixture.send(&["apply"], set_values), ["30m", WANT[1], WANT[2]], false, true);
-    fixture.expect("the old ones again", || fixture.send(&["apply"], |_| {}), WANT, true, true);
+    fixture.expect(
+        "own values",
+        || fixture.send(&["apply"], set_values),
+        ["30m", PERSISTED_CPU[1], PERSISTED_CPU[2]],
+        false,
+        true,
+    );
+    fixture.expect("the old ones again", || fixture.send(&["apply"], |_| {}), PERSISTED_CPU, true, true);
     let reordered = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap().reverse();
     };
-    fixture.expect("another order", || fixture.send(&["replace"], reordered), WANT, true, true);
+    fixture.expect("another order", || fixture.send(&["replace"], reordered), PERSISTED_CPU, true, true);
     assert_eq!(fixture.template()["spec"]["containers"][0]["name"], "side", "the order is the user's");
     let storage = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["ephemeral-storage"] =
             json!("1Mi");
     };
-    fixture.expect("one more key", || fixture.send(&["replace"], storage), [BASE[0], WANT[1], WANT[2]], false, true);
-    let doubled = |manifest: &mut Value| {
-        let twice = json!([{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]);
-        manifest["spec"]["template"]["spec"]["containers"][0]["env"] = twice;
-    };
-    fixture.expect("a name twice in env", || fixture.send(&["replace"], doubled), WANT, true, true);
-    assert_eq!(fixture.template()["spec"]["containers"][0]["env"].as_array().unwrap().len(), 2);
-}
-
-/// Opting out, and a workload recreated under the same name.
-fn opted_out(fixture: &PersistFixture<'_>) {
-    let ns = fixture.ns;
-    fixture.kubectl(&["annotate"], &["kapr.dev/persist=off"]);
-    fixture.expect("opted out", || fixture.send(&["apply"], |_| {}), BASE, true, true);
-    fixture.kubectl(&["annotate"], &["kapr.dev/persist-"]);
-    fixture.expect("back in", || fixture.kubectl(&["rollout", "restart"], &[]), WANT, true, true);
     fixture.expect(
-        "made again",
-        || fixture.send(&["replace", "--force", "--grace-period=0"], |_| {}),
-        BASE,
+        "one more key",
+        || fixture.send(&["replace"], storage),
+        [ORIGINAL_CPU[0], PERSISTED_CPU[1], PERSISTED_CPU[2]],
         false,
         true,
     );
-    fixture.expect("its next image", || fixture.send(&["apply"], image(2)), BASE, false, true);
+    let duplicate_env = |manifest: &mut Value| {
+        let env = json!([{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]);
+        manifest["spec"]["template"]["spec"]["containers"][0]["env"] = env;
+    };
+    fixture.expect("a name twice in env", || fixture.send(&["replace"], duplicate_env), PERSISTED_CPU, true, true);
+    assert_eq!(fixture.template()["spec"]["containers"][0]["env"].as_array().unwrap().len(), 2);
+}
+
+/// The policy skips a workload that has opted out, and one that was recreated under the same name.
+fn check_opt_out_and_recreation(fixture: &PersistFixture<'_>) {
+    let ns = fixture.ns;
+    fixture.kubectl(&["annotate"], &["kapr.dev/persist=off"]);
+    fixture.expect("opted out", || fixture.send(&["apply"], |_| {}), ORIGINAL_CPU, true, true);
+    fixture.kubectl(&["annotate"], &["kapr.dev/persist-"]);
+    fixture.expect("back in", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED_CPU, true, true);
+    fixture.expect(
+        "made again",
+        || fixture.send(&["replace", "--force", "--grace-period=0"], |_| {}),
+        ORIGINAL_CPU,
+        false,
+        true,
+    );
+    fixture.expect("its next image", || fixture.send(&["apply"], set_image(2)), ORIGINAL_CPU, false, true);
 
     let listed = ns.kapr(&["persist", "status", "-o=json"]).expect(0);
     let listed = serde_json::from_str::<Value>(&listed.stdout).unwrap();
@@ -228,7 +248,7 @@ fn new_pods_get_the_values_before_the_template_has_them(
 ) {
     let ns = TestNamespace::open(version, &format!("newborn-{}", kind.to_lowercase()));
     let name = format!("{}/web", kind.to_lowercase());
-    let manifest = workload(kind, "web", 1, vec![sized("app", "20m", "16Mi")]);
+    let manifest = workload(kind, "web", 1, vec![sized_container("app", "20m", "16Mi")]);
     let old = ns.start(&manifest, 1).remove(0);
     let output = ns.rollout(&name, "app=requests.cpu=25m", &[&AT_ONCE[..], &["--persist=pods"]].concat()).expect(0);
     assert_eq!(
@@ -261,7 +281,7 @@ fn new_pods_get_the_values_before_the_template_has_them(
 fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "again");
     ns.start(&deployment("web", 2), 2);
-    let next_image = || {
+    let cpu_after_image_change = || {
         let sent = ns.try_kubectl(
             &["set", "image", "deployment/web", "app=kapr.test/busybox:2", "--dry-run=server", "-o=json"],
             "",
@@ -269,13 +289,14 @@ fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values
         let template = serde_json::from_str::<Value>(&sent.unwrap()).unwrap()["spec"]["template"].clone();
         template["spec"]["containers"][0]["resources"]["requests"]["cpu"].as_str().unwrap().to_owned()
     };
-    ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
-    assert_eq!(next_image(), "25m");
+    ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[PERSIST_ON_TEMPLATE_CHANGE]].concat()).expect(0);
+    assert_eq!(cpu_after_image_change(), "25m");
 
-    // While the next revision is being tested, the first is no longer pending.
-    let mut running = ns.spawn_rollout("web", "app=requests.cpu=30m", &["--steps=1,100%", "--pause=60s", TEMPLATE]);
+    // While the next revision is being tested, the first revision's policy is removed.
+    let mut running =
+        ns.spawn_rollout("web", "app=requests.cpu=30m", &["--steps=1,100%", "--pause=60s", PERSIST_ON_TEMPLATE_CHANGE]);
     running.wait_at_target(0);
-    assert_eq!(next_image(), "20m");
+    assert_eq!(cpu_after_image_change(), "20m");
     running.signal("INT");
     running.wait().expect(130);
     let record = ns.record("deployment-web");
@@ -285,12 +306,12 @@ fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values
     ns.assert_all_at("web", "requests.cpu", "25m");
 
     // Rolling back a later revision leaves the first one in the template.
-    ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
+    ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[PERSIST_ON_TEMPLATE_CHANGE]].concat()).expect(0);
     ns.kubectl(&["scale", "deployment/web", "--replicas=1"]);
     ns.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
     ns.rolled_out("deployment/web");
     super::wait_for("one pod", || (ns.pods("web").len() == 1).then_some(()));
-    ns.rollout("web", "app=requests.cpu=30m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
+    ns.rollout("web", "app=requests.cpu=30m", &[&AT_ONCE[..], &[PERSIST_ON_TEMPLATE_CHANGE]].concat()).expect(0);
     ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
     ns.assert_all_at("web", "requests.cpu", "25m");
     ns.apply(&deployment("web", 1));
@@ -303,7 +324,7 @@ fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values
 fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "persist");
     ns.start(&deployment("web", 1), 1);
-    let refused = ns.rollout("web", "app=requests.cpu=25m", &[TEMPLATE]).expect(7);
+    let refused = ns.rollout("web", "app=requests.cpu=25m", &[PERSIST_ON_TEMPLATE_CHANGE]).expect(7);
     for part in ["v1.34.4", "1.36", "kubectl kapr export deployment/web"] {
         assert!(refused.stderr.contains(part), "no {part:?} in {}", refused.stderr);
     }
@@ -316,7 +337,7 @@ fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] versi
 fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "persist-again");
     ns.start(&deployment("web", 2), 2);
-    ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
+    ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[PERSIST_ON_TEMPLATE_CHANGE]].concat()).expect(0);
     let name = format!("kapr-template-{}.deployments.web", ns.namespace);
     let policy = || {
         let policy = ns.try_kubectl(&["get", "mutatingadmissionpolicy", &name, "-o=json"], "").ok()?;
@@ -332,8 +353,8 @@ fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
         output.stderr
     );
     assert_eq!(policy(), None);
-    let undone = ns.kapr(&["rollback", "deployment/web", "--yes", "-o=json"]).expect(0);
-    assert_eq!(undone.result()["keptAgain"]["app"]["requests"]["cpu"], "25m");
+    let rollback = ns.kapr(&["rollback", "deployment/web", "--yes", "-o=json"]).expect(0);
+    assert_eq!(rollback.result()["keptAgain"]["app"]["requests"]["cpu"], "25m");
     assert_eq!(policy(), before);
     ns.assert_all_at("web", "requests.cpu", "25m");
     ns.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);

@@ -14,7 +14,7 @@ use super::TestNamespace;
 use super::Version::{self, V1_38};
 use super::workloads::{deployment, workload};
 
-const TEMPLATE: &str = "--persist=AdmissionOnNextPodTemplateChange";
+const PERSIST_ON_TEMPLATE_CHANGE: &str = "--persist=AdmissionOnNextPodTemplateChange";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
 #[rstest]
@@ -28,7 +28,7 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
     let can_i = ["auth", "can-i", "patch", "pods", "--subresource=resize", "--as=eve"];
     super::wait_for("the permission", || ns.try_kubectl(&can_i, "").ok());
 
-    let refused = ns.rollout("web", "app=requests.cpu=25m", &[TEMPLATE, "--as=eve"]).expect(7);
+    let refused = ns.rollout("web", "app=requests.cpu=25m", &[PERSIST_ON_TEMPLATE_CHANGE, "--as=eve"]).expect(7);
     for part in
         ["create mutatingadmissionpolicies", "kubectl kapr persist policy deployment/web", "kind: ClusterRole\n"]
     {
@@ -60,7 +60,7 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38)] version: Version) {
+fn values_whose_surge_pod_exceeds_the_quota_are_refused(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "quota");
     ns.start(&deployment("web", 1), 1);
     ns.apply(&json!({
@@ -71,7 +71,7 @@ fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38)] version: Ve
         ns.get(&["resourcequota", "small"])["status"]["used"]["requests.cpu"].as_str().map(str::to_owned)
     });
     // The quota fits the resized pod, but not a surge pod as well.
-    let refused = ns.rollout("web", "app=requests.cpu=40m", &[TEMPLATE]).expect(7);
+    let refused = ns.rollout("web", "app=requests.cpu=40m", &[PERSIST_ON_TEMPLATE_CHANGE]).expect(7);
     assert!(refused.stderr.contains("new pods would be rejected"), "{}", refused.stderr);
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
 }
@@ -95,7 +95,7 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
     let values =
         Resources { requests: Amounts { cpu: Some(Millicores::new(30)), memory: None }, limits: Amounts::default() };
     let target = (0..32).map(|n| (format!("c{n}"), values)).collect::<ContainerResources>();
-    let order = PersistRequest {
+    let request = PersistRequest {
         workload: WorkloadRef { kind: WorkloadKind::Deployment, namespace: ns.namespace.clone(), name: "web".into() },
         uid: template.uid.clone(),
         revision: Revision::try_from("a".repeat(64)).unwrap().short().to_owned(),
@@ -106,7 +106,7 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
         target,
         owners: BTreeSet::new(),
     };
-    let PersistDecision::Write { drafts } = decide(&order, &template, None, &[]) else { panic!("nothing to write") };
+    let PersistDecision::Write { drafts } = decide(&request, &template, None, &[]) else { panic!("nothing to write") };
     // Surface evaluation errors instead of ignoring them.
     let text = drafts[0].text.replace("failurePolicy: Ignore", "failurePolicy: Fail");
     ns.try_kubectl(&["apply", "-f", "-"], &text).unwrap();
@@ -124,8 +124,8 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
     // Reapplying the old manifest compares every field and changes nothing.
     let mut stale = manifest;
     stale["spec"]["template"]["spec"]["containers"][0]["image"] = json!("kapr.test/busybox:2");
-    let held = ns.send(&["replace", "-o=json"], &stale);
-    assert_eq!(serde_json::from_str::<Value>(&held).unwrap()["spec"]["template"], changed);
+    let reapplied = ns.send(&["replace", "-o=json"], &stale);
+    assert_eq!(serde_json::from_str::<Value>(&reapplied).unwrap()["spec"]["template"], changed);
     let name = &drafts[0].name;
     ns.kubectl(&["delete", "mutatingadmissionpolicybinding", name]);
     ns.kubectl(&["delete", "mutatingadmissionpolicy", name]);

@@ -1,4 +1,4 @@
-//! Pod-level resources (`spec.resources`).
+//! Resizes of pods that have pod-level resources (`spec.resources`).
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -14,12 +14,12 @@ fn start(ns: &TestNamespace, pod_level: Value) {
     ns.start(&web, 2);
 }
 
-/// Every pod has these pod-level resources in its spec and status.
+/// Asserts that every pod has these pod-level resources in its spec and status.
 #[track_caller]
-fn assert_pod_level(ns: &TestNamespace, want: &Value) {
+fn assert_pod_level(ns: &TestNamespace, expected: &Value) {
     for pod in ns.pods("web") {
         let (desired, actual) = (&pod.json["spec"]["resources"], &pod.json["status"]["resources"]);
-        assert_eq!((desired, actual), (want, want), "{}", pod.name);
+        assert_eq!((desired, actual), (expected, expected), "{}", pod.name);
     }
 }
 
@@ -28,15 +28,15 @@ fn assert_pod_level(ns: &TestNamespace, want: &Value) {
 fn defaulted_values_follow_a_resize_and_its_rollback(#[values(V1_37, V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "own");
     start(&ns, json!({"limits": {"memory": "64Mi"}}));
-    let with = |cpu: &str| json!({"requests": {"cpu": cpu, "memory": "32Mi"}, "limits": {"memory": "64Mi"}});
-    assert_pod_level(&ns, &with("40m"));
-    for (cpu, together) in [("30m", "50m"), ("10m", "30m")] {
+    let with_cpu = |cpu: &str| json!({"requests": {"cpu": cpu, "memory": "32Mi"}, "limits": {"memory": "64Mi"}});
+    assert_pod_level(&ns, &with_cpu("40m"));
+    for (cpu, pod_cpu) in [("30m", "50m"), ("10m", "30m")] {
         ns.rollout("web", &format!("app=requests.cpu={cpu}"), &["--steps=1,100%"]).expect(0);
         ns.assert_all_at("web", "requests.cpu", cpu);
-        assert_pod_level(&ns, &with(together));
+        assert_pod_level(&ns, &with_cpu(pod_cpu));
         ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
         ns.assert_all_at("web", "requests.cpu", CPU);
-        assert_pod_level(&ns, &with("40m"));
+        assert_pod_level(&ns, &with_cpu("40m"));
     }
 }
 
@@ -50,9 +50,9 @@ fn exceeding_pod_level_resources_is_refused(#[values(V1_37, V1_38)] version: Ver
         ("app=requests.cpu=31m", "would need requests.cpu 51m for all of its containers"),
         ("app=limits.memory=65Mi", "container \"app\" would have limits.memory 65Mi"),
     ];
-    for (set, output) in cases {
+    for (set, message) in cases {
         let refused = ns.rollout("web", set, &["--allow-one-way"]).expect(7);
-        assert!(refused.stderr.contains(output), "{}", refused.stderr);
+        assert!(refused.stderr.contains(message), "{}", refused.stderr);
     }
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
     // Exactly at the pod-level request.
@@ -66,7 +66,7 @@ fn exceeding_pod_level_resources_is_refused(#[values(V1_37, V1_38)] version: Ver
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn kubernetes_1_34_resizes_no_such_pod(#[values(V1_34)] version: Version) {
+fn pod_level_resources_are_refused_on_1_34(#[values(V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "own");
     start(&ns, json!({"limits": {"memory": "64Mi"}}));
     let refused = ns.rollout("web", "app=requests.cpu=30m", &[]).expect(7);

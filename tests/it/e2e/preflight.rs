@@ -58,7 +58,7 @@ fn a_quota_must_fit_all_pods(#[values(V1_38)] version: Version) {
 }
 
 /// A policy that sets the CPU request to 50m in every resize in this namespace.
-fn floor(ns: &TestNamespace) -> String {
+fn cpu_override_policy(ns: &TestNamespace) -> String {
     let name = &ns.namespace;
     format!(
         r#"
@@ -89,7 +89,7 @@ spec: {{policyName: {name}}}
 fn a_policy_that_changes_a_resize_is_named(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "floor");
     ns.start(&deployment("web", 3), 3);
-    ns.try_kubectl(&["apply", "-f", "-"], &floor(&ns)).unwrap();
+    ns.try_kubectl(&["apply", "-f", "-"], &cpu_override_policy(&ns)).unwrap();
     let change = "container app requests.cpu would become 50m, not 30m: ";
     let output = wait_for("the policy to act", || {
         let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=30m"]).expect(0);
@@ -111,13 +111,13 @@ fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "loop");
     let app = script("app", r#"[ "$(hostname)" = web-2 ] && exit 1; exec sleep 100000"#);
     ns.apply(&workload("StatefulSet", "web", 3, vec![app]));
-    // After its third restart it backs off for 40 s, so it cannot be briefly running when the run starts.
+    // After its third restart web-2 backs off for 40 s, so it cannot be briefly running when the run starts.
     wait_for("two ready pods and one in a crash loop", || {
         let pods = ns.pods("web");
-        let crashes = |pod: &super::Pod| {
+        let is_crash_looping = |pod: &super::Pod| {
             pod.name == "web-2" && pod.json.to_string().contains("CrashLoopBackOff") && pod.restarts("app") >= 3
         };
-        (pods.iter().filter(|pod| pod.ready).count() == 2 && pods.iter().any(crashes)).then_some(())
+        (pods.iter().filter(|pod| pod.ready).count() == 2 && pods.iter().any(is_crash_looping)).then_some(())
     });
     let flags = ["--set=app=requests.cpu=25m", "--steps=100%", "--pause=0s", "--min-ready=0s", "--resize-timeout=5s"];
     let output = ns.kapr(&[&["rollout", "statefulset/web", "--yes"], &flags[..]].concat()).expect(8);
@@ -125,7 +125,7 @@ fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
     assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
 }
 
-/// The 1.38 scheduler preempts pods without a PodDisruptionBudget first, and then ignores the budget.
+/// The 1.38 scheduler preempts pods without a PDB first, and violates a PDB if that is not enough.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn predicted_victims_match_the_scheduler(#[values(V1_38)] version: Version) {
@@ -144,22 +144,30 @@ fn predicted_victims_match_the_scheduler(#[values(V1_38)] version: Version) {
     web["spec"]["template"]["spec"]["priorityClassName"] = json!(class);
     ns.start(&web, 1);
 
-    let is_there = |pod: &super::Pod| {
+    let exists = |pod: &super::Pod| {
         ns.pods(pod.json["metadata"]["labels"]["app"].as_str().unwrap()).iter().any(|now| now.uid == pod.uid)
     };
-    for (set, leaves) in [("app=requests.cpu=800m", [false, true]), ("app=requests.cpu=1500m", [true, true])] {
-        let before = others.each_ref().map(is_there);
+    for (set, expected_victims) in [("app=requests.cpu=800m", [false, true]), ("app=requests.cpu=1500m", [true, true])]
+    {
+        let before = others.each_ref().map(exists);
         let refused = ns.rollout("web", set, &[]).expect(7);
         assert!(refused.stderr.contains("--allow-preemption"), "{}", refused.stderr);
         let is_named = others.each_ref().map(|pod| refused.stderr.contains(&pod.name));
-        assert_eq!(others.each_ref().map(is_there), before, "nothing was changed");
+        assert_eq!(others.each_ref().map(exists), before, "nothing was changed");
         let output = ns.rollout("web", set, &["--allow-preemption", "--steps=100%"]).expect(0);
-        let left = others.each_ref().map(|pod| !is_there(pod));
-        assert_eq!(left, leaves);
+        let is_gone = others.each_ref().map(|pod| !exists(pod));
+        assert_eq!(is_gone, expected_victims);
         let result: Value = serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap();
         let reported = result["preempted"].to_string();
-        assert!((0..2).all(|at| reported.contains(&others[at].name) == (before[at] && left[at])), "{reported}");
-        assert!((0..2).all(|at| is_named[at] == (before[at] && left[at])), "{is_named:?}: {}", refused.stderr);
+        assert!(
+            (0..2).all(|index| reported.contains(&others[index].name) == (before[index] && is_gone[index])),
+            "{reported}"
+        );
+        assert!(
+            (0..2).all(|index| is_named[index] == (before[index] && is_gone[index])),
+            "{is_named:?}: {}",
+            refused.stderr
+        );
     }
     // Frees the node for the tests that start next.
     ns.kubectl(&["delete", "deployment/web", "--cascade=foreground"]);

@@ -75,39 +75,39 @@ impl Running {
         self.child.id()
     }
 
-    fn text(&self, name: &str) -> String {
+    fn read_output(&self, name: &str) -> String {
         let path: PathBuf = self.files.path().join(name);
         String::from_utf8(std::fs::read(path).unwrap()).unwrap()
     }
 
     /// The JSON lines so far.
     pub fn events(&self) -> Vec<Value> {
-        let text = self.text("stdout");
+        let text = self.read_output("stdout");
         let complete = text.rfind('\n').map_or("", |end| &text[..end]);
         complete.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
     /// Waits for the first matching event. Fails if the process exits first.
     #[track_caller]
-    pub fn wait_event(&mut self, description: &str, fits: impl Fn(&Value) -> bool) -> Value {
+    pub fn wait_event(&mut self, description: &str, predicate: impl Fn(&Value) -> bool) -> Value {
         wait_for(description, || {
             let ended = self.child.try_wait().unwrap();
-            let event = self.events().into_iter().find(&fits);
+            let event = self.events().into_iter().find(&predicate);
             assert!(
                 event.is_some() || ended.is_none(),
                 "ended ({ended:?}) before {description}:\n{}{}",
-                self.text("stdout"),
-                self.text("stderr")
+                self.read_output("stdout"),
+                self.read_output("stderr")
             );
             event
         })
     }
 
     /// Whether a matching event occurs before the process exits.
-    pub fn has_event(&mut self, fits: impl Fn(&Value) -> bool) -> bool {
+    pub fn has_event(&mut self, predicate: impl Fn(&Value) -> bool) -> bool {
         wait_for("an event or the end", || {
             let ended = self.child.try_wait().unwrap().is_some();
-            let has_event = self.events().iter().any(&fits);
+            let has_event = self.events().iter().any(&predicate);
             (has_event || ended).then_some(has_event)
         })
     }
@@ -138,23 +138,23 @@ impl Running {
     /// Waits for the process to exit.
     pub fn wait(mut self) -> ProcessOutput {
         let status: ExitStatus = {
-            let end = std::time::Instant::now() + PATIENCE;
+            let deadline = std::time::Instant::now() + PATIENCE;
             loop {
                 if let Some(status) = self.child.try_wait().unwrap() {
                     break status;
                 }
                 assert!(
-                    std::time::Instant::now() < end,
+                    std::time::Instant::now() < deadline,
                     "still at work after {PATIENCE:?}:\n{}{}",
-                    self.text("stdout"),
-                    self.text("stderr")
+                    self.read_output("stdout"),
+                    self.read_output("stderr")
                 );
                 std::thread::sleep(Duration::from_millis(20));
             }
         };
         ProcessOutput {
-            stdout: self.text("stdout"),
-            stderr: self.text("stderr"),
+            stdout: self.read_output("stdout"),
+            stderr: self.read_output("stderr"),
             code: status.code(),
             elapsed: self.started.elapsed(),
         }

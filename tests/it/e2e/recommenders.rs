@@ -23,7 +23,7 @@ fn autoscaler(cpu: &[(&str, &str)]) -> String {
     .to_string()
 }
 
-fn entry(ns: &TestNamespace, name: &str, request: f64) -> Value {
+fn krr_scan(ns: &TestNamespace, name: &str, request: f64) -> Value {
     json!({
         "object": {"kind": "Deployment", "namespace": ns.namespace, "name": name, "container": "app"},
         "recommended": {"requests": {"cpu": {"value": request}}, "limits": {"cpu": {"value": 0.08}}},
@@ -46,10 +46,10 @@ fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Versi
         path.to_str().unwrap().to_owned()
     };
 
-    let report = json!({"scans": [entry(&ns, "api", 0.12), entry(&ns, "web", 0.03)]});
+    let report = json!({"scans": [krr_scan(&ns, "api", 0.12), krr_scan(&ns, "web", 0.03)]});
     let planned = ns.kapr(&["plan", "-f", &write_file("krr.json", report.to_string())]).expect(0);
-    let left_out = "1 entry: deployment/api (container \"app\": requests.cpu 120m is above";
-    assert!(planned.stderr.contains(left_out), "{}", planned.stderr);
+    let skipped = "1 entry: deployment/api (container \"app\": requests.cpu 120m is above";
+    assert!(planned.stderr.contains(skipped), "{}", planned.stderr);
 
     // The default limit is ten times the request, so the request is capped at a tenth of the maximum.
     let file = write_file("vpa.json", autoscaler(&[("app", "300m")]));
@@ -62,7 +62,7 @@ fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Versi
 /// The HPA scales on the request, so the recommended request is skipped.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) {
+fn a_request_that_an_hpa_scales_on_is_skipped(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "scaled");
     ns.start(&deployment("web", 2), 2);
     let target = json!({"type": "Utilization", "averageUtilization": 50});
@@ -115,7 +115,7 @@ spec: {{policyName: {name}}}
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_sidecar_that_only_the_pods_have_is_resized_and_named(#[values(V1_37)] version: Version) {
+fn an_injected_sidecar_is_resized_and_reported(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "mesh");
     ns.try_kubectl(&["apply", "-f", "-"], &injector(&ns)).unwrap();
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "try"}, "spec": {"containers": [container("app")]}});

@@ -14,12 +14,12 @@ use super::cluster::TestNamespace;
 impl TestNamespace {
     /// The record of a workload such as `deployment-web`.
     pub fn record(&self, workload: &str) -> Record {
-        let map = self.get(&["configmap", &format!("kapr-{workload}")]);
-        let data = map["binaryData"].as_object().unwrap();
-        let folded = data.get("folded").map(unpack::<CompactedHistory>).unwrap_or_default();
+        let config_map = self.get(&["configmap", &format!("kapr-{workload}")]);
+        let data = config_map["binaryData"].as_object().unwrap();
+        let compacted = data.get("folded").map(decode::<CompactedHistory>).unwrap_or_default();
         let mut keys = data.keys().filter(|key| key.starts_with('e')).collect::<Vec<_>>();
         keys.sort();
-        Record::replay(folded, keys.into_iter().map(|key| unpack::<Append>(&data[key]))).unwrap()
+        Record::replay(compacted, keys.into_iter().map(|key| decode::<Append>(&data[key]))).unwrap()
     }
 
     /// The last run of a deployment.
@@ -34,7 +34,7 @@ impl TestNamespace {
     }
 }
 
-fn unpack<T: DeserializeOwned>(value: &Value) -> T {
+fn decode<T: DeserializeOwned>(value: &Value) -> T {
     let bytes = STANDARD.decode(value.as_str().unwrap()).unwrap();
     let mut json = Vec::new();
     GzDecoder::new(bytes.as_slice()).read_to_end(&mut json).unwrap();

@@ -9,7 +9,7 @@ use super::TestNamespace;
 use super::Version::{self, V1_38};
 use super::workloads::{CPU, MEMORY, deployment};
 
-/// More than any node of the test cluster.
+/// More CPU than any node of the test cluster has.
 const HUGE: &str = "app=requests.cpu=500";
 
 #[rstest]
@@ -17,12 +17,12 @@ const HUGE: &str = "app=requests.cpu=500";
 fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "huge");
     ns.start(&deployment("web", 3), 3);
-    let result = ns.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
+    let output = ns.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
 
-    // 1.37 rejects the patch and 1.34 reports it through the kubelet, with the same result.
-    let output = result.pod_messages("Infeasible").pop().unwrap();
-    assert!(output.to_lowercase().contains("node didn't have enough"), "{output}");
-    let result = result.result();
+    // On 1.37 the API server rejects the patch; on 1.34 the kubelet reports Infeasible. The result is the same.
+    let message = output.pod_messages("Infeasible").pop().unwrap();
+    assert!(message.to_lowercase().contains("node didn't have enough"), "{message}");
+    let result = output.result();
     assert_eq!((&result["outcome"], &result["cause"]["reason"]), (&json!("RolledBack"), &json!("Infeasible")));
     ns.assert_all_at("web", "requests.cpu", CPU);
 
@@ -48,7 +48,7 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn infeasible_after_a_good_step_brings_every_pod_back(#[values(V1_38)] version: Version) {
+fn an_infeasible_superseding_run_restores_every_pod(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "mixed");
     ns.start(&deployment("web", 4), 4);
     let mut running = ns.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=50%,100%", "--pause=60s"]);
@@ -78,12 +78,12 @@ fn an_added_limit_is_one_way(#[values(V1_38)] version: Version) {
     ns.assert_all_at("web", "limits.cpu", "100m");
 
     // A limit cannot be removed, so the rollback reports that and names the pods.
-    let undone = ns.kapr(&["rollback", "deploy/web", "--yes", "-o=json"]).expect(4);
-    assert_eq!(undone.pod_messages("NotRestored").len(), 2);
+    let rollback = ns.kapr(&["rollback", "deploy/web", "--yes", "-o=json"]).expect(4);
+    assert_eq!(rollback.pod_messages("NotRestored").len(), 2);
     assert!(
-        undone.pod_messages("NotRestored")[0].contains("cannot be removed in place"),
+        rollback.pod_messages("NotRestored")[0].contains("cannot be removed in place"),
         "{:?}",
-        undone.pod_messages("NotRestored")
+        rollback.pod_messages("NotRestored")
     );
 }
 
@@ -128,7 +128,7 @@ fn a_limit_added_by_admission_is_refused(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn the_role_edit_alone_lacks_the_resize(#[values(V1_38)] version: Version) {
+fn the_edit_role_lacks_the_resize_permission(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "rights");
     ns.start(&deployment("web", 2), 2);
     ns.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);

@@ -10,8 +10,8 @@ use super::{Running, TestNamespace};
 const FIRST: &str = "first.acme.io/x";
 const SECOND: &str = "second.acme.io/x";
 
-/// A Deployment whose pods list both responders, and a PDB with `maxUnavailable: 1`.
-fn web(ns: &TestNamespace, replicas: usize) {
+/// Creates a Deployment whose pods list both responders, and a PDB with `maxUnavailable: 1`.
+fn start_web(ns: &TestNamespace, replicas: usize) {
     let mut web = deployment("web", replicas);
     web["spec"]["template"]["spec"]["evictionResponders"] =
         json!([{"name": SECOND, "priority": 10000}, {"name": FIRST, "priority": 10001}]);
@@ -50,7 +50,7 @@ fn responder_activations(events: &[Value]) -> Vec<(String, String)> {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "respond");
-    web(&ns, 3);
+    start_web(&ns, 3);
     let first = respond(&ns, FIRST, "echo half; sleep 0.5; test -n \"$KAPR_POD_UID\"");
     let second = respond(&ns, SECOND, "exit 3");
     let evicted = ns.kapr(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]).expect(0);
@@ -76,17 +76,17 @@ fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Vers
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_new_process_continues_after_a_killed_responder(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "followed");
-    web(&ns, 1);
+    start_web(&ns, 1);
     let mut killed = respond(&ns, FIRST, "sleep 1000");
     let second = respond(&ns, SECOND, "true");
     let evicting = ns.spawn(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]);
     killed.wait_event("its turn", |event| event["state"] == "Begun");
     killed.kill();
-    let follower = respond(&ns, FIRST, "true");
+    let successor = respond(&ns, FIRST, "true");
     evicting.wait().expect(0);
-    for running in [&follower, &second] {
+    for running in [&successor, &second] {
         running.signal("INT");
     }
-    assert_eq!(follower.wait().expect(130).result()["done"], 1);
+    assert_eq!(successor.wait().expect(130).result()["done"], 1);
     second.wait().expect(130);
 }

@@ -9,18 +9,18 @@ use super::workloads::{script, workload};
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn with_a_trial_pod(#[values(V1_38)] version: Version) {
-    catches_the_cut("Deployment", "pod", version);
+fn a_trial_pod_detects_a_limit_that_breaks_startup(#[values(V1_38)] version: Version) {
+    assert_startup_check("Deployment", "pod", version);
 }
 
 /// On 1.34, a resize cannot restore the crash-looping replacement.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn with_a_replacement(#[values(V1_34)] version: Version) {
-    catches_the_cut("StatefulSet", "replace", version);
+fn a_replacement_detects_a_limit_that_breaks_startup(#[values(V1_34)] version: Version) {
+    assert_startup_check("StatefulSet", "replace", version);
 }
 
-fn catches_the_cut(kind: &str, mode: &str, version: Version) {
+fn assert_startup_check(kind: &str, mode: &str, version: Version) {
     let ns = TestNamespace::open(version, "startup");
     let mut app = script("app", "set -e; dd if=/dev/zero of=/dev/null bs=70M count=1; exec httpd -f");
     app["resources"]["limits"] = json!({"memory": "128Mi"});
@@ -28,9 +28,9 @@ fn catches_the_cut(kind: &str, mode: &str, version: Version) {
     let before = ns.start(&workload(kind, "web", 2, vec![app]), 2);
     let (name, flag) = (format!("{kind}/web"), format!("--verify-startup={mode}"));
 
-    for (limit, exit, check, final_limit) in [("32Mi", 3, "failed", "128Mi"), ("100Mi", 0, "passed", "100Mi")] {
+    for (limit, exit_code, check, final_limit) in [("32Mi", 3, "failed", "128Mi"), ("100Mi", 0, "passed", "100Mi")] {
         let output = ns.rollout(&name, &format!("limits.memory={limit}"), &[&flag, "--persist=adopt", "--steps=100%"]);
-        assert_eq!(output.expect(exit).result()["checks"]["startup"], check);
+        assert_eq!(output.expect(exit_code).result()["checks"]["startup"], check);
         assert_eq!(
             ns.get(&[&name])["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["memory"],
             final_limit

@@ -45,7 +45,7 @@ const BURST: std::ops::Range<i64> = 2 * DAY..2 * DAY + 60 * MINUTE;
 /// There are no samples for the sixth day.
 const GAP: std::ops::Range<i64> = 5 * DAY..6 * DAY;
 
-const LIVES: [PodHistory; 2] = [
+const PODS: [PodHistory; 2] = [
     PodHistory {
         pod: "web-5d5f9d9f6c-ccccc",
         created: 0,
@@ -64,67 +64,68 @@ const LIVES: [PodHistory; 2] = [
     },
 ];
 
-fn samples(begin: i64) -> String {
+fn openmetrics_text(week_start: i64) -> String {
     let mut out = String::new();
     let mut family = |name: &str, kind: &str, value: &dyn Fn(&PodHistory, i64, &mut f64) -> f64| {
         let _ = writeln!(out, "# TYPE {name} {kind}");
         let suffix = if kind == "counter" { "_total" } else { "" };
         for job in ["one", "two"] {
-            for life in &LIVES {
+            for history in &PODS {
                 let mut sum = 0.0;
-                for at in (life.created..life.deleted).step_by(60).filter(|at| !GAP.contains(at)) {
-                    let labels = format!("namespace=\"shop\",pod=\"{}\",container=\"app\",job=\"{job}\"", life.pod);
-                    let value = value(life, at, &mut sum);
-                    let _ = writeln!(out, "{name}{suffix}{{{labels}}} {value} {}", begin + at);
+                for at in (history.created..history.deleted).step_by(60).filter(|at| !GAP.contains(at)) {
+                    let labels = format!("namespace=\"shop\",pod=\"{}\",container=\"app\",job=\"{job}\"", history.pod);
+                    let value = value(history, at, &mut sum);
+                    let _ = writeln!(out, "{name}{suffix}{{{labels}}} {value} {}", week_start + at);
                 }
             }
         }
     };
     #[expect(clippy::cast_precision_loss, reason = "small numbers")]
-    let real = |value: i64| value as f64;
-    family("container_cpu_usage_seconds", "counter", &|life, at, sum| {
-        *sum += real((life.cpu)(at)) * 60.0 / 1000.0;
+    let float = |value: i64| value as f64;
+    family("container_cpu_usage_seconds", "counter", &|history, at, sum| {
+        *sum += float((history.cpu)(at)) * 60.0 / 1000.0;
         *sum
     });
-    family("container_memory_working_set_bytes", "gauge", &|life, at, _| real((life.memory)(at)));
-    family("kube_pod_container_status_restarts", "counter", &|life, at, _| real((life.restarts)(at)));
-    family("container_oom_events", "counter", &|life, _, _| real(1 + life.created / DAY));
-    family("container_cpu_cfs_periods", "counter", &|_, at, _| real(at * 10));
-    family("container_cpu_cfs_throttled_periods", "counter", &|_, at, _| real(at.min(DAY) * 5));
+    family("container_memory_working_set_bytes", "gauge", &|history, at, _| float((history.memory)(at)));
+    family("kube_pod_container_status_restarts", "counter", &|history, at, _| float((history.restarts)(at)));
+    family("container_oom_events", "counter", &|history, _, _| float(1 + history.created / DAY));
+    family("container_cpu_cfs_periods", "counter", &|_, at, _| float(at * 10));
+    family("container_cpu_cfs_throttled_periods", "counter", &|_, at, _| float(at.min(DAY) * 5));
     let limits = "kube_pod_container_resource_limits";
     let _ = writeln!(out, "# TYPE {limits} gauge");
-    for (resource, life, value) in
-        [("cpu", &LIVES[0], "0.5"), ("memory", &LIVES[0], "1e9"), ("memory", &LIVES[1], "3e8")]
+    for (resource, history, value) in
+        [("cpu", &PODS[0], "0.5"), ("memory", &PODS[0], "1e9"), ("memory", &PODS[1], "3e8")]
     {
-        for at in (life.created..life.deleted).step_by(60) {
-            let labels = format!("namespace=\"shop\",pod=\"{}\",container=\"app\",resource=\"{resource}\"", life.pod);
-            let _ = writeln!(out, "{limits}{{{labels}}} {value} {}", begin + at);
+        for at in (history.created..history.deleted).step_by(60) {
+            let labels =
+                format!("namespace=\"shop\",pod=\"{}\",container=\"app\",resource=\"{resource}\"", history.pod);
+            let _ = writeln!(out, "{limits}{{{labels}}} {value} {}", week_start + at);
         }
     }
-    let killed = "kube_pod_container_status_last_terminated_reason";
-    let _ = writeln!(out, "# TYPE {killed} gauge");
-    // The first pod was killed before the week.
-    for (job, life, since) in
-        [("one", &LIVES[0], 0), ("one", &LIVES[1], PEAK + MINUTE), ("two", &LIVES[1], PEAK + MINUTE)]
+    let termination_reason = "kube_pod_container_status_last_terminated_reason";
+    let _ = writeln!(out, "# TYPE {termination_reason} gauge");
+    // The first pod was OOM-killed before the week.
+    for (job, history, since) in
+        [("one", &PODS[0], 0), ("one", &PODS[1], PEAK + MINUTE), ("two", &PODS[1], PEAK + MINUTE)]
     {
-        let labels = format!("namespace=\"shop\",pod=\"{}\",container=\"app\",job=\"{job}\"", life.pod);
-        for at in (since..life.deleted).step_by(60).filter(|at| !GAP.contains(at)) {
-            let _ = writeln!(out, "{killed}{{{labels},reason=\"OOMKilled\"}} 1 {}", begin + at);
+        let labels = format!("namespace=\"shop\",pod=\"{}\",container=\"app\",job=\"{job}\"", history.pod);
+        for at in (since..history.deleted).step_by(60).filter(|at| !GAP.contains(at)) {
+            let _ = writeln!(out, "{termination_reason}{{{labels},reason=\"OOMKilled\"}} 1 {}", week_start + at);
         }
     }
     out + "# EOF\n"
 }
 
-async fn serve(folder: &Path, begin: i64) -> (Server, String) {
+async fn start_prometheus(folder: &Path, week_start: i64) -> (Server, String) {
     let tools = TestNamespace::unpack("prometheus");
     let text = folder.join("week.om");
-    std::fs::write(&text, samples(begin)).unwrap();
+    std::fs::write(&text, openmetrics_text(week_start)).unwrap();
     let data = folder.join("data");
     let mut promtool = Command::new(tools.join("promtool"));
     // promtool rereads the input for each block, so use one block instead of the default two-hour ones.
     let import = ["tsdb", "create-blocks-from", "openmetrics", "--max-block-duration=8d"];
-    let made = promtool.args(import).arg(&text).arg(&data).output().unwrap();
-    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+    let imported = promtool.args(import).arg(&text).arg(&data).output().unwrap();
+    assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
     std::fs::write(folder.join("config.yml"), "global: {}\n").unwrap();
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let server = Command::new(tools.join("prometheus"))
@@ -152,11 +153,11 @@ async fn usage_history_matches_the_known_week() {
     let folder = tempfile::tempdir().unwrap();
     // Align to the hour, so that query steps always fall on the same minutes.
     let now = Timestamp::now().as_second() / 3600 * 3600;
-    let begin = now - 7 * DAY;
-    let (_server, url) = serve(folder.path(), begin).await;
+    let week_start = now - 7 * DAY;
+    let (_server, url) = start_prometheus(folder.path(), week_start).await;
     let source = PrometheusSource { url: Some(url.clone()), ..PrometheusSource::default() };
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
-    let wanted =
+    let target =
         set::parse_all(&["app=requests.cpu=150m,limits.cpu=250m,limits.memory=128Mi".to_owned()]).unwrap()["app"];
     let mut targets = [UsageTarget::for_history(workload)];
     targets[0].queries.extend([UsageQuery::CpuPercentile, UsageQuery::CpuPeak, UsageQuery::Throttling]);
@@ -165,20 +166,20 @@ async fn usage_history_matches_the_known_week() {
     let period = Period::new(Timestamp::from_second(now + 30).unwrap(), Duration::from_hours(7 * 24));
     let reader = UsageReader::new(&targets, &source, period);
     let usage = read_usage(reader, |_| Ok(by_url(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
-    let found = usage.history("app", &wanted);
+    let report = usage.history("app", &target);
 
-    let memory = found.memory.clone().unwrap();
-    let peak = Timestamp::from_second(begin + PEAK).unwrap();
+    let memory = report.memory.clone().unwrap();
+    let peak = Timestamp::from_second(week_start + PEAK).unwrap();
     assert_eq!((memory.value, &*memory.pod, memory.at), (200 << 20, "web-5d5f9d9f6c-bbbbb", Some(peak)));
-    assert_eq!(found.risk(), UsageRisk::Memory);
+    assert_eq!(report.risk(), UsageRisk::Memory);
     // An hour has twelve samples; the averages at its edges are partial.
-    assert!(matches!(found.above_limit, Some(11..=13)), "{found:?}");
-    assert!(matches!(found.above_request, Some(12..=14)), "{found:?}");
-    assert!(matches!(found.samples, Some(1700..=1760)), "six days of samples, each pod and copy once: {found:?}");
-    assert!(matches!(found.cpu.as_ref().map(|peak| peak.value), Some(395..=405)), "{found:?}");
-    let missing = SignedDuration::try_from(found.span.saturating_sub(found.covered)).unwrap();
-    assert!((SignedDuration::from_hours(23)..=SignedDuration::from_hours(25)).contains(&missing), "{found:?}");
-    assert_eq!((found.restarts, found.oom_kills), (Some(1), Some(1)), "each copy of a series once");
+    assert!(matches!(report.above_limit, Some(11..=13)), "{report:?}");
+    assert!(matches!(report.above_request, Some(12..=14)), "{report:?}");
+    assert!(matches!(report.samples, Some(1700..=1760)), "six days of samples, each pod and copy once: {report:?}");
+    assert!(matches!(report.cpu.as_ref().map(|peak| peak.value), Some(395..=405)), "{report:?}");
+    let missing = SignedDuration::try_from(report.span.saturating_sub(report.covered)).unwrap();
+    assert!((SignedDuration::from_hours(23)..=SignedDuration::from_hours(25)).contains(&missing), "{report:?}");
+    assert_eq!((report.restarts, report.oom_kills), (Some(1), Some(1)), "each copy of a series once");
 
     let summary = usage.summary("app");
     assert_eq!((summary.cpu_p95, summary.cpu_peak, summary.memory_steady), (Some(100), Some(400), Some(60 << 20)));
@@ -193,6 +194,6 @@ async fn usage_history_matches_the_known_week() {
     let children = read_usage(reader, |_| Ok(by_url(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
     assert_eq!(children.summary("app").oom_kills, Some(1), "the first pod's kill was before the week");
 
-    let (warns, message) = usage.history("other", &wanted).findings().remove(0);
-    assert!(warns && message.contains("usage is unknown"), "{message}");
+    let (is_warning, message) = usage.history("other", &target).findings().remove(0);
+    assert!(is_warning && message.contains("usage is unknown"), "{message}");
 }

@@ -23,15 +23,15 @@ const PERSISTED: Conclusion = Conclusion::Ended(RunOutcome::Persisted);
 const MERGE: &str = "application/merge-patch+json";
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 
-fn adopts() -> Policy {
+fn adopt_policy() -> Policy {
     Policy { persist: Persist::Adopt, steps: "100%".parse().unwrap(), ..policy() }
 }
 
 fn rollout() -> TestCommand<'static> {
-    TestCommand::Rollout("app=requests.cpu=150m", adopts())
+    TestCommand::Rollout("app=requests.cpu=150m", adopt_policy())
 }
 
-async fn adopted(harness: &RunHarness) -> RunResult {
+async fn adopt(harness: &RunHarness) -> RunResult {
     harness.process("ann").execute(rollout()).await.unwrap()
 }
 
@@ -49,14 +49,15 @@ fn uids(harness: &RunHarness) -> BTreeSet<String> {
     pods.iter().map(|pod| pod["metadata"]["uid"].as_str().unwrap().to_owned()).collect()
 }
 
-/// The Deployment is not paused, it and its only ReplicaSet have this value, and no pod was replaced.
+/// Asserts that the Deployment is not paused, that it and its only ReplicaSet have this CPU request, and that no pod
+/// was replaced.
 #[track_caller]
 fn assert_settled(harness: &RunHarness, cpu: &str, pods: &BTreeSet<String>) {
     let (web, view) = (deployment(harness), harness.sandbox.view());
-    let sets = view.list("replicasets", NAMESPACE);
+    let replica_sets = view.list("replicasets", NAMESPACE);
     assert_ne!(web["spec"]["paused"], true, "it is held");
     assert_eq!(cpu_of(&web["spec"]["template"]), cpu);
-    assert_eq!(sets.iter().map(|set| cpu_of(&set["spec"]["template"])).collect::<Vec<_>>(), [cpu]);
+    assert_eq!(replica_sets.iter().map(|set| cpu_of(&set["spec"]["template"])).collect::<Vec<_>>(), [cpu]);
     assert_eq!(&uids(harness), pods);
     assert!(harness.all_have(cpu), "{:?}", harness.cpus());
 }
@@ -69,7 +70,7 @@ async fn patch(harness: &RunHarness, path: &str, body: Value) {
 async fn adoption_and_rollback_keep_the_pods() {
     let harness = RunHarness::with_eleven_pods().await;
     let before = uids(&harness);
-    let result = adopted(&harness).await;
+    let result = adopt(&harness).await;
     assert_eq!((&result.conclusion, result.exit_code, result.new_pod_values.len()), (&PERSISTED, 0, 0));
     tokio::time::sleep(Duration::from_mins(1)).await;
     assert_settled(&harness, "150m", &before);
@@ -77,14 +78,14 @@ async fn adoption_and_rollback_keep_the_pods() {
     // A pod created from the new template is rolled back with the others.
     patch(&harness, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
     harness.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
-    let twelve = uids(&harness);
+    let after_scale_up = uids(&harness);
     let result = harness.process("bob").execute(TestCommand::RollBack).await.unwrap();
     assert!(matches!(result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{result:?}");
     tokio::time::sleep(Duration::from_mins(1)).await;
-    assert_settled(&harness, "100m", &twelve);
+    assert_settled(&harness, "100m", &after_scale_up);
 }
 
-/// The restored values include other keys that an earlier run validated.
+/// After a rollback, all values of the earlier run can be adopted, including those that the later run did not set.
 #[tokio::test(start_paused = true)]
 async fn a_rollback_keeps_earlier_values_validated() {
     let harness = RunHarness::with_eleven_pods().await;
@@ -93,8 +94,8 @@ async fn a_rollback_keeps_earlier_values_validated() {
         harness.process("ann").execute(TestCommand::Rollout(values, plain())).await.unwrap();
     }
     harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    let proven = preflight::adoptable_values(&harness.record().await, &web()).unwrap();
-    assert_eq!(proven.target, *recommendation("app=requests.cpu=150m,limits.memory=256Mi").containers());
+    let adoptable = preflight::adoptable_values(&harness.record().await, &web()).unwrap();
+    assert_eq!(adoptable.target, *recommendation("app=requests.cpu=150m,limits.memory=256Mi").containers());
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,14 +109,14 @@ async fn killed_at_every_write() {
 
 #[tokio::test(start_paused = true)]
 async fn killed_at_every_write_of_the_rollback() {
-    let rolled_back = |end: &Conclusion| matches!(end, Conclusion::Ended(RunOutcome::RolledBack { .. }));
-    let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let rolled_back = |conclusion: &Conclusion| matches!(conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. }));
+    let expected = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
     let prepare = async || {
         let harness = RunHarness::with_eleven_pods().await;
-        adopted(&harness).await;
+        adopt(&harness).await;
         harness
     };
-    let points = crash_at_every_write(prepare, || TestCommand::RollBack, || TestCommand::RollBack, end).await;
+    let points = crash_at_every_write(prepare, || TestCommand::RollBack, || TestCommand::RollBack, expected).await;
     assert!(points > 15, "only {points} points");
 }
 
@@ -142,7 +143,7 @@ async fn a_cancelled_hold_is_released_despite_failed_requests() {
 #[tokio::test(start_paused = true)]
 async fn an_adoption_ends_if_its_reads_keep_failing() {
     let harness = RunHarness::with_eleven_pods().await;
-    let (before, held) = (uids(&harness), when_held(&harness));
+    let (before, held) = (uids(&harness), notify_when_held(&harness));
     let fail = async {
         held.notified().await;
         harness.sandbox.intercept(Some(Arc::new(|_, request: &LoggedRequest| {
@@ -150,7 +151,7 @@ async fn an_adoption_ends_if_its_reads_keep_failing() {
             if is_list { Fault::Drop } else { Fault::None }
         })));
     };
-    let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_hours(1), adopted(&harness)), fail);
+    let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_hours(1), adopt(&harness)), fail);
     assert_ne!(result.expect("the command ends").exit_code, 0);
 
     harness.sandbox.intercept(None);
@@ -160,13 +161,14 @@ async fn an_adoption_ends_if_its_reads_keep_failing() {
 }
 
 /// Notifies when the first patch has paused the Deployment.
-fn when_held(harness: &RunHarness) -> Arc<Notify> {
+fn notify_when_held(harness: &RunHarness) -> Arc<Notify> {
     let held = Arc::new(Notify::new());
-    let reported = Arc::clone(&held);
+    let notify = Arc::clone(&held);
     harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
-        let is_it = matches!(phase, Phase::After(_)) && request.method == "PATCH" && request.path == DEPLOYMENT;
-        if is_it && !request.query.contains("dryRun") {
-            reported.notify_one();
+        let is_deployment_patch =
+            matches!(phase, Phase::After(_)) && request.method == "PATCH" && request.path == DEPLOYMENT;
+        if is_deployment_patch && !request.query.contains("dryRun") {
+            notify.notify_one();
         }
         Fault::None
     })));
@@ -174,9 +176,9 @@ fn when_held(harness: &RunHarness) -> Arc<Notify> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_autoscaler_scales_in_the_middle() {
+async fn a_scale_up_during_the_hold_is_adopted() {
     let harness = RunHarness::with_eleven_pods().await;
-    let (held, ann) = (when_held(&harness), harness.process("ann"));
+    let (held, ann) = (notify_when_held(&harness), harness.process("ann"));
     let scale = async {
         held.notified().await;
         patch(&harness, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 14}})).await;
@@ -192,7 +194,7 @@ async fn an_autoscaler_scales_in_the_middle() {
 async fn an_interrupt_leaves_the_workload_released() {
     for milliseconds in (0..1500).step_by(150) {
         let harness = RunHarness::with_eleven_pods().await;
-        let (before, held, ann) = (uids(&harness), when_held(&harness), harness.process("ann"));
+        let (before, held, ann) = (uids(&harness), notify_when_held(&harness), harness.process("ann"));
         let interrupt = async {
             held.notified().await;
             tokio::time::sleep(Duration::from_millis(milliseconds)).await;
@@ -210,7 +212,7 @@ async fn an_interrupt_leaves_the_workload_released() {
 async fn a_rollback_reports_a_template_that_it_cannot_restore() {
     let harness = RunHarness::with_eleven_pods().await;
     let before = uids(&harness);
-    adopted(&harness).await;
+    adopt(&harness).await;
     patch(&harness, DEPLOYMENT, json!({"spec": {"paused": true}})).await;
     let result = harness.process("bob").execute(TestCommand::RollBack).await.unwrap();
     assert!(matches!(result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{result:?}");
@@ -226,8 +228,8 @@ async fn differences_from_a_normal_rollout_are_announced() {
     let harness = RunHarness::with_eleven_pods().await;
     let ann = harness.process("ann");
     ann.execute(rollout()).await.unwrap();
-    let reported = Value::from(ann.events_json()).to_string();
-    assert!(reported.contains("`rollout undo`") && reported.contains("--force-conflicts"), "{reported}");
+    let events = Value::from(ann.events_json()).to_string();
+    assert!(events.contains("`rollout undo`") && events.contains("--force-conflicts"), "{events}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -236,7 +238,7 @@ async fn a_new_pod_keeps_a_request_that_was_defaulted() {
         WEB.replace("requests: {cpu: 100m, memory: 64Mi}, limits: {", "requests: {memory: 64Mi}, limits: {cpu: 100m, ");
     let harness = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
     let ann = harness.process("ann");
-    let result = ann.execute(TestCommand::Rollout("app=limits.cpu=200m", adopts())).await.unwrap();
+    let result = ann.execute(TestCommand::Rollout("app=limits.cpu=200m", adopt_policy())).await.unwrap();
     assert!(Value::from(ann.events_json()).to_string().contains("new resource fields"));
     assert_eq!(result.conclusion, PERSISTED);
     patch(&harness, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
@@ -251,9 +253,9 @@ async fn reverted_writes_end_with_the_workload_released() {
     let written = Arc::new(Notify::new());
     let notify = Arc::clone(&written);
     harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
-        let is_ours =
+        let is_kapr_write =
             request.is_write() && request.path.contains("/replicasets/") && request.query.contains("fieldManager");
-        if !is_ours || !matches!(phase, Phase::After(_)) {
+        if !is_kapr_write || !matches!(phase, Phase::After(_)) {
             return Fault::None;
         }
         notify.notify_one();
@@ -273,7 +275,7 @@ async fn reverted_writes_end_with_the_workload_released() {
         }
     };
     let result = tokio::select! {
-        result = tokio::time::timeout(Duration::from_mins(5), adopted(&harness)) => result.expect("the adoption ends"),
+        result = tokio::time::timeout(Duration::from_mins(5), adopt(&harness)) => result.expect("the adoption ends"),
         () = revert => unreachable!("it reverts forever"),
     };
     assert_eq!((result.conclusion, result.exit_code), (Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 8));

@@ -19,11 +19,10 @@ use super::harness::{RunHarness, TestCommand, TestProcess, WEB, policy};
 const LOOKBACK: Duration = Duration::from_mins(2);
 
 /// Cuts the CPU limit below what the pods use.
-const THROTTLED: &str = "app=limits.cpu=120m";
-/// Raises it.
-const ROOMY: &str = "app=limits.cpu=500m";
+const THROTTLING_LIMIT: &str = "app=limits.cpu=120m";
+const RAISED_LIMIT: &str = "app=limits.cpu=500m";
 
-fn judged() -> Policy {
+fn analysis_policy() -> Policy {
     let evaluators = vec!["cpu-throttling".parse().unwrap()];
     let analysis =
         AnalysisPolicy { evaluators, lookback: LOOKBACK, analysis_timeout: LOOKBACK, ..AnalysisPolicy::default() };
@@ -31,45 +30,45 @@ fn judged() -> Policy {
 }
 
 /// 11 pods with this CPU demand and a limit of 400m or none, with enough scrape history.
-async fn stage(demand: &str, limited: bool) -> RunHarness {
+async fn setup(demand: &str, limited: bool) -> RunHarness {
     let limits = if limited { "limits: {cpu: 400m, " } else { "limits: {" };
     let labels = "metadata: {labels: {app: web}}";
     let annotated =
         format!("metadata: {{labels: {{app: web}}, annotations: {{sandbox.kapr.dev/cpu-demand: {demand}}}}}");
     let manifest = WEB.replace("limits: {", limits).replace(labels, &annotated);
-    let stage = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
+    let harness = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
     tokio::time::sleep(LOOKBACK * 2).await;
-    stage
+    harness
 }
 
-async fn rollout(stage: &RunHarness, values: &'static str, policy: Policy) -> (TestProcess, RunResult) {
-    let actor = stage.process("ann");
-    let result = actor.execute(TestCommand::Rollout(values, policy)).await.unwrap();
-    (actor, result)
+async fn rollout(harness: &RunHarness, values: &'static str, policy: Policy) -> (TestProcess, RunResult) {
+    let process = harness.process("ann");
+    let result = process.execute(TestCommand::Rollout(values, policy)).await.unwrap();
+    (process, result)
 }
 
-async fn resume(stage: &RunHarness) -> RunResult {
-    stage.process("bob").execute(TestCommand::Resume).await.unwrap()
+async fn resume(harness: &RunHarness) -> RunResult {
+    harness.process("bob").execute(TestCommand::Resume).await.unwrap()
 }
 
-async fn last_run(stage: &RunHarness) -> Run {
-    stage.record().await.run.unwrap()
+async fn last_run(harness: &RunHarness) -> Run {
+    harness.record().await.run.unwrap()
 }
 
-fn looks(run: &Run, step: usize) -> &[Measurement] {
+fn measurements(run: &Run, step: usize) -> &[Measurement] {
     &run.steps.iter().find(|record| record.step == step).unwrap().measurements
 }
 
-fn events_of_kind(actor: &TestProcess, kind: &str) -> Vec<Value> {
-    actor.events_json().into_iter().filter(|event| event["kind"] == kind).collect()
+fn events_of_kind(process: &TestProcess, kind: &str) -> Vec<Value> {
+    process.events_json().into_iter().filter(|event| event["kind"] == kind).collect()
 }
 
 const VALIDATED: Conclusion = Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
 
 #[tokio::test(start_paused = true)]
 async fn a_lower_limit_that_throttles_fails_twice_is_rolled_back_and_denied() {
-    let stage = stage("200m", true).await;
-    let (_, result) = rollout(&stage, THROTTLED, judged()).await;
+    let harness = setup("200m", true).await;
+    let (_, result) = rollout(&harness, THROTTLING_LIMIT, analysis_policy()).await;
     let Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Analysis { evaluator, message, query, seen } }) =
         &result.conclusion
     else {
@@ -83,42 +82,42 @@ async fn a_lower_limit_that_throttles_fails_twice_is_rolled_back_and_denied() {
     );
     assert_eq!(seen.len(), 2);
     assert!(seen[1].duration_since(seen[0]).unsigned_abs() >= LOOKBACK, "{seen:?}");
-    let run = last_run(&stage).await;
-    let verdicts = looks(&run, 0).iter().map(Measurement::verdict).collect::<Vec<_>>();
+    let run = last_run(&harness).await;
+    let verdicts = measurements(&run, 0).iter().map(Measurement::verdict).collect::<Vec<_>>();
     assert_eq!(verdicts, [Some(&Verdict::Fail), Some(&Verdict::Fail)]);
     // A demand of 200m at a limit of 120m is throttled in 40 % of periods; the control group is not throttled.
-    let measurement = &looks(&run, 0)[0];
+    let measurement = &measurements(&run, 0)[0];
     assert_eq!(
         (measurement.canary.mean, measurement.control.mean),
         (Some("0.4".parse().unwrap()), Some("0".parse().unwrap()))
     );
     assert_eq!((measurement.canary.pods, measurement.control.pods), (2, 9));
-    let denied = &stage.record().await.compacted.denied;
+    let denied = &harness.record().await.compacted.denied;
     assert!(matches!(denied.values().next().unwrap().cause, Cause::Analysis { .. }));
 }
 
 #[rstest]
-#[case::raised("200m", true, ROOMY)]
-#[case::throttled_before_and_not_touched("600m", true, "app=limits.memory=160Mi")]
+#[case::raised("200m", true, RAISED_LIMIT)]
+#[case::already_throttled("600m", true, "app=limits.memory=160Mi")]
 #[tokio::test(start_paused = true)]
 async fn a_harmless_change_passes(#[case] demand: &str, #[case] limited: bool, #[case] values: &'static str) {
-    let stage = stage(demand, limited).await;
-    let (_, result) = rollout(&stage, values, judged()).await;
+    let harness = setup(demand, limited).await;
+    let (_, result) = rollout(&harness, values, analysis_policy()).await;
     assert_eq!(result.conclusion, VALIDATED);
-    let run = last_run(&stage).await;
+    let run = last_run(&harness).await;
     for step in 0..3 {
-        let verdicts = looks(&run, step).iter().map(Measurement::verdict).collect::<Vec<_>>();
+        let verdicts = measurements(&run, step).iter().map(Measurement::verdict).collect::<Vec<_>>();
         assert_eq!(verdicts, [Some(&Verdict::Pass)], "step {step}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn pods_without_a_cpu_limit_are_skipped_with_a_warning() {
-    let stage = stage("200m", false).await;
-    let (actor, result) = rollout(&stage, "app=requests.cpu=150m", judged()).await;
+    let harness = setup("200m", false).await;
+    let (process, result) = rollout(&harness, "app=requests.cpu=150m", analysis_policy()).await;
     assert_eq!(result.conclusion, VALIDATED);
-    assert_eq!(looks(&last_run(&stage).await, 0)[0].verdict(), Some(&Verdict::Skipped));
-    let notices = events_of_kind(&actor, "Notice");
+    assert_eq!(measurements(&last_run(&harness).await, 0)[0].verdict(), Some(&Verdict::Skipped));
+    let notices = events_of_kind(&process, "Notice");
     assert!(
         notices.iter().any(|n| n["message"].as_str().unwrap().contains("does not apply to any pod")),
         "{notices:?}"
@@ -127,45 +126,45 @@ async fn pods_without_a_cpu_limit_are_skipped_with_a_warning() {
 
 #[tokio::test(start_paused = true)]
 async fn a_data_gap_holds_the_run_until_it_is_resumed() {
-    let stage = stage("200m", true).await;
-    stage.sandbox.prometheus(|p| p.scraped_until = Some(stage.clock_now()));
-    let (_, result) = rollout(&stage, ROOMY, judged()).await;
+    let harness = setup("200m", true).await;
+    harness.sandbox.prometheus(|p| p.scraped_until = Some(harness.clock_now()));
+    let (_, result) = rollout(&harness, RAISED_LIMIT, analysis_policy()).await;
     assert!(
         matches!(result.conclusion, Conclusion::Stopped(StopReason::Inconclusive { .. })),
         "{:?}",
         result.conclusion
     );
     assert_eq!(result.exit_code, 11);
-    assert!(stage.lease_is_free());
-    assert!(stage.record().await.compacted.denied.is_empty());
-    stage.sandbox.prometheus(|p| p.scraped_until = None);
-    assert_eq!(resume(&stage).await.conclusion, VALIDATED);
+    assert!(harness.lease_is_free());
+    assert!(harness.record().await.compacted.denied.is_empty());
+    harness.sandbox.prometheus(|p| p.scraped_until = None);
+    assert_eq!(resume(&harness).await.conclusion, VALIDATED);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_prometheus_that_is_down_is_an_error_then_a_hold_and_no_verdict() {
-    let stage = stage("200m", true).await;
-    stage.sandbox.prometheus(|p| p.mode = PrometheusMode::Stopped);
-    let (_, result) = rollout(&stage, ROOMY, judged()).await;
+async fn a_prometheus_outage_holds_the_run_without_a_verdict() {
+    let harness = setup("200m", true).await;
+    harness.sandbox.prometheus(|p| p.mode = PrometheusMode::Stopped);
+    let (_, result) = rollout(&harness, RAISED_LIMIT, analysis_policy()).await;
     let Conclusion::Stopped(StopReason::Inconclusive { message, .. }) = &result.conclusion else {
         panic!("{:?}", result.conclusion);
     };
     assert!(message.contains("query failed"), "{message}");
-    assert_eq!(stage.record().await.compacted.denied.len(), 0);
-    stage.sandbox.prometheus(|p| p.mode = PrometheusMode::Normal);
-    assert_eq!(resume(&stage).await.conclusion, VALIDATED);
+    assert_eq!(harness.record().await.compacted.denied.len(), 0);
+    harness.sandbox.prometheus(|p| p.mode = PrometheusMode::Normal);
+    assert_eq!(resume(&harness).await.conclusion, VALIDATED);
 }
 
 #[rstest]
 #[case::rollback(OnInconclusive::Rollback)]
-#[case::go_on(OnInconclusive::Continue)]
+#[case::continue_run(OnInconclusive::Continue)]
 #[tokio::test(start_paused = true)]
 async fn an_inconclusive_analysis_follows_the_policy(#[case] action: OnInconclusive) {
-    let stage = stage("200m", true).await;
-    stage.sandbox.prometheus(|p| p.scraped_until = Some(stage.clock_now()));
-    let mut policy = judged();
+    let harness = setup("200m", true).await;
+    harness.sandbox.prometheus(|p| p.scraped_until = Some(harness.clock_now()));
+    let mut policy = analysis_policy();
     policy.analysis.on_inconclusive = action;
-    let (_, result) = rollout(&stage, ROOMY, policy).await;
+    let (_, result) = rollout(&harness, RAISED_LIMIT, policy).await;
     match action {
         OnInconclusive::Rollback => assert!(
             matches!(
@@ -177,40 +176,40 @@ async fn an_inconclusive_analysis_follows_the_policy(#[case] action: OnInconclus
         ),
         OnInconclusive::Continue | OnInconclusive::Hold => assert_eq!(result.conclusion, VALIDATED),
     }
-    assert!(stage.record().await.compacted.denied.is_empty(), "an inconclusive analysis denies nothing");
+    assert!(harness.record().await.compacted.denied.is_empty(), "an inconclusive analysis denies nothing");
 }
 
 /// Kills the first process when it emits an event of this kind, and returns the time.
-async fn killed_when(stage: &RunHarness, values: &'static str, kind: &str) -> Timestamp {
-    let actor = stage.process("ann");
+async fn kill_on_event(harness: &RunHarness, values: &'static str, kind: &str) -> Timestamp {
+    let process = harness.process("ann");
     tokio::select! {
-        result = actor.execute(TestCommand::Rollout(values, judged())) => panic!("it ended: {result:?}"),
+        result = process.execute(TestCommand::Rollout(values, analysis_policy())) => panic!("it ended: {result:?}"),
         () = async {
-            while events_of_kind(&actor, kind).is_empty() {
+            while events_of_kind(&process, kind).is_empty() {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
-        } => stage.clock_now(),
+        } => harness.clock_now(),
     }
 }
 
 #[rstest]
 #[case::in_the_pause("StepAtTarget")]
 #[case::in_the_settle_gate("AnalysisStarted")]
-#[case::between_the_two_looks("Looked")]
+#[case::between_measurements("Looked")]
 #[tokio::test(start_paused = true)]
 async fn elapsed_waits_and_measurements_survive_a_kill(#[case] kind: &str) {
-    let stage = stage("200m", true).await;
-    let begun = stage.clock_now();
-    let killed = killed_when(&stage, THROTTLED, kind).await;
-    let looked = looks(&last_run(&stage).await, 0).len();
-    let result = resume(&stage).await;
+    let harness = setup("200m", true).await;
+    let started = harness.clock_now();
+    let killed = kill_on_event(&harness, THROTTLING_LIMIT, kind).await;
+    let count_at_kill = measurements(&last_run(&harness).await, 0).len();
+    let result = resume(&harness).await;
     assert!(matches!(&result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Analysis { .. } })));
-    let run = last_run(&stage).await;
-    let found = looks(&run, 0);
-    assert_eq!(found.len(), 2, "killed at {killed}: {found:?}");
-    assert!(looked <= 1 && (looked == 0 || found[0].at <= killed));
+    let run = last_run(&harness).await;
+    let recorded = measurements(&run, 0);
+    assert_eq!(recorded.len(), 2, "killed at {killed}: {recorded:?}");
+    assert!(count_at_kill <= 1 && (count_at_kill == 0 || recorded[0].at <= killed));
     // The gate and both windows count from when the pods reached target, so the 60 s lease expiry adds no time.
-    let calm = Duration::from_secs(120 + 30 + 15) + LOOKBACK + Duration::from_secs(30);
-    let took = stage.clock_now().duration_since(begun).unsigned_abs();
-    assert!(took <= calm, "{took:?} against {calm:?}");
+    let uninterrupted = Duration::from_secs(120 + 30 + 15) + LOOKBACK + Duration::from_secs(30);
+    let took = harness.clock_now().duration_since(started).unsigned_abs();
+    assert!(took <= uninterrupted, "{took:?} against {uninterrupted:?}");
 }

@@ -12,131 +12,138 @@ use tokio::time::Instant;
 
 use super::harness::{NAMESPACE, RunHarness, TestCommand, TestProcess, WEB, policy};
 
-const MORE: &str = "app=requests.cpu=150m";
+const MORE_CPU: &str = "app=requests.cpu=150m";
 
 fn at_once() -> Policy {
     Policy { steps: "100%".parse().unwrap(), ..policy() }
 }
 
 /// A workload with this many pods on four nodes.
-async fn wide(pods: usize) -> RunHarness {
-    let nodes = (1..=4).map(|at| NodeConfig::new(&format!("node-{at}"), "16", "16Gi")).collect();
+async fn four_node_cluster(pods: usize) -> RunHarness {
+    let nodes = (1..=4).map(|index| NodeConfig::new(&format!("node-{index}"), "16", "16Gi")).collect();
     let config = SandboxConfig { nodes, version: Version::V1_38, ..SandboxConfig::default() };
     RunHarness::with(config, &WEB.replace("replicas: 11", &format!("replicas: {pods}")), pods).await
 }
 
-fn fleet_actor(stage: &RunHarness) -> TestProcess {
-    let ann = stage.process("ann");
+fn fleet_process(harness: &RunHarness) -> TestProcess {
+    let ann = harness.process("ann");
     ann.cluster.enable_node_informer(20);
     ann.cluster.start_informers(NAMESPACE);
     ann.store.start_informer(NAMESPACE);
     ann
 }
 
-fn too_many(seconds: u32) -> Fault {
+fn too_many_requests(seconds: u32) -> Fault {
     Fault::Error(
         StatusError::new(429, "TooManyRequests", "Too many requests, please try again later.").retry_after(seconds),
     )
 }
 
-fn reads(stage: &RunHarness, part: &str) -> usize {
-    stage.sandbox.requests().iter().filter(|seen| seen.method == "GET" && seen.path.contains(part)).count()
+fn count_reads(harness: &RunHarness, part: &str) -> usize {
+    harness.sandbox.requests().iter().filter(|request| request.method == "GET" && request.path.contains(part)).count()
 }
 
 /// The server handles four patches at a time and throttles the rest with `Retry-After: 7`.
 #[tokio::test(start_paused = true)]
 async fn throttling_pauses_patches_and_lowers_concurrency() {
-    const TAKES: Duration = Duration::from_millis(100);
-    let stage = wide(40).await;
+    const PATCH_DURATION: Duration = Duration::from_millis(100);
+    let harness = four_node_cluster(40).await;
     let patches = Arc::new(Mutex::new(Vec::<(Instant, bool)>::new()));
-    let noted = Arc::clone(&patches);
-    stage.sandbox.intercept(Some(Arc::new(move |phase, seen: &LoggedRequest| {
-        if phase != Phase::Before || !seen.path.ends_with("/resize") {
+    let log = Arc::clone(&patches);
+    harness.sandbox.intercept(Some(Arc::new(move |phase, request: &LoggedRequest| {
+        if phase != Phase::Before || !request.path.ends_with("/resize") {
             return Fault::None;
         }
-        let mut noted = noted.lock().unwrap();
-        let is_taken = noted.iter().filter(|(at, is_taken)| *is_taken && at.elapsed() < TAKES).count() < 4;
-        noted.push((Instant::now(), is_taken));
-        if is_taken { Fault::Delay(TAKES) } else { too_many(7) }
+        let mut log = log.lock().unwrap();
+        let is_accepted =
+            log.iter().filter(|(at, is_accepted)| *is_accepted && at.elapsed() < PATCH_DURATION).count() < 4;
+        log.push((Instant::now(), is_accepted));
+        if is_accepted { Fault::Delay(PATCH_DURATION) } else { too_many_requests(7) }
     })));
-    assert_eq!(stage.process("ann").execute(TestCommand::Rollout(MORE, at_once())).await.unwrap().exit_code, 0);
-    assert!(stage.all_have("150m"));
+    assert_eq!(harness.process("ann").execute(TestCommand::Rollout(MORE_CPU, at_once())).await.unwrap().exit_code, 0);
+    assert!(harness.all_have("150m"));
     let patches = patches.lock().unwrap();
-    let (first, later): (Vec<_>, Vec<_>) = patches.iter().copied().partition(|(at, _)| *at - patches[0].0 < TAKES);
+    let (first, later): (Vec<_>, Vec<_>) =
+        patches.iter().copied().partition(|(at, _)| *at - patches[0].0 < PATCH_DURATION);
     assert_eq!((later[0].0 - first[0].0).as_secs(), 7);
-    assert_eq!(later.iter().map(|(_, is_taken)| *is_taken).collect::<Vec<_>>(), [true; 36]);
+    assert_eq!(later.iter().map(|(_, is_accepted)| *is_accepted).collect::<Vec<_>>(), [true; 36]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_fleet_run_does_not_poll_during_a_pause() {
     let mut counts = Vec::new();
     for pause in [30, 120] {
-        let stage = wide(2).await;
+        let harness = four_node_cluster(2).await;
         let policy = Policy { pause: Duration::from_secs(pause).into(), ..at_once() };
-        assert_eq!(fleet_actor(&stage).execute(TestCommand::Rollout(MORE, policy)).await.unwrap().exit_code, 0);
-        counts.push(["/configmaps", "/deployments", "/replicasets", "/events"].map(|part| reads(&stage, part)));
+        assert_eq!(fleet_process(&harness).execute(TestCommand::Rollout(MORE_CPU, policy)).await.unwrap().exit_code, 0);
+        counts.push(["/configmaps", "/deployments", "/replicasets", "/events"].map(|part| count_reads(&harness, part)));
     }
     assert_eq!(counts[0], counts[1]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_health_probe_is_shared_briefly_between_runs() {
-    let stage = wide(1).await;
-    let ann = stage.process("ann");
-    let subject = stage.subject(&ann).await;
+    let harness = four_node_cluster(1).await;
+    let ann = harness.process("ann");
+    let owner = harness.subject(&ann).await;
     for round in 1..=2 {
-        futures::future::try_join_all((0..20).map(|_| ann.store.probe(&subject))).await.unwrap();
-        assert_eq!(reads(&stage, "/leases"), round);
+        futures::future::try_join_all((0..20).map(|_| ann.store.probe(&owner))).await.unwrap();
+        assert_eq!(count_reads(&harness, "/leases"), round);
         tokio::time::advance(Duration::from_secs(2)).await;
     }
 }
 
-/// Compares cached and direct reads before and after a resize. `single` is the expected number of direct node reads.
+/// Compares cached and direct reads before and after a resize. `direct_reads` counts requests for nodes.
 #[rstest]
-#[case::seen_once(20, None, 0)]
+#[case::cached(20, None, 0)]
 #[case::the_cluster_is_larger_than_the_fleet(1, None, 2)]
-#[case::without_the_list(20, Some(("list", "nodes")), 2)]
-#[case::without_the_watch(20, Some(("watch", "pods")), 2)]
+#[case::list_denied(20, Some(("list", "nodes")), 2)]
+#[case::watch_denied(20, Some(("watch", "pods")), 2)]
 #[tokio::test(start_paused = true)]
 async fn the_node_cache_matches_direct_reads(
     #[case] workloads: usize,
     #[case] denied: Option<(&str, &str)>,
-    #[case] single: usize,
+    #[case] direct_reads: usize,
 ) {
-    let stage = wide(8).await;
-    let many = stage.process("ann");
-    many.cluster.enable_node_informer(workloads);
-    let rooms = async |actor: &TestProcess| {
+    let harness = four_node_cluster(8).await;
+    let cached = harness.process("ann");
+    cached.cluster.enable_node_informer(workloads);
+    let read_capacity = async |process: &TestProcess| {
         let names = vec!["node-1".into(), "node-2".into()];
-        let mut rooms = actor.cluster.capacity.read(&stage.sandbox.client(), NAMESPACE, names, NodeDetail::Pods).await;
-        for room in &mut rooms {
-            room.pods.sort_by(|one, other| one.name.cmp(&other.name));
+        let mut nodes =
+            process.cluster.capacity.read(&harness.sandbox.client(), NAMESPACE, names, NodeDetail::Pods).await;
+        for node in &mut nodes {
+            node.pods.sort_by(|a, b| a.name.cmp(&b.name));
         }
-        rooms
+        nodes
     };
-    stage.sandbox.deny(denied.map(|(verb, what)| DenyRule::new(verb, "", what, "")).into_iter().collect());
-    let before = rooms(&many).await;
-    assert_eq!(before, rooms(&stage.process("bob")).await);
+    harness.sandbox.deny(denied.map(|(verb, resource)| DenyRule::new(verb, "", resource, "")).into_iter().collect());
+    let before = read_capacity(&cached).await;
+    assert_eq!(before, read_capacity(&harness.process("bob")).await);
     tokio::time::sleep(Duration::from_secs(15)).await;
-    stage.sandbox.deny(Vec::new());
-    stage.process("bob").execute(TestCommand::Rollout(MORE, at_once())).await.unwrap();
-    stage.sandbox.clear_requests();
-    let after = rooms(&many).await;
-    assert_eq!(reads(&stage, "/nodes"), single);
+    harness.sandbox.deny(Vec::new());
+    harness.process("bob").execute(TestCommand::Rollout(MORE_CPU, at_once())).await.unwrap();
+    harness.sandbox.clear_requests();
+    let after = read_capacity(&cached).await;
+    assert_eq!(count_reads(&harness, "/nodes"), direct_reads);
     assert_ne!(after, before);
-    assert_eq!(after, rooms(&stage.process("bob")).await);
+    assert_eq!(after, read_capacity(&harness.process("bob")).await);
 }
 
 /// Throttling is treated like an outage: it is no evidence against the values, and would block a rollback too.
 #[tokio::test(start_paused = true)]
 async fn throttled_time_does_not_count_toward_the_resize_timeout() {
-    let stage = wide(3).await;
-    for (wish, cpu) in [(TestCommand::Rollout(MORE, at_once()), "150m"), (TestCommand::RollBack, "100m")] {
+    let harness = four_node_cluster(3).await;
+    for (command, cpu) in [(TestCommand::Rollout(MORE_CPU, at_once()), "150m"), (TestCommand::RollBack, "100m")] {
         let until = Instant::now() + at_once().resize_timeout * 2;
-        stage.sandbox.intercept(Some(Arc::new(move |_, seen: &LoggedRequest| {
-            if seen.path.ends_with("/resize") && Instant::now() < until { too_many(32) } else { Fault::None }
+        harness.sandbox.intercept(Some(Arc::new(move |_, request: &LoggedRequest| {
+            if request.path.ends_with("/resize") && Instant::now() < until {
+                too_many_requests(32)
+            } else {
+                Fault::None
+            }
         })));
-        assert_eq!(stage.process("ann").execute(wish).await.unwrap().exit_code, 0);
-        assert!(stage.all_have(cpu));
+        assert_eq!(harness.process("ann").execute(command).await.unwrap().exit_code, 0);
+        assert!(harness.all_have(cpu));
     }
 }

@@ -11,11 +11,11 @@ use serde_json::json;
 
 use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy};
 
-/// Pods that are created with a CPU request of 500m instead of 100m, until they have started.
+/// A manifest whose pods have a startup boost, which raises their CPU request from 100m to 500m.
 fn boosted() -> String {
-    let note =
+    let metadata =
         r#"metadata: {labels: {app: web}, annotations: {vpaCpuStartupBoost/app: '{"requests":{"cpu":"100m"}}'}}"#;
-    WEB.replace("metadata: {labels: {app: web}}", note).replace("cpu: 100m", "cpu: 500m")
+    WEB.replace("metadata: {labels: {app: web}}", metadata).replace("cpu: 100m", "cpu: 500m")
 }
 
 /// Removes the boost like the VPA updater: the resize first, then the annotation.
@@ -24,8 +24,8 @@ async fn remove_boost(sandbox: &Sandbox, interval: Duration) {
         tokio::time::sleep(interval).await;
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", pod["metadata"]["name"].as_str().unwrap());
         let values = json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": "100m"}}}]}});
-        let unmarked = json!({"metadata": {"annotations": {"vpaCpuStartupBoost/app": null}}});
-        for (path, body) in [(format!("{path}/resize"), values), (path, unmarked)] {
+        let remove_annotation = json!({"metadata": {"annotations": {"vpaCpuStartupBoost/app": null}}});
+        for (path, body) in [(format!("{path}/resize"), values), (path, remove_annotation)] {
             let patch = "application/strategic-merge-patch+json";
             sandbox.request("PATCH", &path, patch, body.to_string().into()).await.unwrap();
         }
@@ -33,8 +33,8 @@ async fn remove_boost(sandbox: &Sandbox, interval: Duration) {
 }
 
 #[rstest]
-#[case::just_before(0)]
-#[case::meanwhile(2)]
+#[case::before_the_run(0)]
+#[case::during_the_run(2)]
 #[tokio::test(start_paused = true)]
 async fn a_removed_startup_boost_is_never_restored(#[case] interval: u64) {
     let harness = RunHarness::with(SandboxConfig::default(), &boosted(), 11).await;
@@ -46,9 +46,9 @@ async fn a_removed_startup_boost_is_never_restored(#[case] interval: u64) {
     } else {
         tokio::spawn(removal);
     }
-    let output = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    assert_eq!(output.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert_eq!(output.exit_code, 0, "{:?}", output.pods);
+    let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+    assert_eq!(result.exit_code, 0, "{:?}", result.pods);
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
     let rollback = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert!(
@@ -59,7 +59,7 @@ async fn a_removed_startup_boost_is_never_restored(#[case] interval: u64) {
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
 }
 
-const LOW: &str = "
+const LOW_PRIORITY_POD: &str = "
 ---
 apiVersion: v1
 kind: Pod
@@ -73,7 +73,11 @@ async fn preemptions_are_counted_across_a_resume() {
     let class = "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: high}, value: 1000}\n---";
     let web =
         WEB.replace("    spec:\n", "    spec:\n      priorityClassName: high\n").replace("replicas: 11", "replicas: 2");
-    let manifest = format!("{class}{web}{}{}", LOW.replace("NAME", "low-a"), LOW.replace("NAME", "low-b"));
+    let manifest = format!(
+        "{class}{web}{}{}",
+        LOW_PRIORITY_POD.replace("NAME", "low-a"),
+        LOW_PRIORITY_POD.replace("NAME", "low-b")
+    );
     let nodes = vec![NodeConfig::new("only", "1", "64Gi")];
     let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
     let harness = RunHarness::with(config, &manifest, 2).await;
@@ -84,8 +88,8 @@ async fn preemptions_are_counted_across_a_resume() {
     let ann = harness.process("ann");
     let (sandbox, commands) = (harness.sandbox.clone(), ann.commands.clone());
     tokio::spawn(async move {
-        let left = sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 3).await;
-        left.unwrap_or_else(|_| panic!("one leaves"));
+        let preempted = sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 3).await;
+        preempted.unwrap_or_else(|_| panic!("one leaves"));
         commands.send(Command::Interrupt { signal: 2 }).unwrap();
     });
     let stopped = ann.execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();

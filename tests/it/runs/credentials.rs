@@ -46,65 +46,73 @@ impl CredentialSource {
 }
 
 /// Short waits, because these tests run in real time.
-fn quick() -> Policy {
+fn quick_policy() -> Policy {
     Policy { pause: Duration::from_millis(500).into(), min_ready: Duration::from_millis(500), ..policy() }
 }
 
 /// Runs a rollout through a proxy that accepts the token `old` until the first step is at target, and then only
 /// `accepted`. At that point the user logs in with `new`.
-async fn rotated(from: CredentialSource, new: &str, accepted: &'static str) -> (RunHarness, RunResult, Vec<Event>) {
-    let stage = RunHarness::with_eleven_pods().await;
-    let served = stage.sandbox.serve("127.0.0.1:0".parse().unwrap()).await.unwrap();
+async fn run_with_rotation(
+    source: CredentialSource,
+    new: &str,
+    accepted: &'static str,
+) -> (RunHarness, RunResult, Vec<Event>) {
+    let harness = RunHarness::with_eleven_pods().await;
+    let served = harness.sandbox.serve("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let (proxy, folder) = (Proxy::to(&format!("http://{}", served.address())), tempfile::tempdir().unwrap());
-    from.log_in(&proxy, folder.path(), "old");
+    source.log_in(&proxy, folder.path(), "old");
     let rotated = Arc::new(AtomicBool::new(false));
-    let seen = rotated.clone();
-    proxy.set(move |asked| {
-        let wanted = if seen.load(Ordering::Relaxed) { accepted } else { "old" };
-        if asked.authorization == format!("Bearer {wanted}") { ProxyFault::Pass } else { ProxyFault::Refused(401) }
+    let is_rotated = rotated.clone();
+    proxy.set(move |request| {
+        let valid_token = if is_rotated.load(Ordering::Relaxed) { accepted } else { "old" };
+        if request.authorization == format!("Bearer {valid_token}") {
+            ProxyFault::Pass
+        } else {
+            ProxyFault::Refused(401)
+        }
     });
     let options = ConnectOptions { kubeconfig: Some(folder.path().join("config")), ..ConnectOptions::default() };
     let connection = Connection::open(options, Environment::default(), Invocation::default()).await.unwrap();
-    let actor = TestProcess::over(&connection, "ann", stage.clock);
-    let events = actor.events.clone();
-    let act = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", quick()));
+    let process = TestProcess::over(&connection, "ann", harness.clock);
+    let events = process.events.clone();
+    let rollout = process.execute(TestCommand::Rollout("app=requests.cpu=150m", quick_policy()));
     let log_in = async {
         while !events.lock().unwrap().iter().any(|(_, event)| matches!(event, Event::StepAtTarget { .. })) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        from.log_in(&proxy, folder.path(), new);
+        source.log_in(&proxy, folder.path(), new);
         rotated.store(true, Ordering::Relaxed);
     };
-    let (result, ()) = tokio::join!(act, log_in);
+    let (result, ()) = tokio::join!(rollout, log_in);
     let events = Mutex::lock(&events).unwrap().iter().map(|(_, event)| event.clone()).collect();
     drop(served);
     // The proxy's runtime cannot be dropped on an async thread.
     tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
-    (stage, result.unwrap(), events)
+    (harness, result.unwrap(), events)
 }
 
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_continues_with_rotated_credentials(
     #[values(CredentialSource::Kubeconfig, CredentialSource::TokenFile, CredentialSource::Plugin)]
-    from: CredentialSource,
+    source: CredentialSource,
 ) {
-    let (stage, result, _) = rotated(from, "new", "new").await;
+    let (harness, result, _) = run_with_rotation(source, "new", "new").await;
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
-    assert!(stage.lease_is_free());
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
+    assert!(harness.lease_is_free());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_stops_if_the_new_credentials_are_rejected() {
-    let (stage, result, _) = rotated(CredentialSource::TokenFile, "new", "another").await;
+    let (harness, result, _) = run_with_rotation(CredentialSource::TokenFile, "new", "another").await;
     let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else { panic!("{result:?}") };
     assert!(message.ends_with("the API server does not accept the credentials (Unauthorized)"), "{message}");
     assert_eq!(result.exit_code, 7);
     assert!(result.next[0].contains("resume"), "{:?}", result.next);
 
     // The revision is not denied, and the run can be resumed.
-    let record = stage.record().await;
+    let record = harness.record().await;
     assert!(record.compacted.denied.is_empty());
     assert!(record.active().is_some());
 }

@@ -37,7 +37,7 @@ pub const NAMESPACE: &str = "shop";
 pub struct RunHarness {
     pub sandbox: Sandbox,
     pub clock: TokioClock,
-    /// The minor version that it simulates.
+    /// The Kubernetes minor version that the sandbox simulates.
     minor: u32,
 }
 
@@ -65,7 +65,7 @@ pub enum TestCommand<'a> {
     Resume,
     RollBack,
     Abort,
-    /// The same with `--supersede`.
+    /// The inner command with `--supersede`.
     TakeOver(Box<Self>),
 }
 
@@ -126,8 +126,12 @@ impl RunHarness {
 
     /// A process with its own wall clock.
     pub fn process_with_clock(&self, name: &str, clock: impl Clock + 'static) -> TestProcess {
-        let actor = TestProcess::over(&Connection::from_client(self.sandbox.client(), NAMESPACE), name, clock);
-        TestProcess { prometheus: Some(SandboxTransport::prometheus(&self.sandbox)), server_minor: self.minor, ..actor }
+        let process = TestProcess::over(&Connection::from_client(self.sandbox.client(), NAMESPACE), name, clock);
+        TestProcess {
+            prometheus: Some(SandboxTransport::prometheus(&self.sandbox)),
+            server_minor: self.minor,
+            ..process
+        }
     }
 
     /// The spec and status `requests.cpu` of each pod, sorted.
@@ -151,10 +155,10 @@ impl RunHarness {
 
     /// Whether every pod has this CPU request in both spec and status.
     pub fn all_have(&self, cpu: &str) -> bool {
-        self.cpus().iter().all(|(asked, has)| asked == cpu && has == cpu)
+        self.cpus().iter().all(|(desired, actual)| desired == cpu && actual == cpu)
     }
 
-    /// The lease has no holder.
+    /// Whether the lease has no holder.
     pub fn lease_is_free(&self) -> bool {
         let view = self.sandbox.view();
         view.list("leases", NAMESPACE)
@@ -164,15 +168,15 @@ impl RunHarness {
 
     /// Leaves the lease held, as a crashed process would.
     pub async fn hold_lease(&self, holder: &str) {
-        let actor = self.process("reader");
-        let subject = self.subject(&actor).await;
-        let lease = actor.store.read_lease(&subject).await.unwrap();
+        let process = self.process("reader");
+        let owner = self.subject(&process).await;
+        let lease = process.store.read_lease(&owner).await.unwrap();
         let claim = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
-        actor.store.acquire_lease(&subject, claim, holder).await.unwrap();
+        process.store.acquire_lease(&owner, claim, holder).await.unwrap();
     }
 
-    pub async fn subject(&self, actor: &TestProcess) -> RecordOwner {
-        let workload = actor.cluster.workload(&web()).await.unwrap().expect("the workload is there");
+    pub async fn subject(&self, process: &TestProcess) -> RecordOwner {
+        let workload = process.cluster.workload(&web()).await.unwrap().expect("the workload is there");
         RecordOwner { workload: web(), uid: workload.uid }
     }
 
@@ -182,9 +186,9 @@ impl RunHarness {
 
     /// The record as a new process reads it.
     pub async fn record(&self) -> Record {
-        let actor = self.process("reader");
-        let subject = self.subject(&actor).await;
-        actor.store.read(&subject).await.unwrap().record
+        let process = self.process("reader");
+        let owner = self.subject(&process).await;
+        process.store.read(&owner).await.unwrap().record
     }
 
     /// What `status` shows.
@@ -210,7 +214,7 @@ impl TestProcess {
         let clock: Arc<dyn Clock> = Arc::new(clock);
         let (commands, receiver) = mpsc::unbounded_channel();
         Self {
-            // Told apart in the request log by the field manager.
+            // `name` is the field manager, which identifies this process in the request log.
             cluster: KubeCluster::new(connection, name),
             store: KubeStore::new(connection, name),
             holder: ProcessIdentity::new(name, "test"),
@@ -271,7 +275,7 @@ impl TestProcess {
             TestCommand::Abort => control(ControlAction::Abort),
             TestCommand::TakeOver(_) => unreachable!("taken apart above"),
         };
-        let operator = Runner {
+        let runner = Runner {
             metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
             deploy_gate: &self.deploy_gate,
             in_flight: None,
@@ -296,7 +300,7 @@ impl TestProcess {
         };
         let events = self.events.clone();
         let mut report = move |at: Timestamp, event: &Event| events.lock().unwrap().push((at, event.clone()));
-        Box::pin(operator.run(request, &mut report)).await
+        Box::pin(runner.run(request, &mut report)).await
     }
 
     /// The events so far, as JSON.
@@ -312,14 +316,14 @@ fn start(
     uid: &str,
     eligible: usize,
 ) -> Result<Vec<Entry>, String> {
-    // Preflight would have measured these.
-    let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
+    // Preflight would have measured the scrape interval and the clock skew.
+    let timing = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
     let start = RunStarted {
         run: 0,
         revision: Revision::of(recommendation),
         workload_uid: uid.to_owned(),
         target: recommendation.containers().clone(),
-        metrics: policy.analysis.is_enabled().then_some(server),
+        metrics: policy.analysis.is_enabled().then_some(timing),
         policy,
         eligible,
         reason: None,

@@ -15,11 +15,11 @@ use rstest::rstest;
 
 use super::harness::{NAMESPACE, RunHarness, TestCommand, policy, web};
 
-const LEASES: &str = "coordination.k8s.io";
+const LEASE_GROUP: &str = "coordination.k8s.io";
 
 /// Starts a rollout and revokes the permissions once the first pod is at target.
-async fn run_and_revoke(stage: &RunHarness, denied: Vec<DenyRule>) -> RunResult {
-    let sandbox = stage.sandbox.clone();
+async fn run_and_revoke(harness: &RunHarness, denied: Vec<DenyRule>) -> RunResult {
+    let sandbox = harness.sandbox.clone();
     tokio::spawn(async move {
         let changed = |view: &kapr::sandbox::ClusterSnapshot| {
             view.list("pods", NAMESPACE)
@@ -33,14 +33,14 @@ async fn run_and_revoke(stage: &RunHarness, denied: Vec<DenyRule>) -> RunResult 
     });
     let mut policy = policy();
     policy.pause = Duration::from_mins(6).into();
-    stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy)).await.unwrap()
+    harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy)).await.unwrap()
 }
 
 #[rstest]
 #[case::resize(&[("patch", "", "pods", "resize")], "pods/resize")]
 #[case::record(&[("patch", "", "configmaps", "")], "configmaps")]
 #[case::reading_the_record(&[("get", "", "configmaps", "")], "configmaps")]
-#[case::lease(&[("patch", LEASES, "leases", ""), ("update", LEASES, "leases", "")], "leases")]
+#[case::lease(&[("patch", LEASE_GROUP, "leases", ""), ("update", LEASE_GROUP, "leases", "")], "leases")]
 #[case::watch(&[("list", "", "pods", ""), ("watch", "", "pods", "")], "pods")]
 #[case::workload(&[("get", "apps", "deployments", "")], "deployments")]
 #[case::owners(&[("list", "apps", "replicasets", "")], "replicasets")]
@@ -48,69 +48,70 @@ async fn run_and_revoke(stage: &RunHarness, denied: Vec<DenyRule>) -> RunResult 
 #[tokio::test(start_paused = true)]
 async fn a_revoked_permission_stops_the_run_resumably(
     #[case] denied: &[(&str, &str, &str, &str)],
-    #[case] names: &str,
+    #[case] expected_text: &str,
 ) {
-    let stage = RunHarness::with_eleven_pods().await;
+    let harness = RunHarness::with_eleven_pods().await;
     let denied = denied.iter().map(|(verb, group, resource, sub)| DenyRule::new(verb, group, resource, sub)).collect();
-    let result = run_and_revoke(&stage, denied).await;
+    let result = run_and_revoke(&harness, denied).await;
     let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else {
         panic!("{:?}", result.conclusion)
     };
-    assert!(message.contains(names) && message.contains("sandbox"), "{message}");
+    assert!(message.contains(expected_text) && message.contains("sandbox"), "{message}");
     assert_eq!(result.exit_code, Exit::Refused.code());
     assert!(result.next.iter().any(|next| next.contains("resume")), "{:?}", result.next);
 
-    stage.sandbox.deny(Vec::new());
-    let record = stage.record().await;
+    harness.sandbox.deny(Vec::new());
+    let record = harness.record().await;
     let run = record.active().expect("the run is not over");
     // Every changed pod was recorded first.
-    let changed = stage.cpus().iter().filter(|(asked, _)| asked != "100m").count();
+    let changed = harness.cpus().iter().filter(|(desired, _)| desired != "100m").count();
     assert!(changed >= 1 && changed <= run.pods.len(), "{changed} of {}", run.pods.len());
     assert!(record.compacted.denied.is_empty(), "nothing was found out about the revision");
 
-    let resumed = stage.process("bob").execute(TestCommand::Resume).await.unwrap();
+    let resumed = harness.process("bob").execute(TestCommand::Resume).await.unwrap();
     assert_eq!(resumed.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
-    assert!(stage.lease_is_free());
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
+    assert!(harness.lease_is_free());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_revoked_permission_stops_a_rollback_resumably() {
-    let stage = RunHarness::with_eleven_pods().await;
-    stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    stage.sandbox.deny(vec![DenyRule::new("patch", "", "pods", "resize")]);
-    let stopped = stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    harness.sandbox.deny(vec![DenyRule::new("patch", "", "pods", "resize")]);
+    let stopped = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert!(matches!(stopped.conclusion, Conclusion::Stopped(StopReason::Refused { .. })), "{:?}", stopped.conclusion);
-    assert!(stage.all_have("150m"));
-    stage.sandbox.deny(Vec::new());
-    let back = stage.process("bob").execute(TestCommand::Resume).await.unwrap();
-    assert!(matches!(back.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{:?}", back.conclusion);
-    assert!(stage.all_have("100m"));
+    assert!(harness.all_have("150m"));
+    harness.sandbox.deny(Vec::new());
+    let resumed = harness.process("bob").execute(TestCommand::Resume).await.unwrap();
+    assert!(matches!(resumed.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{:?}", resumed.conclusion);
+    assert!(harness.all_have("100m"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_pod_restarts_against_budgets_that_cannot_be_read() {
+async fn no_pod_is_restarted_if_pdbs_cannot_be_read() {
     let manifest = super::harness::WEB.replace(
         "image: kapr.test/busybox:1",
         "image: a\n        resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]",
     );
-    let stage = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
-    stage.sandbox.deny(vec![DenyRule::new("list", "policy", "poddisruptionbudgets", "")]);
-    let stopped = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let harness = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
+    harness.sandbox.deny(vec![DenyRule::new("list", "policy", "poddisruptionbudgets", "")]);
+    let stopped =
+        harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     let Conclusion::Stopped(StopReason::Refused { message }) = &stopped.conclusion else {
         panic!("{:?}", stopped.conclusion)
     };
     assert!(message.contains("would restart") && message.contains("poddisruptionbudgets"), "{message}");
-    assert!(stage.all_have("100m"), "{:?}", stage.cpus());
-    stage.sandbox.deny(Vec::new());
-    let resumed = stage.process("ann").execute(TestCommand::Resume).await.unwrap();
+    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
+    harness.sandbox.deny(Vec::new());
+    let resumed = harness.process("ann").execute(TestCommand::Resume).await.unwrap();
     assert_eq!(resumed.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 }
 
 /// A request's RBAC attributes: verb, group, and resource with subresource.
-fn rbac_attributes(seen: &LoggedRequest) -> Option<(String, String, String)> {
-    let mut parts = seen.path.trim_start_matches('/').split('/');
+fn rbac_attributes(request: &LoggedRequest) -> Option<(String, String, String)> {
+    let mut parts = request.path.trim_start_matches('/').split('/');
     let group = match parts.next()? {
         "api" => String::new(),
         "apis" => parts.next()?.to_owned(),
@@ -127,8 +128,8 @@ fn rbac_attributes(seen: &LoggedRequest) -> Option<(String, String, String)> {
         return None;
     }
     let target = rest.get(2).map_or_else(|| resource.to_owned(), |sub| format!("{resource}/{sub}"));
-    let verb = match (seen.method.as_str(), rest.len()) {
-        ("GET", 1) if seen.query.contains("watch=") => "watch",
+    let verb = match (request.method.as_str(), rest.len()) {
+        ("GET", 1) if request.query.contains("watch=") => "watch",
         ("GET", 1) => "list",
         ("GET", _) => "get",
         ("POST", _) => "create",
@@ -142,23 +143,23 @@ fn rbac_attributes(seen: &LoggedRequest) -> Option<(String, String, String)> {
 
 #[tokio::test(start_paused = true)]
 async fn rbac_yaml_covers_every_request() {
-    let stage = RunHarness::with_eleven_pods().await;
-    stage.sandbox.clear_requests();
-    stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    let actor = stage.process("ann");
-    actor.cluster().conflicting_controllers(&web()).await;
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.sandbox.clear_requests();
+    harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    let process = harness.process("ann");
+    process.cluster().conflicting_controllers(&web()).await;
     let granted = permissions_for(RbacFeature::Rollout);
-    for seen in stage.sandbox.requests().iter().filter(|seen| !seen.user_agent.starts_with("sandbox/")) {
-        let Some((verb, group, target)) = rbac_attributes(seen) else { continue };
-        let grants = granted.iter().any(|permission| {
+    for request in harness.sandbox.requests().iter().filter(|request| !request.user_agent.starts_with("sandbox/")) {
+        let Some((verb, group, target)) = rbac_attributes(request) else { continue };
+        let is_granted = granted.iter().any(|permission| {
             (permission.verb, permission.group, permission.resource_path()) == (&*verb, &*group, target.clone())
         });
-        assert!(grants, "{verb} {target} in group {group:?} ({} {}) is not granted", seen.method, seen.path);
+        assert!(is_granted, "{verb} {target} in group {group:?} ({} {}) is not granted", request.method, request.path);
     }
 }
 
-const WEBHOOK: &str = "admission webhook \"team.example.com\" denied the request: label team is required";
+const WEBHOOK_DENIAL: &str = "admission webhook \"team.example.com\" denied the request: label team is required";
 
 /// A webhook installed during a run. As with real webhooks, its denials have no `reason`.
 #[rstest]
@@ -166,11 +167,11 @@ const WEBHOOK: &str = "admission webhook \"team.example.com\" denied the request
 #[case::lease("/leases/kapr-deployment-web")]
 #[tokio::test(start_paused = true)]
 async fn a_denied_record_or_lease_write_stops_the_run_resumably(
-    #[case] end: &'static str,
+    #[case] path_suffix: &'static str,
     #[values(400, 409, 500)] code: u16,
 ) {
-    let stage = RunHarness::with_eleven_pods().await;
-    let sandbox = stage.sandbox.clone();
+    let harness = RunHarness::with_eleven_pods().await;
+    let sandbox = harness.sandbox.clone();
     tokio::spawn(async move {
         let changed = |view: &kapr::sandbox::ClusterSnapshot| {
             let is_changed =
@@ -178,68 +179,69 @@ async fn a_denied_record_or_lease_write_stops_the_run_resumably(
             view.list("pods", NAMESPACE).iter().any(is_changed)
         };
         sandbox.wait_until(Duration::from_mins(1), changed).await.unwrap();
-        sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-            let is_meant = phase == Phase::Before && seen.method != "GET" && seen.path.ends_with(end);
-            if is_meant { Fault::Error(StatusError::new(code, "", WEBHOOK)) } else { Fault::None }
+        sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+            let is_targeted = phase == Phase::Before && request.method != "GET" && request.path.ends_with(path_suffix);
+            if is_targeted { Fault::Error(StatusError::new(code, "", WEBHOOK_DENIAL)) } else { Fault::None }
         })));
     });
     let policy = Policy { pause: Duration::from_mins(1).into(), ..policy() };
-    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy)).await.unwrap();
+    let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy)).await.unwrap();
     let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else {
         panic!("{:?}", result.conclusion)
     };
-    assert!(message.contains(WEBHOOK), "{message}");
+    assert!(message.contains(WEBHOOK_DENIAL), "{message}");
     assert_eq!(result.exit_code, Exit::Refused.code());
     assert!(result.next.iter().any(|next| next.contains("resume")), "{:?}", result.next);
 
-    stage.sandbox.intercept(None);
-    let resumed = stage.process("bob").execute(TestCommand::Resume).await.unwrap();
+    harness.sandbox.intercept(None);
+    let resumed = harness.process("bob").execute(TestCommand::Resume).await.unwrap();
     assert_eq!(resumed.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert!(stage.all_have("150m"), "{:?}", stage.cpus());
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 }
 
 /// A webhook is briefly unavailable, as during its own update. The run waits and names it.
 #[tokio::test(start_paused = true)]
-async fn a_webhook_that_does_not_answer_is_waited_for() {
-    let stage = RunHarness::with_eleven_pods().await;
-    let words = "Internal error occurred: failed calling webhook \"team.example.com\": connection refused";
-    let sandbox = stage.sandbox.clone();
+async fn the_run_waits_for_an_unavailable_webhook() {
+    let harness = RunHarness::with_eleven_pods().await;
+    let message = "Internal error occurred: failed calling webhook \"team.example.com\": connection refused";
+    let sandbox = harness.sandbox.clone();
     tokio::spawn(async move {
         let changed = |view: &kapr::sandbox::ClusterSnapshot| !view.list("configmaps", NAMESPACE).is_empty();
         sandbox.wait_until(Duration::from_mins(1), changed).await.unwrap();
-        sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-            let is_meant = phase == Phase::Before && seen.is_write() && !seen.user_agent.starts_with("sandbox/");
-            if is_meant { Fault::Error(StatusError::new(500, "InternalError", words)) } else { Fault::None }
+        sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+            let is_targeted =
+                phase == Phase::Before && request.is_write() && !request.user_agent.starts_with("sandbox/");
+            if is_targeted { Fault::Error(StatusError::new(500, "InternalError", message)) } else { Fault::None }
         })));
         tokio::time::sleep(Duration::from_secs(40)).await;
         sandbox.intercept(None);
     });
-    let actor = stage.process("ann");
-    let result = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let process = harness.process("ann");
+    let result = process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    let reported = actor
+    let reported = process
         .events_json()
         .iter()
         .any(|event| event["kind"] == "Waiting" && event.to_string().contains("team.example.com"));
-    assert!(reported, "{:#?}", actor.events_json());
+    assert!(reported, "{:#?}", process.events_json());
 }
 
 /// The rollback is denied too, so each affected pod is listed with the webhook's message.
 #[tokio::test(start_paused = true)]
 async fn denied_resizes_end_the_run_with_the_webhook_message() {
-    let stage = RunHarness::with_eleven_pods().await;
+    let harness = RunHarness::with_eleven_pods().await;
     let count = std::sync::atomic::AtomicUsize::new(0);
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
-        let is_meant = phase == Phase::Before && seen.is_write() && seen.path.ends_with("/resize");
-        let is_late = is_meant && count.fetch_add(1, std::sync::atomic::Ordering::Relaxed) >= 3;
-        if is_late { Fault::Error(StatusError::new(429, "", WEBHOOK)) } else { Fault::None }
+    harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        let is_targeted = phase == Phase::Before && request.is_write() && request.path.ends_with("/resize");
+        let is_denied = is_targeted && count.fetch_add(1, std::sync::atomic::Ordering::Relaxed) >= 3;
+        if is_denied { Fault::Error(StatusError::new(429, "", WEBHOOK_DENIAL)) } else { Fault::None }
     })));
-    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     let Conclusion::Ended(RunOutcome::RollbackIncomplete { cause }) = &result.conclusion else {
         panic!("{:?}", result.conclusion)
     };
-    assert!(cause.to_string().contains(WEBHOOK), "{cause}");
+    assert!(cause.to_string().contains(WEBHOOK_DENIAL), "{cause}");
     assert!(result.next.iter().any(|next| next.contains("rollback")), "{:?}", result.next);
     let stuck = result.pods.iter().filter(|pod| pod.state == PodState::NotRestored).collect::<Vec<_>>();
-    assert!(stuck.len() == 3 && stuck.iter().all(|pod| pod.message.contains(WEBHOOK)), "{:#?}", result.pods);
+    assert!(stuck.len() == 3 && stuck.iter().all(|pod| pod.message.contains(WEBHOOK_DENIAL)), "{:#?}", result.pods);
 }

@@ -15,7 +15,7 @@ use super::harness::{NAMESPACE, RunHarness, TestCommand, policy, web};
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const AWAITING: Conclusion = Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence);
 
-async fn persisted(harness: &RunHarness, cpu: &str, persist: Persist) -> RunResult {
+async fn roll_out(harness: &RunHarness, cpu: &str, persist: Persist) -> RunResult {
     let policy = Policy { persist, ..policy() };
     harness.process("ann").execute(TestCommand::Rollout(&format!("app=requests.cpu={cpu}"), policy)).await.unwrap()
 }
@@ -33,7 +33,7 @@ async fn deploy(harness: &RunHarness, image: &str, dry_run: bool) -> Value {
 #[tokio::test(start_paused = true)]
 async fn the_next_image_change_persists_the_values() {
     let harness = RunHarness::with_eleven_pods().await;
-    let result = persisted(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
+    let result = roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     assert_eq!((result.conclusion, result.exit_code), (AWAITING, 0));
     assert_eq!(deploy(&harness, "kapr.test/busybox:2", false).await, "150m");
     let workload = harness.process("bob").cluster().workload(&web()).await.unwrap().unwrap();
@@ -46,17 +46,18 @@ async fn the_next_image_change_persists_the_values() {
 fn policies(harness: &RunHarness) -> Vec<Value> {
     let view = harness.sandbox.view();
     let all = ["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"].map(|plural| view.list(plural, ""));
-    let text = |object: &Value| json!([object["metadata"]["name"], object["metadata"]["annotations"], object["spec"]]);
-    all.into_iter().flatten().map(text).collect()
+    let summary =
+        |object: &Value| json!([object["metadata"]["name"], object["metadata"]["annotations"], object["spec"]]);
+    all.into_iter().flatten().map(summary).collect()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_run_removes_the_pending_policy_and_rollback_restores_it() {
     let harness = RunHarness::with_eleven_pods().await;
-    persisted(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
+    roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     let before = policies(&harness);
     assert_eq!(before.len(), 2);
-    let result = persisted(&harness, "200m", Persist::None).await;
+    let result = roll_out(&harness, "200m", Persist::None).await;
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     let record = harness.record().await;
     assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
@@ -70,13 +71,16 @@ async fn a_new_run_removes_the_pending_policy_and_rollback_restores_it() {
     assert_eq!(deploy(&harness, "kapr.test/busybox:2", true).await, "150m");
     let record = harness.record().await;
     assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedAwaitingPersistence);
-    assert_eq!(record.compacted.persistence.map(|known| (known.run, known.persisted)), Some((1, None)));
+    assert_eq!(
+        record.compacted.persistence.map(|persistence| (persistence.run, persistence.persisted)),
+        Some((1, None))
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_rollback_removes_the_runs_own_policy() {
     let harness = RunHarness::with_eleven_pods().await;
-    persisted(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
+    roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert_eq!(deploy(&harness, "kapr.test/busybox:2", true).await, "100m");
     assert_eq!((policies(&harness), harness.record().await.compacted.persistence), (Vec::new(), None));
@@ -85,7 +89,7 @@ async fn a_rollback_removes_the_runs_own_policy() {
 #[tokio::test(start_paused = true)]
 async fn an_abort_restores_the_previous_policy() {
     let harness = RunHarness::with_eleven_pods().await;
-    persisted(&harness, "150m", Persist::Pods).await;
+    roll_out(&harness, "150m", Persist::Pods).await;
     let before = policies(&harness);
     let ann = harness.process("ann");
     let commands = ann.commands.clone();
@@ -106,23 +110,23 @@ async fn an_abort_restores_the_previous_policy() {
 #[tokio::test(start_paused = true)]
 async fn without_delete_permission_nothing_changes() {
     let harness = RunHarness::with_eleven_pods().await;
-    persisted(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
+    roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     let before = policies(&harness);
-    let permission = DenyRule::new("delete", "admissionregistration.k8s.io", "mutatingadmissionpolicybindings", "");
-    harness.sandbox.deny(vec![permission]);
+    let deny_rule = DenyRule::new("delete", "admissionregistration.k8s.io", "mutatingadmissionpolicybindings", "");
+    harness.sandbox.deny(vec![deny_rule]);
     let refused = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=200m", policy())).await;
     assert!(matches!(refused, Err(kapr::engine::RunError::Engine(_))), "{refused:?}");
     let result = harness.process("ann").execute(TestCommand::Abort).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::Aborted { by: "ann@test".into() }));
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
     assert_eq!(policies(&harness), before);
-    assert_eq!(harness.record().await.compacted.persistence.map(|known| known.run), Some(1));
+    assert_eq!(harness.record().await.compacted.persistence.map(|persistence| persistence.run), Some(1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn new_pods_get_the_values_before_the_template_has_them() {
     let harness = RunHarness::with_eleven_pods().await;
-    let result = persisted(&harness, "150m", Persist::Pods).await;
+    let result = roll_out(&harness, "150m", Persist::Pods).await;
     assert_eq!(result.conclusion, AWAITING);
     assert!(result.new_pod_values.is_empty());
     let pod = harness.sandbox.view().list("pods", NAMESPACE)[0]["metadata"]["name"].as_str().unwrap().to_owned();

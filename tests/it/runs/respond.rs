@@ -25,39 +25,39 @@ const SECOND: &str = "second.acme.io/x";
 /// A hook that prints a line, waits, and ends with the configured outcome.
 struct FakeHook {
     duration: Duration,
-    ends: HookOutcome,
+    outcome: HookOutcome,
     /// Entries of the form `begin POD`, `end POD` or `stop POD`.
     log: Mutex<Vec<String>>,
 }
 
 impl FakeHook {
     fn new(duration: Duration, outcome: HookOutcome) -> Self {
-        Self { duration, ends: outcome, log: Mutex::default() }
+        Self { duration, outcome, log: Mutex::default() }
     }
 
-    fn log(&self, action: &str, job: &HookInput) {
-        self.log.lock().unwrap().push(format!("{action} {}", job.pod.target.name));
+    fn log(&self, action: &str, input: &HookInput) {
+        self.log.lock().unwrap().push(format!("{action} {}", input.pod.target.name));
     }
 }
 
 impl Hook for FakeHook {
     async fn run(
         &self,
-        job: &HookInput,
+        input: &HookInput,
         output: mpsc::UnboundedSender<HookLine>,
         stop: oneshot::Receiver<()>,
     ) -> HookResult {
-        self.log("begin", job);
+        self.log("begin", input);
         let _ = output.send(HookLine { text: "half way".to_owned(), local_only: false });
         tokio::select! {
-            () = tokio::time::sleep(self.duration) => self.log("end", job),
-            _ = stop => self.log("stop", job),
+            () = tokio::time::sleep(self.duration) => self.log("end", input),
+            _ = stop => self.log("stop", input),
         }
-        HookResult { outcome: self.ends, message: String::new() }
+        HookResult { outcome: self.outcome, message: String::new() }
     }
 }
 
-async fn stage(replicas: usize) -> RunHarness {
+async fn setup(replicas: usize) -> RunHarness {
     let responders = format!(
         "      evictionResponders: [{{name: {SECOND}, priority: 10000}}, {{name: {FIRST}, priority: 10001}}]\n      containers:"
     );
@@ -82,10 +82,10 @@ async fn respond(
     shutdown: watch::Receiver<ShutdownPhase>,
 ) -> ResponderOutput {
     let connection = Connection::from_client(harness.sandbox.client(), NAMESPACE);
-    let (reported, warned) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
+    let (states, warnings) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     let report = |_: Timestamp, event: &Event| match event {
-        Event::Task(change) => reported.lock().unwrap().push((change.state, change.message.clone())),
-        Event::Notice { message, .. } => warned.lock().unwrap().push(message.clone()),
+        Event::Task(change) => states.lock().unwrap().push((change.state, change.message.clone())),
+        Event::Notice { message, .. } => warnings.lock().unwrap().push(message.clone()),
         Event::Listening { .. } | Event::Result(_) => {}
     };
     let responder = Responder {
@@ -99,17 +99,17 @@ async fn respond(
         context: None,
     };
     let totals = responder.respond(shutdown, &report).await;
-    ResponderOutput { totals, states: reported.into_inner().unwrap(), warnings: warned.into_inner().unwrap() }
+    ResponderOutput { totals, states: states.into_inner().unwrap(), warnings: warnings.into_inner().unwrap() }
 }
 
-fn names(sandbox: &Sandbox) -> Vec<String> {
+fn pod_names(sandbox: &Sandbox) -> Vec<String> {
     let view = sandbox.view();
     let pods = view.list("pods", NAMESPACE);
     pods.iter().map(|pod| pod["metadata"]["name"].as_str().unwrap().to_owned()).collect()
 }
 
 /// Creates an `EvictionRequest` for a pod.
-async fn request(sandbox: &Sandbox, pod: &str) {
+async fn request_eviction(sandbox: &Sandbox, pod: &str) {
     let uid = sandbox.view().get("pods", NAMESPACE, pod).unwrap()["metadata"]["uid"].clone();
     let spec = json!({"target": {"pod": {"name": pod, "uid": uid}}, "requester": "kapr.dev/cli", "intent": "Eviction"});
     let object = json!({"apiVersion": "lifecycle.k8s.io/v1alpha1", "kind": "EvictionRequest",
@@ -121,42 +121,44 @@ fn eviction<'a>(view: &'a ClusterSnapshot, pod: &str) -> &'a Value {
     view.get("evictions", NAMESPACE, &format!("pod-1-{pod}")).unwrap_or(&Value::Null)
 }
 
-fn holds(view: &ClusterSnapshot, pod: &str, condition: &str) -> bool {
+fn has_condition(view: &ClusterSnapshot, pod: &str, condition: &str) -> bool {
     let conditions = eviction(view, pod)["status"]["conditions"].as_array().cloned().unwrap_or_default();
     conditions.iter().any(|c| c["type"] == condition && c["status"] == "True")
 }
 
-fn states(view: &ClusterSnapshot, pod: &str) -> Vec<String> {
+fn responder_states(view: &ClusterSnapshot, pod: &str) -> Vec<String> {
     let targets = eviction(view, pod)["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
     targets.iter().map(|target| target["state"].as_str().unwrap_or_default().to_owned()).collect()
 }
 
 #[tokio::test(start_paused = true)]
 async fn two_responders_run_in_order() {
-    let harness = stage(2).await;
-    let pod = names(&harness.sandbox).remove(0);
-    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
-    let (first, two) = (FakeHook::new(30 * MINUTE, HookOutcome::Done), FakeHook::new(MINUTE, HookOutcome::Declined));
+    let harness = setup(2).await;
+    let pod = pod_names(&harness.sandbox).remove(0);
+    let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
+    let (first_hook, second_hook) =
+        (FakeHook::new(30 * MINUTE, HookOutcome::Done), FakeHook::new(MINUTE, HookOutcome::Declined));
     let scenario = async {
-        request(&harness.sandbox, &pod).await;
-        let first = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
-        harness.sandbox.wait_until(31 * MINUTE, first).await.expect("more than 20 minutes, with heartbeats");
-        assert!(two.log.lock().unwrap().iter().all(|line| line.starts_with("begin")));
-        let left = |view: &ClusterSnapshot| holds(view, &pod, "TargetEvicted");
-        let view = harness.sandbox.wait_until(5 * MINUTE, left).await.expect("the evictor comes last");
-        assert_eq!(states(&view, &pod), ["Completed"; 3]);
-        close.send(ShutdownPhase::Draining).unwrap();
+        request_eviction(&harness.sandbox, &pod).await;
+        let is_second_active =
+            |view: &ClusterSnapshot| responder_states(view, &pod) == ["Completed", "Active", "Inactive"];
+        harness.sandbox.wait_until(31 * MINUTE, is_second_active).await.expect("more than 20 minutes, with heartbeats");
+        assert!(second_hook.log.lock().unwrap().iter().all(|line| line.starts_with("begin")));
+        let is_evicted = |view: &ClusterSnapshot| has_condition(view, &pod, "TargetEvicted");
+        let view = harness.sandbox.wait_until(5 * MINUTE, is_evicted).await.expect("the evictor comes last");
+        assert_eq!(responder_states(&view, &pod), ["Completed"; 3]);
+        shutdown_sender.send(ShutdownPhase::Draining).unwrap();
     };
     let (first, second, ()) = tokio::join!(
-        respond(&harness, FIRST, &first, shutdown.clone()),
-        respond(&harness, SECOND, &two, shutdown.clone()),
+        respond(&harness, FIRST, &first_hook, shutdown.clone()),
+        respond(&harness, SECOND, &second_hook, shutdown.clone()),
         scenario
     );
     assert_eq!((first.totals.done, first.totals.unfinished, first.warnings), (1, Vec::new(), Vec::new()));
     assert_eq!((second.totals.declined, second.totals.unfinished, second.warnings), (1, Vec::new(), Vec::new()));
     let reported: Vec<ResponderTaskState> = first.states.iter().map(|(state, _)| *state).collect();
     assert_eq!(reported, [ResponderTaskState::Started, ResponderTaskState::Working, ResponderTaskState::Done]);
-    assert!(!names(&harness.sandbox).contains(&pod));
+    assert!(!pod_names(&harness.sandbox).contains(&pod));
     let refused: Vec<_> =
         harness.sandbox.requests().into_iter().filter(|request| matches!(request.status, 409 | 422)).collect();
     assert!(refused.is_empty(), "{refused:?}");
@@ -164,51 +166,51 @@ async fn two_responders_run_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_withdrawal_stops_the_hook() {
-    let harness = stage(1).await;
-    let pod = names(&harness.sandbox).remove(0);
-    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
+    let harness = setup(1).await;
+    let pod = pod_names(&harness.sandbox).remove(0);
+    let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let hook = FakeHook::new(30 * MINUTE, HookOutcome::Done);
     let scenario = async {
-        request(&harness.sandbox, &pod).await;
+        request_eviction(&harness.sandbox, &pod).await;
         let is_halfway =
             |view: &ClusterSnapshot| eviction(view, &pod)["status"]["responders"][0]["message"] == "half way";
         harness.sandbox.wait_until(MINUTE, is_halfway).await.expect("the line is in the status");
         let path = format!("/apis/lifecycle.k8s.io/v1alpha1/namespaces/{NAMESPACE}/evictionrequests/{pod}");
         let body = json!({"spec": {"intent": "Withdrawn"}}).to_string();
         harness.sandbox.request("PATCH", &path, "application/merge-patch+json", body.into()).await.unwrap();
-        harness.sandbox.wait_until(MINUTE, |view| holds(view, &pod, "Failed")).await.expect("canceled");
+        harness.sandbox.wait_until(MINUTE, |view| has_condition(view, &pod, "Failed")).await.expect("canceled");
         while hook.log.lock().unwrap().len() < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        close.send(ShutdownPhase::Draining).unwrap();
+        shutdown_sender.send(ShutdownPhase::Draining).unwrap();
     };
     let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
     assert_eq!((totals.stopped, totals.unfinished), (1, Vec::new()));
     assert_eq!(*hook.log.lock().unwrap(), [format!("begin {pod}"), format!("stop {pod}")]);
-    assert!(names(&harness.sandbox).contains(&pod), "it stays");
+    assert!(pod_names(&harness.sandbox).contains(&pod), "it stays");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_process_continues_after_shutdown() {
-    let harness = stage(1).await;
-    let pod = names(&harness.sandbox).remove(0);
-    request(&harness.sandbox, &pod).await;
-    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
+    let harness = setup(1).await;
+    let pod = pod_names(&harness.sandbox).remove(0);
+    request_eviction(&harness.sandbox, &pod).await;
+    let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let slow = FakeHook::new(30 * MINUTE, HookOutcome::Done);
     let stop = async {
         while slow.log.lock().unwrap().is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        close.send(ShutdownPhase::Stopping).unwrap();
+        shutdown_sender.send(ShutdownPhase::Stopping).unwrap();
     };
     let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &slow, shutdown), stop);
     assert_eq!(totals.unfinished, [format!("{NAMESPACE}/{pod}")]);
-    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
+    let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let quick = FakeHook::new(MINUTE, HookOutcome::Done);
     let next = async {
-        let is_finished = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
+        let is_finished = |view: &ClusterSnapshot| responder_states(view, &pod) == ["Completed", "Active", "Inactive"];
         harness.sandbox.wait_until(2 * MINUTE, is_finished).await.expect("restarted and completed");
-        close.send(ShutdownPhase::Draining).unwrap();
+        shutdown_sender.send(ShutdownPhase::Draining).unwrap();
     };
     let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &quick, shutdown), next);
     assert_eq!((totals.done, totals.unfinished), (1, Vec::new()));
@@ -217,16 +219,16 @@ async fn a_new_process_continues_after_shutdown() {
 /// Reports alternately get a 503 or lose their response. Completion is still recorded.
 #[tokio::test(start_paused = true)]
 async fn failed_reports_are_retried() {
-    const TROUBLES: usize = 7;
-    let harness = stage(1).await;
-    let pod = names(&harness.sandbox).remove(0);
+    const FAILURES: usize = 7;
+    let harness = setup(1).await;
+    let pod = pod_names(&harness.sandbox).remove(0);
     let count = AtomicUsize::new(0);
     harness.sandbox.intercept(Some(Arc::new(move |phase, request| {
         if request.method != "PATCH" || !request.query.contains("first.acme.io") {
             return Fault::None;
         }
         match (phase, count.load(Ordering::Relaxed)) {
-            (_, TROUBLES..) => Fault::None,
+            (_, FAILURES..) => Fault::None,
             (Phase::Before, number) if number % 2 == 0 => {
                 count.fetch_add(1, Ordering::Relaxed);
                 Fault::Error(StatusError::new(503, "ServiceUnavailable", "later"))
@@ -238,16 +240,16 @@ async fn failed_reports_are_retried() {
             }
         }
     })));
-    request(&harness.sandbox, &pod).await;
-    let (close, shutdown) = watch::channel(ShutdownPhase::Running);
+    request_eviction(&harness.sandbox, &pod).await;
+    let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let hook = FakeHook::new(Duration::from_secs(2), HookOutcome::Done);
     let scenario = async {
-        let is_finished = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
+        let is_finished = |view: &ClusterSnapshot| responder_states(view, &pod) == ["Completed", "Active", "Inactive"];
         harness.sandbox.wait_until(5 * MINUTE, is_finished).await.expect("completion is recorded");
-        close.send(ShutdownPhase::Draining).unwrap();
+        shutdown_sender.send(ShutdownPhase::Draining).unwrap();
     };
-    let (reported, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
-    assert_eq!((reported.totals.done, reported.totals.unfinished), (1, Vec::new()));
-    assert_eq!(reported.warnings.len(), TROUBLES, "{:?}", reported.warnings);
+    let (output, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
+    assert_eq!((output.totals.done, output.totals.unfinished), (1, Vec::new()));
+    assert_eq!(output.warnings.len(), FAILURES, "{:?}", output.warnings);
     assert_eq!(hook.log.lock().unwrap().len(), 2, "begun once");
 }

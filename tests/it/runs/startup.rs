@@ -51,7 +51,7 @@ fn memory_limit(pod: &Value) -> &Value {
     &pod["spec"]["containers"][0]["resources"]["limits"]["memory"]
 }
 
-/// The Deployment is not paused, and has exactly its two pods.
+/// Asserts the memory limits of the template and of exactly two pods, and that the Deployment is not paused.
 #[track_caller]
 fn assert_limits(harness: &RunHarness, template: &str, pods: &str) {
     let view = harness.sandbox.view();
@@ -66,14 +66,13 @@ async fn denials(harness: &RunHarness) -> usize {
     harness.record().await.compacted.denied.len()
 }
 
-/// Returns once the trial pod exists.
-async fn trial_pod(harness: &RunHarness) {
+async fn wait_for_trial_pod(harness: &RunHarness) {
     harness.sandbox.wait_until(Duration::from_mins(1), |view| view.list("pods", NAMESPACE).len() == 3).await.unwrap();
 }
 
 #[rstest]
 #[tokio::test(start_paused = true)]
-async fn a_harmless_cut_passes(#[values((Pod, 2), (Replace, 1))] case: (StartupMode, usize)) {
+async fn a_harmless_reduction_passes(#[values((Pod, 2), (Replace, 1))] case: (StartupMode, usize)) {
     let (harness, (mode, survivors)) = (cluster().await, case);
     let before = uids(&harness);
     let result = run(&harness, rollout(HARMLESS, mode)).await;
@@ -85,7 +84,7 @@ async fn a_harmless_cut_passes(#[values((Pod, 2), (Replace, 1))] case: (StartupM
 
 #[rstest]
 #[tokio::test(start_paused = true)]
-async fn a_cut_that_breaks_startup_is_denied(
+async fn a_reduction_that_breaks_startup_is_denied(
     #[values(Pod, Replace)] mode: StartupMode,
     #[values(TOO_LOW, "app=limits.cpu=150m")] values: &str,
 ) {
@@ -132,11 +131,11 @@ async fn adopt_checks_an_earlier_run(
     #[values(Pod, Replace)] mode: StartupMode,
     #[values(Persist::None, Persist::Adopt)] persist: Persist,
 ) {
-    for (values, exit, limit) in [(HARMLESS, 0, "110Mi"), (TOO_LOW, 3, "128Mi")] {
+    for (values, exit_code, limit) in [(HARMLESS, 0, "110Mi"), (TOO_LOW, 3, "128Mi")] {
         let harness = cluster().await;
         let unchecked = run(&harness, TestCommand::Rollout(values, Policy { persist, ..policy() })).await;
         assert_eq!((unchecked.exit_code, unchecked.checks.startup, unchecked.startup_untested), (0, NotChecked, true));
-        assert_eq!(run(&harness, adopt(Some(mode))).await.exit_code, exit);
+        assert_eq!(run(&harness, adopt(Some(mode))).await.exit_code, exit_code);
         assert_limits(&harness, limit, limit);
     }
 }
@@ -185,7 +184,7 @@ async fn an_interrupt_deletes_the_trial_pod() {
     let harness = cluster().await;
     let ann = harness.process("ann");
     let interrupt = async {
-        trial_pod(&harness).await;
+        wait_for_trial_pod(&harness).await;
         ann.commands.send(Command::Interrupt { signal: 2 }).unwrap();
     };
     let (result, ()) = tokio::join!(ann.execute(rollout(HARMLESS, Pod)), interrupt);
@@ -202,7 +201,7 @@ async fn an_orphaned_trial_pod_stops_and_is_cleaned_up(#[case] next: TestCommand
     let harness = cluster().await;
     tokio::select! {
         result = run(&harness, rollout(HARMLESS, Pod)) => panic!("{result:?}"),
-        () = trial_pod(&harness) => {}
+        () = wait_for_trial_pod(&harness) => {}
     }
     let stopped = harness.sandbox.wait_until(Duration::from_mins(5), |view| {
         assert_eq!(view.ready_pods(NAMESPACE, "web"), 2);
@@ -250,13 +249,13 @@ async fn status_reports_replacements_that_crash() {
     run(&harness, TestCommand::Rollout(TOO_LOW, Policy { persist: Persist::Adopt, ..policy() })).await;
     let patch = json!({"spec": {"replicas": 3}}).to_string();
     harness.sandbox.request("PATCH", DEPLOYMENT, "application/merge-patch+json", patch.into()).await.unwrap();
-    oom_kill(&harness).await;
+    wait_for_oom_kill(&harness).await;
     let status = harness.status().await;
     assert_eq!(status.unhealthy.iter().map(|pod| pod.reason).collect::<Vec<_>>(), ["OOMKilled"]);
     assert_eq!(status.checks(status.record.run.as_ref().unwrap()).readiness, Failed);
 }
 
-async fn oom_kill(harness: &RunHarness) {
+async fn wait_for_oom_kill(harness: &RunHarness) {
     let killed = harness.sandbox.wait_until(Duration::from_mins(10), |view| {
         view.list("pods", NAMESPACE).iter().any(|pod| pod["status"].to_string().contains("OOMKilled"))
     });
@@ -268,7 +267,7 @@ async fn an_oom_kill_since_the_run_blocks_adoption() {
     let harness = cluster().await;
     harness.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_mins(5)));
     run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
-    oom_kill(&harness).await;
+    wait_for_oom_kill(&harness).await;
     assert_eq!(run(&harness, adopt(None)).await.exit_code, 7);
     // A later CPU change would carry the same memory limit into the template.
     assert_eq!(
@@ -302,7 +301,7 @@ async fn the_eviction_request_of_a_killed_process_is_deleted(#[case] command: Te
     let ann = harness.process("ann");
     tokio::select! {
         result = ann.execute(rollout(HARMLESS, Replace)) => panic!("{result:?}"),
-        seen = harness.sandbox.wait_until(Duration::from_mins(5), has_request) => assert!(seen.is_ok()),
+        observed = harness.sandbox.wait_until(Duration::from_mins(5), has_request) => assert!(observed.is_ok()),
     }
     ann.evictor.tasks.lock().unwrap().iter().for_each(|(_, task)| task.abort());
 

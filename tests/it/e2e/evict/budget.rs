@@ -1,4 +1,4 @@
-//! PDBs, dry runs and clusters without the lifecycle API.
+//! `evict` with PDBs and dry runs, also on clusters without the lifecycle API.
 
 use rstest::rstest;
 use serde_json::json;
@@ -7,16 +7,16 @@ use crate::e2e::TestNamespace;
 use crate::e2e::Version::{self, V1_34, V1_38};
 use crate::e2e::workloads::deployment;
 
-fn budget(needed: usize) -> serde_json::Value {
+fn budget(min_available: usize) -> serde_json::Value {
     json!({
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
         "metadata": {"name": "web"},
-        "spec": {"minAvailable": needed, "selector": {"matchLabels": {"app": "web"}}},
+        "spec": {"minAvailable": min_available, "selector": {"matchLabels": {"app": "web"}}},
     })
 }
 
-/// The blocking PDB is reported, and the next attempt after its deletion succeeds.
+/// The blocking PDB is reported, and the eviction succeeds once the PDB is deleted.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_blocking_budget_is_reported(#[values(V1_38, V1_34)] version: Version) {

@@ -32,7 +32,7 @@ impl Drop for Controllers<'_> {
 
 /// Evicts three pods: one without responders, one with two that complete, and one whose eviction is withdrawn. Returns
 /// the remaining objects by kind and name.
-fn three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
+fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
     let pods = [("plain", &[][..]), ("two", &[A, B][..]), ("stays", &[C][..])];
     for (name, responders) in &pods {
         let mut manifest = pod(name, responders);
@@ -45,7 +45,7 @@ fn three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
         ns.second_requester(name, uid);
     }
     let evict = |name: &str| ns.spawn(&["evict", &format!("pod/{name}"), mode, "--yes", "-o=json", "-v=6"]);
-    let (plain, two, mut withdrawn) = (evict("plain"), evict("two"), evict("stays"));
+    let (no_responders, two_responders, mut withdrawn) = (evict("plain"), evict("two"), evict("stays"));
     ns.complete(A);
     ns.complete(B);
     withdrawn.wait_event("the responder to be active", |event| event["state"] == "Responding");
@@ -62,19 +62,19 @@ fn three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
         (request["status"]["observedGeneration"] == 2).then_some(())
     });
     withdrawn.signal("INT");
-    for (running, code) in [(plain, 0), (two, 0), (withdrawn, 130)] {
+    for (running, code) in [(no_responders, 0), (two_responders, 0), (withdrawn, 130)] {
         let output = running.wait().expect(code);
         assert_eq!(refused(&output.stderr), Vec::<String>::new());
     }
     wait_for("the end without kapr's requests", || {
-        let left = [ns.evictions(), ns.requests()].concat();
-        let is_tidy = |object: &Value| {
+        let remaining = [ns.evictions(), ns.requests()].concat();
+        let is_cleaned_up = |object: &Value| {
             let owners = object["metadata"]["ownerReferences"].as_array().map_or(1, Vec::len);
             owners == 1 && object["metadata"]["labels"]["kapr.dev/cli"].is_null()
         };
         let name = |object: &Value| format!("{} {}", object["kind"], object["metadata"]["name"]);
-        (left.len() == 6 && left.iter().all(is_tidy))
-            .then(|| left.iter().map(|object| (name(object), comparable(object))).collect())
+        (remaining.len() == 6 && remaining.iter().all(is_cleaned_up))
+            .then(|| remaining.iter().map(|object| (name(object), comparable(object))).collect())
     })
 }
 
@@ -84,10 +84,10 @@ fn three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
 fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "theirs");
     let controllers = Controllers::start(&ns);
-    let by_controllers = three_evictions(&ns, "--mode=request");
+    let by_controllers = run_three_evictions(&ns, "--mode=request");
     drop(controllers);
     let ns = TestNamespace::open_exclusive(version, "ours");
-    let by_kapr = three_evictions(&ns, "--mode=drive");
+    let by_kapr = run_three_evictions(&ns, "--mode=drive");
     for (name, expected) in &by_controllers {
         assert_eq!(&by_kapr[name], expected, "{name}\nours:   {:#}\ntheirs: {expected:#}", by_kapr[name]);
     }

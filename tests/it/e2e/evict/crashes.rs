@@ -1,5 +1,5 @@
 //! Crash recovery in drive mode on a real API server: after a kill, the next process reaches the same final state.
-//! `runs::evictions` covers every crash point on the sandbox.
+//! `runs::eviction` covers every crash point on the sandbox.
 
 use futures::future::join_all;
 use kapr::clock::SystemClock;
@@ -17,14 +17,15 @@ use crate::e2e::Version::{self, V1_37};
 use crate::e2e::{TestNamespace, wait_for};
 use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint, process, run_until_crash};
 
-/// Crash after these writes: request, Eviction, first status, deletion, final report, final status. 99 never crashes.
-const MOMENTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];
+/// The writes to crash after: the request, the Eviction, the first status, the deletion, the final report and the
+/// final status. Write 99 is never reached, so that eviction is not interrupted.
+const CRASH_POINTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "crashes");
-    let names = MOMENTS.map(|write| format!("web-{write}"));
+    let names = CRASH_POINTS.map(|write| format!("web-{write}"));
     for name in &names {
         ns.apply(&pod(name, &[]));
     }
@@ -51,7 +52,7 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
             };
             assert_eq!(result.outcome, Outcome::Evicted, "killed after write {write}");
         };
-        join_all(MOMENTS.into_iter().zip(&targets).map(crash_at)).await;
+        join_all(CRASH_POINTS.into_iter().zip(&targets).map(crash_at)).await;
     });
 
     // Every final state must equal that of the uninterrupted eviction.
@@ -59,13 +60,13 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
         wait_for("the end without the first requester", || {
             let eviction = ns.get(&["eviction", &format!("pod-1-{name}"), "--show-managed-fields"]);
             let owners = eviction["metadata"]["ownerReferences"].as_array().unwrap().len();
-            let is_tidy = owners == 1 && eviction["metadata"]["labels"]["kapr.dev/cli"].is_null();
-            is_tidy.then(|| comparable(&eviction).to_string().replace(name, "web"))
+            let is_cleaned_up = owners == 1 && eviction["metadata"]["labels"]["kapr.dev/cli"].is_null();
+            is_cleaned_up.then(|| comparable(&eviction).to_string().replace(name, "web"))
         })
     });
     let final_states = final_states.collect::<Vec<_>>();
-    for (end, name) in final_states.iter().zip(&names) {
-        assert_eq!(Some(end), final_states.last(), "{name}");
+    for (state, name) in final_states.iter().zip(&names) {
+        assert_eq!(Some(state), final_states.last(), "{name}");
     }
-    assert_eq!(ns.requests().len(), MOMENTS.len(), "only those of the second requester are left");
+    assert_eq!(ns.requests().len(), CRASH_POINTS.len(), "only those of the second requester are left");
 }

@@ -12,9 +12,9 @@ const DRIVE: [&str; 4] = ["--mode=drive", "--yes", "-o=json", "-v=6"];
 
 /// The writes that the API server rejected. Conflicts (409) are expected and retried, so they are excluded.
 pub fn refused(log: &str) -> Vec<String> {
-    let status = |line: &&str| line.split(' ').nth(2).is_some_and(|status| status.starts_with('4') && status != "409");
-    let written = |line: &&str| line.contains("https://") && !line.starts_with("GET ");
-    log.lines().filter(written).filter(status).map(str::to_owned).collect()
+    let is_rejected = |line: &&str| line.split(' ').nth(2).is_some_and(|code| code.starts_with('4') && code != "409");
+    let is_write = |line: &&str| line.contains("https://") && !line.starts_with("GET ");
+    log.lines().filter(is_write).filter(is_rejected).map(str::to_owned).collect()
 }
 
 #[rstest]

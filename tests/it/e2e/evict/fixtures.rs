@@ -100,12 +100,12 @@ pub fn comparable(object: &Value) -> Value {
     if let Some(requesters) = object["status"]["requesters"].as_array_mut() {
         requesters.sort_by_key(|requester| requester["name"].to_string());
     }
-    plain(&mut object);
+    normalize(&mut object);
     object
 }
 
-/// Differences caused by watch timing: whether the terminal phase was seen before the deletion, and whether the
-/// evictor's first message was read before it wrote the second.
+/// Text that depends on watch timing, and its replacement. It varies with whether the terminal phase was seen before
+/// the deletion, and whether the evictor's first message was read before the second was written.
 const RACES: [(&str, &str); 4] = [
     ("PodDeleted", "PodTerminal"),
     ("Target pod has been deleted.", "Pod has reached terminal state."),
@@ -113,7 +113,7 @@ const RACES: [(&str, &str); 4] = [
     (" via the /eviction subresource", ""),
 ];
 
-fn plain(value: &mut Value) {
+fn normalize(value: &mut Value) {
     match value {
         Value::Object(map) => {
             // managedFields keys owners by UID.
@@ -126,16 +126,16 @@ fn plain(value: &mut Value) {
                 if key == "uid" {
                     *value = json!("");
                 }
-                plain(value);
+                normalize(value);
             }
         }
-        Value::Array(list) => list.iter_mut().for_each(plain),
+        Value::Array(list) => list.iter_mut().for_each(normalize),
         Value::String(text) => {
             if text.parse::<jiff::Timestamp>().is_ok() {
                 *text = "a time".to_owned();
             }
-            for (either, other) in RACES {
-                *text = text.replace(either, other);
+            for (variant, canonical) in RACES {
+                *text = text.replace(variant, canonical);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}

@@ -1,4 +1,4 @@
-//! Cluster changes during a run.
+//! Runs during which pods are resized by others, scaled or deleted, or the workload or namespace is deleted.
 
 use kapr::core::journal::PodDisposition;
 use rstest::rstest;
@@ -30,7 +30,7 @@ fn a_pod_that_another_client_resized_is_left_alone(#[values(V1_38)] version: Ver
     assert!(foreign[0]["message"].as_str().unwrap().contains("requests.cpu to 33m"), "{foreign:?}");
     assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
 
-    // Nor is it rolled back.
+    // A rollback also skips the pod that the other client resized.
     ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(8);
     assert_eq!(ns.count_at("web", "requests.cpu", CPU), 2);
     assert_eq!(ns.count_at("web", "requests.cpu", "33m"), 1);

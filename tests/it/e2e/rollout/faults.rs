@@ -20,13 +20,13 @@ const FLAGS: [&str; 2] = ["--steps=1,50%,100%", "--pause=3s"];
 /// Injects a network or API server fault into one request in ten.
 fn one_in_ten(seed: u64) -> (impl Fn(&ProxiedRequest) -> ProxyFault + Send + Sync + 'static, Arc<Mutex<u32>>) {
     let (rng, count) = (Mutex::new(SeededRng(seed)), Arc::new(Mutex::new(0)));
-    let counted = count.clone();
+    let counter = count.clone();
     let hook = move |request: &ProxiedRequest| {
         let mut rng = rng.lock().unwrap();
         if rng.below(10) != 0 {
             return ProxyFault::Pass;
         }
-        *counted.lock().unwrap() += 1;
+        *counter.lock().unwrap() += 1;
         let second = Duration::from_secs(1);
         match (rng.below(10), request.is_watch()) {
             (0, _) => ProxyFault::Refused(429),
@@ -46,7 +46,7 @@ fn one_in_ten(seed: u64) -> (impl Fn(&ProxiedRequest) -> ProxyFault + Send + Syn
     (hook, count)
 }
 
-/// Runs through the proxy, retrying a run that failed to start as a user would.
+/// Runs a rollout through the proxy and returns its duration. Like a user, it retries a run that failed to start.
 fn run(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("config");
@@ -89,7 +89,7 @@ fn one_request_in_ten_fails(#[values(V1_38)] version: Version) {
 }
 
 /// A token that is revoked when its Secret is deleted.
-fn token_of_a_secret(ns: &TestNamespace, secret: &str) -> String {
+fn create_token(ns: &TestNamespace, secret: &str) -> String {
     let manifest = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/service-account-token",
         "metadata": {"name": secret, "annotations": {"kubernetes.io/service-account.name": "operator"}},
@@ -103,13 +103,13 @@ fn token_of_a_secret(ns: &TestNamespace, secret: &str) -> String {
 }
 
 /// Creates a service account with all permissions in this namespace.
-fn operator(ns: &TestNamespace) {
+fn create_service_account(ns: &TestNamespace) {
     ns.kubectl(&["create", "serviceaccount", "operator"]);
     let account = format!("{}:operator", ns.namespace);
     ns.kubectl(&["create", "rolebinding", "a", "--clusterrole=cluster-admin", "--serviceaccount", &account]);
 }
 
-fn kubeconfig(ns: &TestNamespace, folder: &std::path::Path) -> String {
+fn write_kubeconfig(ns: &TestNamespace, folder: &std::path::Path) -> String {
     let text = std::fs::read_to_string(&ns.kubeconfig).unwrap();
     let mut config: Value = serde_saphyr::from_str(&text).unwrap();
     config["users"][0]["user"] = json!({"tokenFile": folder.join("token")});
@@ -122,24 +122,24 @@ fn kubeconfig(ns: &TestNamespace, folder: &std::path::Path) -> String {
 #[case::rotated(true)]
 #[case::not_rotated(false)]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_token_is_revoked_in_the_middle(#[case] good: bool, #[values(V1_38)] version: Version) {
+fn a_token_is_revoked_during_a_run(#[case] is_rotated: bool, #[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "token");
     ns.start(&deployment("web", 3), 3);
-    operator(&ns);
+    create_service_account(&ns);
     let folder = tempfile::tempdir().unwrap();
     let write = |token: &str| std::fs::write(folder.path().join("token"), token).unwrap();
-    let (first, second) = (token_of_a_secret(&ns, "first"), token_of_a_secret(&ns, "second"));
+    let (first, second) = (create_token(&ns, "first"), create_token(&ns, "second"));
     write(&first);
-    let config = kubeconfig(&ns, folder.path());
+    let config = write_kubeconfig(&ns, folder.path());
     let flags = ["--steps=1,100%", "--pause=13s", "--kubeconfig", &config];
     let mut running = ns.spawn_rollout("web", SET, &flags);
     running.wait_at_target(0);
-    if good {
+    if is_rotated {
         write(&second);
     }
     // This also affects the watch, which authenticates again when it reconnects.
     ns.kubectl(&["delete", "secret", "first"]);
-    if good {
+    if is_rotated {
         running.wait().expect(0);
         ns.assert_all_at("web", "requests.cpu", "25m");
         return;

@@ -13,7 +13,7 @@ const SET: &str = "app=requests.cpu=25m";
 const STEPS: [&str; 2] = ["--steps=1,2,100%", "--pause=3s"];
 
 /// The parts of a run that must not depend on interruptions.
-fn outcome(run: &Run) -> (Stage, Vec<usize>, usize) {
+fn run_summary(run: &Run) -> (Stage, Vec<usize>, usize) {
     let mut stage = run.stage.clone();
     if let Stage::Ended { at, .. } = &mut stage {
         *at = jiff::Timestamp::UNIX_EPOCH;
@@ -21,10 +21,10 @@ fn outcome(run: &Run) -> (Stage, Vec<usize>, usize) {
     (stage, run.steps.iter().map(|step| step.pods).collect(), run.pods.len())
 }
 
-fn validated(run: &Run) {
-    let ending = RunOutcome::ValidatedWithoutPersistence;
-    let stage = Stage::Ended { outcome: ending, at: jiff::Timestamp::UNIX_EPOCH, not_restored: Vec::new() };
-    assert_eq!(outcome(run), (stage, vec![1, 2, 4], 4));
+fn assert_validated(run: &Run) {
+    let outcome = RunOutcome::ValidatedWithoutPersistence;
+    let stage = Stage::Ended { outcome, at: jiff::Timestamp::UNIX_EPOCH, not_restored: Vec::new() };
+    assert_eq!(run_summary(run), (stage, vec![1, 2, 4], 4));
     assert!(run.steps.iter().all(|step| step.at_target.is_some() && step.passed.is_some()));
 }
 
@@ -47,7 +47,7 @@ fn wait_until(running: &mut Running, step: usize, kill_point: KillPoint) {
     });
 }
 
-// Covers every step and every moment, but not every pair: each case waits a minute for the lease.
+// Covers every step and every kill point, but not every pair: each case waits a minute for the lease.
 #[rstest]
 #[case::first(0, KillPoint::Selecting)]
 #[case::second(1, KillPoint::Resizing)]
@@ -65,7 +65,7 @@ fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] kill_point: KillPoi
     assert_eq!(resumed.result()["run"], 1);
     assert_eq!(resumed.events()[0]["on"]["reason"], "Holder", "must report the wait for the lease");
     ns.assert_all_at("web", "requests.cpu", "25m");
-    validated(&ns.last_run("web"));
+    assert_validated(&ns.last_run("web"));
     // No pod was patched twice.
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
     // Passed steps are not repeated.
@@ -118,7 +118,7 @@ fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_
     assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
 
     ns.spawn(&["resume", "deploy/web", "--yes", "-o=json"]).wait().expect(0);
-    validated(&ns.last_run("web"));
+    assert_validated(&ns.last_run("web"));
 }
 
 #[rstest]
@@ -132,5 +132,5 @@ fn timed_out_and_run_again(#[values(V1_38)] version: Version) {
     // The same command resumes the run.
     let output = ns.rollout("web", SET, &STEPS).expect(0);
     assert_eq!((&output.result()["run"], &output.events()[0]["resumed"]), (&1.into(), &true.into()));
-    validated(&ns.last_run("web"));
+    assert_validated(&ns.last_run("web"));
 }

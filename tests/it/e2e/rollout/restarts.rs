@@ -66,7 +66,7 @@ fn one_restart_each_and_one_at_a_time(#[values(V1_38, V1_34)] version: Version) 
     assert_eq!(watch.max_unavailable(), 1);
 }
 
-/// A container that exits soon after it was started with more CPU than it had at first.
+/// A container that crashes after two seconds if it starts with a CPU request other than the original 20m.
 fn fragile() -> Value {
     let mut app = script("app", "[ $CPU = 20 ] || { sleep 2; exit 3; }; exec sleep 100000");
     app["env"] =
@@ -92,7 +92,7 @@ fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_34)] version: Vers
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_crash_without_a_restart_policy_fails_the_step(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "dies");
-    // Exits once when a file appears, unrelated to the resize. The file outlives the container, so it is removed first.
+    // Crashes when a trigger file appears. It removes the file, which outlives the container, so it crashes only once.
     let app = script("app", "until [ -e /dev/shm/go ]; do sleep 0.2; done; rm /dev/shm/go; exit 4");
     ns.start(&workload("Deployment", "web", 2, vec![app]), 2);
     let mut running = ns.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]);

@@ -13,7 +13,7 @@ use crate::e2e::workloads::{CPU, deployment};
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn eleven_pods_go_2_then_3_then_11(#[values(V1_38)] version: Version) {
+fn eleven_pods_are_resized_in_steps_of_2_3_and_11(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "steps");
     let pods = ns.start(&deployment("web", 11), 11);
 
@@ -54,8 +54,8 @@ fn pod_selection_is_stable_and_a_repeat_changes_nothing(#[values(V1_38)] version
     assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
 
     // Roll back the validated run.
-    let undone = ns.kapr(&["rollback", "deployment/web", "--yes", "-o", "json"]).expect(0);
-    assert_eq!(undone.result()["outcome"], "RolledBack");
+    let rollback = ns.kapr(&["rollback", "deployment/web", "--yes", "-o", "json"]).expect(0);
+    assert_eq!(rollback.result()["outcome"], "RolledBack");
     ns.assert_all_at("web", "requests.cpu", CPU);
 
     let args = ["rollout", "deploy", "web", "--set=app=requests.cpu=25m", "--steps=25%,100%", "--yes", "-o=json"];
@@ -66,9 +66,9 @@ fn pod_selection_is_stable_and_a_repeat_changes_nothing(#[values(V1_38)] version
 
     let record = ns.record("deployment-web");
     assert_eq!(record.run.unwrap().started.run, 2);
-    let before = &record.compacted.runs;
-    assert_eq!(before.len(), 1);
-    assert!(matches!(before[0].outcome, RunOutcome::RolledBack { .. }), "{:?}", before[0].outcome);
+    let earlier_runs = &record.compacted.runs;
+    assert_eq!(earlier_runs.len(), 1);
+    assert!(matches!(earlier_runs[0].outcome, RunOutcome::RolledBack { .. }), "{:?}", earlier_runs[0].outcome);
 
     let rerun = ns.kapr(&["rollout", "deploy/web", "--set=app=requests.cpu=25m", "--yes"]).expect(0);
     assert!(rerun.stdout.contains("unchanged"), "{rerun:?}");

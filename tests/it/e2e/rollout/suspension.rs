@@ -37,8 +37,9 @@ fn a_suspended_process_changes_nothing_after_a_takeover(#[values(V1_38)] version
 
     ns.assert_all_at("web", "requests.cpu", "25m");
     let pods = ns.pods("web");
-    let by = |manager: &str| pods.iter().filter(|pod| resized_by(pod) == BTreeSet::from([manager.to_owned()])).count();
-    assert_eq!((by("first"), by("second")), (1, 5));
+    let count_resized_by =
+        |manager: &str| pods.iter().filter(|pod| resized_by(pod) == BTreeSet::from([manager.to_owned()])).count();
+    assert_eq!((count_resized_by("first"), count_resized_by("second")), (1, 5));
     assert!(pods.iter().all(|pod| pod.json["metadata"]["generation"] == 2));
     assert_eq!(ns.holder("web"), None);
 }

@@ -36,7 +36,7 @@ spec:
   containers: [{name: app, image: kapr.test/busybox:1}]
 ";
 
-async fn stage(responders: &str) -> (RunHarness, Target) {
+async fn single_pod(responders: &str) -> (RunHarness, Target) {
     let config = SandboxConfig::default();
     let harness = RunHarness::with(config, &POD.replace("RESPONDERS", responders), 0).await;
     let reached = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
@@ -47,7 +47,7 @@ async fn stage(responders: &str) -> (RunHarness, Target) {
     (harness, Target { name: "web-0".into(), uid: PodUid::new(&uid) })
 }
 
-fn port(harness: &RunHarness) -> KubeLifecycle {
+fn lifecycle(harness: &RunHarness) -> KubeLifecycle {
     KubeLifecycle::new(&Connection::from_client(harness.sandbox.client(), NAMESPACE), "kubectl-kapr")
 }
 
@@ -61,22 +61,22 @@ async fn second_requester(harness: &RunHarness, target: &Target) {
 }
 
 /// The requests that the server rejected, excluding conflicts (409).
-fn refused(harness: &RunHarness) -> Vec<String> {
+fn rejected_requests(harness: &RunHarness) -> Vec<String> {
     let requests = harness.sandbox.requests();
-    let refused = requests.iter().filter(|request| matches!(request.status, 400 | 403 | 422));
-    refused.map(|request| format!("{} {} {}", request.status, request.method, request.path)).collect()
+    let rejected = requests.iter().filter(|request| matches!(request.status, 400 | 403 | 422));
+    rejected.map(|request| format!("{} {} {}", request.status, request.method, request.path)).collect()
 }
 
 /// The Eviction and the second request, after kapr's request has been cleaned up.
-async fn end(harness: &RunHarness) -> Vec<Value> {
-    let is_tidy = |objects: &[&Value]| {
+async fn final_objects(harness: &RunHarness) -> Vec<Value> {
+    let is_cleaned_up = |objects: &[&Value]| {
         objects.iter().all(|object| {
             let owners = object["metadata"]["ownerReferences"].as_array().map_or(1, Vec::len);
             owners == 1 && object["metadata"]["labels"]["kapr.dev/cli"].is_null()
         })
     };
     let reached = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
-        view.list("evictionrequests", NAMESPACE).len() == 1 && is_tidy(&view.list("evictions", NAMESPACE))
+        view.list("evictionrequests", NAMESPACE).len() == 1 && is_cleaned_up(&view.list("evictions", NAMESPACE))
     });
     let view = reached.await.unwrap_or_else(|view| panic!("not tidy: {:#?}", view.list("evictions", NAMESPACE)));
     let objects = [view.list("evictions", NAMESPACE), view.list("evictionrequests", NAMESPACE)].concat();
@@ -85,28 +85,30 @@ async fn end(harness: &RunHarness) -> Vec<Value> {
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_at_any_write_recovers_to_the_same_state() {
-    let (uninterrupted, target) = stage("[]").await;
+    let (uninterrupted, target) = single_pod("[]").await;
     second_requester(&uninterrupted, &target).await;
     let result =
-        process(&port(&uninterrupted), &uninterrupted.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
+        process(&lifecycle(&uninterrupted), &uninterrupted.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {})
+            .await;
     assert_eq!(result.outcome, Outcome::Evicted);
-    let expected = end(&uninterrupted).await;
+    let expected = final_objects(&uninterrupted).await;
     let mut points = 0;
     for crash_point in
         (1..40).flat_map(|number| [LifecycleCrashPoint::Before(number), LifecycleCrashPoint::After(number)])
     {
-        let (harness, target) = stage("[]").await;
+        let (harness, target) = single_pod("[]").await;
         second_requester(&harness, &target).await;
         let targets = [target];
-        let crashing = CrashingLifecycle::new(port(&harness), crash_point);
+        let crashing = CrashingLifecycle::new(lifecycle(&harness), crash_point);
         if run_until_crash(&crashing, &harness.clock, NAMESPACE, &targets).await.is_some() {
             break;
         }
         points += 1;
-        let result = process(&port(&harness), &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut |_, _| {}).await;
+        let result =
+            process(&lifecycle(&harness), &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut |_, _| {}).await;
         assert_eq!(result.outcome, Outcome::Evicted, "{crash_point:?}");
-        assert_eq!(end(&harness).await, expected, "{crash_point:?}");
-        assert_eq!(refused(&harness), Vec::<String>::new(), "{crash_point:?}");
+        assert_eq!(final_objects(&harness).await, expected, "{crash_point:?}");
+        assert_eq!(rejected_requests(&harness), Vec::<String>::new(), "{crash_point:?}");
     }
     assert!(points >= 16, "only {points} moments");
 }
@@ -115,17 +117,17 @@ async fn a_crash_at_any_write_recovers_to_the_same_state() {
 #[tokio::test(start_paused = true)]
 async fn request_mode_recovers_a_crashed_driver() {
     for crash_point in (1..9).map(LifecycleCrashPoint::After) {
-        let (harness, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
+        let (harness, target) = single_pod("[{name: a.example.com/x, priority: 2000}]").await;
         let targets = [target];
-        let crashing = CrashingLifecycle::new(port(&harness), crash_point);
+        let crashing = CrashingLifecycle::new(lifecycle(&harness), crash_point);
         assert!(run_until_crash(&crashing, &harness.clock, NAMESPACE, &targets).await.is_none(), "{crash_point:?}");
-        let (port, mut modes) = (port(&harness), Vec::new());
-        let mut note = |_: jiff::Timestamp, event: &Event| {
+        let (client, mut modes) = (lifecycle(&harness), Vec::new());
+        let mut on_event = |_: jiff::Timestamp, event: &Event| {
             if let Event::Mode { mode, .. } = event {
                 modes.push(*mode);
             }
         };
-        let rerun = process(&port, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut note);
+        let rerun = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut on_event);
         let result = tokio::time::timeout(Duration::from_mins(21), rerun).await.expect("it proceeds");
         assert_eq!(result.outcome, Outcome::Evicted, "{crash_point:?}");
         assert!(modes.len() <= 1 && modes.iter().all(|mode| *mode == Mode::Drive), "{crash_point:?}: {modes:?}");
@@ -135,56 +137,56 @@ async fn request_mode_recovers_a_crashed_driver() {
 #[tokio::test(start_paused = true)]
 async fn two_silent_responders_take_forty_minutes() {
     let (harness, target) =
-        stage("[{name: a.example.com/x, priority: 2000}, {name: b.example.com/x, priority: 1000}]").await;
-    let began = harness.clock.now();
+        single_pod("[{name: a.example.com/x, priority: 2000}, {name: b.example.com/x, priority: 1000}]").await;
+    let started = harness.clock.now();
     let mut evicting = None;
-    let mut note = |at: jiff::Timestamp, event: &Event| {
+    let mut on_event = |at: jiff::Timestamp, event: &Event| {
         if let Event::Pod(pod) = event
             && pod.state == PodState::Evicting
         {
             evicting.get_or_insert(at);
         }
     };
-    let result = process(&port(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut note).await;
+    let result = process(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut on_event).await;
     assert_eq!(result.outcome, Outcome::Evicted);
     // Times are stored in whole seconds.
-    let seconds = evicting.unwrap().duration_since(began).as_secs();
+    let seconds = evicting.unwrap().duration_since(started).as_secs();
     assert!((2399..2402).contains(&seconds), "{seconds}");
-    assert_eq!(refused(&harness), Vec::<String>::new());
+    assert_eq!(rejected_requests(&harness), Vec::<String>::new());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_budget_blocks_the_eviction_until_it_is_deleted() {
-    let (harness, target) = stage("[]").await;
+    let (harness, target) = single_pod("[]").await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
         "metadata": {"name": "web", "namespace": NAMESPACE},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}});
     harness.sandbox.apply(budget).await.unwrap();
-    let began = harness.clock.now();
+    let started = harness.clock.now();
     let sandbox = harness.sandbox.clone();
-    let lift = tokio::spawn(async move {
+    let delete_budget = tokio::spawn(async move {
         tokio::time::sleep(Duration::from_mins(1)).await;
         let path = format!("/apis/policy/v1/namespaces/{NAMESPACE}/poddisruptionbudgets/web");
         sandbox.request("DELETE", &path, "application/json", "{}".into()).await.unwrap();
     });
     let mut reported = Vec::new();
-    let mut note = |_: jiff::Timestamp, event: &Event| {
+    let mut on_event = |_: jiff::Timestamp, event: &Event| {
         let Event::Pod(pod) = event else { return };
         reported.extend(pod.blocked.iter().flat_map(|blocked| &blocked.budgets).map(|budget| budget.name.clone()));
     };
-    let result = process(&port(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut note).await;
-    lift.await.unwrap();
+    let result = process(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut on_event).await;
+    delete_budget.await.unwrap();
     assert_eq!(result.outcome, Outcome::Evicted);
     reported.dedup();
     assert_eq!(reported, ["web"]);
     // Attempts at 0, 5, 15, 35 and 75 seconds; the last succeeds.
-    let seconds = harness.clock.now().duration_since(began).as_secs();
+    let seconds = harness.clock.now().duration_since(started).as_secs();
     assert!((75..90).contains(&seconds), "{seconds}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_relabeled_pod_is_not_mistaken_for_evicted() {
-    let (harness, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
+    let (harness, target) = single_pod("[{name: a.example.com/x, priority: 2000}]").await;
     let sandbox = harness.sandbox.clone();
     let relabel = tokio::spawn(async move {
         tokio::time::sleep(Duration::from_mins(1)).await;
@@ -192,7 +194,7 @@ async fn a_relabeled_pod_is_not_mistaken_for_evicted() {
         let patch = json!({"metadata": {"labels": {"app": "other"}}}).to_string();
         sandbox.request("PATCH", &path, "application/merge-patch+json", patch.into()).await.unwrap();
     });
-    let result = process(&port(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
+    let result = process(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
     relabel.await.unwrap();
     assert_eq!(result.outcome, Outcome::Evicted);
     assert!(harness.sandbox.view().list("pods", NAMESPACE).is_empty(), "it runs");
@@ -200,11 +202,11 @@ async fn a_relabeled_pod_is_not_mistaken_for_evicted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_target_does_not_block_the_next() {
-    let (harness, target) = stage("[]").await;
+    let (harness, target) = single_pod("[]").await;
     let gone = Target { name: "web-9".into(), uid: PodUid::new("gone") };
-    let (port, targets) = (port(&harness), [gone, target]);
+    let (client, targets) = (lifecycle(&harness), [gone, target]);
     let mut ignore = |_: jiff::Timestamp, _: &Event| {};
-    let evicting = process(&port, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut ignore);
+    let evicting = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut ignore);
     let result = tokio::time::timeout(Duration::from_mins(5), evicting).await.expect("it ends");
     assert_eq!(result.outcome, Outcome::Evicted);
 }
@@ -287,11 +289,11 @@ async fn a_run_evicts_pods_whose_node_lacks_capacity() {
     assert_eq!(min_ready.load(Ordering::Relaxed), 2);
     let view = harness.sandbox.view();
     let pods = view.list("pods", NAMESPACE).into_iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web");
-    let places = pods.map(|pod| {
+    let placements = pods.map(|pod| {
         let cpu = &pod["spec"]["containers"][0]["resources"]["requests"]["cpu"];
         format!("{} {}", pod["spec"]["nodeName"].as_str().unwrap(), cpu.as_str().unwrap())
     });
-    assert_eq!(places.collect::<Vec<_>>(), ["node-2 500m", "node-2 500m", "node-2 500m"]);
+    assert_eq!(placements.collect::<Vec<_>>(), ["node-2 500m", "node-2 500m", "node-2 500m"]);
     assert!(view.list("evictionrequests", NAMESPACE).is_empty());
 }
 
@@ -319,10 +321,10 @@ async fn a_new_process_counts_missing_replicas() {
     for crash_point in [4, 8, 12].map(LifecycleCrashPoint::After) {
         let (harness, first) = four_pods(Duration::from_secs(20)).await;
         let min_ready = fewest_ready(&harness);
-        let crashing = CrashingLifecycle::new(port(&harness), crash_point);
+        let crashing = CrashingLifecycle::new(lifecycle(&harness), crash_point);
         assert!(run_until_crash(&crashing, &harness.clock, NAMESPACE, &first).await.is_none(), "{crash_point:?}");
-        let (port, targets) = (port(&harness), targets(&harness));
-        let result = process(&port, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut |_, _| {}).await;
+        let (client, targets) = (lifecycle(&harness), targets(&harness));
+        let result = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut |_, _| {}).await;
         assert_eq!((result.outcome, min_ready.load(Ordering::Relaxed)), (Outcome::Evicted, 3), "{crash_point:?}");
     }
 }
@@ -331,9 +333,9 @@ async fn a_new_process_counts_missing_replicas() {
 /// five minutes), the notices, and the number of evictions started.
 async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Vec<String>, usize) {
     let (harness, targets) = four_pods(Duration::ZERO).await;
-    let (mut notices, mut first) = (Vec::new(), Some(change));
+    let (mut notices, mut pending_change) = (Vec::new(), Some(change));
     let mut requested = std::collections::BTreeSet::new();
-    let (send, mut changes) = tokio::sync::mpsc::unbounded_channel::<serde_json::Value>();
+    let (sender, mut changes) = tokio::sync::mpsc::unbounded_channel::<serde_json::Value>();
     let sandbox = harness.sandbox.clone();
     let changing = tokio::spawn(async move {
         let change = changes.recv().await.expect("a pod is deleted");
@@ -341,33 +343,33 @@ async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Ve
         let kind = "application/strategic-merge-patch+json";
         sandbox.request("PATCH", &path, kind, change.to_string().into()).await.unwrap();
     });
-    let mut note = |_: jiff::Timestamp, event: &Event| match event {
+    let mut on_event = |_: jiff::Timestamp, event: &Event| match event {
         Event::Notice { message, .. } => notices.push(message.clone()),
         Event::Pod(pod) if pod.state == PodState::Terminating => {
-            first.take().into_iter().for_each(|change| send.send(change).unwrap());
+            pending_change.take().into_iter().for_each(|change| sender.send(change).unwrap());
         }
         Event::Pod(pod) if pod.state != PodState::Queued => drop(requested.insert(pod.name.clone())),
         _ => {}
     };
-    let port = port(&harness);
-    let evicting = process(&port, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut note);
-    let end = tokio::time::timeout(Duration::from_mins(5), evicting).await.ok();
+    let client = lifecycle(&harness);
+    let evicting = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut on_event);
+    let result = tokio::time::timeout(Duration::from_mins(5), evicting).await.ok();
     changing.await.unwrap();
-    (end.map(|result| result.outcome), notices, requested.len())
+    (result.map(|result| result.outcome), notices, requested.len())
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_scale_down_lowers_the_expected_replicas() {
-    let (end, notices, _) = evict_while_patching(json!({"spec": {"replicas": 2}})).await;
-    assert_eq!((end, notices), (Some(Outcome::Evicted), Vec::new()));
+    let (outcome, notices, _) = evict_while_patching(json!({"spec": {"replicas": 2}})).await;
+    assert_eq!((outcome, notices), (Some(Outcome::Evicted), Vec::new()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unschedulable_replacement_blocks_further_evictions() {
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "900"}}});
     let change = json!({"spec": {"paused": false, "template": {"spec": {"containers": [container]}}}});
-    let (end, notices, requested) = evict_while_patching(change).await;
-    assert_eq!((end, requested), (None, 1));
+    let (outcome, notices, requested) = evict_while_patching(change).await;
+    assert_eq!((outcome, requested), (None, 1));
     let [notice] = &*notices else { panic!("{notices:?}") };
     assert!(notice.starts_with("waiting for ready pods before the next eviction: 3 of 4 ready; cannot schedule web-"));
     assert!(notice.contains(" nodes are available: ") && notice.contains("Insufficient cpu"), "{notice}");
@@ -383,13 +385,13 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
     let unready = |view: &ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == 3;
     harness.sandbox.wait_until(Duration::from_mins(1), unready).await.unwrap();
     let mut notices = Vec::new();
-    let mut note = |_: jiff::Timestamp, event: &Event| {
+    let mut on_event = |_: jiff::Timestamp, event: &Event| {
         if let Event::Notice { message, .. } = event {
             notices.push(message.clone());
         }
     };
-    let port = port(&harness);
-    let result = process(&port, &harness.clock, NAMESPACE, &targets[..1], Mode::Drive, &mut note).await;
+    let client = lifecycle(&harness);
+    let result = process(&client, &harness.clock, NAMESPACE, &targets[..1], Mode::Drive, &mut on_event).await;
     assert_eq!((result.outcome, min_ready.load(Ordering::Relaxed)), (Outcome::Evicted, 3));
     assert_eq!(notices, ["waiting for ready pods before the next eviction: 3 of 4 ready"]);
 }
@@ -402,7 +404,7 @@ async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
     let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web");
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "3"}}});
-    // No pod of the new template finds a node, so the change itself replaces none.
+    // Pods of the new template cannot be scheduled, so the template change itself replaces no pod.
     let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
     let change = json!({"spec": {"strategy": strategy, "template": {"spec": {"containers": [container]}}}});
     let kind = "application/strategic-merge-patch+json";

@@ -21,7 +21,7 @@ async fn evict(harness: &RunHarness, mode: Mode) -> (EvictResult, Vec<PodEvent>)
     let view = harness.sandbox.view();
     let field = |name: &str| view.list("pods", NAMESPACE)[0]["metadata"][name].as_str().unwrap();
     let targets = [Target { name: field("name").into(), uid: PodUid::new(field("uid")) }];
-    let port = KubeLifecycle::new(&Connection::from_client(harness.sandbox.client(), NAMESPACE), "kubectl-kapr");
+    let lifecycle = KubeLifecycle::new(&Connection::from_client(harness.sandbox.client(), NAMESPACE), "kubectl-kapr");
     let (stop, stops) = tokio::sync::mpsc::unbounded_channel();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(15)).await;
@@ -33,7 +33,7 @@ async fn evict(harness: &RunHarness, mode: Mode) -> (EvictResult, Vec<PodEvent>)
             events.push((**pod).clone());
         }
     };
-    let result = process_until(&port, &harness.clock, NAMESPACE, &targets, (mode, stops), &mut collect).await;
+    let result = process_until(&lifecycle, &harness.clock, NAMESPACE, &targets, (mode, stops), &mut collect).await;
     (result, events)
 }
 
@@ -58,7 +58,7 @@ async fn a_terminating_pod_is_reported_with_its_deadline(#[values(Mode::Api, Mod
 async fn the_unhealthy_pod_policy_is_reported_only_if_it_blocks(
     #[case] ready: usize,
     #[case] policy: &str,
-    #[case] want: Option<bool>,
+    #[case] expected: Option<bool>,
 ) {
     let annotated = format!("{{annotations: {{sandbox.kapr.dev/never-ready: '{}'}}, labels:", ready == 0);
     let harness = RunHarness::with(SandboxConfig::default(), &WEB.replace("{labels:", &annotated), ready).await;
@@ -72,5 +72,5 @@ async fn the_unhealthy_pod_policy_is_reported_only_if_it_blocks(
     harness.sandbox.apply(budget).await.unwrap();
     let (_, events) = evict(&harness, Mode::Api).await;
     let blocked = events.iter().rev().find_map(|pod| pod.blocked.as_ref());
-    assert_eq!(blocked.map(|blocked| blocked.by_unhealthy_pod_policy), want);
+    assert_eq!(blocked.map(|blocked| blocked.by_unhealthy_pod_policy), expected);
 }

@@ -28,43 +28,43 @@ pub enum CrashPoint {
 }
 
 /// Simulates a crash at a write: the request hangs, and the caller drops the process's future.
-fn arm(harness: &RunHarness, crash_point: CrashPoint) -> Arc<Notify> {
-    let (order, dead) = (Mutex::new(Vec::<u64>::new()), Arc::new(Notify::new()));
-    let reported = dead.clone();
+fn inject_crash(harness: &RunHarness, crash_point: CrashPoint) -> Arc<Notify> {
+    let (writes, crashed) = (Mutex::new(Vec::<u64>::new()), Arc::new(Notify::new()));
+    let notify = crashed.clone();
     harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
         if !request.is_write() || request.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
-        let mut order = order.lock().unwrap();
-        let at = phase == Phase::Before;
-        if at {
-            order.push(request.number);
+        let mut writes = writes.lock().unwrap();
+        let is_before = phase == Phase::Before;
+        if is_before {
+            writes.push(request.number);
         }
-        let number = order.iter().position(|known| *known == request.number).map_or(0, |i| i as u64 + 1);
+        let number = writes.iter().position(|write| *write == request.number).map_or(0, |i| i as u64 + 1);
         let hit = match crash_point {
-            CrashPoint::Before(n) => at && number == n,
-            CrashPoint::After(n) => !at && number == n,
+            CrashPoint::Before(n) => is_before && number == n,
+            CrashPoint::After(n) => !is_before && number == n,
         };
         if hit {
-            reported.notify_one();
+            notify.notify_one();
             return Fault::Hang;
         }
         Fault::None
     })));
-    dead
+    crashed
 }
 
 /// Runs the first process until it crashes or ends. Returns `true` if it ended.
 pub async fn run_until_crash(
     harness: &RunHarness,
-    actor: &TestProcess,
+    process: &TestProcess,
     command: TestCommand<'_>,
     crash_point: CrashPoint,
 ) -> bool {
-    let dead = arm(harness, crash_point);
+    let crashed = inject_crash(harness, crash_point);
     let ended = tokio::select! {
-        result = actor.execute(command) => { let _ = result; true }
-        () = dead.notified() => false,
+        result = process.execute(command) => { let _ = result; true }
+        () = crashed.notified() => false,
     };
     harness.sandbox.intercept(None);
     ended
@@ -73,6 +73,7 @@ pub async fn run_until_crash(
 /// The expected final state.
 pub struct ExpectedEnd {
     pub conclusion: fn(&Conclusion) -> bool,
+    /// The final CPU request of every pod. Empty for an abort, which leaves three pods resized.
     pub cpu: &'static str,
     /// The baseline CPU request.
     pub before: &'static str,
@@ -84,31 +85,31 @@ pub async fn crash_at_every_write(
     prepare: impl AsyncFn() -> RunHarness,
     command: impl Fn() -> TestCommand<'static>,
     retry: impl Fn() -> TestCommand<'static>,
-    end: ExpectedEnd,
+    expected: ExpectedEnd,
 ) -> u64 {
     let mut points = 0;
     for after in [false, true] {
         for n in 1.. {
             let crash_point = if after { CrashPoint::After(n) } else { CrashPoint::Before(n) };
             let harness = prepare().await;
-            let ended = harness.record().await.run.and_then(|run| run.is_ended().then_some(run.started.run));
+            let earlier_run = harness.record().await.run.and_then(|run| run.is_ended().then_some(run.started.run));
             let before = persistence_state(&harness).await;
             if run_until_crash(&harness, &harness.process("ann"), command(), crash_point).await {
                 break;
             }
             points += 1;
-            let result = finish(&harness, ended, &retry).await.unwrap_or_else(|e| panic!("{crash_point:?}: {e}"));
-            assert!((end.conclusion)(&result), "{crash_point:?}: {result:?}");
-            if end.cpu.is_empty() {
+            let result = finish(&harness, earlier_run, &retry).await.unwrap_or_else(|e| panic!("{crash_point:?}: {e}"));
+            assert!((expected.conclusion)(&result), "{crash_point:?}: {result:?}");
+            if expected.cpu.is_empty() {
                 let resized =
                     harness.cpus().iter().filter(|(desired, actual)| desired == "150m" && actual == "150m").count();
                 assert_eq!(resized, 3, "{crash_point:?}: an abort leaves the pods as they are");
             } else {
-                assert!(harness.all_have(end.cpu), "{crash_point:?}: {:?}", harness.cpus());
+                assert!(harness.all_have(expected.cpu), "{crash_point:?}: {:?}", harness.cpus());
             }
             assert!(harness.lease_is_free(), "{crash_point:?}: the lease is still held");
             assert!(harness.record().await.active().is_none(), "{crash_point:?}: the run is still active");
-            check_write_ahead(&harness, crash_point, end.before).await;
+            check_write_ahead(&harness, crash_point, expected.before).await;
             assert_eq!(
                 persistence_state(&harness).await,
                 before,
@@ -121,30 +122,33 @@ pub async fn crash_at_every_write(
 
 /// The recorded persistence state and the number of admission policy bindings.
 async fn persistence_state(harness: &RunHarness) -> (Option<(u32, bool)>, usize) {
-    let known = harness.record().await.compacted.persistence;
+    let persistence = harness.record().await.compacted.persistence;
     let policies = harness.sandbox.view().list("mutatingadmissionpolicybindings", "").len();
-    (known.map(|known| (known.run, known.persisted.is_some())), policies)
+    (persistence.map(|persistence| (persistence.run, persistence.persisted.is_some())), policies)
 }
 
-/// Finishes from a second process: resumes the run, or starts it if nothing was recorded. `before` is the run that had
-/// ended before the scenario.
+/// Finishes from a second process: resumes the run, or starts it if nothing was recorded. `earlier_run` is the run that
+/// had ended before the scenario.
 async fn finish(
     harness: &RunHarness,
-    before: Option<u32>,
+    earlier_run: Option<u32>,
     retry: &dyn Fn() -> TestCommand<'static>,
 ) -> Result<Conclusion, String> {
     // An ended run is not restarted. `resume` finds nothing to do and releases the lease.
-    let ended_already = harness.record().await.run.is_some_and(|run| run.is_ended() && Some(run.started.run) != before);
+    let ended_already =
+        harness.record().await.run.is_some_and(|run| run.is_ended() && Some(run.started.run) != earlier_run);
     let command = if ended_already { TestCommand::Resume } else { retry() };
     match harness.process("bob").execute(command).await {
         Ok(result) => Ok(result.conclusion),
         // The first process's last write ended the run, so take the outcome from the record.
-        Err(kapr::engine::RunError::Declined(_) | kapr::engine::RunError::NoRun) => Ok(ended(harness).await),
+        Err(kapr::engine::RunError::Declined(_) | kapr::engine::RunError::NoRun) => {
+            Ok(recorded_conclusion(harness).await)
+        }
         Err(other) => Err(format!("{other:?}")),
     }
 }
 
-async fn ended(harness: &RunHarness) -> Conclusion {
+async fn recorded_conclusion(harness: &RunHarness) -> Conclusion {
     use kapr::core::journal::Stage as RunStage;
     let record = harness.record().await;
     match &record.run.expect("there is a run").stage {
@@ -159,15 +163,15 @@ async fn ended(harness: &RunHarness) -> Conclusion {
 async fn check_write_ahead(harness: &RunHarness, crash_point: CrashPoint, cpu: &str) {
     let record = harness.record().await;
     let run = record.run.expect("there is a run");
-    let mut known = BTreeSet::new();
+    let mut recorded = BTreeSet::new();
     let mut patches = 0;
     for request in harness.sandbox.requests() {
         if request.path.contains("/configmaps") && matches!(request.status, 200 | 201) {
-            known.extend(names_in(&request.body));
+            recorded.extend(selected_pod_names(&request.body));
         }
         if request.path.ends_with("/resize") && request.method == "PATCH" {
             let pod = request.path.split('/').rev().nth(1).unwrap().to_owned();
-            assert!(known.contains(&pod), "{crash_point:?}: {pod} was patched before its intent was recorded");
+            assert!(recorded.contains(&pod), "{crash_point:?}: {pod} was patched before its intent was recorded");
             patches += 1;
         }
     }
@@ -180,7 +184,7 @@ async fn check_write_ahead(harness: &RunHarness, crash_point: CrashPoint, cpu: &
 }
 
 /// The names of the pods that a record write selects.
-fn names_in(body: &[u8]) -> Vec<String> {
+fn selected_pod_names(body: &[u8]) -> Vec<String> {
     let Ok(body) = serde_json::from_slice::<Value>(body) else { return Vec::new() };
     let mut names = Vec::new();
     for packed in body["binaryData"].as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str()) {
@@ -208,9 +212,9 @@ fn rolled_back(conclusion: &Conclusion) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn a_run_that_passes() {
-    let end = ExpectedEnd { conclusion: validated, cpu: "150m", before: "100m" };
+    let expected = ExpectedEnd { conclusion: validated, cpu: "150m", before: "100m" };
     let command = || TestCommand::Rollout("app=requests.cpu=150m", policy());
-    let points = crash_at_every_write(async || RunHarness::with_eleven_pods().await, command, command, end).await;
+    let points = crash_at_every_write(async || RunHarness::with_eleven_pods().await, command, command, expected).await;
     println!("{points} crash points of a run that passes");
     assert!(points > 40, "only {points} points");
 }
@@ -224,9 +228,9 @@ async fn a_failure_in_the_second_step_and_its_rollback() {
         harness.sandbox.behave("shop", &third, |b| b.crash_after_resize = Some(Duration::from_secs(1)));
         harness
     };
-    let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let expected = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
     let command = || TestCommand::Rollout("app=requests.cpu=150m", policy());
-    let points = crash_at_every_write(prepare, command, command, end).await;
+    let points = crash_at_every_write(prepare, command, command, expected).await;
     println!("{points} crash points of a run that fails in step 2");
     assert!(points > 15, "only {points} points");
 }
@@ -240,10 +244,10 @@ async fn a_failure_after_a_persisted_run() {
         harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", persisting)).await.unwrap();
         harness
     };
-    let end = ExpectedEnd { conclusion: rolled_back, cpu: "150m", before: "150m" };
-    // More than any node has.
+    let expected = ExpectedEnd { conclusion: rolled_back, cpu: "150m", before: "150m" };
+    // More CPU than any node has.
     let command = || TestCommand::Rollout("app=requests.cpu=900", policy());
-    let points = crash_at_every_write(prepare, command, command, end).await;
+    let points = crash_at_every_write(prepare, command, command, expected).await;
     println!("{points} crash points of a run that removes and restores a policy");
     assert!(points > 25, "only {points} points");
 }
@@ -263,25 +267,25 @@ async fn interrupted() -> RunHarness {
 
 #[tokio::test(start_paused = true)]
 async fn a_supersession_in_flight() {
-    let end = ExpectedEnd { conclusion: validated, cpu: "170m", before: "100m" };
+    let expected = ExpectedEnd { conclusion: validated, cpu: "170m", before: "100m" };
     let command = || TestCommand::Rollout("app=requests.cpu=170m", policy());
-    let points = crash_at_every_write(interrupted, command, command, end).await;
+    let points = crash_at_every_write(interrupted, command, command, expected).await;
     println!("{points} crash points of a supersession");
     assert!(points > 40, "only {points} points");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_abort() {
-    let end = ExpectedEnd { conclusion: aborted, cpu: "", before: "100m" };
-    let points = crash_at_every_write(interrupted, || TestCommand::Abort, || TestCommand::Abort, end).await;
+    let expected = ExpectedEnd { conclusion: aborted, cpu: "", before: "100m" };
+    let points = crash_at_every_write(interrupted, || TestCommand::Abort, || TestCommand::Abort, expected).await;
     println!("{points} crash points of an abort");
     assert!(points >= 6, "only {points} points");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_rollback_that_is_itself_killed() {
-    let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
-    let points = crash_at_every_write(interrupted, || TestCommand::RollBack, || TestCommand::RollBack, end).await;
+    let expected = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let points = crash_at_every_write(interrupted, || TestCommand::RollBack, || TestCommand::RollBack, expected).await;
     println!("{points} crash points of a rollback");
     assert!(points >= 10, "only {points} points");
 }

@@ -17,19 +17,19 @@ use crate::support::rng::SeededRng;
 /// Injects faults into 10% of kapr's requests, and counts them.
 fn inject_faults(harness: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
     let (rng, count) = (Mutex::new(SeededRng(seed)), Arc::new(Mutex::new(0)));
-    let counted = count.clone();
+    let counter = count.clone();
     harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
         if request.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
         let mut rng = rng.lock().unwrap();
         let fault = match phase {
-            Phase::Before if rng.below(20) == 0 => before(&mut rng, request.is_watch()),
-            Phase::After(_) if rng.below(20) == 0 => after(&mut rng, request.is_watch()),
+            Phase::Before if rng.below(20) == 0 => fault_before(&mut rng, request.is_watch()),
+            Phase::After(_) if rng.below(20) == 0 => fault_after(&mut rng, request.is_watch()),
             Phase::Before | Phase::After(_) => Fault::None,
         };
         if !matches!(fault, Fault::None) {
-            *counted.lock().unwrap() += 1;
+            *counter.lock().unwrap() += 1;
         }
         fault
     })));
@@ -37,9 +37,9 @@ fn inject_faults(harness: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
 }
 
 /// A fault before the server applies the request.
-fn before(rng: &mut SeededRng, watch: bool) -> Fault {
+fn fault_before(rng: &mut SeededRng, is_watch: bool) -> Fault {
     let throttled = StatusError::new(429, "TooManyRequests", "too many requests, please try again later");
-    match rng.below(5 + u64::from(watch)) {
+    match rng.below(5 + u64::from(is_watch)) {
         0 => Fault::Error(throttled.retry_after(1)),
         1 => Fault::Error(StatusError::new(500, "InternalError", "etcdserver: request timed out")),
         2 => Fault::Error(StatusError::new(503, "ServiceUnavailable", "apiserver is shutting down")),
@@ -50,8 +50,8 @@ fn before(rng: &mut SeededRng, watch: bool) -> Fault {
 }
 
 /// A fault after the server has applied the request.
-fn after(rng: &mut SeededRng, watch: bool) -> Fault {
-    if watch {
+fn fault_after(rng: &mut SeededRng, is_watch: bool) -> Fault {
+    if is_watch {
         let watch_ends = [WatchEnd::Closed, WatchEnd::HalfLine, WatchEnd::Expired];
         let watch_end = watch_ends[usize::try_from(rng.below(3)).unwrap()];
         return Fault::End(Duration::from_secs(rng.below(5)), watch_end);
@@ -71,10 +71,10 @@ async fn run(seed: Option<u64>) -> (Duration, u32) {
     // Retry a run that failed to start, as a user would.
     let mut tries = 0;
     let result = loop {
-        let actor = harness.process("ann");
-        let result = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
+        let process = harness.process("ann");
+        let result = process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
         let result = tokio::time::timeout(Duration::from_mins(30), result).await;
-        let Ok(result) = result else { panic!("seed {seed:?} hangs: {:#?}", actor.events_json().pop()) };
+        let Ok(result) = result else { panic!("seed {seed:?} hangs: {:#?}", process.events_json().pop()) };
         match result {
             Ok(result) => break result,
             Err(error) => {
@@ -95,7 +95,7 @@ async fn run(seed: Option<u64>) -> (Duration, u32) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_same_end_in_at_most_three_times_the_time() {
+async fn faults_keep_the_outcome_and_at_most_triple_the_duration() {
     const SEEDS: u64 = 100;
     let (baseline, _) = run(None).await;
     let (mut slowest, mut faults) = (Duration::ZERO, 0);
@@ -110,7 +110,10 @@ async fn the_same_end_in_at_most_three_times_the_time() {
 }
 
 /// Injects faults into watches only, and counts the watches opened.
-fn only_watches(harness: &RunHarness, fault: impl Fn(Phase) -> Fault + Send + Sync + 'static) -> Arc<Mutex<u32>> {
+fn inject_watch_faults(
+    harness: &RunHarness,
+    fault: impl Fn(Phase) -> Fault + Send + Sync + 'static,
+) -> Arc<Mutex<u32>> {
     let opened = Arc::new(Mutex::new(0));
     let count = opened.clone();
     harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
@@ -126,13 +129,13 @@ fn only_watches(harness: &RunHarness, fault: impl Fn(Phase) -> Fault + Send + Sy
 /// Every watch fails. The run must proceed on relists without overloading the server.
 #[rstest]
 #[case::closed_at_once(Some(WatchEnd::Closed))]
-#[case::cut_at_once(Some(WatchEnd::HalfLine))]
+#[case::truncated_at_once(Some(WatchEnd::HalfLine))]
 #[case::expired_at_once(Some(WatchEnd::Expired))]
-#[case::refused_as_expired(None)]
+#[case::rejected_as_expired(None)]
 #[tokio::test(start_paused = true)]
 async fn a_run_completes_although_every_watch_fails(#[case] watch_end: Option<WatchEnd>) {
     let harness = RunHarness::with_eleven_pods().await;
-    let opened = only_watches(&harness, move |phase| match (phase, watch_end) {
+    let opened = inject_watch_faults(&harness, move |phase| match (phase, watch_end) {
         (Phase::Before, None) => Fault::Error(StatusError::new(410, "Expired", "too old resource version: 1 (2)")),
         (Phase::After(_), Some(watch_end)) => Fault::End(Duration::ZERO, watch_end),
         (Phase::Before | Phase::After(_), _) => Fault::None,
@@ -161,8 +164,8 @@ fn start_outage(
         if began.is_none() && begins(phase, request) {
             *began = Some(Instant::now());
         }
-        let silent = began.is_some_and(|at| at.elapsed() < Duration::from_secs(20));
-        if silent { Fault::Hang } else { Fault::None }
+        let is_down = began.is_some_and(|at| at.elapsed() < Duration::from_secs(20));
+        if is_down { Fault::Hang } else { Fault::None }
     })));
     since
 }
@@ -179,31 +182,34 @@ fn reads_the_lease(request: &LoggedRequest) -> bool {
 #[case::while_reading(reads_the_lease)]
 #[case::while_writing(writes_the_record)]
 #[tokio::test(start_paused = true)]
-async fn an_outage_is_reported_within_5_s(#[case] request: fn(&LoggedRequest) -> bool) {
+async fn an_outage_is_reported_within_5_s(#[case] is_trigger: fn(&LoggedRequest) -> bool) {
     let harness = RunHarness::with_eleven_pods().await;
-    let actor = harness.process("ann");
+    let process = harness.process("ann");
     let count = Mutex::new(0);
-    // The third such request: the run is under way by then.
+    // Start the outage at the third matching request, when the run is in progress.
     let since = start_outage(&harness, move |phase, logged| {
-        *count.lock().unwrap() += u32::from(phase == Phase::Before && request(logged));
+        *count.lock().unwrap() += u32::from(phase == Phase::Before && is_trigger(logged));
         *count.lock().unwrap() == 3
     });
     let start = harness.clock.now();
     let started = Instant::now();
-    let result = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let result = process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 
-    let silent = since.lock().unwrap().expect("the outage started").duration_since(started);
-    let events = actor.events.lock().unwrap();
-    let reported = events.iter().filter(|(_, event)| is_about_the_server(event)).collect::<Vec<_>>();
+    let outage_start = since.lock().unwrap().expect("the outage started").duration_since(started);
+    let events = process.events.lock().unwrap();
+    let reported = events.iter().filter(|(_, event)| is_api_server_wait(event)).collect::<Vec<_>>();
     let first = reported.first().expect("the outage was reported").0.duration_since(start).unsigned_abs();
-    assert!(first.saturating_sub(silent) <= Duration::from_secs(5), "started at {silent:?}, reported at {first:?}");
+    assert!(
+        first.saturating_sub(outage_start) <= Duration::from_secs(5),
+        "started at {outage_start:?}, reported at {first:?}"
+    );
     assert!(reported.len() <= 3, "reported repeatedly: {reported:#?}");
-    let after = events.iter().skip_while(|(_, event)| !is_about_the_server(event)).skip(reported.len());
+    let after = events.iter().skip_while(|(_, event)| !is_api_server_wait(event)).skip(reported.len());
     assert!(after.map(|(_, event)| event).any(|event| matches!(event, Event::Waiting { .. })), "its end is reported");
 }
 
-fn is_about_the_server(event: &Event) -> bool {
+fn is_api_server_wait(event: &Event) -> bool {
     matches!(event, Event::Waiting { on: Some(on) } if matches!(on.reason, WaitReason::ApiServer { .. }))
 }

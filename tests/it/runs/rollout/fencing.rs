@@ -15,23 +15,23 @@ use crate::runs::harness::{RunHarness, TestCommand, WEB, policy};
 struct SplitMix(u64);
 
 impl SplitMix {
-    fn below(&mut self, most: u64) -> u64 {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % most
+        (z ^ (z >> 31)) % bound
     }
 }
 
 /// Every request takes up to 300 ms.
-fn slow(stage: &RunHarness, seed: u64) {
-    let dice = Mutex::new(SplitMix(seed));
-    stage.sandbox.intercept(Some(Arc::new(move |_: Phase, seen: &LoggedRequest| {
-        if seen.user_agent.starts_with("sandbox/") {
+fn inject_latency(harness: &RunHarness, seed: u64) {
+    let rng = Mutex::new(SplitMix(seed));
+    harness.sandbox.intercept(Some(Arc::new(move |_: Phase, request: &LoggedRequest| {
+        if request.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
-        Fault::Delay(Duration::from_millis(dice.lock().unwrap().below(300)))
+        Fault::Delay(Duration::from_millis(rng.lock().unwrap().below(300)))
     })));
 }
 
@@ -49,66 +49,73 @@ fn rollout_command() -> TestCommand<'static> {
 }
 
 /// Kills Ann's process or suspends it past its lease at a random moment, while Bob takes over with a clock that is one
-/// hour off. Returns Ann's patches after Bob's first record write, and whether Bob wrote.
+/// hour off. Returns the number of Ann's patches after Bob's first record write, and whether Bob wrote.
 async fn run_seed(seed: u64) -> (usize, bool) {
-    let mut dice = SplitMix(seed);
-    let stage = RunHarness::with(SandboxConfig::default(), &WEB.replace("replicas: 11", "replicas: 5"), 5).await;
-    slow(&stage, seed);
-    let ann = stage.process("ann");
-    let hour_ahead = if dice.below(2) == 0 { "2026-12-01T09:00:00Z" } else { "2026-12-01T07:00:00Z" };
-    let off = TokioClock::starting_at(hour_ahead.parse().unwrap());
-    let (work, stop) = (dice.below(10_000), 45_000 + dice.below(60_000));
-    let killed = dice.below(3) == 0;
-    let late = Duration::from_millis(dice.below(2_000));
+    let mut rng = SplitMix(seed);
+    let harness = RunHarness::with(SandboxConfig::default(), &WEB.replace("replicas: 11", "replicas: 5"), 5).await;
+    inject_latency(&harness, seed);
+    let ann = harness.process("ann");
+    let skewed_start = if rng.below(2) == 0 { "2026-12-01T09:00:00Z" } else { "2026-12-01T07:00:00Z" };
+    let skewed_clock = TokioClock::starting_at(skewed_start.parse().unwrap());
+    let (run_ms, suspend_ms) = (rng.below(10_000), 45_000 + rng.below(60_000));
+    let killed = rng.below(3) == 0;
+    let bob_delay = Duration::from_millis(rng.below(2_000));
     let mut first = Box::pin(ann.execute(rollout_command()));
-    let finished = tokio::time::timeout(Duration::from_millis(work), &mut first).await.is_ok();
+    let finished = tokio::time::timeout(Duration::from_millis(run_ms), &mut first).await.is_ok();
     let second = async {
-        tokio::time::sleep(late).await;
+        tokio::time::sleep(bob_delay).await;
         // Retry while Ann holds the lease, as a user would.
         for _ in 0..100 {
-            if stage.process_with_clock("bob", off).execute(rollout_command()).await.is_ok() {
+            if harness.process_with_clock("bob", skewed_clock).execute(rollout_command()).await.is_ok() {
                 break;
             }
             tokio::time::sleep(Duration::from_secs(5)).await;
         }
     };
-    let goes_on = async {
-        tokio::time::sleep(Duration::from_millis(stop)).await;
+    let resume_first = async {
+        tokio::time::sleep(Duration::from_millis(suspend_ms)).await;
         if killed || finished {
             drop(first);
         } else {
             let _ = first.await;
         }
     };
-    let ((), ()) = tokio::join!(second, goes_on);
-    stage.sandbox.intercept(None);
-    let took = stage.clock.now().duration_since("2026-12-01T08:00:00Z".parse().unwrap());
+    let ((), ()) = tokio::join!(second, resume_first);
+    harness.sandbox.intercept(None);
+    let took = harness.clock.now().duration_since("2026-12-01T08:00:00Z".parse().unwrap());
     assert!(took.as_mins() < 10, "seed {seed}: {took:?}: a clock that is one hour off changes nothing");
-    assert!(stage.all_have("150m"), "seed {seed}: {:?}", stage.cpus());
-    let log = stage.sandbox.requests();
-    let by = |seen: &LoggedRequest, who: &str| seen.is_write() && seen.query.contains(&format!("fieldManager={who}"));
-    let Some(taken) = log.iter().position(|seen| by(seen, "bob") && seen.path.contains("/configmaps")) else {
+    assert!(harness.all_have("150m"), "seed {seed}: {:?}", harness.cpus());
+    let log = harness.sandbox.requests();
+    let is_write_by = |request: &LoggedRequest, manager: &str| {
+        request.is_write() && request.query.contains(&format!("fieldManager={manager}"))
+    };
+    let Some(takeover_index) =
+        log.iter().position(|request| is_write_by(request, "bob") && request.path.contains("/configmaps"))
+    else {
         return (0, false);
     };
-    let late = log[taken..].iter().filter(|seen| by(seen, "ann") && seen.path.contains("/pods/")).count();
-    (late, true)
+    let late_patches = log[takeover_index..]
+        .iter()
+        .filter(|request| is_write_by(request, "ann") && request.path.contains("/pods/"))
+        .count();
+    (late_patches, true)
 }
 
 /// Each seed gets its own clock, cluster and runtime.
 fn run_seeds(seeds: Range<u64>) {
-    let (count, mut taken) = (seeds.end - seeds.start, 0);
-    let mut lost = Vec::new();
+    let (count, mut takeovers) = (seeds.end - seeds.start, 0);
+    let mut violations = Vec::new();
     for seed in seeds {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-        let (late, took) = runtime.block_on(run_seed(seed));
-        taken += u64::from(took);
-        if late > 0 {
-            lost.push((seed, late));
+        let (late_patches, took_over) = runtime.block_on(run_seed(seed));
+        takeovers += u64::from(took_over);
+        if late_patches > 0 {
+            violations.push((seed, late_patches));
         }
     }
-    println!("{count} tries, the other took over in {taken}, late patches (seed, patches): {lost:?}");
-    assert!(lost.is_empty(), "patches by the old holder (seed, patches): {lost:?}");
-    assert!(taken > count / 2, "only {taken} take-overs");
+    println!("{count} tries, the other took over in {takeovers}, late patches (seed, patches): {violations:?}");
+    assert!(violations.is_empty(), "patches by the old holder (seed, patches): {violations:?}");
+    assert!(takeovers > count / 2, "only {takeovers} take-overs");
 }
 
 #[test]

@@ -16,79 +16,79 @@ use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand};
 
 const SET_FLAG: &str = "app=requests.cpu=500m";
 
-/// Pods at 100m whose template requests 500m, on a full node. `second` is the CPU of an optional second node.
-async fn full(replicas: usize, second: Option<&str>) -> RunHarness {
+/// Pods at 100m whose template requests 500m, on a full node. A second node is optional.
+async fn full_node(replicas: usize, second_node_cpu: Option<&str>) -> RunHarness {
     let mut nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
-    nodes.extend(second.map(|cpu| NodeConfig::new("node-2", cpu, "8Gi")));
+    nodes.extend(second_node_cpu.map(|cpu| NodeConfig::new("node-2", cpu, "8Gi")));
     let manifest = CROWDED.replace("replicas: 3", &format!("replicas: {replicas}"));
-    let stage = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, replicas).await;
-    shrink_and_fill(&stage).await;
-    stage
+    let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, replicas).await;
+    shrink_and_fill(&harness).await;
+    harness
 }
 
-fn evicts(steps: &str) -> Policy {
+fn evict_policy(steps: &str) -> Policy {
     Policy { on_deferred: OnDeferred::Evict, ..policy(steps) }
 }
 
 /// The replacement is ready in time only if the outage is not counted.
 #[tokio::test(start_paused = true)]
 async fn an_outage_does_not_count_toward_timeouts() {
-    let stage = full(3, Some("2")).await;
-    let (ann, sandbox) = (stage.process("ann"), &stage.sandbox);
+    let harness = full_node(3, Some("2")).await;
+    let (ann, sandbox) = (harness.process("ann"), &harness.sandbox);
     sandbox.behave(NAMESPACE, "web", |pod| pod.ready_delay = Duration::from_secs(35));
     let outage = async {
-        let over = Instant::now() + Duration::from_secs(30);
+        let outage_end = Instant::now() + Duration::from_secs(30);
         sandbox.intercept(Some(Arc::new(move |phase, _| {
-            let left = over.saturating_duration_since(Instant::now());
-            if phase == Phase::Before && !left.is_zero() { Fault::Delay(left) } else { Fault::None }
+            let remaining = outage_end.saturating_duration_since(Instant::now());
+            if phase == Phase::Before && !remaining.is_zero() { Fault::Delay(remaining) } else { Fault::None }
         })));
     };
-    let is_gone = |event: &Event| matches!(event, Event::Waiting { on: Some(on) } if matches!(on.reason, WaitReason::EvictedReplacement { .. }));
-    let result = with_change(&ann, TestCommand::Rollout(SET_FLAG, evicts("1")), is_gone, outage).await;
-    let left = ["100m", "100m", "500m"].map(str::to_owned).to_vec();
-    assert_eq!(final_state(&stage, &result, "requests.cpu").await, (0, Vec::new(), left));
+    let awaits_replacement = |event: &Event| matches!(event, Event::Waiting { on: Some(on) } if matches!(on.reason, WaitReason::EvictedReplacement { .. }));
+    let result = with_change(&ann, TestCommand::Rollout(SET_FLAG, evict_policy("1")), awaits_replacement, outage).await;
+    let expected = ["100m", "100m", "500m"].map(str::to_owned).to_vec();
+    assert_eq!(final_state(&harness, &result, "requests.cpu").await, (0, Vec::new(), expected));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unschedulable_scale_up_pod_does_not_block_the_run() {
-    let stage = full(3, Some("1600m")).await;
-    let ann = stage.process("ann");
-    let policy = Policy { pause: Duration::from_secs(40).into(), ..evicts("100%") };
-    let fourth = scale(&stage.sandbox, 4);
-    let result = with_change(&ann, TestCommand::Rollout(SET_FLAG, policy), is_step_at_target, fourth).await;
-    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
-    let view = stage.sandbox.view();
-    let homeless = web_pods(&view).into_iter().filter(|pod| pod["spec"]["nodeName"].is_null()).collect::<Vec<_>>();
-    assert_eq!((homeless.len(), pods.iter().filter(|has| *has == "500m").count()), (1, 3), "{pods:?}");
+    let harness = full_node(3, Some("1600m")).await;
+    let ann = harness.process("ann");
+    let policy = Policy { pause: Duration::from_secs(40).into(), ..evict_policy("100%") };
+    let scale_up = scale(&harness.sandbox, 4);
+    let result = with_change(&ann, TestCommand::Rollout(SET_FLAG, policy), is_step_at_target, scale_up).await;
+    let (exit_code, denied, pods) = final_state(&harness, &result, "requests.cpu").await;
+    let view = harness.sandbox.view();
+    let unscheduled = web_pods(&view).into_iter().filter(|pod| pod["spec"]["nodeName"].is_null()).collect::<Vec<_>>();
+    assert_eq!((unscheduled.len(), pods.iter().filter(|cpu| *cpu == "500m").count()), (1, 3), "{pods:?}");
     assert_eq!(denied, Vec::<String>::new());
     // The pod is either ignored or listed in the result.
-    let is_named = result.pods.iter().any(|pod| homeless[0]["metadata"]["name"] == *pod.name);
+    let is_named = result.pods.iter().any(|pod| unscheduled[0]["metadata"]["name"] == *pod.name);
     assert_eq!(exit_code, if is_named { 8 } else { 0 }, "{result:?}");
 }
 
 /// Three pods on a full node, each with a Deferred resize from another client.
 async fn run_with_deferred_pods(policy: Policy) -> (RunHarness, RunResult, Duration) {
-    let stage = full(3, None).await;
+    let harness = full_node(3, None).await;
     for _ in 0..3 {
-        let pod = pod_with_cpu(&stage, "100m");
-        resize(&stage.sandbox, &pod, "500m").await;
+        let pod = pod_with_cpu(&harness, "100m");
+        resize(&harness.sandbox, &pod, "500m").await;
     }
     let deferred = |pod: &&serde_json::Value| {
         pod["status"]["conditions"].as_array().unwrap().iter().any(|condition| condition["reason"] == "Deferred")
     };
-    let all = stage
+    let all = harness
         .sandbox
         .wait_until(Duration::from_secs(5), |view| web_pods(view).iter().filter(|pod| deferred(pod)).count() == 3);
     all.await.unwrap();
-    let begun = Instant::now();
-    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout(SET_FLAG, policy)).await;
-    (stage, result, begun.elapsed())
+    let started = Instant::now();
+    let result = run_to_end(&harness.process("ann"), TestCommand::Rollout(SET_FLAG, policy)).await;
+    (harness, result, started.elapsed())
 }
 
 #[tokio::test(start_paused = true)]
 async fn already_deferred_pods_are_awaited() {
-    let (stage, result, took) = run_with_deferred_pods(policy("100%")).await;
-    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
+    let (harness, result, took) = run_with_deferred_pods(policy("100%")).await;
+    let (exit_code, denied, pods) = final_state(&harness, &result, "requests.cpu").await;
     assert!(matches!(exit_code, 3 | 4), "{result:?}");
     assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
     assert!(denied.len() == 1 && denied[0].contains("Deferred"), "{denied:?}");
@@ -98,10 +98,10 @@ async fn already_deferred_pods_are_awaited() {
 
 #[tokio::test(start_paused = true)]
 async fn already_deferred_pods_are_listed_when_skipped() {
-    let (stage, result, took) =
+    let (harness, result, took) =
         run_with_deferred_pods(Policy { on_deferred: OnDeferred::Skip, ..policy("100%") }).await;
     assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
-    let (exit_code, _, pods) = final_state(&stage, &result, "requests.cpu").await;
+    let (exit_code, _, pods) = final_state(&harness, &result, "requests.cpu").await;
     assert_eq!(pods, vec!["100m".to_owned(); 3], "the pending resize is cancelled");
     assert_ne!(exit_code, 0, "{result:?}");
     assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Skipped).count(), 3, "{result:?}");
@@ -110,25 +110,25 @@ async fn already_deferred_pods_are_listed_when_skipped() {
 /// The first pod is evicted, and a PDB then blocks the second.
 #[tokio::test(start_paused = true)]
 async fn an_eviction_blocked_by_a_pdb_times_out() {
-    let stage = full(2, Some("2")).await;
-    stage.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(8));
-    let sandbox = stage.sandbox.clone();
+    let harness = full_node(2, Some("2")).await;
+    harness.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(8));
+    let sandbox = harness.sandbox.clone();
     let budget = tokio::spawn(async move {
-        let leaves = |view: &kapr::sandbox::ClusterSnapshot| {
+        let has_terminating_pod = |view: &kapr::sandbox::ClusterSnapshot| {
             view.list("pods", NAMESPACE).iter().any(|pod| !pod["metadata"]["deletionTimestamp"].is_null())
         };
-        sandbox.wait_until(Duration::from_mins(5), leaves).await.expect("a pod leaves");
+        sandbox.wait_until(Duration::from_mins(5), has_terminating_pod).await.expect("a pod leaves");
         let budget = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: shop}, \
                       spec: {minAvailable: 2, selector: {matchLabels: {app: web}}}}";
         sandbox.apply_yaml(budget).await.unwrap();
     });
-    let policy = Policy { deferred_timeout: Duration::from_secs(40), ..evicts("100%") };
-    let begun = Instant::now();
-    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout(SET_FLAG, policy)).await;
+    let policy = Policy { deferred_timeout: Duration::from_secs(40), ..evict_policy("100%") };
+    let started = Instant::now();
+    let result = run_to_end(&harness.process("ann"), TestCommand::Rollout(SET_FLAG, policy)).await;
     budget.await.unwrap();
-    let took = begun.elapsed();
-    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
-    let left = ["100m", "500m"].map(str::to_owned).to_vec();
-    assert_eq!((exit_code, denied.len(), pods), (3, 1, left), "{result:?}");
+    let took = started.elapsed();
+    let (exit_code, denied, pods) = final_state(&harness, &result, "requests.cpu").await;
+    let expected = ["100m", "500m"].map(str::to_owned).to_vec();
+    assert_eq!((exit_code, denied.len(), pods), (3, 1, expected), "{result:?}");
     assert!(took < Duration::from_mins(3), "{took:?}");
 }

@@ -24,7 +24,7 @@ use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand, TestProcess, WEB}
 /// A run that takes longer than this is considered stuck.
 const STUCK_AFTER: Duration = Duration::from_mins(20);
 
-/// Short waits.
+/// A policy with these steps and short waits.
 fn policy(steps: &str) -> Policy {
     Policy {
         steps: steps.parse().unwrap(),
@@ -49,35 +49,37 @@ fn all_resized(amount: &str, pods: usize) -> FinalState {
     (0, Vec::new(), vec![amount.to_owned(); pods])
 }
 
-async fn final_state(stage: &RunHarness, result: &RunResult, value: &str) -> FinalState {
-    let denied = stage.record().await.compacted.denied;
-    (result.exit_code, denied.values().map(|denial| denial.cause.to_string()).collect(), pod_values(stage, value))
+async fn final_state(harness: &RunHarness, result: &RunResult, key: &str) -> FinalState {
+    let denied = harness.record().await.compacted.denied;
+    (result.exit_code, denied.values().map(|denial| denial.cause.to_string()).collect(), pod_values(harness, key))
 }
 
 /// One value of each pod, such as `requests.cpu`. Shows both spec and status if they differ.
-fn pod_values(stage: &RunHarness, value: &str) -> Vec<String> {
-    let (section, resource) = value.split_once('.').unwrap();
-    let of = |block: &Value| block["resources"][section][resource].as_str().unwrap_or("nothing").to_owned();
+fn pod_values(harness: &RunHarness, key: &str) -> Vec<String> {
+    let (section, resource) = key.split_once('.').unwrap();
+    let quantity =
+        |container: &Value| container["resources"][section][resource].as_str().unwrap_or("nothing").to_owned();
     let pod = |pod: &Value| {
-        let (asks, has) = (of(&pod["spec"]["containers"][0]), of(&pod["status"]["containerStatuses"][0]));
-        if asks == has { has } else { format!("asks for {asks}, has {has}") }
+        let (desired, actual) =
+            (quantity(&pod["spec"]["containers"][0]), quantity(&pod["status"]["containerStatuses"][0]));
+        if desired == actual { actual } else { format!("asks for {desired}, has {actual}") }
     };
-    let mut pods = web_pods(&stage.sandbox.view()).into_iter().map(pod).collect::<Vec<_>>();
+    let mut pods = web_pods(&harness.sandbox.view()).into_iter().map(pod).collect::<Vec<_>>();
     pods.sort();
     pods
 }
 
 fn web_pods(view: &ClusterSnapshot) -> Vec<&Value> {
-    let is_there =
+    let is_live_web_pod =
         |pod: &&Value| pod["metadata"]["labels"]["app"] == "web" && pod["metadata"]["deletionTimestamp"].is_null();
-    view.list("pods", NAMESPACE).into_iter().filter(is_there).collect()
+    view.list("pods", NAMESPACE).into_iter().filter(is_live_web_pod).collect()
 }
 
 /// The name of a pod with this CPU request.
-fn pod_with_cpu(stage: &RunHarness, cpu: &str) -> String {
-    let view = stage.sandbox.view();
-    let asks = |pod: &&Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == cpu;
-    let pod = web_pods(&view).into_iter().find(asks).expect("no pod has this request");
+fn pod_with_cpu(harness: &RunHarness, cpu: &str) -> String {
+    let view = harness.sandbox.view();
+    let has_request = |pod: &&Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == cpu;
+    let pod = web_pods(&view).into_iter().find(has_request).expect("no pod has this request");
     pod["metadata"]["name"].as_str().unwrap().to_owned()
 }
 
@@ -98,23 +100,23 @@ async fn resize(sandbox: &Sandbox, pod: &str, cpu: &str) {
     patch(sandbox, &path, json!({"spec": {"containers": [container]}})).await;
 }
 
-async fn run_to_end(actor: &TestProcess, wish: TestCommand<'_>) -> RunResult {
-    let result = tokio::time::timeout(STUCK_AFTER, Box::pin(actor.execute(wish))).await;
-    let waits = || actor.events_json().into_iter().rev().find(|event| event["kind"] == "Waiting");
-    let Ok(result) = result else { panic!("it never ends: {:?}", waits()) };
+async fn run_to_end(process: &TestProcess, command: TestCommand<'_>) -> RunResult {
+    let result = tokio::time::timeout(STUCK_AFTER, Box::pin(process.execute(command))).await;
+    let last_wait = || process.events_json().into_iter().rev().find(|event| event["kind"] == "Waiting");
+    let Ok(result) = result else { panic!("it never ends: {:?}", last_wait()) };
     result.unwrap()
 }
 
-/// Runs to the end, applying `change` after the first event that matches `moment`.
+/// Runs to the end, applying `change` after the first event that matches `trigger`.
 async fn with_change(
-    actor: &TestProcess,
-    wish: TestCommand<'_>,
-    moment: impl Fn(&Event) -> bool,
+    process: &TestProcess,
+    command: TestCommand<'_>,
+    trigger: impl Fn(&Event) -> bool,
     change: impl Future<Output = ()>,
 ) -> RunResult {
     let changed = Cell::new(false);
     let changing = async {
-        while !actor.events.lock().unwrap().iter().any(|(_, event)| moment(event)) {
+        while !process.events.lock().unwrap().iter().any(|(_, event)| trigger(event)) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         change.await;
@@ -122,7 +124,7 @@ async fn with_change(
         std::future::pending::<()>().await;
     };
     let result = tokio::select! {
-        result = run_to_end(actor, wish) => result,
+        result = run_to_end(process, command) => result,
         () = changing => unreachable!("it waits for the run"),
     };
     assert!(changed.get(), "the run ended before the change: {result:?}");
@@ -134,8 +136,8 @@ const fn is_step_at_target(event: &Event) -> bool {
 }
 
 /// Runs until the first step is at target, then interrupts it like Ctrl-C.
-async fn interrupted(stage: &RunHarness, values: &str, policy: Policy) {
-    let ann = stage.process("ann");
+async fn interrupted(harness: &RunHarness, values: &str, policy: Policy) {
+    let ann = harness.process("ann");
     let commands = ann.commands.clone();
     let stop = async move { commands.send(Command::Interrupt { signal: 2 }).unwrap() };
     let stopped = with_change(&ann, TestCommand::Rollout(values, policy), is_step_at_target, stop).await;
@@ -145,17 +147,17 @@ async fn interrupted(stage: &RunHarness, values: &str, policy: Policy) {
 /// `kubectl debug` and other tools write pod fields that are unrelated to resources.
 #[tokio::test(start_paused = true)]
 async fn a_write_to_another_pod_field_is_not_a_resize() {
-    let stage = pods(4).await;
+    let harness = pods(4).await;
     let policy = Policy { pause: Duration::from_secs(30).into(), ..policy("3,100%") };
-    let (ann, sandbox) = (stage.process("ann"), &stage.sandbox);
+    let (ann, sandbox) = (harness.process("ann"), &harness.sandbox);
     let write = async {
         tokio::time::sleep(Duration::from_secs(20)).await;
-        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", pod_with_cpu(&stage, "150m"));
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", pod_with_cpu(&harness, "150m"));
         patch(sandbox, &path, json!({"spec": {"activeDeadlineSeconds": 86400}})).await;
     };
-    let wish = TestCommand::Rollout("app=requests.cpu=150m", policy);
-    let result = with_change(&ann, wish, is_step_at_target, write).await;
-    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 4));
+    let command = TestCommand::Rollout("app=requests.cpu=150m", policy);
+    let result = with_change(&ann, command, is_step_at_target, write).await;
+    assert_eq!(final_state(&harness, &result, "requests.cpu").await, all_resized("150m", 4));
 }
 
 /// A wall clock that can be set back.
@@ -172,45 +174,45 @@ impl Clock for AdjustableClock {
 
 #[tokio::test(start_paused = true)]
 async fn a_clock_that_is_set_back_fails_no_pod() {
-    let stage = pods(4).await;
+    let harness = pods(4).await;
     let behind = Arc::new(AtomicI64::new(0));
-    let ann = stage.process_with_clock("ann", AdjustableClock { clock: stage.clock, behind: Arc::clone(&behind) });
-    let set = async {
+    let ann = harness.process_with_clock("ann", AdjustableClock { clock: harness.clock, behind: Arc::clone(&behind) });
+    let set_clock_back = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
         behind.store(300, Ordering::Relaxed);
     };
-    let wish = TestCommand::Rollout(
+    let command = TestCommand::Rollout(
         "app=requests.cpu=150m",
         Policy { pause: Duration::from_secs(10).into(), ..policy("1,100%") },
     );
-    let begun = Instant::now();
-    let result = with_change(&ann, wish, is_step_at_target, set).await;
-    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 4));
-    assert!(begun.elapsed() < Duration::from_mins(1), "a pause of 10 s took {:?}", begun.elapsed());
+    let started = Instant::now();
+    let result = with_change(&ann, command, is_step_at_target, set_clock_back).await;
+    assert_eq!(final_state(&harness, &result, "requests.cpu").await, all_resized("150m", 4));
+    assert!(started.elapsed() < Duration::from_mins(1), "a pause of 10 s took {:?}", started.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
 async fn pods_created_in_the_last_pause_are_resized() {
-    let stage = pods(4).await;
-    let ann = stage.process("ann");
+    let harness = pods(4).await;
+    let ann = harness.process("ann");
     let is_last = |event: &Event| matches!(event, Event::StepAtTarget { step: 1, .. });
-    let wish = TestCommand::Rollout(
+    let command = TestCommand::Rollout(
         "app=requests.cpu=150m",
         Policy { pause: Duration::from_secs(8).into(), ..policy("50%,100%") },
     );
-    let result = with_change(&ann, wish, is_last, scale(&stage.sandbox, 7)).await;
-    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 7));
+    let result = with_change(&ann, command, is_last, scale(&harness.sandbox, 7)).await;
+    assert_eq!(final_state(&harness, &result, "requests.cpu").await, all_resized("150m", 7));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_reverted_while_stopped_is_reported_on_resume() {
-    let stage = pods(4).await;
-    interrupted(&stage, "app=requests.cpu=150m", policy("1,100%")).await;
-    let pod = pod_with_cpu(&stage, "150m");
-    resize(&stage.sandbox, &pod, "100m").await;
-    let result = run_to_end(&stage.process("bob"), TestCommand::Resume).await;
-    let left = ["100m", "150m", "150m", "150m"].map(str::to_owned).to_vec();
-    assert_eq!(final_state(&stage, &result, "requests.cpu").await, (8, Vec::new(), left), "{result:?}");
+    let harness = pods(4).await;
+    interrupted(&harness, "app=requests.cpu=150m", policy("1,100%")).await;
+    let pod = pod_with_cpu(&harness, "150m");
+    resize(&harness.sandbox, &pod, "100m").await;
+    let result = run_to_end(&harness.process("bob"), TestCommand::Resume).await;
+    let expected = ["100m", "150m", "150m", "150m"].map(str::to_owned).to_vec();
+    assert_eq!(final_state(&harness, &result, "requests.cpu").await, (8, Vec::new(), expected), "{result:?}");
     let foreign = result.pods.iter().filter(|pod| pod.state == PodState::Foreign).map(|pod| &*pod.name);
     assert_eq!(foreign.collect::<Vec<_>>(), [pod]);
 }
@@ -219,35 +221,36 @@ async fn a_pod_reverted_while_stopped_is_reported_on_resume() {
 async fn an_infeasible_resize_is_rolled_back_on_1_33() {
     let manifest = WEB.replace("replicas: 11", "replicas: 4");
     let config = SandboxConfig { version: Version::V1_33, ..SandboxConfig::default() };
-    let stage = RunHarness::with(config, &manifest, 4).await;
-    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=requests.cpu=64", policy("1,100%"))).await;
-    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
+    let harness = RunHarness::with(config, &manifest, 4).await;
+    let result =
+        run_to_end(&harness.process("ann"), TestCommand::Rollout("app=requests.cpu=64", policy("1,100%"))).await;
+    let (exit_code, denied, pods) = final_state(&harness, &result, "requests.cpu").await;
     assert_eq!((exit_code, denied.len(), pods), (3, 1, vec!["100m".to_owned(); 4]), "{result:?}");
-    let shown = stage.status().await.inspection.and_then(|survey| survey.result).expect("the run has ended");
+    let shown = harness.status().await.inspection.and_then(|inspection| inspection.result).expect("the run has ended");
     assert!(matches!(shown.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{shown:?}");
     assert_eq!((shown.exit_code, shown.pods), (result.exit_code, result.pods));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_step_that_adds_no_pod_has_no_pause() {
-    let stage = pods(1).await;
+    let harness = pods(1).await;
     let pause = Duration::from_secs(10);
     let policy = Policy { pause: pause.into(), ..policy("10%,25%,50%,100%") };
-    let begun = Instant::now();
-    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=requests.cpu=150m", policy)).await;
-    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 1));
-    let took = begun.elapsed();
+    let started = Instant::now();
+    let result = run_to_end(&harness.process("ann"), TestCommand::Rollout("app=requests.cpu=150m", policy)).await;
+    assert_eq!(final_state(&harness, &result, "requests.cpu").await, all_resized("150m", 1));
+    let took = started.elapsed();
     assert!((pause..pause * 2).contains(&took), "expected one pause, took {took:?}");
 }
 
 /// The scale-down deletes most of the pods that the step selected.
 #[tokio::test(start_paused = true)]
 async fn a_scale_down_does_not_count_as_lost_pods() {
-    let stage = pods(12).await;
-    let wish = TestCommand::Rollout(
+    let harness = pods(12).await;
+    let command = TestCommand::Rollout(
         "app=requests.cpu=150m",
         Policy { pause: Duration::from_secs(8).into(), ..policy("25%,100%") },
     );
-    let result = with_change(&stage.process("ann"), wish, is_step_at_target, scale(&stage.sandbox, 2)).await;
-    assert_eq!(final_state(&stage, &result, "requests.cpu").await, all_resized("150m", 2));
+    let result = with_change(&harness.process("ann"), command, is_step_at_target, scale(&harness.sandbox, 2)).await;
+    assert_eq!(final_state(&harness, &result, "requests.cpu").await, all_resized("150m", 2));
 }

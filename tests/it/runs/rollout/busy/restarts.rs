@@ -60,7 +60,7 @@ async fn a_pod_that_stays_unready_blocks_further_restarts() {
 
 /// Restarting a pod that is already unavailable is not a disruption.
 #[tokio::test(start_paused = true)]
-async fn the_pod_that_uses_up_the_budget_is_restored_at_once() {
+async fn the_unready_pod_that_exhausts_the_pdb_is_restored_at_once() {
     let harness = restarting(4, Behaviour::default()).await;
     harness.sandbox.apply_yaml(BUDGET).await.unwrap();
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
@@ -77,12 +77,12 @@ async fn the_pod_that_uses_up_the_budget_is_restored_at_once() {
     assert!(took.as_secs() < 5, "{took}");
 }
 
-/// Killed at the old limit, which the change would have raised.
+/// A pod is OOM-killed at its old limit, which the run is about to raise.
 #[tokio::test(start_paused = true)]
 async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
     let slow = Behaviour { restart_delay: Duration::from_secs(10), ..Behaviour::default() };
     let harness = restarting(4, slow).await;
-    // A resize schedules one OOM kill, which hits the pods that the run has not reached by then.
+    // Each CPU resize below schedules an OOM kill 12 s later, when the run has not yet patched every pod.
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.oom_after_resize = Some(Duration::from_secs(12)));
     for _ in 0..4 {
         let pod = pod_with_cpu(&harness, "100m");
@@ -102,8 +102,9 @@ async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
 #[tokio::test(start_paused = true)]
 async fn an_impossible_rollback_ends_and_lists_the_pods() {
     let harness = super::pods(4).await;
-    let two = Policy { max_in_flight: 2, ..policy("100%") };
-    let done = run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=256Mi", two)).await;
+    let two_in_flight = Policy { max_in_flight: 2, ..policy("100%") };
+    let done =
+        run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=256Mi", two_in_flight)).await;
     assert_eq!(final_state(&harness, &done, "limits.memory").await, all_resized("256Mi", 4));
     // The application uses the added memory.
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
