@@ -70,7 +70,7 @@ impl ControlAction {
         }
     }
 
-    /// The first input of the state machine.
+    /// The command to pass to the first reconcile, if any.
     pub fn command(self, by: &str) -> Option<Command> {
         match self {
             Self::Resume => None,
@@ -125,20 +125,20 @@ impl ControlAction {
 }
 
 impl ControlIntent {
-    /// The first entries to record, decided again while holding the lease.
+    /// The entries to record before the first reconcile. Repeats the checks of `select`, now that the lease is held.
     pub fn first_entries(self, record: &Record, by: &str) -> Result<Vec<Entry>, ControlError> {
         if let Some(run) = record.run.as_ref().filter(|run| run.started.run != self.run) {
             return Err(ControlError::RunChanged { confirmed: self.run, current: run.started.run, by: run.by.clone() });
         }
-        let (run, now) = self.action.select(record, self.skipped_step.is_some())?;
-        match self.approved_step.zip(now.approved_step) {
+        let (run, latest) = self.action.select(record, self.skipped_step.is_some())?;
+        match self.approved_step.zip(latest.approved_step) {
             Some((confirmed, step)) if confirmed == step => {
                 return Ok(vec![Entry::Approved { step, by: by.to_owned() }]);
             }
             Some((confirmed, current)) => return Err(ControlError::StepChanged { run: self.run, confirmed, current }),
             None => {}
         }
-        match self.skipped_step.zip(now.skipped_step) {
+        match self.skipped_step.zip(latest.skipped_step) {
             Some((confirmed, step)) if confirmed == step => Ok(vec![Entry::Passed { step }]),
             Some((confirmed, current)) => Err(ControlError::StepChanged { run: self.run, confirmed, current }),
             // The state machine only continues active runs, so a rollback reopens a finished one.
@@ -159,7 +159,7 @@ impl ControlError {
 
 /// Pods that the run has patched and no other client has changed since.
 pub fn resized_pods(run: &Run) -> usize {
-    run.pods.values().filter(|intent| intent.disposition != PodDisposition::Foreign).count()
+    run.pods.values().filter(|pod| pod.disposition != PodDisposition::Foreign).count()
 }
 
 /// Refuses a rollback that would preempt other pods, unless the command or the run allows that.
@@ -187,7 +187,7 @@ pub(crate) mod tests {
     use crate::core::rollout::types::outcome::StopReason;
     use crate::core::testing::containers;
 
-    /// A run that has selected two of five pods, followed by `more`.
+    /// A run that has selected two of five pods, followed by the entries in `more`.
     pub(crate) fn record(more: Vec<Entry>) -> Record {
         let started = RunStarted {
             run: 1,
@@ -211,8 +211,8 @@ pub(crate) mod tests {
             restarts: BTreeMap::new(),
         };
         let baselines = vec![containers(&[("app", "requests.cpu=10m")])];
-        let taken = Entry::PodsSelected { step: 0, wanted: 2, baselines, pods: vec![pod(0), pod(1)] };
-        let entries = [vec![Entry::RunStarted(Box::new(started)), taken], more].concat();
+        let selected = Entry::PodsSelected { step: 0, wanted: 2, baselines, pods: vec![pod(0), pod(1)] };
+        let entries = [vec![Entry::RunStarted(Box::new(started)), selected], more].concat();
         let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };
         Record::replay(CompactedHistory::default(), [append]).unwrap()
     }

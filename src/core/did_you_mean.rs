@@ -1,21 +1,21 @@
 //! "Did you mean" suggestions. Used only in messages.
 
 /// Longer words are unlikely to be typos, and edit distance is quadratic.
-const MAX_WORD: usize = 64;
+const MAX_WORD_LEN: usize = 64;
 
 /// The closest of `known` to `input`, ignoring case, within an edit distance of a third of its length (at least 1). The
 /// first wins a tie.
 pub fn nearest<'a>(input: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    if input.is_empty() || input.chars().count() > MAX_WORD {
+    if input.is_empty() || input.chars().count() > MAX_WORD_LEN {
         return None;
     }
     let lowercase = input.to_lowercase();
-    let allowed = (lowercase.chars().count() / 3).max(1);
+    let max_distance = (lowercase.chars().count() / 3).max(1);
     known
         .into_iter()
-        .filter(|known| known.chars().count() <= MAX_WORD)
+        .filter(|known| known.chars().count() <= MAX_WORD_LEN)
         .map(|known| (strsim::osa_distance(&lowercase, &known.to_lowercase()), known))
-        .filter(|(distance, _)| *distance <= allowed)
+        .filter(|(distance, _)| *distance <= max_distance)
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, known)| known)
 }

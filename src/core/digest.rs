@@ -17,7 +17,7 @@ pub fn hex_digest(data: impl AsRef<[u8]>, digits: usize) -> String {
     hex
 }
 
-/// A name that is too long is truncated and gets a hash suffix.
+/// Truncates a name that is too long for a Kubernetes object, and appends a hash to keep it unique.
 pub fn fit_object_name(name: String) -> String {
     if name.len() <= MAX_NAME_LEN {
         return name;

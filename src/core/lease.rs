@@ -16,7 +16,6 @@ pub const LEASE_DURATION: Duration = Duration::from_mins(1);
 /// Cap on the duration that a lease may claim. kapr itself never writes more than a minute.
 pub const MAX_LEASE_DURATION: Duration = Duration::from_mins(5);
 
-/// The renewal interval.
 pub const RENEW_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A holder starts no new work after this long without a renewal: two thirds of the duration.
@@ -37,7 +36,7 @@ pub struct LeaseView {
 }
 
 impl LeaseView {
-    /// The formatted acquire time.
+    /// The acquire time, formatted for display.
     pub fn since(&self) -> Option<String> {
         self.acquired_at.map(|at| at.strftime("%Y-%m-%d %H:%M:%SZ").to_string())
     }
@@ -45,14 +44,14 @@ impl LeaseView {
     /// The time since the last renewal, if it exceeds the lease duration. It compares clocks, so it is for display
     /// only.
     pub fn expired_age(&self, now: Timestamp) -> Option<Duration> {
-        self.renewed_at.map(|at| elapsed(at, now)).filter(|silent| *silent > self.duration)
+        self.renewed_at.map(|at| elapsed(at, now)).filter(|age| *age > self.duration)
     }
 
     /// `last seen 3h 5m ago`, for a holder that may have died.
     pub fn last_seen(&self, now: Timestamp) -> Option<String> {
-        let whole_seconds = |silent: Duration| Duration::from_secs(silent.as_secs().next_multiple_of(60));
+        let round_up_to_minute = |age: Duration| Duration::from_secs(age.as_secs().next_multiple_of(60));
         self.expired_age(now)
-            .map(|silent| format!("last seen {} ago", humantime::format_duration(whole_seconds(silent))))
+            .map(|age| format!("last seen {} ago", humantime::format_duration(round_up_to_minute(age))))
     }
 }
 
@@ -69,9 +68,10 @@ pub enum LeaseLiveness {
     Stale,
 }
 
-/// The first observation of a lease, which later ones are compared with.
+/// Determines liveness by comparing each read of a lease with the first one.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseWatch {
+    /// The resourceVersion and the time of the first read.
     first: Option<(String, Duration)>,
 }
 
@@ -87,11 +87,11 @@ impl LeaseWatch {
             }
             Some((version, _)) if *version != lease.version => LeaseLiveness::Alive,
             Some((_, since)) => {
-                let watched = at.saturating_sub(*since);
-                if watched >= duration {
+                let unchanged_for = at.saturating_sub(*since);
+                if unchanged_for >= duration {
                     LeaseLiveness::Stale
                 } else {
-                    LeaseLiveness::Watching { left: duration.saturating_sub(watched) }
+                    LeaseLiveness::Watching { left: duration.saturating_sub(unchanged_for) }
                 }
             }
         }

@@ -35,7 +35,7 @@ pub fn containers(list: &[(&str, &str)]) -> ContainerResources {
     list.iter().map(|(name, text)| ((*name).to_owned(), block(text))).collect()
 }
 
-/// Any block with small values, each of which may be absent.
+/// Arbitrary small requests and limits, each of which may be absent.
 pub fn any_block() -> impl Strategy<Value = Resources> {
     proptest::array::uniform4(proptest::option::of(0u64..4)).prop_map(|values| {
         let mut out = Resources::default();
@@ -170,11 +170,11 @@ pub fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &RunSpec
 
 /// An HPA that targets 80% utilization of these requests.
 pub fn hpa_on(name: &str, keys: &[ResourceKey]) -> ConflictingController {
-    let share =
+    let target =
         |key: &ResourceKey| UtilizationTarget { key: *key, container: None, percent: 80, current_percent: None };
     ConflictingController::Hpa(Hpa {
         name: name.to_owned(),
-        targets: keys.iter().map(share).collect(),
+        targets: keys.iter().map(target).collect(),
         ..Hpa::default()
     })
 }

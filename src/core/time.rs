@@ -18,7 +18,8 @@ pub fn after(at: Timestamp, wait: Duration) -> Timestamp {
 /// An instant in connected time: a monotonic clock that stops while the API server is unreachable or the process is
 /// suspended. All run timeouts use it, so that an outage, a sleeping laptop or a clock adjustment cannot fail a pod.
 ///
-/// Stored as nanoseconds (enough for 292 years), because 10,000 pods hold and compare several each.
+/// Stored as nanoseconds (enough for 292 years), to keep it small and cheap to compare: each of up to 10,000 pods has
+/// several.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct ConnectedInstant(i64);
 
@@ -37,9 +38,9 @@ impl ConnectedInstant {
         Duration::from_nanos(u64::try_from(self.0.saturating_sub(since.0)).unwrap_or(0))
     }
 
-    /// An earlier instant, which may precede the start of this process.
-    pub fn before(self, passed: Duration) -> Self {
-        Self(self.0.saturating_sub(nanoseconds(passed)))
+    /// The instant `duration` earlier, which may precede the start of this process.
+    pub fn before(self, duration: Duration) -> Self {
+        Self(self.0.saturating_sub(nanoseconds(duration)))
     }
 
     /// Converts to wall-clock time, given that `now` corresponds to `wall`.
@@ -69,9 +70,9 @@ impl Deadlines {
         Self { now, next: None }
     }
 
-    /// Whether `length` has elapsed since `since`.
-    pub fn has_elapsed(&mut self, since: ConnectedInstant, length: Duration) -> bool {
-        self.reached(since + length)
+    /// Whether `timeout` has elapsed since `since`.
+    pub fn has_elapsed(&mut self, since: ConnectedInstant, timeout: Duration) -> bool {
+        self.reached(since + timeout)
     }
 
     /// Whether the deadline has been reached.

@@ -1,9 +1,10 @@
 //! Adoption for an Argo Rollouts `Rollout` (checked against controller 1.10.2).
 //!
-//! The controller finds the ReplicaSet of a template by its hash label, and only then by comparing templates. The stable ReplicaSet
-//! keeps its label, because selectors are immutable and Services, traffic routers and analyses refer to it. The old manifest would
-//! therefore select the edited ReplicaSet and change nothing. `status.collisionCount` is an input of the hash, so incrementing it
-//! retires every existing label. The controller then compares templates, as it does after an upgrade that changes its hash function.
+//! The controller finds the ReplicaSet of a template by its hash label, and only then by comparing templates. The
+//! stable ReplicaSet keeps its label, because selectors are immutable and Services, traffic routers and analyses refer
+//! to it. The old manifest would therefore select the edited ReplicaSet and change nothing. `status.collisionCount` is
+//! an input of the hash, so incrementing it retires every existing label. The controller then compares templates, as it
+//! does after an upgrade that changes its hash function.
 
 use serde_json::{Value, json};
 
@@ -45,7 +46,7 @@ pub(super) fn observed_generation(status: &Value) -> Option<i64> {
     status["observedGeneration"].as_str()?.parse().ok()
 }
 
-/// Why the Rollout's strategy rules out an adoption, as a predicate of the workload.
+/// Why the Rollout's strategy rules out an adoption, worded to follow the workload's name.
 pub(super) fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String> {
     let strategy = &snapshot.workload["spec"]["strategy"];
     let canary = &strategy["canary"];
@@ -59,7 +60,7 @@ pub(super) fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String
     Some(format!("starts with a canary step ({action}) that Argo Rollouts runs even while paused"))
 }
 
-/// Why the controller would not recognize the stable ReplicaSet by its template, as a predicate of the workload.
+/// Why the controller would not recognize the stable ReplicaSet by its template, worded to follow the workload's name.
 pub(super) fn mismatch(snapshot: &WorkloadSnapshot, adoption: &Adoption) -> Option<String> {
     let stable = replica_set_in_status(snapshot, "stableRS")?;
     let mut live = without_resources(&stable.0["spec"]["template"], &adoption.desired);
@@ -98,8 +99,8 @@ pub(super) fn retire_hash(snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> 
     Some(AdoptionWrite::Status(with_resource_version(snapshot.resource_version(), vec![operation])))
 }
 
-/// Copies the template's resources to the stable ReplicaSet and, in the same patch, notes that its hash label is stale.
-fn edit(
+/// Copies the template's resources to the stable ReplicaSet and, in the same patch, marks its hash label as stale.
+fn edit_stable_replica_set(
     adoption: &Adoption,
     snapshot: &WorkloadSnapshot,
     stable: &ReplicaSet,
@@ -118,7 +119,7 @@ fn edit(
     )
 }
 
-/// The template has the values: makes the stable ReplicaSet the current one again.
+/// Makes the stable ReplicaSet the current one again, once the template has the values.
 pub(super) fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
     if !snapshot.is_observed() {
         return AdoptionStep::Wait(AdoptionWait::Controller);
@@ -132,10 +133,14 @@ pub(super) fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template:
     if snapshot.active_replica_sets().any(|set| set.name() != stable.name()) {
         return release_for_rollout(adoption, snapshot, "its pods belong to another template".to_owned());
     }
-    // One write at a time. The controller creates an empty ReplicaSet for the new template even while paused, and would create it
-    // again if it saw the deletion before the edit.
+    // One write at a time. The controller creates an empty ReplicaSet for the new template even while paused, and would
+    // create it again if it saw the deletion before the edit.
     let duplicate = replica_set_in_status(snapshot, "currentPodHash").filter(|current| current.name() != stable.name());
-    let write = if is_settled { duplicate.map(delete_replica_set) } else { edit(adoption, snapshot, stable, template) };
+    let write = if is_settled {
+        duplicate.map(delete_replica_set)
+    } else {
+        edit_stable_replica_set(adoption, snapshot, stable, template)
+    };
     match write {
         Some(write) => AdoptionStep::Write(vec![write]),
         None if is_fully_promoted(snapshot) && snapshot.are_pods_updated() => finish(adoption, snapshot),

@@ -1,8 +1,9 @@
 //! The canonical form of a pod template: equal for two templates that the Argo Rollouts controller treats as equal.
 //!
-//! A Rollout is a custom resource, so the API server stores its template as written. The controller decodes it into Go types, which
-//! drops zero values, applies the API defaults and compares quantities by value (`PodTemplateEqualIgnoreHash`). A default that is
-//! missing here makes equal templates look different, so the adoption is refused; it never hides a difference.
+//! A Rollout is a custom resource, so the API server stores its template as written. The controller decodes it into Go
+//! types, which drops zero values, applies the API defaults and compares quantities by value
+//! (`PodTemplateEqualIgnoreHash`). A default that is missing here makes equal templates look different, so the adoption
+//! is refused; it never hides a difference.
 
 use serde_json::{Map, Value};
 
@@ -120,17 +121,17 @@ fn default_pull_policy(fields: &Map<String, Value>) -> &'static str {
 }
 
 /// The path of the first field that differs, such as `.spec.containers[0].env`.
-pub(super) fn difference(left: &Value, other: &Value) -> Option<String> {
-    match (left, other) {
-        (Value::Object(left_fields), Value::Object(others)) => {
-            let mut keys = left_fields.keys().chain(others.keys());
-            keys.find_map(|key| Some(format!(".{key}{}", difference(&left[key], &other[key])?)))
+pub(super) fn difference(left: &Value, right: &Value) -> Option<String> {
+    match (left, right) {
+        (Value::Object(left_fields), Value::Object(right_fields)) => {
+            let mut keys = left_fields.keys().chain(right_fields.keys());
+            keys.find_map(|key| Some(format!(".{key}{}", difference(&left[key], &right[key])?)))
         }
-        (Value::Array(left_items), Value::Array(others)) if left_items.len() == others.len() => {
-            let mut pairs = left_items.iter().zip(others).enumerate();
-            pairs.find_map(|(index, (left, other))| Some(format!("[{index}]{}", difference(left, other)?)))
+        (Value::Array(left_items), Value::Array(right_items)) if left_items.len() == right_items.len() => {
+            let mut pairs = left_items.iter().zip(right_items).enumerate();
+            pairs.find_map(|(index, (left, right))| Some(format!("[{index}]{}", difference(left, right)?)))
         }
-        _ => (left != other).then(String::new),
+        _ => (left != right).then(String::new),
     }
 }
 
@@ -157,11 +158,11 @@ mod tests {
     #[case::root(json!({"securityContext": {"runAsUser": 0}}), json!({"securityContext": {}}), Some(".securityContext.runAsUser"))]
     fn containers_are_compared_as_the_controller_does(
         #[case] left: Value,
-        #[case] other: Value,
+        #[case] right: Value,
         #[case] want: Option<&str>,
     ) {
-        let [left, other] = [left, other].map(|container| canonical(json!({"spec": {"containers": [container]}})));
-        assert_eq!(difference(&left, &other), want.map(|path| format!(".spec.containers[0]{path}")));
+        let [left, right] = [left, right].map(|container| canonical(json!({"spec": {"containers": [container]}})));
+        assert_eq!(difference(&left, &right), want.map(|path| format!(".spec.containers[0]{path}")));
     }
 
     #[test]

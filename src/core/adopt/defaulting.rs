@@ -1,25 +1,26 @@
 //! Requests that a template has to set explicitly.
 //!
-//! The API server defaults a missing request to the limit, before any `LimitRange` applies. A resize leaves a pod's request as it
-//! was, so a template that gets only the new limit would give new pods a request that no run has validated.
+//! The API server defaults a missing request to the limit, before any `LimitRange` applies. A resize leaves a pod's
+//! request as it was, so a template that gets only the new limit would give new pods a request that no run has
+//! validated.
 
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 
-/// `values`, plus the running pods' requests where `template` with `values` would default to others. If the pods differ, the highest
-/// request is used.
+/// Adds the running pods' requests to `values` wherever a missing request would default to a higher limit. If the pods
+/// differ, the highest request is used.
 pub fn with_live_requests<'a>(
     mut values: ContainerResources,
     template: &ContainerResources,
     pods: impl Iterator<Item = &'a PodView>,
 ) -> ContainerResources {
     let pods = pods.filter(|pod| !pod.terminating).collect::<Vec<_>>();
-    for (name, block) in &mut values {
-        let merged = template.get(name).copied().unwrap_or_default().overlaid(block);
+    for (name, resources) in &mut values {
+        let merged = template.get(name).copied().unwrap_or_default().overlaid(resources);
         for (request, limit) in ResourceKey::PAIRS {
             let (None, Some(limit)) = (merged.get(request), merged.get(limit)) else { continue };
             let live = pods.iter().filter_map(|pod| pod.containers.get(name.as_str())?.desired.get(request)).max();
-            block.set(request, live.filter(|live| *live < limit));
+            resources.set(request, live.filter(|live| *live < limit));
         }
     }
     values

@@ -2,7 +2,7 @@
 //!
 //! The workload is held (paused, partitioned or set to `OnDelete`), the template is patched, the pods are made to count
 //! as up to date, and the workload is released. Each next write is derived from the observed state, so resuming after a
-//! crash needs no special case. Only what the hold overwrites is recorded.
+//! crash needs no special case. The record stores the plan and the settings that the hold overwrites, but no progress.
 
 pub mod argo;
 mod canonical;
@@ -48,11 +48,12 @@ pub struct Adoption {
     /// A digest of the rest of the template. A manifest that changes it causes a normal rollout.
     #[serde(rename = "rest")]
     pub template_digest: String,
-    /// The same digest by the controller's own rules, under which `securityContext: {}` differs from none. Absent in older records.
+    /// Like `template_digest`, but by the controller's own rules, under which `securityContext: {}` differs from none.
+    /// Absent in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "exactRest")]
     pub exact_template_digest: Option<String>,
-    /// Set if another tool applies the manifest: the deadline for that.
+    /// The deadline for another tool to apply the manifest; `None` if kapr patches the template itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "until")]
     pub manifest_deadline: Option<Timestamp>,
@@ -66,7 +67,7 @@ pub struct Adoption {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum AdoptionState {
-    /// Nothing has been written yet. `manifest_deadline` is the deadline for a manifest that another tool applies.
+    /// Nothing has been written yet. `until` is the deadline for a manifest that another tool applies.
     #[serde(rename = "wanted")]
     Requested {
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -137,5 +138,5 @@ impl Adoption {
 
 /// Whether the template has these resources, compared by value.
 fn has_resources(template: &TemplateResources, blocks: &BTreeMap<String, ResourceBlock>) -> bool {
-    blocks.iter().all(|(name, block)| template.get(name).is_some_and(|now| now.is_same(block)))
+    blocks.iter().all(|(name, block)| template.get(name).is_some_and(|current| current.is_same(block)))
 }

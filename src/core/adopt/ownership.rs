@@ -1,7 +1,7 @@
 //! Field ownership after an adoption.
 //!
-//! Restoring `spec.updateStrategy` makes kapr's field manager its owner, and a later server-side apply that changes the strategy
-//! would conflict. The API has no call to give up a field, so it is removed from `managedFields` directly.
+//! Restoring `spec.updateStrategy` makes kapr's field manager its owner, and a later server-side apply that changes the
+//! strategy would conflict. The API has no call to give up a field, so it is removed from `managedFields` directly.
 
 use serde_json::{Map, json};
 

@@ -99,7 +99,7 @@ fn plan_change(
     }
 }
 
-/// Only strategies that are known to keep their pods during an adoption are allowed.
+/// Refuses any strategy that is not known to keep its pods during an adoption.
 fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String> {
     let (field, supported) = match snapshot.kind {
         WorkloadKind::Deployment => ("strategy", ["RollingUpdate", "Recreate"]),
@@ -111,7 +111,8 @@ fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String> {
     Some(format!("has {field} {name}, but adopt supports only {}", supported.join(" and ")))
 }
 
-/// Ordinals below a partition are created from `currentRevision`, which would keep the old values.
+/// Refuses a partitioned StatefulSet whose `currentRevision` cannot advance. Ordinals below the partition are created
+/// from that revision, so they would get the old values.
 fn stalled_partition(snapshot: &WorkloadSnapshot) -> Option<String> {
     let has_partition =
         snapshot.strategy()["rollingUpdate"]["partition"].as_i64().is_some_and(|partition| partition > 0);

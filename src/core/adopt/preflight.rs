@@ -25,7 +25,7 @@ pub struct AdoptableValues {
     /// `target`, plus the values that earlier runs left on the same containers.
     pub values: ContainerResources,
     pub revision: Revision,
-    /// That run's number.
+    /// The number of the last run.
     pub run: u32,
     /// Whether the run ended with the values in the template.
     pub is_persisted: bool,
@@ -88,7 +88,7 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
 fn restored_values(run: &Run, record: &Record) -> Option<ContainerResources> {
     let baselines = run.distinct_baselines();
     let before = restrict_to_keys(baselines.first()?, &run.started.target);
-    let is_uniform = baselines.iter().all(|block| restrict_to_keys(block, &run.started.target) == before);
+    let is_uniform = baselines.iter().all(|baseline| restrict_to_keys(baseline, &run.started.target) == before);
     (is_uniform && before.keys().eq(run.started.target.keys()))
         .then(|| with_earlier(&before, &baselines, &record.left_on_pods()))
 }
@@ -100,8 +100,8 @@ pub fn is_created_since(record: &Record, pod: &PodView) -> bool {
     })
 }
 
-/// The number of pods that were created since the run and have to be resized first. Any other pod without the values is an error: it
-/// would count as up to date and keep its old values.
+/// The number of pods that were created since the run and have to be resized first. Any other pod without the values is
+/// an error: it would count as up to date and keep its old values.
 pub fn check_pods(
     plan: &Plan,
     workload: &WorkloadRef,
@@ -126,7 +126,8 @@ pub fn check_pods(
     }))
 }
 
-/// What a manifest that another tool applies has to set besides the run's values, and what holding the workload suspends.
+/// Warnings for a hold that waits for another tool: requests that the manifest must also set, and suspended
+/// autoscaling.
 pub fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods: &[PodView]) -> Vec<String> {
     let explicit = with_live_requests(values.clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
     let requests = (explicit != *values).then(|| {
@@ -149,8 +150,8 @@ pub fn check_workload(
     until: Option<Timestamp>,
 ) -> Option<PreflightError> {
     let template = snapshot.template();
-    if let Some(objection) = template.as_ref().and_then(|template| template.owner.as_ref()?.objection(workload)) {
-        return Some(objection);
+    if let Some(error) = template.as_ref().and_then(|template| template.owner.as_ref()?.objection(workload)) {
+        return Some(error);
     }
     if let Some(managed_by) = template.and_then(|template| template.managed_by).filter(|_| until.is_none()) {
         return Some(PreflightError::Adoption(AdoptionError::ManagedByTool { workload: workload.clone(), managed_by }));

@@ -16,7 +16,7 @@ pub struct AdoptRequest {
 }
 
 impl AdoptRequest {
-    /// `is_in_template`: new pods already get the values.
+    /// The entries that reopen the run. `is_in_template` is set if new pods already get the values.
     pub fn entries(self, record: &Record, validated: AdoptableValues, is_in_template: bool) -> Vec<Entry> {
         let check = self.verify_startup.map(|mode| Entry::Startup { check: StartupCheck::Pending { mode } });
         // A second adoption would forget the old template, which a rollback needs.

@@ -178,18 +178,18 @@ impl ReplicaSet {
     pub(super) fn has_template(
         &self,
         template: &TemplateResources,
-        rest_of_it: &str,
+        expected_digest: &str,
         changed: &BTreeMap<String, ResourceBlock>,
     ) -> bool {
-        self.differs_only_in_resources(rest_of_it, changed) && self.has_resources_of(template, changed)
+        self.differs_only_in_resources(expected_digest, changed) && self.has_resources_of(template, changed)
     }
 
     pub(super) fn differs_only_in_resources(
         &self,
-        rest_of_it: &str,
+        expected_digest: &str,
         changed: &BTreeMap<String, ResourceBlock>,
     ) -> bool {
-        template_digest(&self.0["spec"]["template"], changed) == rest_of_it
+        template_digest(&self.0["spec"]["template"], changed) == expected_digest
     }
 
     pub(super) fn has_resources_of(

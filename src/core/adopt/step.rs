@@ -3,11 +3,12 @@
 //! | kind | first, in one write | then | last |
 //! |---|---|---|---|
 //! | Deployment | pause and patch the template | patch its ReplicaSet | resume |
-//! | Rollout | the same | the same, delete the duplicate ReplicaSet and retire the old hash | resume |
-//! | StatefulSet | set a partition above every ordinal and patch the template | relabel the pods | restore the strategy |
+//! | Rollout | pause and patch the template | patch its ReplicaSet, delete the duplicate, retire the hash | resume |
+//! | StatefulSet | set the maximum partition and patch the template | relabel the pods | restore the strategy |
 //! | DaemonSet | set `OnDelete` and patch the template | relabel the pods | restore the strategy |
 //!
-//! A crash in between leaves a held workload with the validated template. Released by hand, it rolls out to those values.
+//! A crash in between leaves a held workload with the validated template. If a user releases it, a normal rollout
+//! applies those values.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +98,8 @@ pub fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionSt
     }
 }
 
-/// The writes to try as a dry run before anything changes: the first one, and the edit of the ReplicaSet that follows it.
+/// The writes to try as a dry run before anything changes: the first one, and the edit of the ReplicaSet that follows
+/// it.
 pub fn dry_run_writes(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Vec<AdoptionWrite> {
     let AdoptionStep::Write(mut writes) = next_step(adoption, snapshot) else { return Vec::new() };
     writes.retain(|write| matches!(write, AdoptionWrite::Workload(_)));
@@ -106,7 +108,7 @@ pub fn dry_run_writes(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Vec<A
     } else {
         snapshot.current_replica_set()
     };
-    writes.extend(set.and_then(|set| patch_set(set, &adoption.desired, None)));
+    writes.extend(set.and_then(|set| patch_replica_set(set, &adoption.desired, None)));
     writes
 }
 
@@ -139,7 +141,7 @@ pub(super) fn finish(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Adopti
     }
 }
 
-/// The template has the values: makes the controller count the pods as up to date.
+/// Makes the controller count the pods as up to date, once the template has the values.
 fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
     match snapshot.kind {
         WorkloadKind::Deployment => settle_replica_sets(adoption, snapshot, template),
@@ -189,10 +191,10 @@ pub(super) fn copy_resources(
     extra_operation: Option<Value>,
 ) -> Option<AdoptionWrite> {
     let resources = changed.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
-    patch_set(set, &resources, extra_operation)
+    patch_replica_set(set, &resources, extra_operation)
 }
 
-fn patch_set(
+fn patch_replica_set(
     set: &ReplicaSet,
     desired: &BTreeMap<String, ResourceBlock>,
     extra_operation: Option<Value>,
@@ -210,7 +212,7 @@ pub(super) fn delete_replica_set(set: &ReplicaSet) -> AdoptionWrite {
     AdoptionWrite::DeleteReplicaSet { name: text("name"), uid: text("uid"), version: text("resourceVersion") }
 }
 
-/// The StatefulSet and DaemonSet controllers go by each pod's revision label.
+/// The StatefulSet and DaemonSet controllers decide from a pod's revision label whether it is up to date.
 fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
     let Some(newest) = snapshot.update_revision.as_ref().filter(|_| snapshot.is_observed()) else {
         return AdoptionStep::Wait(AdoptionWait::Controller);
@@ -223,8 +225,9 @@ fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep
     }
     // Until `currentRevision` advances, a recreated pod gets the old revision and is replaced later.
     let status = &snapshot.workload["status"];
-    let follows = snapshot.kind == WorkloadKind::StatefulSet && snapshot.strategy()["type"] != "OnDelete";
-    let is_behind = follows && status["currentRevision"] != status["updateRevision"] && snapshot.is_complete();
+    let uses_current_revision = snapshot.kind == WorkloadKind::StatefulSet && snapshot.strategy()["type"] != "OnDelete";
+    let is_behind =
+        uses_current_revision && status["currentRevision"] != status["updateRevision"] && snapshot.is_complete();
     if snapshot.is_held() && (is_behind || !snapshot.are_pods_updated()) {
         return AdoptionStep::Wait(AdoptionWait::Controller);
     }
@@ -272,8 +275,8 @@ fn patch(snapshot: &WorkloadSnapshot, operations: Vec<Value>) -> AdoptionWrite {
 
 /// Adds a `resourceVersion` precondition: the API server returns 409 if the object has changed.
 pub(super) fn with_resource_version(version: &Value, operations: Vec<Value>) -> Value {
-    let guard = json!({"op": "add", "path": "/metadata/resourceVersion", "value": version});
-    Value::Array([vec![guard], operations].concat())
+    let precondition = json!({"op": "add", "path": "/metadata/resourceVersion", "value": version});
+    Value::Array([vec![precondition], operations].concat())
 }
 
 #[cfg(test)]

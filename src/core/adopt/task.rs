@@ -34,9 +34,11 @@ pub enum AdoptionOutcome {
     NothingToUndo,
     /// The template has the desired values, and no pod was replaced.
     Done,
-    /// The workload is released and a normal rollout replaces its pods. `has_values`: the template has the values.
+    /// The workload is released and a normal rollout replaces its pods. `has_values` is set if the template has the
+    /// values.
     NormalRollout { why: String, has_values: bool },
-    /// An undo could not finish, so the workload was released as it is. `has_values`: the template has the old values.
+    /// An undo could not finish, so the workload was released as it is. `has_values` is set if the template has the old
+    /// values.
     Released { why: String, has_values: bool },
     /// Refused before any change.
     Refused(String),

@@ -21,7 +21,7 @@ pub enum CheckResult {
     NotChecked,
 }
 
-/// The list that the result, `status`, the report and the commit message share.
+/// The results of a run's checks, as shown in its result, `status`, the report and the commit message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Checks {
@@ -78,18 +78,19 @@ impl Checks {
         checks
     }
 
-    /// Readiness no longer counts as passed once pods crash at the values.
+    /// Marks readiness as failed if any pod has since crashed at the values.
     pub fn rechecked(self, unhealthy: &[recheck::UnhealthyPod]) -> Self {
         if unhealthy.is_empty() { self } else { Self { readiness: CheckResult::Failed, ..self } }
     }
 }
 
-/// In every step that added pods, the last measurement of each evaluator passed or did not apply, and at least one passed.
+/// Whether, in every step that added pods, the last measurement of each evaluator passed or did not apply, and at least
+/// one passed.
 fn metrics_passed(steps: &[StepRecord]) -> bool {
-    let mut pods = 0;
+    let mut previous_pods = 0;
     let mut measured = steps
         .iter()
-        .filter(|step| std::mem::replace(&mut pods, step.pods) < step.pods || !step.measurements.is_empty())
+        .filter(|step| std::mem::replace(&mut previous_pods, step.pods) < step.pods || !step.measurements.is_empty())
         .peekable();
     measured.peek().is_some()
         && measured.all(|step| {

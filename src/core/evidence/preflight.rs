@@ -12,7 +12,7 @@ use crate::core::startup::{StartupCheck, StartupMode};
 pub struct SafetyChecks {
     /// Why the requested startup check cannot run.
     pub startup_refusal: Option<PreflightError>,
-    /// Untested startup, or the downtime of `replace` mode.
+    /// A warning about untested startup, or about the downtime of `replace` mode.
     pub startup_warning: Option<String>,
     /// Pods that already have the values and have crashed at them.
     pub unhealthy: Vec<UnhealthyPod>,
@@ -41,7 +41,8 @@ impl SafetyChecks {
     }
 }
 
-/// Whether a check was requested that the last run has not passed for this revision. It runs even if no pod needs a resize.
+/// Whether a startup check is requested and the last run has not passed one for this revision. The check runs even if
+/// no pod needs a resize.
 pub fn needs_startup_check(record: &Record, spec: &RunSpec) -> bool {
     spec.policy.verify_startup.is_some() && !has_passed_startup(record, &spec.revision())
 }

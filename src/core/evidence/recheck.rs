@@ -15,8 +15,7 @@ use crate::core::time::elapsed;
 
 /// A crash-looping container runs between its crashes. It counts as recovered after running this long.
 const STABLE_AFTER: Duration = Duration::from_mins(1);
-/// Pods named in a message.
-const NAMED: usize = 5;
+const MAX_LISTED_PODS: usize = 5;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct UnhealthyPod {
@@ -43,7 +42,7 @@ pub fn unhealthy_pods<'a>(
             Some(UnhealthyPod {
                 pod: pod.name.clone(),
                 container: (*name).clone(),
-                reason: problem(container, period, now)?,
+                reason: crash_reason(container, period, now)?,
             })
         })
     };
@@ -64,7 +63,7 @@ pub fn since_validation<'a>(
         .unwrap_or_default()
 }
 
-/// The same, but for a run that awaits approval, of that run's values since it started.
+/// Like [`since_validation`], except that a run that awaits approval is rechecked at its own values, from its start.
 pub fn of_current_run<'a>(
     record: &Record,
     pods: impl Iterator<Item = &'a PodView>,
@@ -76,7 +75,7 @@ pub fn of_current_run<'a>(
     }
 }
 
-fn problem(container: &ContainerView, period: &Period, now: Timestamp) -> Option<&'static str> {
+fn crash_reason(container: &ContainerView, period: &Period, now: Timestamp) -> Option<&'static str> {
     let end = container.last_termination().filter(|end| end.finished_at.is_none_or(|at| period.contains(at)))?;
     let crashed_again = container.restart_count >= 2 && end.exit_code != 0;
     let is_looping = match &container.state {
@@ -90,17 +89,17 @@ fn problem(container: &ContainerView, period: &Period, now: Timestamp) -> Option
     if end.is_oom_kill() { Some("OOMKilled") } else { is_looping.then_some("CrashLoopBackOff") }
 }
 
-/// When a container had its current values, in whole seconds like pod status.
+/// The period in which a container has had its current values, in whole seconds like pod status.
 struct Period {
     since: i64,
-    /// Runs that tried other values and were rolled back.
+    /// The durations of runs that tried other values and were rolled back.
     except: Vec<std::ops::RangeInclusive<i64>>,
 }
 
 impl Period {
     fn of(runs: &[RunSummary], container: &str) -> Self {
         let changes = |run: &RunSummary, keys: &[ResourceKey]| {
-            let value = |blocks: &ContainerResources, key: ResourceKey| blocks.get(container)?.get(key);
+            let value = |containers: &ContainerResources, key: ResourceKey| containers.get(container)?.get(key);
             let is_changed = |key: &ResourceKey| {
                 value(&run.started.target, *key)
                     .is_some_and(|new| run.baselines.iter().any(|(old, _)| value(old, *key) != Some(new)))
@@ -109,11 +108,11 @@ impl Period {
         };
         let successful = || runs.iter().filter(|run| run.outcome.cause().is_none());
         // A later run that leaves the memory limit alone does not clear an OOM kill at that limit.
-        let first = successful().rfind(|run| changes(run, &[ResourceKey::LimitsMemory]));
-        let first = first.or_else(|| successful().rfind(|run| changes(run, &ResourceKey::ALL))).or(runs.first());
+        let origin = successful().rfind(|run| changes(run, &[ResourceKey::LimitsMemory]));
+        let origin = origin.or_else(|| successful().rfind(|run| changes(run, &ResourceKey::ALL))).or(runs.first());
         let rolled_back = runs.iter().filter(|run| run.outcome.cause().is_some() && changes(run, &ResourceKey::ALL));
         Self {
-            since: first.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),
+            since: origin.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),
             except: rolled_back.map(|run| run.at.as_second()..=run.ended.as_second()).collect(),
         }
     }
@@ -130,12 +129,13 @@ pub fn describe(pods: &[UnhealthyPod]) -> Option<String> {
         1 => "1 pod has".to_owned(),
         count => format!("{count} pods have"),
     };
-    let mut names = pods.iter().take(NAMED).map(|pod| format!("{} ({})", pod.pod, pod.reason)).collect::<Vec<_>>();
-    names.extend((pods.len() > NAMED).then(|| format!("and {} more", pods.len() - NAMED)));
+    let mut names =
+        pods.iter().take(MAX_LISTED_PODS).map(|pod| format!("{} ({})", pod.pod, pod.reason)).collect::<Vec<_>>();
+    names.extend((pods.len() > MAX_LISTED_PODS).then(|| format!("and {} more", pods.len() - MAX_LISTED_PODS)));
     Some(format!("{count} crashed at the validated values: {}", names.join(", ")))
 }
 
-/// Refuses to make the values permanent.
+/// The error that refuses to persist the values, if any pod is unhealthy.
 pub fn refusal(workload: &WorkloadRef, record: &Record, pods: &[UnhealthyPod]) -> Option<PreflightError> {
     let can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
     (!pods.is_empty()).then(|| PreflightError::UnhealthyPods {

@@ -40,7 +40,7 @@ pub enum Entry {
     PodsSelected {
         step: usize,
         wanted: usize,
-        /// Distinct baselines, indexed by `pods`.
+        /// Distinct baselines. Each of `pods` refers to one by index.
         #[serde(rename = "blocks")]
         baselines: Vec<ContainerResources>,
         pods: Vec<SelectedPod>,
@@ -196,7 +196,7 @@ pub struct Generations {
 }
 
 impl Generations {
-    /// The most frequent generation becomes the common one.
+    /// Stores the most frequent generation as `common`, and only the exceptions by pod.
     pub fn of(pods: &[(PodUid, i64)]) -> Self {
         let mut counts = BTreeMap::<i64, usize>::new();
         for (_, generation) in pods {

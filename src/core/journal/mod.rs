@@ -34,12 +34,14 @@ pub const SCHEMA: u32 = 6;
 
 /// The number of finished runs that the record retains.
 pub const RETAINED_RUNS: usize = 10;
+
 /// A workload's record, replayed from its entries.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Record {
     pub compacted: CompactedHistory,
     /// The last run, finished or not. It is compacted when the next one starts.
     pub run: Option<Run>,
+    /// The revision that another process wants to roll out instead, and its operator.
     pub supersede_request: Option<(Revision, String)>,
     /// The stored record contains passwords or tokens from an earlier version. They are redacted on load and removed by
     /// the next full rewrite.
@@ -80,8 +82,8 @@ impl Record {
     }
 
     fn redact_secrets(&mut self) {
-        let kept = self.compacted.runs.iter_mut().map(|run| &mut run.started);
-        for started in kept.chain(self.run.as_mut().map(|run| &mut run.started)) {
+        let compacted = self.compacted.runs.iter_mut().map(|run| &mut run.started);
+        for started in compacted.chain(self.run.as_mut().map(|run| &mut run.started)) {
             let policy = started.policy.for_record();
             self.had_secrets |= policy != started.policy;
             started.policy = policy;
@@ -109,7 +111,7 @@ impl Record {
 
     /// The last validated run that the record still retains.
     pub fn validated(&self) -> Option<Validated<'_>> {
-        let end = self.run.as_ref().and_then(|run| match &run.stage {
+        let last_run = self.run.as_ref().and_then(|run| match &run.stage {
             Stage::Ended { outcome, at, .. } if outcome.is_validated() => Some((run, at)),
             // Every step has passed, and the values are being persisted.
             Stage::Persisting { since } => Some((run, since)),
@@ -119,7 +121,7 @@ impl Record {
             | Stage::Analyzing { .. }
             | Stage::RollingBack { .. } => None,
         });
-        if let Some((run, at)) = end {
+        if let Some((run, at)) = last_run {
             let baselines = run.distinct_baselines();
             // A later adoption does not change the validation time.
             let at = run.steps.last().and_then(|step| step.passed).unwrap_or(*at);
@@ -127,7 +129,7 @@ impl Record {
         }
         let run = self.compacted.runs.iter().rev().find(|run| run.outcome.is_validated())?;
         let at = run.steps.last().and_then(|step| step.passed).unwrap_or(run.ended);
-        let baselines = run.baselines.iter().map(|(block, _)| block.clone()).collect();
+        let baselines = run.baselines.iter().map(|(baseline, _)| baseline.clone()).collect();
         Some(Validated { started: &run.started, by: &run.by, at, baselines })
     }
 
@@ -165,10 +167,10 @@ impl Record {
 
     /// The compacted history for a new run that supersedes nothing: summaries and the deny-list.
     pub fn compact(&self, next_run: u32, at: Timestamp) -> CompactedHistory {
-        let mut folded = self.compacted.clone();
-        folded.runs.extend(self.run.as_ref().map(|run| run.summary(next_run, at)));
-        folded.trim();
-        folded
+        let mut compacted = self.compacted.clone();
+        compacted.runs.extend(self.run.as_ref().map(|run| run.summary(next_run, at)));
+        compacted.trim();
+        compacted
     }
 
     /// The whole record as one value, including its run. A superseding run starts from it, and a deleted record is
@@ -230,8 +232,9 @@ impl Record {
                 if matches!(entry, Entry::Resumed | Entry::Stopped(_) | Entry::Ended { .. }) {
                     self.supersede_request = None;
                 }
-                let awaits = matches!(&entry, Entry::Ended { ending: RunOutcome::ValidatedAwaitingPersistence, .. });
-                if matches!(entry, Entry::Persisting) || awaits && self.compacted.persistence.is_none() {
+                let awaits_persistence =
+                    matches!(&entry, Entry::Ended { ending: RunOutcome::ValidatedAwaitingPersistence, .. });
+                if matches!(entry, Entry::Persisting) || awaits_persistence && self.compacted.persistence.is_none() {
                     self.compacted.persistence = Some(Persistence::begun(&run.started, at));
                 }
                 run.record_takeover(&entry, at, by);
@@ -260,9 +263,9 @@ impl Record {
                 adoption.clone_from(&old.adoption);
                 // The new run evaluates foreign pods afresh, like any other pod.
                 pods.clone_from(&old.pods);
-                pods.retain(|_, intent| intent.disposition != PodDisposition::Foreign);
-                for intent in pods.values_mut() {
-                    intent.disposition = PodDisposition::Superseded;
+                pods.retain(|_, recorded| recorded.disposition != PodDisposition::Foreign);
+                for recorded in pods.values_mut() {
+                    recorded.disposition = PodDisposition::Superseded;
                 }
             }
             self.compacted.runs.push(old.summary(started.run, at));

@@ -27,17 +27,17 @@ impl Record {
     /// The `Persisted` entry to write if the workload's template now has a validated revision, regardless of who
     /// installed the policy.
     pub fn persisted_entry(&self, workload: &WorkloadView) -> Option<Entry> {
-        let carries = workload.revision_annotation.as_deref()?;
+        let annotated_revision = workload.revision_annotation.as_deref()?;
         // An active run records its own state.
         if self.active().is_some() {
             return None;
         }
-        let run = self.finished().find(|(run, _)| run.revision.short() == carries)?;
-        let has = |(name, wanted): (&String, &Resources)| {
-            workload.template.get(name).is_some_and(|block| wanted.changes_from(block).is_empty())
+        let run = self.finished().find(|(run, _)| run.revision.short() == annotated_revision)?;
+        let is_in_template = |(name, target): (&String, &Resources)| {
+            workload.template.get(name).is_some_and(|resources| target.changes_from(resources).is_empty())
         };
-        let (started, ending) = run;
-        (may_be_persisted(ending) && started.target.iter().all(has))
+        let (started, outcome) = run;
+        (may_be_persisted(outcome) && started.target.iter().all(is_in_template))
             .then(|| Entry::Persisted { revision: started.revision.clone() })
     }
 
@@ -56,7 +56,7 @@ impl Record {
 
     /// The values that finished runs may have left on pods, with their run numbers, newest first.
     pub fn left_on_pods(&self) -> Vec<(u32, ContainerResources)> {
-        let leaves = |ending: &RunOutcome| match ending {
+        let leaves_values = |outcome: &RunOutcome| match outcome {
             RunOutcome::ValidatedWithoutPersistence
             | RunOutcome::ValidatedAwaitingPersistence
             | RunOutcome::Persisted
@@ -65,96 +65,108 @@ impl Record {
                 false
             }
         };
-        self.finished().filter(|(_, ending)| leaves(ending)).map(|(run, _)| (run.run, run.target.clone())).collect()
+        self.finished()
+            .filter(|(_, outcome)| leaves_values(outcome))
+            .map(|(run, _)| (run.run, run.target.clone()))
+            .collect()
     }
 
     /// The aborted run that set one of these values, unless another run has validated it.
     pub fn unvalidated_run(&self, values: &ContainerResources) -> Option<u32> {
-        let of = |block: &ContainerResources, name: &String, key: ResourceKey| {
-            block.get(name).and_then(|block| block.get(key))
+        let value_of = |containers: &ContainerResources, name: &String, key: ResourceKey| {
+            containers.get(name).and_then(|resources| resources.get(key))
         };
-        let brought_by = |name: &String, key: ResourceKey, value: u64| {
-            let names = |target: &ContainerResources| of(target, name, key) == Some(value);
-            if self.finished().any(|(run, ending)| ending.is_validated() && names(&run.target)) {
+        let set_by = |name: &String, key: ResourceKey, value: u64| {
+            let has_value = |target: &ContainerResources| value_of(target, name, key) == Some(value);
+            if self.finished().any(|(run, outcome)| outcome.is_validated() && has_value(&run.target)) {
                 return None;
             }
-            let brought = |run: &&RunSummary| {
-                let changed = run.baselines.iter().any(|(before, _)| of(before, name, key) != Some(value));
-                matches!(run.outcome, RunOutcome::Aborted { .. }) && names(&run.started.target) && changed
+            let is_source = |run: &&RunSummary| {
+                let changed = run.baselines.iter().any(|(baseline, _)| value_of(baseline, name, key) != Some(value));
+                matches!(run.outcome, RunOutcome::Aborted { .. }) && has_value(&run.started.target) && changed
             };
-            self.compacted.runs.iter().rev().find(brought).map(|run| run.started.run)
+            self.compacted.runs.iter().rev().find(is_source).map(|run| run.started.run)
         };
-        values.iter().find_map(|(name, block)| block.present().find_map(|(key, value)| brought_by(name, key, value)))
+        values
+            .iter()
+            .find_map(|(name, resources)| resources.present().find_map(|(key, value)| set_by(name, key, value)))
     }
 
     /// The values that an admission policy sets on new pods, overriding the template.
     pub fn new_pod_overrides(&self) -> Option<&ContainerResources> {
-        let known =
-            self.compacted.persistence.as_ref().filter(|known| known.is_pending() && known.mode == Persist::Pods)?;
-        self.finished().find(|(run, _)| run.run == known.run).map(|(run, _)| &run.target)
+        let persistence = self
+            .compacted
+            .persistence
+            .as_ref()
+            .filter(|persistence| persistence.is_pending() && persistence.mode == Persist::Pods)?;
+        self.finished().find(|(run, _)| run.run == persistence.run).map(|(run, _)| &run.target)
     }
 
     pub(super) fn apply_persisted(&mut self, revision: &Revision, at: Timestamp) {
         let Some(run) = self.finished().find(|(run, _)| run.revision == *revision).map(|(run, _)| run.clone()) else {
             return;
         };
-        let known = self.compacted.persistence.take().filter(|known| known.run == run.run);
-        let mut known = known.unwrap_or_else(|| Persistence::begun(&run, at));
-        known.persisted.get_or_insert(at);
-        self.compacted.persistence = Some(known);
+        let persistence = self.compacted.persistence.take().filter(|persistence| persistence.run == run.run);
+        let mut persistence = persistence.unwrap_or_else(|| Persistence::begun(&run, at));
+        persistence.persisted.get_or_insert(at);
+        self.compacted.persistence = Some(persistence);
         self.update_outcome(run.run, &RunOutcome::Persisted);
     }
 
     pub(super) fn apply_cleared(&mut self) {
-        if let Some(known) = self.compacted.persistence.take().filter(Persistence::is_pending) {
-            if self.is_of_earlier_run(&known) {
-                self.compacted.removed_persistence = Some(known.clone());
+        if let Some(persistence) = self.compacted.persistence.take().filter(Persistence::is_pending) {
+            if self.is_of_earlier_run(&persistence) {
+                self.compacted.removed_persistence = Some(persistence.clone());
             }
-            self.update_outcome(known.run, &RunOutcome::ValidatedWithoutPersistence);
+            self.update_outcome(persistence.run, &RunOutcome::ValidatedWithoutPersistence);
         }
     }
 
     pub(super) fn apply_restored(&mut self) {
-        if let Some(known) = self.compacted.removed_persistence.take() {
-            self.update_outcome(known.run, &RunOutcome::ValidatedAwaitingPersistence);
-            self.compacted.persistence = Some(known);
+        if let Some(persistence) = self.compacted.removed_persistence.take() {
+            self.update_outcome(persistence.run, &RunOutcome::ValidatedAwaitingPersistence);
+            self.compacted.persistence = Some(persistence);
         }
     }
 
     /// Whether this persistence belongs to a validated run before the active one. A superseded run never qualifies.
-    fn is_of_earlier_run(&self, known: &Persistence) -> bool {
-        let was_kept = |run: &RunSummary| run.started.run == known.run && run.outcome.is_validated();
-        self.active().is_some() && self.compacted.runs.iter().any(was_kept)
+    fn is_of_earlier_run(&self, persistence: &Persistence) -> bool {
+        let is_validated = |run: &RunSummary| run.started.run == persistence.run && run.outcome.is_validated();
+        self.active().is_some() && self.compacted.runs.iter().any(is_validated)
     }
 
-    /// Whether the active run must remove pending policies before it continues. `undoes` is set if a rollback follows.
-    pub fn must_clear_policies(&self, undoes: bool) -> bool {
-        let waiting = self.compacted.persistence.as_ref().filter(|known| known.is_pending());
-        let (Some(run), Some(known)) = (self.active(), waiting) else { return false };
+    /// Whether the active run must remove pending policies before it continues. `is_rollback` is set if a rollback
+    /// follows.
+    pub fn must_clear_policies(&self, is_rollback: bool) -> bool {
+        let pending = self.compacted.persistence.as_ref().filter(|persistence| persistence.is_pending());
+        let (Some(run), Some(persistence)) = (self.active(), pending) else { return false };
         match run.stage {
             // A policy would modify the template concurrently with the adoption.
-            Stage::Persisting { .. } => undoes || run.adoption.is_some(),
-            Stage::RollingBack { .. } => !self.is_of_earlier_run(known),
-            Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } => !undoes,
+            Stage::Persisting { .. } => is_rollback || run.adoption.is_some(),
+            Stage::RollingBack { .. } => !self.is_of_earlier_run(persistence),
+            Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } => !is_rollback,
             Stage::Ended { .. } => false,
         }
     }
 
     /// The request that reinstalls an earlier run's policy if the current run is rolled back.
     pub fn earlier_persist_request(&self, workload: &WorkloadRef) -> Option<PersistRequest> {
-        let waits = |known: &&Persistence| known.is_pending() && self.is_of_earlier_run(known);
-        let known =
-            self.compacted.removed_persistence.as_ref().or(self.compacted.persistence.as_ref().filter(waits))?;
-        let run = self.compacted.runs.iter().find(|run| run.started.run == known.run)?;
-        let before = run.baselines.iter().map(|(block, _)| block.clone()).collect::<Vec<_>>();
-        Some(PersistRequest { mode: known.mode, ..PersistRequest::of(workload, &run.started, &run.by, &before) })
+        let pending = self.compacted.persistence.as_ref().filter(|persistence| persistence.is_pending());
+        let earlier = pending.filter(|persistence| self.is_of_earlier_run(persistence));
+        let persistence = self.compacted.removed_persistence.as_ref().or(earlier)?;
+        let run = self.compacted.runs.iter().find(|run| run.started.run == persistence.run)?;
+        let baselines = run.baselines.iter().map(|(baseline, _)| baseline.clone()).collect::<Vec<_>>();
+        Some(PersistRequest {
+            mode: persistence.mode,
+            ..PersistRequest::of(workload, &run.started, &run.by, &baselines)
+        })
     }
 
     /// Updates the outcome of a validated run when its persistence state changes.
-    fn update_outcome(&mut self, run: u32, now: &RunOutcome) {
+    fn update_outcome(&mut self, run: u32, new_outcome: &RunOutcome) {
         let change = |outcome: &mut RunOutcome| {
             if may_be_persisted(outcome) {
-                outcome.clone_from(now);
+                outcome.clone_from(new_outcome);
             }
         };
         if let Some(last) = self.run.as_mut().filter(|last| last.started.run == run)
@@ -162,13 +174,17 @@ impl Record {
         {
             change(outcome);
         }
-        self.compacted.runs.iter_mut().filter(|one| one.started.run == run).for_each(|one| change(&mut one.outcome));
+        self.compacted
+            .runs
+            .iter_mut()
+            .filter(|summary| summary.started.run == run)
+            .for_each(|summary| change(&mut summary.outcome));
     }
 }
 
 /// Whether the run is validated and may still be persisted.
-fn may_be_persisted(ending: &RunOutcome) -> bool {
-    matches!(ending, RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence)
+fn may_be_persisted(outcome: &RunOutcome) -> bool {
+    matches!(outcome, RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence)
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ pub struct RecordedPod {
     pub settled: Option<(Timestamp, i64)>,
 }
 
-/// The run's disposition of a pod.
+/// A pod's role in the run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum PodDisposition {
@@ -140,7 +140,6 @@ pub struct StepRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<Approval>,
     pub passed: Option<Timestamp>,
-    /// The step's measurements.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "looks")]
     pub measurements: Vec<Measurement>,
@@ -155,7 +154,7 @@ pub enum Approval {
 }
 
 impl StepRecord {
-    /// The compacted form, which keeps only the deciding pods of each measurement.
+    /// The compacted form, which keeps only the worst pod samples of each measurement.
     fn compacted(&self) -> Self {
         let mut compacted = self.clone();
         for measurement in &mut compacted.measurements {
@@ -169,14 +168,14 @@ impl StepRecord {
 const RETAINED_SAMPLES: usize = 5;
 
 /// Distinct values with their counts, most frequent first.
-pub fn most_frequent<'a>(blocks: impl Iterator<Item = &'a ContainerResources>) -> Vec<(ContainerResources, usize)> {
+pub fn most_frequent<'a>(values: impl Iterator<Item = &'a ContainerResources>) -> Vec<(ContainerResources, usize)> {
     let mut counts = BTreeMap::<&ContainerResources, usize>::new();
-    for block in blocks {
-        *counts.entry(block).or_default() += 1;
+    for value in values {
+        *counts.entry(value).or_default() += 1;
     }
-    let mut found = counts.into_iter().map(|(block, n)| (block.clone(), n)).collect::<Vec<_>>();
-    found.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
-    found
+    let mut sorted = counts.into_iter().map(|(value, n)| (value.clone(), n)).collect::<Vec<_>>();
+    sorted.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+    sorted
 }
 
 impl Run {
@@ -195,20 +194,20 @@ impl Run {
 
     /// Records a takeover if a different operator resumes or reopens the run.
     pub(super) fn record_takeover(&mut self, entry: &Entry, at: Timestamp, by: &str) {
-        let takes_up = matches!(entry, Entry::Resumed) || self.is_ended() && entry.reopens_run();
-        if takes_up && self.operator() != by {
+        let takes_over = matches!(entry, Entry::Resumed) || self.is_ended() && entry.reopens_run();
+        if takes_over && self.operator() != by {
             self.takeovers.push(Takeover { at, by: by.to_owned() });
         }
     }
 
     /// Distinct baselines of the pods, most frequent first.
     pub fn baselines(&self) -> Vec<(ContainerResources, usize)> {
-        most_frequent(self.pods.values().map(|intent| &*intent.baseline))
+        most_frequent(self.pods.values().map(|recorded| &*recorded.baseline))
     }
 
-    /// The same without the counts.
+    /// Like [`Self::baselines`], without the counts.
     pub fn distinct_baselines(&self) -> Vec<ContainerResources> {
-        self.baselines().into_iter().map(|(block, _)| block).collect()
+        self.baselines().into_iter().map(|(baseline, _)| baseline).collect()
     }
 
     /// The run's summary. An unfinished run is summarized as superseded by `by_run`.
@@ -356,7 +355,7 @@ impl Run {
     fn end(&mut self, outcome: RunOutcome, not_restored: Vec<Box<str>>, preempted: Vec<String>, at: Timestamp) {
         self.stage = Stage::Ended { outcome, at, not_restored };
         self.adoption = self.adoption.take().and_then(AdoptionState::at_run_end);
-        // The latest list repeats earlier pods until their events expire.
+        // A reopened run reports earlier pods again until their events expire, so remove duplicates.
         self.preempted.retain(|pod| !preempted.contains(pod));
         self.preempted.extend(preempted);
     }
@@ -375,7 +374,7 @@ impl Run {
             ExclusionReason::Evicted => PodDisposition::Evicted,
         };
         for uid in pods {
-            self.pods.entry(uid).and_modify(|intent| intent.disposition = disposition);
+            self.pods.entry(uid).and_modify(|recorded| recorded.disposition = disposition);
         }
     }
 
@@ -417,7 +416,7 @@ impl Run {
             }
             Stage::Stepping { .. } | Stage::Ended { .. } => {}
         }
-        for (settled, _) in self.pods.values_mut().filter_map(|intent| intent.settled.as_mut()) {
+        for (settled, _) in self.pods.values_mut().filter_map(|recorded| recorded.settled.as_mut()) {
             *settled = at.min(*settled);
         }
     }
@@ -427,19 +426,19 @@ impl Run {
         if *generations == Generations::default() {
             return;
         }
-        for (uid, intent) in
-            self.pods.iter_mut().filter(|(_, i)| matches!(i.disposition, PodDisposition::Selected { .. }))
+        for (uid, recorded) in
+            self.pods.iter_mut().filter(|(_, pod)| matches!(pod.disposition, PodDisposition::Selected { .. }))
         {
             let generation = generations.get(uid);
-            if intent.settled.is_none_or(|(_, known)| known != generation) {
-                intent.settled = Some((at, generation));
+            if recorded.settled.is_none_or(|(_, known)| known != generation) {
+                recorded.settled = Some((at, generation));
             }
         }
     }
 
     /// The record of a step, created on demand. A step that selects no new pod has one too.
     fn step(&mut self, step: usize, started: Timestamp) -> &mut StepRecord {
-        let at = self.steps.iter().position(|record| record.step == step).unwrap_or_else(|| {
+        let index = self.steps.iter().position(|record| record.step == step).unwrap_or_else(|| {
             self.steps.push(StepRecord {
                 step,
                 started,
@@ -451,13 +450,13 @@ impl Run {
             });
             self.steps.len() - 1
         });
-        &mut self.steps[at]
+        &mut self.steps[index]
     }
 
     fn select_pods(
         &mut self,
         step: usize,
-        blocks: &[ContainerResources],
+        baselines: &[ContainerResources],
         pods: Vec<SelectedPod>,
         at: Timestamp,
     ) -> Result<(), JournalError> {
@@ -473,15 +472,15 @@ impl Run {
         if record.passed.is_none() {
             record.approval = None;
         }
-        let blocks = blocks.iter().cloned().map(Arc::new).collect::<Vec<_>>();
+        let baselines = baselines.iter().cloned().map(Arc::new).collect::<Vec<_>>();
         for pod in pods {
-            let baseline = blocks.get(pod.baseline).cloned().ok_or_else(|| JournalError::Inconsistent {
+            let baseline = baselines.get(pod.baseline).cloned().ok_or_else(|| JournalError::Inconsistent {
                 entry: "taken",
                 state: format!("with pod {} referring to a missing baseline", pod.name),
             })?;
             let disposition = PodDisposition::Selected { step };
-            let intent = RecordedPod { name: pod.name, baseline, restarts: pod.restarts, disposition, settled: None };
-            self.pods.insert(pod.uid, intent);
+            let recorded = RecordedPod { name: pod.name, baseline, restarts: pod.restarts, disposition, settled: None };
+            self.pods.insert(pod.uid, recorded);
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Serialization of a run's policy. Older versions reject unknown fields inside `policy` but ignore them next to it, so
-//! new settings that are safe to ignore are stored there.
+//! Serialization of a run's policy. Older versions reject unknown fields inside `policy` but ignore its unknown
+//! siblings, so new settings that are safe to ignore are stored as siblings.
 
 use std::collections::BTreeMap;
 

@@ -25,7 +25,7 @@ pub struct RunSnapshot {
     by: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     takeovers: Vec<Takeover>,
-    /// Distinct baselines, indexed by `pods`.
+    /// Distinct baselines. Each of `pods` refers to one by index.
     #[serde(rename = "blocks")]
     baselines: Vec<ContainerResources>,
     pods: Vec<PodSnapshot>,
@@ -73,14 +73,14 @@ struct PodSnapshot {
 impl RunSnapshot {
     pub(super) fn of(run: &Run) -> Self {
         let baselines = run.distinct_baselines();
-        let index = baselines.iter().enumerate().map(|(i, block)| (block, i)).collect::<BTreeMap<_, _>>();
-        let pods = run.pods.iter().map(|(uid, intent)| PodSnapshot {
+        let index = baselines.iter().enumerate().map(|(i, baseline)| (baseline, i)).collect::<BTreeMap<_, _>>();
+        let pods = run.pods.iter().map(|(uid, recorded)| PodSnapshot {
             uid: uid.clone(),
-            name: intent.name.clone(),
-            baseline: index[&*intent.baseline],
-            restarts: intent.restarts.clone(),
-            disposition: intent.disposition,
-            settled: intent.settled,
+            name: recorded.name.clone(),
+            baseline: index[&*recorded.baseline],
+            restarts: recorded.restarts.clone(),
+            disposition: recorded.disposition,
+            settled: recorded.settled,
         });
         let pods = pods.collect();
         Self {
@@ -107,10 +107,10 @@ impl RunSnapshot {
     }
 
     pub(super) fn into_run(self) -> Result<Run, JournalError> {
-        let blocks = self.baselines.into_iter().map(Arc::new).collect::<Vec<_>>();
+        let baselines = self.baselines.into_iter().map(Arc::new).collect::<Vec<_>>();
         let mut pods = BTreeMap::new();
         for pod in self.pods {
-            let baseline = blocks.get(pod.baseline).cloned().ok_or_else(|| JournalError::Inconsistent {
+            let baseline = baselines.get(pod.baseline).cloned().ok_or_else(|| JournalError::Inconsistent {
                 entry: "the run snapshot",
                 state: format!("with pod {} referring to a missing baseline", pod.name),
             })?;

@@ -20,7 +20,7 @@ pub struct ResourceBlock {
     pub claims: Vec<BTreeMap<String, String>>,
 }
 
-/// A custom resource keeps `cpu: 1` as a JSON number.
+/// Accepts numbers as well as strings, because a custom resource keeps `cpu: 1` as a JSON number.
 fn quantities<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
     let text = |amount: serde_json::Value| amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
     Ok(BTreeMap::deserialize(from)?.into_iter().map(|(name, amount)| (name, text(amount))).collect())
@@ -75,14 +75,15 @@ impl ResourceBlock {
 
     /// Semantic equality, ignoring the form of quantities, as controllers compare templates.
     pub fn is_same(&self, other: &Self) -> bool {
-        let rest = |section: &BTreeMap<String, String>| {
+        let other_resources = |section: &BTreeMap<String, String>| {
             let others = section.iter().filter(|(name, _)| !["cpu", "memory"].contains(&name.as_str()));
             others
                 .map(|(name, amount)| (name.clone(), Bytes::parse(amount).map_err(|_| amount.clone())))
                 .collect::<BTreeMap<_, _>>()
         };
         self.values() == other.values()
-            && [&self.requests, &self.limits].map(rest) == [&other.requests, &other.limits].map(rest)
+            && [&self.requests, &self.limits].map(other_resources)
+                == [&other.requests, &other.limits].map(other_resources)
             && self.claims == other.claims
     }
 
@@ -114,11 +115,11 @@ fn canonical_quantity(key: ResourceKey, value: u64) -> String {
 
 /// Consecutive `units` differ by a factor of 1000.
 fn decimal(value: u64, units: &[&str]) -> String {
-    let (mut value, mut at) = (value, 0);
-    while value > 0 && value.is_multiple_of(1000) && at + 1 < units.len() {
-        (value, at) = (value / 1000, at + 1);
+    let (mut value, mut unit) = (value, 0);
+    while value > 0 && value.is_multiple_of(1000) && unit + 1 < units.len() {
+        (value, unit) = (value / 1000, unit + 1);
     }
-    if value == 0 { "0".to_owned() } else { format!("{value}{}", units[at]) }
+    if value == 0 { "0".to_owned() } else { format!("{value}{}", units[unit]) }
 }
 
 #[cfg(test)]
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn other_keys_and_spellings_stay() {
+    fn other_keys_and_quantity_forms_are_preserved() {
         let base = read(r#"{"requests":{"cpu":"100m","memory":"67108864","ephemeral-storage":"1Gi"}}"#);
         let got = base.with(&values("requests.cpu=250m,requests.memory=64Mi,limits.memory=128Mi"));
         let want =

@@ -7,14 +7,14 @@ use serde_json::{Map, Value};
 
 use super::block::ResourceBlock;
 
-/// One block for each container.
+/// A map literal with one block per container.
 pub(super) fn blocks(all: &BTreeMap<String, ResourceBlock>) -> String {
-    map(all, one)
+    map(all, block_literal)
 }
 
-/// Several blocks for each container.
+/// A map literal with a list of blocks per container.
 pub(super) fn lists(all: &BTreeMap<String, Vec<ResourceBlock>>) -> String {
-    map(all, |blocks| format!("[{}]", blocks.iter().map(one).collect::<Vec<_>>().join(", ")))
+    map(all, |blocks| format!("[{}]", blocks.iter().map(block_literal).collect::<Vec<_>>().join(", ")))
 }
 
 fn map<T>(all: &BTreeMap<String, T>, value: impl Fn(&T) -> String) -> String {
@@ -22,20 +22,20 @@ fn map<T>(all: &BTreeMap<String, T>, value: impl Fn(&T) -> String) -> String {
     format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
 }
 
-fn one(block: &ResourceBlock) -> String {
+fn block_literal(block: &ResourceBlock) -> String {
     let amounts = |amounts: &BTreeMap<String, String>| map(amounts, |amount| text(amount));
-    let mut halves = Vec::new();
+    let mut fields = Vec::new();
     if !block.requests.is_empty() {
-        halves.push(format!("'requests': {}", amounts(&block.requests)));
+        fields.push(format!("'requests': {}", amounts(&block.requests)));
     }
     if !block.limits.is_empty() {
-        halves.push(format!("'limits': {}", amounts(&block.limits)));
+        fields.push(format!("'limits': {}", amounts(&block.limits)));
     }
     if !block.claims.is_empty() {
         let claims = block.claims.iter().map(amounts).collect::<Vec<_>>();
-        halves.push(format!("'claims': [{}]", claims.join(", ")));
+        fields.push(format!("'claims': [{}]", claims.join(", ")));
     }
-    format!("dyn({{{}}})", halves.join(", "))
+    format!("dyn({{{}}})", fields.join(", "))
 }
 
 /// A CEL string literal. Quotes and backslashes are escaped, and control characters become spaces.
@@ -56,7 +56,7 @@ pub(super) fn text(text: &str) -> String {
 pub(super) fn read(literal: &str) -> Option<Value> {
     let mut reader = Reader { rest: literal };
     let value = reader.value()?;
-    reader.skip().is_empty().then_some(value)
+    reader.skip_whitespace().is_empty().then_some(value)
 }
 
 struct Reader<'a> {
@@ -64,18 +64,18 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn skip(&mut self) -> &'a str {
+    fn skip_whitespace(&mut self) -> &'a str {
         self.rest = self.rest.trim_start();
         self.rest
     }
 
     fn eat(&mut self, token: &str) -> Option<()> {
-        self.rest = self.skip().strip_prefix(token)?;
+        self.rest = self.skip_whitespace().strip_prefix(token)?;
         Some(())
     }
 
     fn value(&mut self) -> Option<Value> {
-        match self.skip().chars().next()? {
+        match self.skip_whitespace().chars().next()? {
             '\'' => self.string().map(Value::String),
             '{' => self.map(),
             '[' => self.list(),

@@ -30,22 +30,22 @@ const MANAGERS: [(&str, ManagedBy); 5] = [
 ];
 
 impl ManagedBy {
-    /// From the `metadata` of a workload.
+    /// Detects the tool from the `metadata` of a workload.
     pub fn of(meta: &Value) -> Option<Self> {
-        let marked = |part: &str, marks: &[(&str, Option<&str>, Self)]| {
-            let candidates = marks.iter().filter_map(|(key, value, by)| {
-                let text = meta[part][key].as_str()?;
-                value.is_none_or(|value| value == text).then_some(*by)
+        let tools_in = |field: &str, markers: &[(&str, Option<&str>, Self)]| {
+            let candidates = markers.iter().filter_map(|(key, value, tool)| {
+                let text = meta[field][key].as_str()?;
+                value.is_none_or(|value| value == text).then_some(*tool)
             });
             candidates.collect::<Vec<_>>()
         };
         let managers = meta["managedFields"].as_array().into_iter().flatten();
         let managers = managers.filter_map(|entry| {
             let name = entry["manager"].as_str()?;
-            MANAGERS.iter().find(|(manager, _)| *manager == name).map(|(_, by)| *by)
+            MANAGERS.iter().find(|(manager, _)| *manager == name).map(|(_, tool)| *tool)
         });
-        let all = [marked("labels", &LABELS), marked("annotations", &ANNOTATIONS), managers.collect()].concat();
-        [Self::Flux, Self::ArgoCd, Self::Helm].into_iter().find(|by| all.contains(by))
+        let all = [tools_in("labels", &LABELS), tools_in("annotations", &ANNOTATIONS), managers.collect()].concat();
+        [Self::Flux, Self::ArgoCd, Self::Helm].into_iter().find(|tool| all.contains(tool))
     }
 
     /// When the tool next applies the manifest, as a phrase.

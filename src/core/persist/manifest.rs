@@ -36,7 +36,8 @@ impl PolicyType {
 
     const fn prefix(self) -> &'static str {
         match self {
-            // Both use the same name, because the server prefixes each warning with it.
+            // The warning policy shares the template policy's name, because the server prefixes each warning with that
+            // name.
             Self::Template | Self::Warning => "kapr-template",
             Self::Pods => "kapr-pods",
         }
@@ -96,8 +97,8 @@ impl PolicyManifest {
             ("want", cel::blocks(&blocks.want)),
             ("from", cel::lists(&blocks.from)),
             ("kept", cel::lists(&blocks.kept)),
-            ("change", changes(blocks, &request.target, |before, now| format!("{before} -> {now}"))),
-            ("values", changes(blocks, &request.target, |_, now| now.to_owned())),
+            ("change", changes(blocks, &request.target, |before, after| format!("{before} -> {after}"))),
+            ("values", changes(blocks, &request.target, |_, after| after.to_owned())),
             ("replaced", changes(blocks, &request.target, |before, _| before.to_owned())),
         ];
         let text = fill(policy_type.manifest_template(), &BTreeMap::from(values));
@@ -135,7 +136,7 @@ fn changes(blocks: &PolicyBlocks, target: &ContainerResources, show: impl Fn(&st
     let format_container = |(name, values): (&String, &crate::core::model::resources::Resources)| {
         let display = |key: ResourceKey, value: Option<u64>| value.map_or("none".to_owned(), |value| key.exact(value));
         let before = |key: ResourceKey| display(key, base.get(name).and_then(|block| block.value(key)));
-        let values = values.present().map(|(key, now)| format!("{key} {}", show(&before(key), &key.exact(now))));
+        let values = values.present().map(|(key, after)| format!("{key} {}", show(&before(key), &key.exact(after))));
         format!("{name}: {}", values.collect::<Vec<_>>().join(", "))
     };
     let mut text = target.iter().take(MAX_CONTAINERS).map(format_container).collect::<Vec<_>>().join("; ");
@@ -169,21 +170,21 @@ impl InstalledPolicy {
     pub fn of(policy: &Value, bound: bool) -> Option<Self> {
         let meta = &policy["metadata"];
         let name = meta["name"].as_str()?;
-        let note = |key: &str| meta["annotations"][format!("kapr.dev/{key}")].as_str();
-        let (kind, workload) = note("workload")?.split_once('/')?;
+        let annotation = |key: &str| meta["annotations"][format!("kapr.dev/{key}")].as_str();
+        let (kind, workload) = annotation("workload")?.split_once('/')?;
         let kind = WorkloadKind::parse(kind)?;
-        let workload = WorkloadRef { kind, namespace: note("namespace")?.to_owned(), name: workload.to_owned() };
-        let is_of = |policy_type: &PolicyType| policy_name(*policy_type, &workload) == name;
+        let workload = WorkloadRef { kind, namespace: annotation("namespace")?.to_owned(), name: workload.to_owned() };
+        let has_name = |policy_type: &PolicyType| policy_name(*policy_type, &workload) == name;
         let policy_type = match policy["kind"].as_str() {
-            Some("ValidatingAdmissionPolicy") => Some(PolicyType::Warning).filter(is_of),
-            _ => [PolicyType::Template, PolicyType::Pods].into_iter().find(is_of),
+            Some("ValidatingAdmissionPolicy") => Some(PolicyType::Warning).filter(has_name),
+            _ => [PolicyType::Template, PolicyType::Pods].into_iter().find(has_name),
         }?;
         Some(Self {
             form: policy_type,
             name: name.to_owned(),
-            uid: note("uid")?.to_owned(),
-            revision: note("revision")?.to_owned(),
-            by: note("by").unwrap_or_default().to_owned(),
+            uid: annotation("uid")?.to_owned(),
+            revision: annotation("revision")?.to_owned(),
+            by: annotation("by").unwrap_or_default().to_owned(),
             created_at: meta["creationTimestamp"].as_str().and_then(|text| text.parse().ok()),
             blocks: read_blocks(policy),
             workload,

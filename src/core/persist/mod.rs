@@ -1,8 +1,8 @@
 //! Persistence through admission policies, which write a validated recommendation into the pod template at its next
 //! update, without an in-cluster component. Renders the policies and interprets their state.
 //!
-//! The policy text is constant and tested on real API servers (docs/guides/persistence.md). Only names, the workload UID, the
-//! revision and the resource blocks are substituted.
+//! The policy text is constant and tested on real API servers (docs/guides/persistence.md). Only names, the workload
+//! UID, the revision and the resource blocks are substituted.
 
 mod block;
 mod cel;
@@ -51,7 +51,7 @@ pub enum Persist {
     None,
     /// The next update of the pod template also writes the values.
     AdmissionOnNextPodTemplateChange,
-    /// As above, and until then new pods get the values on creation.
+    /// Like `AdmissionOnNextPodTemplateChange`, but new pods also get the values until the template is updated.
     #[serde(rename = "pods")]
     Pods,
     /// The template is updated immediately, without replacing pods.

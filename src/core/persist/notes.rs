@@ -10,17 +10,18 @@ use crate::core::status::command;
 /// Notes on what new pods get if an earlier run's values are persisted, and on drift if a deployment tool manages the
 /// workload.
 pub fn notes(record: &Record, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Vec<String> {
-    let note = record.compacted.persistence.as_ref().map(|known| new_pods_note(known, workload, target, persist));
+    let note =
+        record.compacted.persistence.as_ref().map(|persistence| new_pods_note(persistence, workload, target, persist));
     note.into_iter().chain(drift_warning(workload, persist)).collect()
 }
 
 fn new_pods_note(
-    known: &Persistence,
+    persistence: &Persistence,
     workload: &WorkloadView,
     target: &ContainerResources,
     persist: Persist,
 ) -> String {
-    let Persistence { run, revision, .. } = known;
+    let Persistence { run, revision, .. } = persistence;
     let new_pod = template_differences(target, &workload.template);
     let values = if new_pod.is_empty() { "the values".to_owned() } else { format_values(&new_pod) };
     let until = if persist.is_none() {
@@ -28,7 +29,7 @@ fn new_pods_note(
     } else {
         "until this run's values are persisted"
     };
-    let (state, remedy) = if known.is_pending() {
+    let (state, remedy) = if persistence.is_pending() {
         ("is still pending, so this run removes its policy", "; a rollback restores it")
     } else {
         ("is persisted in the template", "")
@@ -76,12 +77,12 @@ mod tests {
     fn the_note_says_what_new_pods_get(#[case] is_in_template: bool, #[case] persist: Persist, #[case] want: &str) {
         let at = Timestamp::UNIX_EPOCH;
         let persisted = is_in_template.then_some(at);
-        let known = Persistence { run: 1, revision: run_started().revision, mode: NEXT, since: at, persisted };
+        let persistence = Persistence { run: 1, revision: run_started().revision, mode: NEXT, since: at, persisted };
         let mut record = Record::default();
         let target = containers(&[("app", "requests.cpu=250m")]);
         let reported = |record: &Record| notes(record, &workload("requests.cpu=100m"), &target, persist);
         assert_eq!(reported(&record), [""; 0]);
-        record.compacted.persistence = Some(known);
+        record.compacted.persistence = Some(persistence);
         assert_eq!(reported(&record), [want]);
     }
 

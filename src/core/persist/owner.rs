@@ -10,11 +10,11 @@ use crate::core::preflight::error::PreflightError;
 /// The owner of a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OperatorOwner {
-    /// `apps.kruise.io`.
+    /// The API group, such as `apps.kruise.io`.
     pub group: String,
     pub kind: String,
     pub name: String,
-    /// `None` if the controller's behavior is unknown.
+    /// Where the operator takes pod resources from; `None` if its behavior is unknown.
     pub writes: Option<ResourceSource>,
 }
 
@@ -107,15 +107,15 @@ impl OperatorOwner {
         let references = meta["ownerReferences"].as_array()?.iter().filter_map(|reference| {
             let (group, _) = reference["apiVersion"].as_str()?.split_once('/')?;
             let (kind, name) = (reference["kind"].as_str()?, reference["name"].as_str()?);
-            let writes = writes(group, kind, name, meta);
+            let writes = resource_source(group, kind, name, meta);
             let owner = Self { group: group.to_owned(), kind: kind.to_owned(), name: name.to_owned(), writes };
             (!matches!(group, "apps" | "batch")).then_some((reference["controller"] == true, owner))
         });
         // Not every operator sets `controller: true`.
-        references.max_by_key(|(controls, owner)| (owner.writes.is_some(), *controls)).map(|(_, owner)| owner)
+        references.max_by_key(|(is_controller, owner)| (owner.writes.is_some(), *is_controller)).map(|(_, owner)| owner)
     }
 
-    /// Why the workload's pods must not be resized, as a predicate that follows the workload's name.
+    /// Why the workload's pods must not be resized, worded to follow the workload's name.
     pub fn managed_reason(&self) -> Option<String> {
         let ResourceSource { by, field, of } = self.writes.as_ref()?;
         let (kind, name) = (&self.kind, &self.name);
@@ -129,14 +129,14 @@ impl OperatorOwner {
     }
 }
 
-fn writes(group: &str, kind: &str, name: &str, child: &Value) -> Option<ResourceSource> {
+fn resource_source(group: &str, kind: &str, name: &str, child: &Value) -> Option<ResourceSource> {
     let known = KNOWN_OPERATORS.iter().find(|known| known.group == group && known.kinds.contains(&kind))?;
     let label = |key: &str| child["labels"][format!("{KNATIVE}/{key}")].as_str().map(str::to_owned);
     let service = (group == KNATIVE).then(|| label("service").map(|name| format!("Service {name}"))).flatten();
     let owner = if known.of.is_empty() { format!("{kind} {name}") } else { known.of.to_owned() };
     let child = child["name"].as_str().unwrap_or_default();
     let component =
-        KAFKA_COMPONENTS.iter().find(|(end, _)| group == STRIMZI && kind == "Kafka" && child.ends_with(end));
+        KAFKA_COMPONENTS.iter().find(|(suffix, _)| group == STRIMZI && kind == "Kafka" && child.ends_with(suffix));
     Some(ResourceSource {
         by: known.by.to_owned(),
         field: component.map_or(known.field, |(_, field)| field).to_owned(),
@@ -149,7 +149,7 @@ pub fn managed_type_error(resource_type: &str, name: &str) -> Option<PreflightEr
     let lower = resource_type.to_ascii_lowercase();
     let lower = if lower == "ksvc" { format!("service.{KNATIVE}") } else { lower };
     let (resource, group) = lower.split_once('.').unwrap_or((&lower, ""));
-    let is_meant = |known: &KnownOperator, kind: &str| {
+    let matches_type = |known: &KnownOperator, kind: &str| {
         let kind = kind.to_ascii_lowercase();
         let is_named = resource == kind || resource == format!("{kind}s") || resource == format!("{kind}es");
         // A bare `service` is the core Service.
@@ -157,7 +157,7 @@ pub fn managed_type_error(resource_type: &str, name: &str) -> Option<PreflightEr
     };
     let (known, kind) = KNOWN_OPERATORS
         .iter()
-        .find_map(|known| known.kinds.iter().find(|kind| is_meant(known, kind)).map(|kind| (known, kind)))?;
+        .find_map(|known| known.kinds.iter().find(|kind| matches_type(known, kind)).map(|kind| (known, kind)))?;
     let of = if known.of.is_empty() { "it" } else { known.of };
     let source = ResourceSource { by: known.by.to_owned(), field: known.field.to_owned(), of: of.to_owned() };
     Some(PreflightError::OperatorManagedType { kind, name: name.to_owned(), source })

@@ -28,15 +28,15 @@ impl PolicyBlocks {
     pub fn new(template: &TemplateResources, values: &ContainerResources, before: Option<&Self>) -> Option<Self> {
         let mut out = Self::default();
         for (name, values) in values {
-            let now = template.get(name)?;
-            let want = now.with(values);
+            let current = template.get(name)?;
+            let want = current.with(values);
             let earlier = before.and_then(|before| before.of(name)).filter(|(previous, from, _)| {
                 // If the user has since set other values, the earlier blocks no longer apply.
-                *previous == now || from.contains(now)
+                *previous == current || from.contains(current)
             });
-            let (mut from, mut kept) = (vec![now.clone()], vec![want.clone()]);
+            let (mut from, mut kept) = (vec![current.clone()], vec![want.clone()]);
             if let Some((previous, old_from, old_kept)) = earlier {
-                from = [old_from, &[previous.clone(), now.clone()]].concat();
+                from = [old_from, &[previous.clone(), current.clone()]].concat();
                 kept = [old_kept, std::slice::from_ref(&want)].concat();
             }
             // A stale manifest does not remove keys that it lacks, so admission sees it merged with the live block.
@@ -55,19 +55,20 @@ impl PolicyBlocks {
         Some(out)
     }
 
-    /// The blocks that hold the current template, if every container has an earlier `want`.
+    /// The blocks of a policy that keeps the template's current values instead of writing `want`. `None` unless every
+    /// container currently has the `want` of an earlier revision.
     pub fn holding_current(&self, template: &TemplateResources) -> Option<Self> {
         let mut out = self.clone();
         for (name, want) in &mut out.want {
-            let now = template.get(name)?;
+            let current = template.get(name)?;
             let kept = out.kept.get_mut(name)?;
             kept.retain(|block| block != want);
             let from = out.from.get_mut(name)?;
-            from.retain(|block| block != now);
-            if !kept.contains(now) || from.is_empty() {
+            from.retain(|block| block != current);
+            if !kept.contains(current) || from.is_empty() {
                 return None;
             }
-            want.clone_from(now);
+            want.clone_from(current);
         }
         Some(out)
     }

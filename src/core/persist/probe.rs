@@ -1,5 +1,5 @@
 //! Verification that a policy is active or gone: a dry-run patch that changes the template and restores the old blocks.
-//! The response shows the effect of admission; the annotation alone is not sufficient.
+//! The response shows the effect of admission; the revision annotation alone would not prove it.
 
 use std::collections::BTreeMap;
 
@@ -41,5 +41,5 @@ pub fn shows_want(response: &TemplateResources, want: &BTreeMap<String, Resource
 
 /// Whether no kapr policy mutated the probe. Containers no longer in the template are ignored.
 pub fn shows_base(response: &TemplateResources, base: &BTreeMap<String, ResourceBlock>) -> bool {
-    base.iter().all(|(name, block)| response.get(name).is_none_or(|now| now == block))
+    base.iter().all(|(name, block)| response.get(name).is_none_or(|current| current == block))
 }

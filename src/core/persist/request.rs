@@ -50,8 +50,8 @@ pub fn unsupported_reason(kind: WorkloadKind, template: &TemplateResources) -> O
     if kind == WorkloadKind::Job {
         return Some("a Job's template is immutable: set the values in the next Job's manifest".to_owned());
     }
-    if let Some(belongs) = template.owner.as_ref().and_then(OperatorOwner::managed_reason) {
-        return Some(format!("it {belongs}"));
+    if let Some(reason) = template.owner.as_ref().and_then(OperatorOwner::managed_reason) {
+        return Some(format!("it {reason}"));
     }
     template.opted_out.then(|| "the workload is annotated kapr.dev/persist=off".to_owned())
 }
@@ -68,7 +68,7 @@ pub fn decide(
         return PersistDecision::Refused(refusal);
     }
     // Ignore policies of an earlier workload with the same name.
-    let before = |policy_type: PolicyType| {
+    let installed_blocks = |policy_type: PolicyType| {
         let existing = installed.iter().find(|policy| policy.form == policy_type && policy.uid == request.uid);
         existing.and_then(|policy| policy.blocks.as_ref())
     };
@@ -76,7 +76,7 @@ pub fn decide(
     let Some(blocks) = PolicyBlocks::new(
         template,
         &with_validated(&request.target, &request.validated, template),
-        before(PolicyType::Template),
+        installed_blocks(PolicyType::Template),
     ) else {
         return missing();
     };
@@ -88,9 +88,11 @@ pub fn decide(
         drafts.push(PolicyManifest::new(PolicyType::Warning, request, &blocks));
     }
     if let Some(pod) = new_pod.filter(|_| request.mode == Persist::Pods) {
-        let Some(blocks) =
-            PolicyBlocks::new(pod, &with_validated(&request.target, &request.validated, pod), before(PolicyType::Pods))
-        else {
+        let Some(blocks) = PolicyBlocks::new(
+            pod,
+            &with_validated(&request.target, &request.validated, pod),
+            installed_blocks(PolicyType::Pods),
+        ) else {
             return missing();
         };
         if !blocks.want.is_empty() {
@@ -102,15 +104,15 @@ pub fn decide(
 
 /// The policy that holds an earlier revision in the template after a pending one is withdrawn. `None` if the template
 /// has no persisted revision.
-pub fn holding_policy(waiting: &InstalledPolicy, template: &TemplateResources) -> Option<PolicyManifest> {
-    let blocks = waiting.blocks.as_ref()?.holding_current(template)?;
+pub fn holding_policy(pending: &InstalledPolicy, template: &TemplateResources) -> Option<PolicyManifest> {
+    let blocks = pending.blocks.as_ref()?.holding_current(template)?;
     let request = PersistRequest {
-        workload: waiting.workload.clone(),
-        uid: waiting.uid.clone(),
+        workload: pending.workload.clone(),
+        uid: pending.uid.clone(),
         revision: template.revision.clone()?,
         mode: Persist::AdmissionOnNextPodTemplateChange,
         warn: false,
-        by: waiting.by.clone(),
+        by: pending.by.clone(),
         target: ContainerResources::new(),
         validated: ContainerResources::new(),
         owners: BTreeSet::new(),
@@ -133,8 +135,8 @@ pub fn validated_values(target: &ContainerResources, baselines: &[ContainerResou
     out
 }
 
-/// The recommendation, plus the values that earlier runs left in the same containers of all pods. They were validated
-/// together.
+/// The recommendation, plus the values that earlier runs left in the same containers of all pods. The run validated the
+/// recommendation together with those values.
 pub fn with_earlier(
     target: &ContainerResources,
     baselines: &[ContainerResources],
@@ -142,11 +144,12 @@ pub fn with_earlier(
 ) -> ContainerResources {
     let mut out = validated_values(target, baselines);
     for (name, values) in &mut out {
-        let of = |of: &ContainerResources, key| of.get(name).and_then(|block| block.get(key));
+        let value_in = |containers: &ContainerResources, key| containers.get(name).and_then(|block| block.get(key));
         for key in ResourceKey::ALL {
             let value = values.get(key);
-            let is_ours = of(target, key).is_some() || earlier.iter().any(|(_, left)| of(left, key) == value);
-            values.set(key, value.filter(|_| is_ours));
+            let is_set_by_a_run =
+                value_in(target, key).is_some() || earlier.iter().any(|(_, left)| value_in(left, key) == value);
+            values.set(key, value.filter(|_| is_set_by_a_run));
         }
     }
     out
@@ -160,9 +163,9 @@ pub fn with_validated(
 ) -> ContainerResources {
     let mut out = target.clone();
     for (name, values) in &mut out {
-        let (Some(validated), Some(now)) = (validated.get(name), template.get(name)) else { continue };
+        let (Some(validated), Some(current)) = (validated.get(name), template.get(name)) else { continue };
         for key in ResourceKey::ALL {
-            if values.get(key).is_none() && now.value(key).is_some() {
+            if values.get(key).is_none() && current.value(key).is_some() {
                 values.set(key, validated.get(key));
             }
         }
@@ -173,7 +176,7 @@ pub fn with_validated(
 impl PersistRequest {
     /// The request for a run's values and persist mode. `before` holds the pods' baselines. The caller fills in
     /// `owners`.
-    pub fn of(workload: &WorkloadRef, run: &RunStarted, by: &str, before: &[ContainerResources]) -> Self {
+    pub fn of(workload: &WorkloadRef, run: &RunStarted, by: &str, baselines: &[ContainerResources]) -> Self {
         Self {
             workload: workload.clone(),
             uid: run.workload_uid.clone(),
@@ -182,7 +185,7 @@ impl PersistRequest {
             warn: run.policy.persist_warn,
             by: by.to_owned(),
             target: run.target.clone(),
-            validated: validated_values(&run.target, before),
+            validated: validated_values(&run.target, baselines),
             owners: BTreeSet::new(),
         }
     }

@@ -18,7 +18,7 @@ pub enum PolicyRole {
     Waiting,
     /// The template has the values but the manifest does not, so removing the policy would revert them.
     Keeping,
-    /// As above, but the manifest is unknown because `kubectl apply` was never used.
+    /// Like `Keeping`, but the manifest is unknown because `kubectl apply` was never used.
     PerhapsKeeping,
     /// The manifest already has the values.
     Needless,
@@ -48,7 +48,7 @@ impl PolicyRole {
         policies.iter().map(role).collect()
     }
 
-    /// `template` belongs to the workload that currently has this name, if any.
+    /// The role of one policy. `template` is that of the workload that the policy names; `None` if it does not exist.
     pub fn of(policy: &InstalledPolicy, template: Option<&TemplateResources>) -> Self {
         let Some(template) = template.filter(|template| template.uid == policy.uid) else { return Self::Orphaned };
         if !policy.bound {
@@ -58,8 +58,8 @@ impl PolicyRole {
         if template.opted_out && policy.form != PolicyType::Pods {
             return Self::OptedOut;
         }
-        let marked = template.revision.as_deref() == Some(policy.revision.as_str());
-        if policy.form == PolicyType::Pods && marked {
+        let has_revision = template.revision.as_deref() == Some(policy.revision.as_str());
+        if policy.form == PolicyType::Pods && has_revision {
             return Self::Served;
         }
         let Some(blocks) = &policy.blocks else { return Self::Unreadable };
@@ -74,7 +74,7 @@ impl PolicyRole {
             };
         }
         let replaces = |(name, from): (&String, &Vec<super::ResourceBlock>)| {
-            template.get(name).is_some_and(|now| from.contains(now))
+            template.get(name).is_some_and(|current| from.contains(current))
         };
         if blocks.from.iter().any(replaces) { Self::Waiting } else { Self::Yielding }
     }
@@ -113,7 +113,7 @@ impl PolicyRole {
         }
     }
 
-    /// The policy's effect, as a predicate that follows its name.
+    /// The policy's effect, worded to follow its name.
     pub const fn description(self) -> &'static str {
         match self {
             Self::Orphaned => "does nothing: its workload no longer exists",
@@ -159,13 +159,13 @@ mod tests {
 
     fn template(cpu: &str, manifest: Option<&str>, revision: Option<&str>) -> TemplateResources {
         let spec = |cpu: &str| json!({"containers": [{"name": "app", "resources": {"requests": {"cpu": cpu}}}]});
-        let notes = manifest.map_or(json!({}), |cpu| {
+        let annotations = manifest.map_or(json!({}), |cpu| {
             let manifest = json!({"spec": {"template": {"spec": spec(cpu)}}}).to_string();
             json!({"kubectl.kubernetes.io/last-applied-configuration": manifest})
         });
         let meta = revision.map_or(json!({}), |revision| json!({"annotations": {"kapr.dev/revision": revision}}));
         TemplateResources::of(&json!({
-            "metadata": {"uid": "u", "annotations": notes},
+            "metadata": {"uid": "u", "annotations": annotations},
             "spec": {"template": {"metadata": meta, "spec": spec(cpu)}},
         }))
         .unwrap()
@@ -186,8 +186,8 @@ mod tests {
 
     #[test]
     fn rendered_policies_parse_back() {
-        let forms = installed().iter().map(|policy| policy.form).collect::<Vec<_>>();
-        assert_eq!(forms, [PolicyType::Template, PolicyType::Warning, PolicyType::Pods]);
+        let types = installed().iter().map(|policy| policy.form).collect::<Vec<_>>();
+        assert_eq!(types, [PolicyType::Template, PolicyType::Warning, PolicyType::Pods]);
         let policy = &installed()[0];
         assert_eq!((policy.by.as_str(), policy.revision.as_str()), ("ana\"@laptop", "aaaaaaaaaa"));
         assert_eq!(policy.workload, persist_request().workload);
@@ -197,10 +197,10 @@ mod tests {
 
     #[rstest]
     #[case::before_the_change("100m", Some("100m"), None, PolicyRole::Waiting)]
-    #[case::carried("250m", Some("100m"), Some("aaaaaaaaaa"), PolicyRole::Keeping)]
+    #[case::in_the_template("250m", Some("100m"), Some("aaaaaaaaaa"), PolicyRole::Keeping)]
     #[case::in_the_manifest("250m", Some("0.25"), Some("aaaaaaaaaa"), PolicyRole::Needless)]
     #[case::never_applied("250m", None, Some("aaaaaaaaaa"), PolicyRole::PerhapsKeeping)]
-    #[case::own_values("300m", Some("300m"), None, PolicyRole::Yielding)]
+    #[case::user_set_values("300m", Some("300m"), None, PolicyRole::Yielding)]
     fn the_template_policy_role_follows_the_workload(
         #[case] cpu: &str,
         #[case] manifest: Option<&str>,

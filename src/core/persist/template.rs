@@ -46,8 +46,8 @@ impl TemplateResources {
     pub fn of(workload: &Value) -> Option<Self> {
         let meta = &workload["metadata"];
         let template = &workload["spec"]["template"];
-        let note = |object: &Value, key: &str| object["annotations"][key].as_str().map(str::to_owned);
-        let manifest = note(meta, LAST_APPLIED).and_then(|text| serde_json::from_str::<Value>(&text).ok());
+        let annotation = |object: &Value, key: &str| object["annotations"][key].as_str().map(str::to_owned);
+        let manifest = annotation(meta, LAST_APPLIED).and_then(|text| serde_json::from_str::<Value>(&text).ok());
         let blocks = |workload: &Value| {
             let blocks = containers(&workload["spec"]["template"]["spec"])?;
             Some(blocks.into_iter().map(|container| (container.name, container.block)).collect())
@@ -55,9 +55,9 @@ impl TemplateResources {
         Some(Self {
             uid: meta["uid"].as_str()?.to_owned(),
             containers: containers(&template["spec"])?,
-            revision: note(&template["metadata"], REVISION),
+            revision: annotation(&template["metadata"], REVISION),
             annotated: template["metadata"]["annotations"].is_object(),
-            opted_out: note(meta, OPT_OUT).as_deref() == Some("off"),
+            opted_out: annotation(meta, OPT_OUT).as_deref() == Some("off"),
             manifest: manifest.as_ref().and_then(blocks),
             managed_by: ManagedBy::of(meta),
             owner: OperatorOwner::of(meta),

@@ -27,7 +27,7 @@ pub(super) struct AdoptionProgress {
     pub deferred_stop: Option<StopReason>,
     /// When the template got the values.
     pub adopted_at: Option<ConnectedInstant>,
-    /// The pods that are resized before the workload is held, and since when.
+    /// The start time and the pods of the resizes that must finish before the workload is held.
     resizing: Option<(ConnectedInstant, Vec<PodUid>)>,
     /// Some pods were created during the adoption and lack the values.
     pub has_outdated_pods: bool,
@@ -57,7 +57,7 @@ impl Rollout {
             matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if adoption.is_undo);
         let is_rollback = self.adopting.has_failed;
         let Some(response) = self.poll_adoption_task(is_rollback, observation, out) else { return false };
-        let ending = match response {
+        let outcome = match response {
             AdoptionOutcome::Planned(adoption) => {
                 self.record(out, Entry::Adopting(adoption), observation.now);
                 return true;
@@ -96,12 +96,12 @@ impl Rollout {
                 if has_values { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence }
             }
         };
-        self.end(ending, observation.now, out);
+        self.end(outcome, observation.now, out);
         true
     }
 
-    /// Resizes the pods that were created since the run, before anything else changes. Returns whether the state changed, or `None`
-    /// once the adoption may begin.
+    /// Resizes the pods that were created since the run, before the template is changed. Returns whether the state
+    /// changed, or `None` once the adoption may begin.
     fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let resizing = self.adopting.resizing.clone();
         let (since, uids) =
@@ -133,8 +133,8 @@ impl Rollout {
         Some(true)
     }
 
-    /// Skips the new pods that were not resized in time. That withdraws their resizes, which a kubelet could otherwise apply much
-    /// later. Returns whether any resize is still in flight; each one has its own timeout.
+    /// Skips the new pods that were not resized in time. Skipping cancels their resizes, which a kubelet could
+    /// otherwise apply much later. Returns whether any resize is still in flight; each one has its own timeout.
     pub(super) fn finish_resizes(
         &mut self,
         since: ConnectedInstant,
@@ -220,13 +220,13 @@ impl Rollout {
         {
             return false;
         }
-        let name = |uid| observation.pods.get(uid).map(|view| view.name.clone());
-        let lacking = self.pods.iter().filter(|(_, pod)| lacks_values(pod)).filter_map(|(uid, _)| name(uid));
-        let warnings = lacking
+        let name_of = |uid| observation.pods.get(uid).map(|view| view.name.clone());
+        let outdated = self.pods.iter().filter(|(_, pod)| lacks_values(pod)).filter_map(|(uid, _)| name_of(uid));
+        let warnings = outdated
             .map(|pod| warning(format!("pod {pod} was created during the adoption and does not have the values")));
-        let before = out.events.len();
+        let events_before = out.events.len();
         out.events.extend(warnings);
-        self.adopting.has_outdated_pods = out.events.len() > before;
+        self.adopting.has_outdated_pods = out.events.len() > events_before;
         self.finish_adoption(observation, out);
         true
     }
@@ -311,7 +311,7 @@ impl Rollout {
     fn track_written_values(&mut self) {
         if let Some(AdoptionState::InProgress(adoption)) = &self.run.adoption {
             self.adopting.written =
-                adoption.desired.iter().map(|(name, block)| (name.clone(), block.values())).collect();
+                adoption.desired.iter().map(|(name, resources)| (name.clone(), resources.values())).collect();
         }
     }
 
@@ -354,32 +354,32 @@ impl Rollout {
         }
     }
 
-    /// Adds the pods that the adopted template created to the rollback. `adoption` is the undo. A run that
-    /// supersedes the adoption restores only the unready ones, which its steps would never select.
-    fn roll_back_new_pods(&mut self, adoption: &Adoption, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let is_undone = matches!(&self.run.stage, Stage::RollingBack { is_abort: false, .. });
+    /// Adds the pods that the adopted template created to the rollback. `undo` is the reversed adoption. A superseding
+    /// run restores only the unready pods, because its steps would never select them.
+    fn roll_back_new_pods(&mut self, undo: &Adoption, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let is_rollback = matches!(&self.run.stage, Stage::RollingBack { is_abort: false, .. });
         let ObservedWorkload::Present(workload) = observation.workload else { return };
         let superseding_step = if let Stage::Stepping { step } = self.run.stage { Some(step) } else { None };
-        if !is_undone && superseding_step.is_none() {
+        if !is_rollback && superseding_step.is_none() {
             return;
         }
-        let adopted = adoption
+        let adopted = undo
             .previous
             .iter()
             .map(|(name, previous)| (name.clone(), previous.values()))
             .collect::<ContainerResources>();
-        let values = if is_undone { &self.run.started.target } else { &adopted };
+        let values = if is_rollback { &self.run.started.target } else { &adopted };
         let new_pods = observation.pods.values().filter(|pod| {
             let is_new =
                 !self.run.pods.contains_key(&pod.uid) && workload.owns(pod) && resize::gone_reason(pod).is_none();
             let is_unready =
-                !pod.is_ready() && values_without_adoption(pod, adoption) != pod.desired_of(adoption.desired.keys());
-            is_new && contains_values(&pod.desired_of(values.keys()), values) && (is_undone || is_unready)
+                !pod.is_ready() && values_without_adoption(pod, undo) != pod.desired_of(undo.desired.keys());
+            is_new && contains_values(&pod.desired_of(values.keys()), values) && (is_rollback || is_unready)
         });
         let (mut baselines, mut pods) = (Vec::new(), Vec::new());
         for pod in new_pods {
-            let before = values_without_adoption(pod, adoption);
-            let baseline = baselines.iter().position(|block| *block == before).unwrap_or_else(|| {
+            let before = values_without_adoption(pod, undo);
+            let baseline = baselines.iter().position(|resources| *resources == before).unwrap_or_else(|| {
                 baselines.push(before);
                 baselines.len() - 1
             });
@@ -396,7 +396,7 @@ impl Rollout {
         let uids = pods.iter().map(|pod| pod.uid.clone()).collect::<Vec<_>>();
         let step = superseding_step.unwrap_or(self.run.started.policy.steps.shares().len() - 1);
         self.record(out, Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }, observation.now);
-        if !is_undone {
+        if !is_rollback {
             self.record(
                 out,
                 Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: uids.clone() },
@@ -413,7 +413,7 @@ fn is_resize_pending(pod: &TrackedRunPod) -> bool {
         || pod.progress == PodProgress::Ineligible { temporary: true } && pod.observed.spec != SpecMatches::Target
 }
 
-/// Whether the pod lacks the values and the result does not report that already.
+/// Whether the pod lacks the values, unless the result already lists it as foreign, skipped or gone.
 fn lacks_values(pod: &TrackedRunPod) -> bool {
     let is_reported =
         matches!(pod.disposition, Some(PodDisposition::Foreign | PodDisposition::Skipped)) || pod.is_gone();
@@ -422,17 +422,17 @@ fn lacks_values(pod: &TrackedRunPod) -> bool {
     !is_reported && (pod.observed.spec != SpecMatches::Target || is_resize_pending(pod) || has_failed)
 }
 
-/// The values that the pod would have without the adoption that `undo` undoes.
+/// The values that the pod would have if its template had never been adopted. `undo` is the reversed adoption.
 fn values_without_adoption(pod: &PodView, undo: &Adoption) -> ContainerResources {
-    let mut before = pod.desired_of(undo.desired.keys());
-    for (name, block) in &mut before {
+    let mut baseline = pod.desired_of(undo.desired.keys());
+    for (name, resources) in &mut baseline {
         let (old, new) =
             (undo.desired[name].values().with_implied_requests(), undo.previous[name].values().with_implied_requests());
         for key in ResourceKey::ALL.into_iter().filter(|key| old.get(*key) != new.get(*key)) {
-            block.set(key, old.get(key));
+            resources.set(key, old.get(key));
         }
     }
-    before
+    baseline
 }
 
 fn normal_rollout_warning(why: &str) -> Event {

@@ -26,7 +26,7 @@ use crate::core::journal::{Entry, PodDisposition, Run};
 use crate::core::model::pod::PodUid;
 
 /// Maximum pods listed in a failure message.
-const MAX_PODS: usize = 3;
+const MAX_LISTED_PODS: usize = 3;
 
 /// In-memory analysis state.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub(super) struct AnalysisProgress {
     in_flight: Option<Timestamp>,
 }
 
-/// The effect of the analysis on the step.
+/// What the step does next, according to its analysis.
 pub(super) enum AnalysisStep {
     Wait,
     Pass,
@@ -65,20 +65,20 @@ pub(super) fn advance(
     if progress.in_flight.is_some() {
         return AnalysisStep::Wait;
     }
-    match next(rollout, &progress.state, &policy, &evaluators, observation) {
+    match next_action(rollout, &progress.state, &policy, &evaluators, observation) {
         state::AnalysisAction::Wait { .. } => AnalysisStep::Wait,
-        state::AnalysisAction::Query(asked) => {
-            let before = rollout.run.superseded_targets.is_empty().then_some(rollout.run.at);
+        state::AnalysisAction::Query(due) => {
+            let baseline_at = rollout.run.superseded_targets.is_empty().then_some(rollout.run.at);
             let selector = selector(&rollout.workload, &policy);
-            out.queries = Some(build_queries(&evaluators, &asked, &selector, observation.now, before));
+            out.queries = Some(build_queries(&evaluators, &due, &selector, observation.now, baseline_at));
             progress.in_flight = Some(observation.now);
             rollout.analysis = Some(progress);
             AnalysisStep::Wait
         }
         state::AnalysisAction::Conclude(decision) => {
-            let next = conclude(&progress, decision, out);
+            let result = conclude(&progress, decision, out);
             rollout.analysis = None;
-            next
+            result
         }
     }
 }
@@ -91,8 +91,8 @@ pub(super) fn waiting(rollout: &Rollout, began: Timestamp, observation: &Observa
     if let Some(since) = progress.in_flight {
         return Some(WaitingOn { reason: WaitReason::Metrics, since, until: None });
     }
-    match next(rollout, &progress.state, policy, &evaluators(policy), observation) {
-        state::AnalysisAction::Wait { until, why } => Some(WaitingOn { reason: reason(why), since, until }),
+    match next_action(rollout, &progress.state, policy, &evaluators(policy), observation) {
+        state::AnalysisAction::Wait { until, why } => Some(WaitingOn { reason: wait_reason(why), since, until }),
         state::AnalysisAction::Query(_) => {
             Some(WaitingOn { reason: WaitReason::Metrics, since: observation.now, until: None })
         }
@@ -115,8 +115,8 @@ fn apply_results(
 ) {
     let Some(measured) = &observation.measured else { return };
     let mut progress = progress(rollout, observation.now);
-    let Some(asked) = progress.in_flight else { return };
-    if !measured.iter().any(|one| !one.query.is_baseline && one.query.at == asked) {
+    let Some(queried_at) = progress.in_flight else { return };
+    if !measured.iter().any(|completed| !completed.query.is_baseline && completed.query.at == queried_at) {
         return;
     }
     progress.in_flight = None;
@@ -143,27 +143,33 @@ fn measurements_from(
     observation: &Observation<'_>,
 ) -> Vec<Measurement> {
     let policy = &rollout.run.started.policy.analysis;
-    let expected = expected(rollout, observation);
-    let server = server(&rollout.run);
+    let expected = expected_pods(rollout, observation);
+    let server = server_timing(&rollout.run);
     let measure = |evaluator: &dyn Evaluator| {
         let name = evaluator.name();
-        let of = |baseline: bool| {
-            measured.iter().find(|one| one.query.evaluator == name && one.query.is_baseline == baseline)
+        let find_query = |baseline: bool| {
+            measured
+                .iter()
+                .find(|completed| completed.query.evaluator == name && completed.query.is_baseline == baseline)
         };
-        let now = of(false)?;
+        let current = find_query(false)?;
         // A failed baseline query is an error, because judging without the baseline would change the comparison.
-        let failed = [Some(now), of(true)].into_iter().flatten().find_map(|one| one.response.as_ref().err());
-        let measure = match (&now.response, failed) {
+        let failed = [Some(current), find_query(true)]
+            .into_iter()
+            .flatten()
+            .find_map(|completed| completed.response.as_ref().err());
+        let measurement = match (&current.response, failed) {
             (Ok(result), None) => {
-                let baseline = of(true).and_then(|one| Some((one.query.at, one.response.as_ref().ok()?)));
+                let baseline = find_query(true)
+                    .and_then(|completed| Some((completed.query.at, completed.response.as_ref().ok()?)));
                 let results = EvaluatorResults { current: result, baseline };
-                Measurement::new(policy, evaluator, &now.query, &expected, results, &server)
+                Measurement::new(policy, evaluator, &current.query, &expected, results, &server)
             }
             (Err(failed), _) | (Ok(_), Some(failed)) => {
-                Measurement::error(policy, evaluator, &now.query, failed.message.clone(), failed.is_permanent)
+                Measurement::error(policy, evaluator, &current.query, failed.message.clone(), failed.is_permanent)
             }
         };
-        Some(measure)
+        Some(measurement)
     };
     evaluators.iter().filter_map(|evaluator| measure(&**evaluator)).collect()
 }
@@ -171,12 +177,12 @@ fn measurements_from(
 fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut PendingOutput) -> AnalysisStep {
     match decision {
         AnalysisDecision::Pass { skipped } => {
-            let unused =
+            let skip_warning =
                 |evaluator| warning(format!("{evaluator} does not apply to any pod of this step and was skipped"));
-            out.events.extend(skipped.into_iter().map(unused));
+            out.events.extend(skipped.into_iter().map(skip_warning));
             AnalysisStep::Pass
         }
-        AnalysisDecision::Fail { evaluator } => AnalysisStep::Fail(failure(progress, evaluator)),
+        AnalysisDecision::Fail { evaluator } => AnalysisStep::Fail(failure_cause(progress, evaluator)),
         AnalysisDecision::Inconclusive { evaluator, why, action } => match action {
             OnInconclusive::Continue => {
                 out.events.push(warning(format!("{evaluator} was inconclusive ({why}); --on-inconclusive=continue")));
@@ -188,7 +194,7 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
     }
 }
 
-fn failure(progress: &AnalysisProgress, evaluator: String) -> Cause {
+fn failure_cause(progress: &AnalysisProgress, evaluator: String) -> Cause {
     let measurement = progress.state.measurements.iter().rev().find(|measurement| measurement.evaluator == evaluator);
     let seen = progress.state.progress.get(&evaluator).map(|progress| progress.failed.clone()).unwrap_or_default();
     let message = measurement.map(failure_message).unwrap_or_default();
@@ -196,15 +202,15 @@ fn failure(progress: &AnalysisProgress, evaluator: String) -> Cause {
     Cause::Analysis { evaluator, message, query, seen }
 }
 
-fn next(
+fn next_action(
     rollout: &Rollout,
     state: &AnalysisState,
     policy: &AnalysisPolicy,
     evaluators: &[Box<dyn Evaluator>],
     observation: &Observation<'_>,
 ) -> state::AnalysisAction {
-    let server = server(&rollout.run);
-    let targeted = targeted(&rollout.run);
+    let server = server_timing(&rollout.run);
+    let targeted = target_containers(&rollout.run);
     let pods = selected_pods(rollout).filter_map(|(uid, pod)| {
         let view = observation.pods.get(uid)?;
         let at_target = at_target_since(rollout, uid, pod, observation);
@@ -230,41 +236,42 @@ fn at_target_since(
     observation: &Observation<'_>,
 ) -> Option<Timestamp> {
     let PodProgress::AtTarget { .. } = pod.progress else { return None };
-    let (seen, generation) = (observation.wall_time(pod.since), observation.pods.get(uid)?.generation);
-    let recorded = rollout.run.pods.get(uid)?.settled.filter(|(_, known)| *known == generation);
-    Some(recorded.map_or(seen, |(at, _)| at.min(seen)))
+    let (observed, generation) = (observation.wall_time(pod.since), observation.pods.get(uid)?.generation);
+    let recorded =
+        rollout.run.pods.get(uid)?.settled.filter(|(_, recorded_generation)| *recorded_generation == generation);
+    Some(recorded.map_or(observed, |(at, _)| at.min(observed)))
 }
 
-fn targeted(run: &Run) -> BTreeSet<Box<str>> {
+fn target_containers(run: &Run) -> BTreeSet<Box<str>> {
     run.started.target.keys().map(|name| name.as_str().into()).collect()
 }
 
-fn server(run: &Run) -> ServerTiming {
+fn server_timing(run: &Run) -> ServerTiming {
     run.started.metrics.unwrap_or(ServerTiming { interval: Duration::ZERO, skew: Duration::ZERO })
 }
 
-fn expected(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPods {
+fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPods {
     let resize_restarts = selected_pods(rollout).filter_map(|(uid, _)| {
-        let (intent, view) = (rollout.run.pods.get(uid)?, observation.pods.get(uid)?);
-        Some((uid, intent, expected_restarts(&rollout.run, intent, view)))
+        let (recorded, view) = (rollout.run.pods.get(uid)?, observation.pods.get(uid)?);
+        Some((uid, recorded, expected_restarts(&rollout.run, recorded, view)))
     });
     let resize_restarts = resize_restarts.collect::<Vec<_>>();
-    let canary = resize_restarts.iter().map(|(uid, intent, resize_restarts)| {
-        (*uid, CanaryPod { name: &intent.name, restarts_before: &intent.restarts, resize_restarts })
+    let canary = resize_restarts.iter().map(|(uid, recorded, resize_restarts)| {
+        (*uid, CanaryPod { name: &recorded.name, restarts_before: &recorded.restarts, resize_restarts })
     });
     let canary = canary.collect::<BTreeMap<_, _>>();
     let control = match rollout.run.started.policy.analysis.control {
         // Pods resized by a superseded run are not in the control group.
         ControlMode::Auto => {
-            let free = rollout
+            let unselected = rollout
                 .pods
                 .iter()
                 .filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.disposition.is_none());
-            free.map(|(uid, _)| uid).collect::<BTreeSet<_>>()
+            unselected.map(|(uid, _)| uid).collect::<BTreeSet<_>>()
         }
         ControlMode::None => BTreeSet::new(),
     };
-    ExpectedPods::new(&rollout.workload, &targeted(&rollout.run), &canary, &control, observation.pods)
+    ExpectedPods::new(&rollout.workload, &target_containers(&rollout.run), &canary, &control, observation.pods)
         .with_memory_requests(&rollout.run.started.target)
 }
 
@@ -280,7 +287,7 @@ fn failure_message(measurement: &Measurement) -> String {
     let failing = measurement.pods.iter().filter(|pod| pod.fails == Fails::Yes).collect::<Vec<_>>();
     let unit = measurement.unit();
     let mut out = format!("{} of {} pods failed", measurement.canary.failing, measurement.canary.pods);
-    for (i, pod) in failing.iter().take(MAX_PODS).enumerate() {
+    for (i, pod) in failing.iter().take(MAX_LISTED_PODS).enumerate() {
         let _ = write!(out, "{} {} ", if i == 0 { ":" } else { "," }, pod.sample.name);
         if let Some(kills) = &pod.oom_kills {
             let _ = write!(out, "({kills})");
@@ -291,7 +298,7 @@ fn failure_message(measurement: &Measurement) -> String {
             let _ = write!(out, " (cutoff {})", unit.format(cutoff));
         }
     }
-    if failing.len() > MAX_PODS {
+    if failing.len() > MAX_LISTED_PODS {
         out.push_str(", …");
     }
     if let Some(mean) = measurement.control.mean {
@@ -300,7 +307,7 @@ fn failure_message(measurement: &Measurement) -> String {
     out
 }
 
-fn reason(why: AnalysisWait) -> WaitReason {
+fn wait_reason(why: AnalysisWait) -> WaitReason {
     match why {
         AnalysisWait::Gate { pod } => WaitReason::Settling { pod: pod.unwrap_or_default() },
         AnalysisWait::Confirmation { evaluator } => WaitReason::SecondMeasurement { evaluator },

@@ -1,4 +1,4 @@
-//! Derivation of a run's current wait from its stage and pod states. For reporting only: it enforces no deadline.
+//! Derives what a run is waiting for from its stage and pod states. For reporting only: it enforces no deadline.
 
 use jiff::Timestamp;
 
@@ -41,7 +41,7 @@ pub(super) fn current_wait(
         let until = Some(observation.wall_time(since + policy.resize_timeout));
         return Some(WaitingOn { reason: WaitReason::NoPods, since: observation.wall_time(since), until });
     }
-    let slowest = || most_urgent_wait(rollout, observation, blockers);
+    let pod_wait = || most_urgent_wait(rollout, observation, blockers);
     match &rollout.run.stage {
         Stage::Pausing { since, .. } => {
             // Disconnected time does not count.
@@ -52,18 +52,18 @@ pub(super) fn current_wait(
             };
             let pause = || Some(WaitingOn { reason: WaitReason::Pause, since: *since, until: Some(end) });
             // An expired pause lasts until every pod of the step is ready again.
-            let over = end <= observation.now;
-            over.then(slowest).flatten().or_else(pause)
+            let has_expired = end <= observation.now;
+            has_expired.then(pod_wait).flatten().or_else(pause)
         }
-        Stage::Analyzing { since, .. } => slowest().or_else(|| analysis::waiting(rollout, *since, observation)),
+        Stage::Analyzing { since, .. } => pod_wait().or_else(|| analysis::waiting(rollout, *since, observation)),
         // The template has the values, and pods created during the hold are being resized.
         Stage::Persisting { since } if rollout.adopting.adopted_at.is_some() => {
-            slowest().or(Some(WaitingOn { reason: WaitReason::Template, since: *since, until: None }))
+            pod_wait().or(Some(WaitingOn { reason: WaitReason::Template, since: *since, until: None }))
         }
         Stage::Persisting { since } if rollout.run.adoption.is_some() => Some(template_wait(rollout, *since)),
         Stage::Persisting { since } => Some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None }),
         Stage::RollingBack { since, .. } => {
-            let restores = || {
+            let policy_wait = || {
                 let reason = WaitReason::Persistence;
                 rollout.removed_policy.as_ref().filter(|removed_policy| removed_policy.is_due()).map(|_| WaitingOn {
                     reason,
@@ -71,11 +71,11 @@ pub(super) fn current_wait(
                     until: None,
                 })
             };
-            let pods = slowest().or_else(|| lost_patch_wait(rollout, observation));
-            pods.or_else(|| eviction_wait(rollout, observation)).or_else(restores)
+            let pods = pod_wait().or_else(|| lost_patch_wait(rollout, observation));
+            pods.or_else(|| eviction_wait(rollout, observation)).or_else(policy_wait)
         }
         Stage::Stepping { .. } => {
-            slowest().or_else(|| eviction_wait(rollout, observation)).or_else(|| new_pod_wait(rollout, observation))
+            pod_wait().or_else(|| eviction_wait(rollout, observation)).or_else(|| new_pod_wait(rollout, observation))
         }
         Stage::Ended { .. } => None,
     }
@@ -99,7 +99,7 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
     let (state, message) = pod.state_and_message()?;
     let is_blocked = blockers.by_unavailable || blockers.by_budget && observation.budget != DisruptionBudget::Unknown;
     let until = pod.deadline.map(|until| observation.wall_time(until));
-    let restores = pod.goal != PodGoal::Target;
+    let is_restoring = pod.goal != PodGoal::Target;
     let reason = if state == PodState::Chosen && is_blocked {
         let budget =
             if let DisruptionBudget::Limited { name, .. } = &observation.budget { Some(name.clone()) } else { None };
@@ -111,7 +111,7 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
         WaitReason::StayingReady { pods, min_ready: policy.min_ready }
     } else if state == PodState::Applied {
         WaitReason::Readiness { pods, pod: name }
-    } else if restores {
+    } else if is_restoring {
         WaitReason::Restoring { pods, pod: name, state: state_label(state), message }
     } else {
         WaitReason::Resizing { pods: rollout.counts.resizing.max(1), pod: name, state: state_label(state), message }
@@ -125,9 +125,9 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
 
 /// The wait for patches with lost responses, which the API server may still apply.
 fn lost_patch_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
-    let lands = rollout.pods.values().filter_map(|pod| pod.lost_patch_until);
-    let reason = WaitReason::Responses { pods: lands.clone().count() };
-    let last = lands.max()?;
+    let deadlines = rollout.pods.values().filter_map(|pod| pod.lost_patch_until);
+    let reason = WaitReason::Responses { pods: deadlines.clone().count() };
+    let last = deadlines.max()?;
     Some(WaitingOn {
         reason,
         since: observation.wall_time(last.before(SERVER_REQUEST_TIMEOUT)),
@@ -137,14 +137,14 @@ fn lost_patch_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<W
 
 /// The wait for evictions and replacement pods.
 fn eviction_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
-    let waited = evictions::awaited_eviction(&rollout.run, &rollout.pods, observation)?;
-    let pod = rollout.run.pods.get(waited.uid)?.name.clone();
-    let reason = match waited.pending {
+    let awaited = evictions::awaited_eviction(&rollout.run, &rollout.pods, observation)?;
+    let pod = rollout.run.pods.get(awaited.uid)?.name.clone();
+    let reason = match awaited.pending {
         0 => WaitReason::EvictedReplacement { pod },
         pods => WaitReason::Evicting { pods, pod },
     };
-    let until = Some(observation.wall_time(waited.since + rollout.run.started.policy.deferred_timeout));
-    Some(WaitingOn { reason, since: observation.wall_time(waited.since), until })
+    let until = Some(observation.wall_time(awaited.since + rollout.run.started.policy.deferred_timeout));
+    Some(WaitingOn { reason, since: observation.wall_time(awaited.since), until })
 }
 
 /// The wait for pods that were created during the run and are still starting.

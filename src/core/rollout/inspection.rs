@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::current_wait::current_wait;
 use super::pods::counts::PodCounts;
 use super::pods::patches;
-use super::pods::pod_reconciler::{PodReconciler, reconcile_pod as look_at};
+use super::pods::pod_reconciler::{PodReconciler, reconcile_pod};
 use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
 use super::result::{pod_result, result};
@@ -65,16 +65,16 @@ pub fn inspect_run(
     };
     let uids = rollout.run.pods.keys().chain(observation.pods.keys()).collect::<BTreeSet<_>>();
     let is_aborted = matches!(outcome, Some((RunOutcome::Aborted { .. }, _)));
-    let look = |uid: &PodUid| {
+    let inspect_pod = |uid: &PodUid| {
         let known = known_readiness(&rollout.run, uid, ready_since.get(uid), observation);
-        let mut pod = look_at(reconciler, uid, observation.pods.get(uid), known.as_ref())?;
-        let intent = rollout.run.pods.get(uid);
+        let mut pod = reconcile_pod(reconciler, uid, observation.pods.get(uid), known.as_ref())?;
+        let recorded = rollout.run.pods.get(uid);
         if matches!(pod.progress, PodProgress::NeedsPatch { .. })
-            && intent.is_some_and(|intent| unrestored.contains(&intent.name))
+            && recorded.is_some_and(|recorded| unrestored.contains(&recorded.name))
         {
             pod.progress = PodProgress::NotRestored("it could not be restored".into());
         }
-        if is_aborted && intent.is_some_and(|intent| intent.disposition != PodDisposition::Foreign) {
+        if is_aborted && recorded.is_some_and(|recorded| recorded.disposition != PodDisposition::Foreign) {
             if pod.observed.spec == SpecMatches::Baseline && matches!(pod.progress, PodProgress::Foreign(_)) {
                 // The abort reverted it, not another client.
                 pod.progress = PodProgress::NeedsPatch { tries: 0, retry_at: None };
@@ -83,33 +83,36 @@ pub fn inspect_run(
         }
         Some((uid.clone(), with_recorded_times(&rollout.run, uid, pod, observation)))
     };
-    rollout.pods = uids.into_iter().filter_map(look).collect();
+    rollout.pods = uids.into_iter().filter_map(inspect_pod).collect();
     rollout.counts = PodCounts::of(&rollout.pods, &rollout.run);
-    let held = patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, observation).blockers;
-    let waiting = if outcome.is_none() { current_wait(&rollout, observation, &held) } else { None };
+    let blockers =
+        patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, observation).blockers;
+    let waiting = if outcome.is_none() { current_wait(&rollout, observation, &blockers) } else { None };
     let waiting = waiting.map(|waiting| without_unknown_start(waiting, &rollout.run, observation.now));
-    let touched = || rollout.run.pods.iter().filter_map(|(uid, intent)| Some((uid, intent, rollout.pods.get(uid)?)));
-    let wall = |mark: ConnectedInstant| observation.wall_time(mark);
-    let since = |intent: &RecordedPod, pod: &TrackedRunPod| {
+    let touched =
+        || rollout.run.pods.iter().filter_map(|(uid, recorded)| Some((uid, recorded, rollout.pods.get(uid)?)));
+    let wall = |instant: ConnectedInstant| observation.wall_time(instant);
+    let since = |recorded: &RecordedPod, pod: &TrackedRunPod| {
         let is_ready = pod.state() == Some(PodState::Ready);
         // A pod has been ready since its step reached its target.
-        intent.settled.filter(|_| is_ready).map_or(wall(pod.since), |(at, _)| at)
+        recorded.settled.filter(|_| is_ready).map_or(wall(pod.since), |(at, _)| at)
     };
-    let ready = |pod: &TrackedRunPod| {
-        if let PodProgress::AtTarget { ready_since: ready, .. } = pod.progress { ready.map(wall) } else { None }
+    let ready_time = |pod: &TrackedRunPod| {
+        if let PodProgress::AtTarget { ready_since, .. } = pod.progress { ready_since.map(wall) } else { None }
     };
     let result = outcome
-        .map(|(outcome, at)| as_it_ended(result(&rollout, &Conclusion::Ended(outcome), observation), at, observation));
+        .map(|(outcome, at)| as_of_end(result(&rollout, &Conclusion::Ended(outcome), observation), at, observation));
     RunInspection {
-        pods: rollout.run.pods.iter().map(|(uid, i)| (uid.clone(), event(&rollout, uid, i, observation))).collect(),
-        since: touched().map(|(uid, intent, pod)| (uid.clone(), since(intent, pod))).collect(),
-        ready_since: touched().filter_map(|(uid, _, pod)| Some((uid.clone(), ready(pod)?))).collect(),
+        pods: rollout.run.pods.iter().map(|(uid, pod)| (uid.clone(), event(&rollout, uid, pod, observation))).collect(),
+        since: touched().map(|(uid, recorded, pod)| (uid.clone(), since(recorded, pod))).collect(),
+        ready_since: touched().filter_map(|(uid, _, pod)| Some((uid.clone(), ready_time(pod)?))).collect(),
         waiting,
         result,
     }
 }
 
-/// A wait whose start is not recorded seems to start at every inspection, so its countdown would never move.
+/// Dates a wait with no recorded start from the last entry, and drops its deadline. Otherwise it would restart at every
+/// inspection, and its countdown would never move.
 fn without_unknown_start(waiting: WaitingOn, run: &Run, now: Timestamp) -> WaitingOn {
     if waiting.since == now && run.last_entry_at < now {
         WaitingOn { since: run.last_entry_at, until: None, ..waiting }
@@ -119,7 +122,7 @@ fn without_unknown_start(waiting: WaitingOn, run: &Run, now: Timestamp) -> Waiti
 }
 
 /// Ignores pod creations and deletions after the run ended.
-fn as_it_ended(mut result: RunResult, at: Timestamp, observation: &Observation<'_>) -> RunResult {
+fn as_of_end(mut result: RunResult, at: Timestamp, observation: &Observation<'_>) -> RunResult {
     let created = |pod: &PodResult| observation.pods.get(&PodUid::new(&pod.uid)).and_then(|view| view.created_at);
     result.pods.retain(|pod| created(pod).is_none_or(|created| created <= at));
     if let Conclusion::Ended(RunOutcome::RolledBack { .. }) = &result.conclusion {
@@ -129,9 +132,9 @@ fn as_it_ended(mut result: RunResult, at: Timestamp, observation: &Observation<'
     result
 }
 
-/// The stage whose pod goals match the state that the ended run left.
-fn stage_before(ending: &RunOutcome, run: &Run) -> Stage {
-    if let Some(cause) = ending.cause() {
+/// The stage that the run ended from. Its pod goals describe the values that the run left.
+fn stage_before(outcome: &RunOutcome, run: &Run) -> Stage {
+    if let Some(cause) = outcome.cause() {
         Stage::RollingBack { cause: cause.clone(), since: run.at, is_abort: false }
     } else {
         Stage::Persisting { since: run.at }
@@ -145,31 +148,31 @@ fn known_readiness(
     ready: Option<&Timestamp>,
     observation: &Observation<'_>,
 ) -> Option<TrackedRunPod> {
-    let intent = run.pods.get(uid)?;
-    let was_at_target = step_of(run, intent).is_some_and(|step| step.at_target.is_some());
+    let recorded = run.pods.get(uid)?;
+    let was_at_target = step_of(run, recorded).is_some_and(|step| step.at_target.is_some());
     let since = ready.map(|since| observation.connected_now.before(elapsed(*since, observation.now)));
     let since = since.or(was_at_target.then_some(observation.connected_now))?;
-    let there =
+    let progress =
         PodProgress::AtTarget { ready_since: Some(since), awaiting_ready_since: (!was_at_target).then_some(since) };
-    Some(TrackedRunPod::new(Some(intent.disposition), PodGoal::Target, there, since))
+    Some(TrackedRunPod::new(Some(recorded.disposition), PodGoal::Target, progress, since))
 }
 
-/// Estimates when the pod entered its state, which is not recorded, from the kubelet's condition or the step's start. A
-/// resumed run counts from the resume, as its process does.
+/// Estimates when the pod entered its state, which is not recorded, from the kubelet's condition or the step's start.
+/// For a resumed run, the time counts from the resume, as it does in the running process.
 fn with_recorded_times(
     run: &Run,
     uid: &PodUid,
     mut pod: TrackedRunPod,
     observation: &Observation<'_>,
 ) -> TrackedRunPod {
-    let Some(intent) = run.pods.get(uid) else { return pod };
+    let Some(recorded) = run.pods.get(uid) else { return pod };
     let rollback_start = if let Stage::RollingBack { since, .. } = &run.stage { Some(*since) } else { None };
-    let Some(start) = rollback_start.or_else(|| Some(step_of(run, intent)?.started)) else { return pod };
+    let Some(start) = rollback_start.or_else(|| Some(step_of(run, recorded)?.started)) else { return pod };
     let start = run.resumed.map_or(start, |resumed| resumed.max(start)).min(observation.now);
     let condition = observation.pods.get(uid).and_then(|view| view.resize_pending.as_ref()?.since);
     let is_deferred = pod.state() == Some(PodState::Deferred);
-    let passed = elapsed(condition.filter(|_| is_deferred).unwrap_or(start), observation.now);
-    pod.since = observation.connected_now.before(passed);
+    let age = elapsed(condition.filter(|_| is_deferred).unwrap_or(start), observation.now);
+    pod.since = observation.connected_now.before(age);
     pod.deadline = if let PodProgress::AtTarget { ready_since, .. } = pod.progress {
         // The end of the resize is not recorded, so this is the earliest end of the wait. Once that has passed, the end
         // is unknown.
@@ -180,23 +183,23 @@ fn with_recorded_times(
         pod.deadline.and(Some(end)).filter(|end| *end > observation.connected_now)
     } else {
         // The deadlines were computed from now, so shift them too.
-        pod.deadline.map(|until| until.before(passed))
+        pod.deadline.map(|until| until.before(age))
     };
     pod
 }
 
-fn step_of<'a>(run: &'a Run, intent: &RecordedPod) -> Option<&'a StepRecord> {
-    let PodDisposition::Selected { step } = intent.disposition else { return None };
+fn step_of<'a>(run: &'a Run, recorded: &RecordedPod) -> Option<&'a StepRecord> {
+    let PodDisposition::Selected { step } = recorded.disposition else { return None };
     run.steps.iter().find(|record| record.step == step)
 }
 
-fn event(rollout: &Rollout, uid: &PodUid, intent: &RecordedPod, observation: &Observation<'_>) -> PodEvent {
+fn event(rollout: &Rollout, uid: &PodUid, recorded: &RecordedPod, observation: &Observation<'_>) -> PodEvent {
     let pod = rollout.pods.get(uid);
-    let step = if let PodDisposition::Selected { step } = intent.disposition { step } else { 0 };
-    let PodResult { state, message, .. } = pod_result(rollout, uid, intent);
+    let step = if let PodDisposition::Selected { step } = recorded.disposition { step } else { 0 };
+    let PodResult { state, message, .. } = pod_result(rollout, uid, recorded);
     let node = observation.pods.get(uid).and_then(|view| view.node.clone());
     let restoring = pod.is_some_and(TrackedRunPod::is_restoring);
-    PodEvent { name: intent.name.clone(), node, step, state, message, restoring }
+    PodEvent { name: recorded.name.clone(), node, step, state, message, restoring }
 }
 
 #[cfg(test)]
@@ -220,7 +223,7 @@ mod tests {
         let target = testing::containers(&[("app", "requests.cpu=25m")]);
         let baseline = Arc::new(testing::containers(&[("app", "requests.cpu=20m")]));
         let started = RunStarted { target, ..testing::run_started() };
-        let intent = RecordedPod {
+        let recorded = RecordedPod {
             name: "web-0".into(),
             baseline,
             restarts: BTreeMap::new(),
@@ -232,7 +235,7 @@ mod tests {
             at: START,
             by: "ana@laptop".into(),
             takeovers: Vec::new(),
-            pods: BTreeMap::from([(PodUid::new("pod-uid-0"), intent)]),
+            pods: BTreeMap::from([(PodUid::new("pod-uid-0"), recorded)]),
             superseded_targets: Vec::new(),
             stage,
             steps: vec![StepRecord {
@@ -291,8 +294,8 @@ mod tests {
     #[test]
     fn a_pod_whose_resize_an_abort_cancelled_is_skipped() {
         let by = "ana@laptop".to_owned();
-        let seen = |cpu| inspect_once(&run(ended(RunOutcome::Aborted { by: by.clone() }), false), pod(cpu)).0;
-        assert_eq!((seen("25m"), seen("20m")), (PodState::Applied, PodState::Skipped));
+        let state_at = |cpu| inspect_once(&run(ended(RunOutcome::Aborted { by: by.clone() }), false), pod(cpu)).0;
+        assert_eq!((state_at("25m"), state_at("20m")), (PodState::Applied, PodState::Skipped));
     }
 
     #[test]
@@ -343,8 +346,8 @@ mod tests {
 
     #[test]
     fn an_ended_run_is_compared_with_the_values_it_left() {
-        let undone = ended(RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
-        let (state, waiting, result) = inspect_once(&run(undone, true), pod("20m"));
+        let rolled_back = ended(RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
+        let (state, waiting, result) = inspect_once(&run(rolled_back, true), pod("20m"));
         assert_eq!((state, waiting), (PodState::Restored, None));
         assert_eq!(result.unwrap().pods[0].state, PodState::Restored);
         let (state, ..) = inspect_once(&run(ended(RunOutcome::ValidatedWithoutPersistence), true), pod("25m"));

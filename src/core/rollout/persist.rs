@@ -13,7 +13,7 @@ use crate::core::model::resize;
 use crate::core::model::resources::contains_values;
 use crate::core::persist::{Persist, PersistOutcome, PersistRequest};
 
-/// The run's ending, the journal entry and the user notice for a persistence result.
+/// The run's outcome, the journal entry and the user notice for a persistence result.
 pub(super) fn outcome(
     rollout: &Rollout,
     persist_outcome: &PersistOutcome,
@@ -24,11 +24,11 @@ pub(super) fn outcome(
             let revision = rollout.run.started.revision.clone();
             (RunOutcome::Persisted, Some(Entry::Persisted { revision }), None)
         }
-        // Only occurs with adopt.
+        // Only occurs with `--persist=adopt`.
         PersistOutcome::Template(_) => (RunOutcome::ValidatedWithoutPersistence, None, None),
         PersistOutcome::Failed { message, leftovers } => {
-            let reported = warning(format!("the values are not persisted: {message}"));
-            (RunOutcome::ValidatedWithoutPersistence, (!leftovers).then_some(Entry::PersistenceCleared), Some(reported))
+            let notice = warning(format!("the values are not persisted: {message}"));
+            (RunOutcome::ValidatedWithoutPersistence, (!leftovers).then_some(Entry::PersistenceCleared), Some(notice))
         }
     }
 }
@@ -36,9 +36,9 @@ pub(super) fn outcome(
 pub(super) fn request(rollout: &Rollout, observation: &Observation<'_>) -> PersistRequest {
     let started = &rollout.run.started;
     let selected =
-        rollout.run.pods.iter().filter(|(_, intent)| matches!(intent.disposition, PodDisposition::Selected { .. }));
-    let owner = |uid| Some(observation.pods.get(uid)?.owner_uid.as_deref()?.to_owned());
-    let mut owners = selected.filter_map(|(uid, _)| owner(uid)).collect::<BTreeSet<_>>();
+        rollout.run.pods.iter().filter(|(_, recorded)| matches!(recorded.disposition, PodDisposition::Selected { .. }));
+    let owner_of = |uid| Some(observation.pods.get(uid)?.owner_uid.as_deref()?.to_owned());
+    let mut owners = selected.filter_map(|(uid, _)| owner_of(uid)).collect::<BTreeSet<_>>();
     // Every validated pod may have been replaced by now.
     if let ObservedWorkload::Present(workload) = observation.workload
         && owners.is_empty()
@@ -49,7 +49,7 @@ pub(super) fn request(rollout: &Rollout, observation: &Observation<'_>) -> Persi
     PersistRequest { owners, ..PersistRequest::of(&rollout.workload, started, &rollout.run.by, &baselines) }
 }
 
-/// Adds the pods that the run's admission policy gave its values to the rollback.
+/// Extends the rollback to the pods that got the new values from the run's admission policy.
 pub(super) fn roll_back_mutated_pods(rollout: &mut Rollout, observation: &Observation<'_>, out: &mut PendingOutput) {
     let (run, target) = (&rollout.run, &rollout.run.started.target);
     if run.started.policy.persist != Persist::Pods || contains_values(&current_template(rollout, observation), target) {
@@ -69,13 +69,12 @@ pub(super) struct RemovedPolicy {
     pub state: RestoreState,
 }
 
-/// Progress in restoring that policy.
+/// Progress in restoring a removed policy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RestoreState {
     Removed,
     Requested,
     Restored,
-    /// Restoring failed.
     Failed,
 }
 

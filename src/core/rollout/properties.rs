@@ -129,7 +129,7 @@ impl FakeCluster {
                 Effect::Resize(resize) => self.patch(&resize),
                 Effect::ReadBudgets => panic!("unexpected PDB read"),
                 Effect::Evict(target) => panic!("unexpected eviction: {target:?}"),
-                Effect::QueryMetrics(questions) => panic!("unexpected queries: {questions:?}"),
+                Effect::QueryMetrics(queries) => panic!("unexpected queries: {queries:?}"),
                 effect @ (Effect::Persist(_) | Effect::Adopt(_) | Effect::StopAwaitingDeploy | Effect::Startup(_)) => {
                     panic!("unexpected effect: {effect:?}")
                 }
@@ -137,10 +137,10 @@ impl FakeCluster {
         }
         // The in-memory run must equal the one replayed from the record.
         let mut live = outcome.rollout.run.clone();
-        let mut folded = self.record().run.unwrap();
+        let mut replayed = self.record().run.unwrap();
         live.last_entry_at = Timestamp::UNIX_EPOCH;
-        folded.last_entry_at = Timestamp::UNIX_EPOCH;
-        assert_eq!(live, folded);
+        replayed.last_entry_at = Timestamp::UNIX_EPOCH;
+        assert_eq!(live, replayed);
         self.conclusion = outcome.conclusion;
         self.process = Some(outcome.rollout);
         self.check();
@@ -150,14 +150,14 @@ impl FakeCluster {
         let run = self.record().run.unwrap();
         for (uid, pod) in &self.pods {
             assert!(pod.generation == 1 || run.pods.contains_key(uid), "{} was patched without an intent", pod.name);
-            let moving = pod.observed_generation != Some(pod.generation);
-            assert!(!moving || run.pods.contains_key(uid));
+            let in_flight = pod.observed_generation != Some(pod.generation);
+            assert!(!in_flight || run.pods.contains_key(uid));
         }
-        let moving = self.pods.values().filter(|pod| pod.observed_generation != Some(pod.generation)).count();
-        let most = run.started.policy.max_in_flight;
-        assert!(moving <= most, "{moving} pods are in flight, {most} are allowed");
-        for intent in run.pods.values() {
-            assert_eq!(*intent.baseline, containers(BEFORE), "{}", intent.name);
+        let in_flight = self.pods.values().filter(|pod| pod.observed_generation != Some(pod.generation)).count();
+        let max_in_flight = run.started.policy.max_in_flight;
+        assert!(in_flight <= max_in_flight, "{in_flight} pods are in flight, {max_in_flight} are allowed");
+        for recorded in run.pods.values() {
+            assert_eq!(*recorded.baseline, containers(BEFORE), "{}", recorded.name);
         }
     }
 
@@ -226,7 +226,7 @@ impl FakeCluster {
     }
 }
 
-fn quick(max_in_flight: usize) -> Policy {
+fn fast_policy(max_in_flight: usize) -> Policy {
     Policy {
         steps: "10%,25%,100%".parse().unwrap(),
         pause: Duration::from_secs(3).into(),
@@ -286,9 +286,9 @@ proptest! {
         max_in_flight in 1usize..4,
         actions in proptest::collection::vec(any_action(), 0..60),
     ) {
-        let mut cluster = FakeCluster::new(pods, quick(max_in_flight));
-        for one in &actions {
-            cluster.apply_action(one);
+        let mut cluster = FakeCluster::new(pods, fast_policy(max_in_flight));
+        for action in &actions {
+            cluster.apply_action(action);
         }
         cluster.finish();
         // A step that keeps losing pods validates nothing, so the run rolls back completely.
@@ -298,8 +298,8 @@ proptest! {
         );
         let validated = cluster.conclusion == Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
         prop_assert!(validated || gave_up && cluster.pods_created > pods, "{:?}", cluster.conclusion);
-        let wanted = if gave_up { "100m" } else { "200m" };
-        prop_assert!(cluster.all_have(wanted));
+        let cpu = if gave_up { "100m" } else { "200m" };
+        prop_assert!(cluster.all_have(cpu));
     }
 
     #[test]
@@ -308,14 +308,14 @@ proptest! {
         actions in proptest::collection::vec(any_action(), 0..40),
         more in proptest::collection::vec(any_action(), 0..20),
     ) {
-        let mut cluster = FakeCluster::new(pods, quick(4));
-        for one in &actions {
-            cluster.apply_action(one);
+        let mut cluster = FakeCluster::new(pods, fast_policy(4));
+        for action in &actions {
+            cluster.apply_action(action);
         }
         if cluster.conclusion.is_none() {
             cluster.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
-            for one in &more {
-                cluster.apply_action(one);
+            for action in &more {
+                cluster.apply_action(action);
             }
             cluster.finish();
             let restored = matches!(cluster.conclusion, Some(Conclusion::Ended(RunOutcome::RolledBack { .. })));
@@ -328,23 +328,23 @@ proptest! {
     fn supersession_at_any_moment_keeps_the_first_baselines(
         pods in 1usize..12,
         actions in proptest::collection::vec(any_action(), 0..40),
-        undo in any::<bool>(),
+        roll_back in any::<bool>(),
     ) {
-        let mut cluster = FakeCluster::new(pods, quick(4));
-        for one in &actions {
-            cluster.apply_action(one);
+        let mut cluster = FakeCluster::new(pods, fast_policy(4));
+        for action in &actions {
+            cluster.apply_action(action);
         }
         if cluster.conclusion.is_none() {
             cluster.process = None;
             cluster.responses.clear();
             let target = containers(&[("app", "requests.cpu=300m")]);
-            cluster.start(2, target, quick(4), Some(1));
-            if undo {
+            cluster.start(2, target, fast_policy(4), Some(1));
+            if roll_back {
                 cluster.reconcile(None);
                 cluster.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
             }
             cluster.finish();
-            let cpu = if undo { "100m" } else { "300m" };
+            let cpu = if roll_back { "100m" } else { "300m" };
             prop_assert!(cluster.all_have(cpu));
         }
     }
@@ -352,13 +352,13 @@ proptest! {
 
 #[test]
 fn an_interrupt_awaits_responses_and_sends_nothing_new() {
-    let mut cluster = FakeCluster::new(5, quick(4));
+    let mut cluster = FakeCluster::new(5, fast_policy(4));
     cluster.reconcile(None);
     assert_eq!(cluster.responses.len(), 1, "the first step patches one pod");
-    let held = std::mem::take(&mut cluster.responses);
+    let responses = std::mem::take(&mut cluster.responses);
     cluster.reconcile(Some(Command::Interrupt { signal: 2 }));
     assert_eq!(cluster.conclusion, None, "a patch is still in flight");
-    cluster.responses = held;
+    cluster.responses = responses;
     cluster.reconcile(None);
     assert_eq!(cluster.conclusion, Some(Conclusion::Stopped(StopReason::Interrupted { signal: 2 })));
     assert_eq!(cluster.record().run.unwrap().stopped, Some(StopReason::Interrupted { signal: 2 }));
@@ -366,26 +366,27 @@ fn an_interrupt_awaits_responses_and_sends_nothing_new() {
 
 #[test]
 fn at_most_ten_resizes_per_node_are_in_flight() {
-    let mut cluster = FakeCluster::new(40, Policy { steps: "100%".parse().unwrap(), ..quick(1_000) });
+    let mut cluster = FakeCluster::new(40, Policy { steps: "100%".parse().unwrap(), ..fast_policy(1_000) });
     for (n, pod) in cluster.pods.values_mut().enumerate() {
         pod.node = Some(if n < 25 { "full".into() } else { format!("wide-{}", n % 3).into() });
     }
-    let moving = |cluster: &FakeCluster, node: &str| {
-        let there = cluster.pods.values().filter(|pod| pod.node.as_deref().is_some_and(|name| name.starts_with(node)));
-        there.filter(|pod| pod.observed_generation != Some(pod.generation)).count()
+    let in_flight = |cluster: &FakeCluster, node: &str| {
+        let on_node =
+            cluster.pods.values().filter(|pod| pod.node.as_deref().is_some_and(|name| name.starts_with(node)));
+        on_node.filter(|pod| pod.observed_generation != Some(pod.generation)).count()
     };
     cluster.reconcile(None);
-    assert_eq!((moving(&cluster, "full"), moving(&cluster, "wide")), (10, 15));
+    assert_eq!((in_flight(&cluster, "full"), in_flight(&cluster, "wide")), (10, 15));
     let done = cluster.pods.values().position(|pod| pod.node.as_deref() == Some("full") && pod.generation > 1).unwrap();
     cluster.kubelet(done);
-    assert_eq!(moving(&cluster, "full"), 9);
+    assert_eq!(in_flight(&cluster, "full"), 9);
     cluster.reconcile(None);
-    assert_eq!(moving(&cluster, "full"), 10, "a freed slot is reused");
+    assert_eq!(in_flight(&cluster, "full"), 10, "a freed slot is reused");
 }
 
 #[test]
 fn no_timeout_expires_while_disconnected() {
-    let mut cluster = FakeCluster::new(5, Policy { resize_timeout: Duration::from_secs(10), ..quick(4) });
+    let mut cluster = FakeCluster::new(5, Policy { resize_timeout: Duration::from_secs(10), ..fast_policy(4) });
     cluster.reconcile(None);
     cluster.advance(Duration::from_hours(1));
     let rollout = cluster.process.take().unwrap();

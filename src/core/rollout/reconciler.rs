@@ -51,7 +51,7 @@ pub struct Rollout {
     pub(super) counts: PodCounts,
     /// The start of the current stage, as recorded and in connected time.
     pub(super) stage_start: (Timestamp, ConnectedInstant),
-    /// Since when no pod has been eligible.
+    /// When the workload ran out of eligible pods.
     pub(super) no_pods_since: Option<ConnectedInstant>,
     pub(super) process: ProcessState,
     pub(super) throttle: PatchThrottle,
@@ -136,15 +136,15 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
         deadlines: Deadlines::at(observation.connected_now),
     };
     let mut blockers = PatchBlockers::default();
-    if !rollout.is_over() {
+    if !rollout.is_finished() {
         rollout.startup.receive(observation);
         let responded = rollout.handle_responses(observation, &mut out);
         rollout.handle_command(observation, &mut out);
-        if observation.outage.is_none() && !rollout.is_over() {
+        if observation.outage.is_none() && !rollout.is_finished() {
             rollout.reconcile_changed_pods(responded, observation, &mut out);
             rollout.check_stability(observation, &mut out);
             rollout.advance_stages(observation, &mut out);
-            blockers = rollout.send(observation, &mut out);
+            blockers = rollout.send_patches_and_evictions(observation, &mut out);
         }
         rollout.stop_when_drained(observation, &mut out);
     }
@@ -229,7 +229,7 @@ impl Rollout {
         patches::in_flight_by_node(&self.pods, BTreeMap::new())
     }
 
-    const fn is_over(&self) -> bool {
+    const fn is_finished(&self) -> bool {
         matches!(self.process, ProcessState::Finished(_))
     }
 
@@ -275,11 +275,11 @@ impl Rollout {
                     observation.connected_now + *wait,
                 );
             }
-            let (Some(mut pod), Some(intent)) = (self.pods.get(uid).cloned(), self.run.pods.get(uid)) else {
+            let (Some(mut pod), Some(recorded)) = (self.pods.get(uid).cloned(), self.run.pods.get(uid)) else {
                 continue;
             };
             let before = pod.state_and_message();
-            pod.handle_response(&intent.name, response, observation.connected_now);
+            pod.handle_response(&recorded.name, response, observation.connected_now);
             pod.deadline = Some(observation.connected_now);
             out.events.extend(self.pod_event(uid, &pod, before.as_ref(), observation));
             self.pods.insert(uid.clone(), pod);
@@ -301,11 +301,11 @@ impl Rollout {
         observation: &Observation<'_>,
     ) -> Option<Event> {
         let (state, message) = pod.state_and_message().filter(|current| before != Some(current))?;
-        let intent = self.run.pods.get(uid)?;
-        let step = if let PodDisposition::Selected { step } = intent.disposition { step } else { 0 };
+        let recorded = self.run.pods.get(uid)?;
+        let step = if let PodDisposition::Selected { step } = recorded.disposition { step } else { 0 };
         let node = observation.pods.get(uid).and_then(|view| view.node.clone());
         let restoring = pod.is_restoring();
-        Some(Event::Pod(PodEvent { name: intent.name.clone(), node, step, state, message, restoring }))
+        Some(Event::Pod(PodEvent { name: recorded.name.clone(), node, step, state, message, restoring }))
     }
 
     fn handle_command(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
@@ -406,7 +406,7 @@ impl Rollout {
         self.reconcile_pods(excluded_uids, observation, out);
     }
 
-    fn send(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> PatchBlockers {
+    fn send_patches_and_evictions(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> PatchBlockers {
         if !matches!(self.process, ProcessState::Running) {
             return PatchBlockers::default();
         }

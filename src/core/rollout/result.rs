@@ -29,9 +29,9 @@ use crate::core::status;
 
 /// The result of a process that must stop without writing to the record.
 pub fn stopped_result(rollout: &Rollout, stop: StopReason, observation: &Observation<'_>) -> RunResult {
-    let lost = matches!(stop, StopReason::LostLease { .. });
+    let has_lost_lease = matches!(stop, StopReason::LostLease { .. });
     let mut result = result(rollout, &Conclusion::Stopped(stop), observation);
-    if lost {
+    if has_lost_lease {
         // The cached pod states predate the takeover.
         (result.pods, result.new_pod_values) = (Vec::new(), ContainerResources::new());
     }
@@ -39,14 +39,15 @@ pub fn stopped_result(rollout: &Rollout, stop: StopReason, observation: &Observa
 }
 
 pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &Observation<'_>) -> RunResult {
-    let mut pods = rollout.run.pods.iter().map(|(uid, intent)| pod_result(rollout, uid, intent)).collect::<Vec<_>>();
-    if let Conclusion::Ended(ending) = conclusion
-        && ending.is_validated()
+    let mut pods =
+        rollout.run.pods.iter().map(|(uid, recorded)| pod_result(rollout, uid, recorded)).collect::<Vec<_>>();
+    if let Conclusion::Ended(outcome) = conclusion
+        && outcome.is_validated()
         && selection::covers_all_pods(&rollout.run, &rollout.counts)
     {
         pods.extend(ineligible_pods(rollout, observation).chain(replacements(rollout, observation)));
     }
-    let validated = matches!(conclusion, Conclusion::Ended(ending) if ending.is_validated());
+    let validated = matches!(conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
     let (old_values, template) = old_values(rollout, conclusion, &pods, observation);
     let restored_policy =
         rollout.removed_policy.as_ref().filter(|removed_policy| removed_policy.state == RestoreState::Restored);
@@ -87,12 +88,12 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
 
 fn run_exit(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Exit {
     // After a rollback, a skipped pod is at its baseline like the others.
-    let validated = matches!(conclusion, Conclusion::Ended(ending) if ending.is_validated());
-    let lacks = |state| matches!(state, PodState::Skipped | PodState::NotRestored);
-    let is_left = |pod: &PodResult| pod.state == PodState::Foreign || validated && lacks(pod.state);
-    let left =
-        pods.iter().any(is_left) || rollout.adopting.has_outdated_pods || !rollout.run.unrestored_template.is_empty();
-    // Persistence was requested but failed.
+    let validated = matches!(conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
+    let lacks_values = |state| matches!(state, PodState::Skipped | PodState::NotRestored);
+    let needs_attention = |pod: &PodResult| pod.state == PodState::Foreign || validated && lacks_values(pod.state);
+    let is_partial = pods.iter().any(needs_attention)
+        || rollout.adopting.has_outdated_pods
+        || !rollout.run.unrestored_template.is_empty();
     let adopts = rollout.run.adoption.is_some() || rollout.adopting.has_failed;
     let wants_persistence = adopts || !rollout.run.started.policy.persist.is_none();
     let persist_failed = wants_persistence && *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
@@ -102,9 +103,9 @@ fn run_exit(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> E
         {
             Exit::PartiallyDone
         }
-        Some(stop) if persist_failed => exit_of(&Conclusion::Stopped(stop.clone()), left),
+        Some(stop) if persist_failed => exit_of(&Conclusion::Stopped(stop.clone()), is_partial),
         _ => match rollout.run.startup.as_ref().filter(|_| validated) {
-            None | Some(StartupCheck::Passed) => exit_of(conclusion, left || persist_failed),
+            None | Some(StartupCheck::Passed) => exit_of(conclusion, is_partial || persist_failed),
             Some(StartupCheck::Inconclusive { .. }) => Exit::Inconclusive,
             // The check was requested and never ran.
             Some(_) => Exit::PartiallyDone,
@@ -115,7 +116,7 @@ fn run_exit(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> E
 fn checks(rollout: &Rollout, conclusion: &Conclusion, observation: &Observation<'_>) -> Checks {
     let summary = rollout.run.summary(rollout.run.started.run, observation.now);
     match conclusion {
-        Conclusion::Ended(ending) => Checks::of(&RunSummary { outcome: ending.clone(), ..summary }),
+        Conclusion::Ended(outcome) => Checks::of(&RunSummary { outcome: outcome.clone(), ..summary }),
         Conclusion::Stopped(_) => Checks::of_current(&rollout.run),
     }
 }
@@ -135,11 +136,11 @@ fn is_startup_untested(rollout: &Rollout, observation: &Observation<'_>) -> bool
     let run = &rollout.run;
     let template = match &run.adoption {
         Some(AdoptionState::InProgress(adoption) | AdoptionState::Finished(adoption)) => {
-            adoption.previous.iter().map(|(name, block)| (name.clone(), block.values())).collect()
+            adoption.previous.iter().map(|(name, resources)| (name.clone(), resources.values())).collect()
         }
         Some(AdoptionState::Requested { .. }) | None => current_template(rollout, observation),
     };
-    let resized = run.pods.iter().find_map(|(uid, intent)| Some((observation.pods.get(uid)?, &intent.baseline)));
+    let resized = run.pods.iter().find_map(|(uid, recorded)| Some((observation.pods.get(uid)?, &recorded.baseline)));
     run.startup != Some(StartupCheck::Passed)
         && resized.is_some_and(|(pod, baseline)| preflight::is_untested(&run.started.target, &template, baseline, pod))
 }
@@ -172,12 +173,12 @@ pub(super) fn current_template(rollout: &Rollout, observation: &Observation<'_>)
 
 /// The recommendation as `--set` flags, with a placeholder for each value.
 fn placeholder_flags(rollout: &Rollout, cause: &Cause) -> String {
-    let word = if cause.is_insufficient_capacity() { "SMALLER" } else { "OTHER" };
-    let one = |(name, block): (&String, &Resources)| {
-        let keys = block.present().map(|(key, _)| format!("{key}={word}")).collect::<Vec<_>>();
+    let placeholder = if cause.is_insufficient_capacity() { "SMALLER" } else { "OTHER" };
+    let set_flag = |(name, resources): (&String, &Resources)| {
+        let keys = resources.present().map(|(key, _)| format!("{key}={placeholder}")).collect::<Vec<_>>();
         format!(" --set {name}={}", keys.join(","))
     };
-    rollout.run.started.target.iter().map(one).collect()
+    rollout.run.started.target.iter().map(set_flag).collect()
 }
 
 /// The restored values that differ from the template, and the template's values for the same keys.
@@ -187,42 +188,45 @@ fn old_values(
     pods: &[PodResult],
     observation: &Observation<'_>,
 ) -> (Vec<OldValues>, ContainerResources) {
-    let (mut found, mut template_values) = (Vec::<OldValues>::new(), ContainerResources::new());
+    let (mut groups, mut template_values) = (Vec::<OldValues>::new(), ContainerResources::new());
     let (Conclusion::Ended(RunOutcome::RolledBack { .. }), ObservedWorkload::Present(_)) =
         (conclusion, observation.workload)
     else {
-        return (found, template_values);
+        return (groups, template_values);
     };
     let template = current_template(rollout, observation);
-    let template = template.iter().map(|(name, block)| (name.clone(), block.with_implied_requests()));
+    let template = template.iter().map(|(name, resources)| (name.clone(), resources.with_implied_requests()));
     let template = template.collect();
-    let back = rollout.run.pods.values().zip(pods).filter(|(_, pod)| pod.counts_as_restored());
-    for (baseline, count) in most_frequent(back.map(|(intent, _)| &*intent.baseline)) {
+    let restored = rollout.run.pods.values().zip(pods).filter(|(_, pod)| pod.counts_as_restored());
+    for (baseline, count) in most_frequent(restored.map(|(recorded, _)| &*recorded.baseline)) {
         let in_template = template_differences(&restrict_to_keys(&baseline, &rollout.run.started.target), &template);
         let values = restrict_to_keys(&baseline, &in_template);
-        for (name, block) in &in_template {
-            template_values.entry(name.clone()).and_modify(|known| *known = known.overlaid(block)).or_insert(*block);
+        for (name, resources) in &in_template {
+            template_values
+                .entry(name.clone())
+                .and_modify(|known| *known = known.overlaid(resources))
+                .or_insert(*resources);
         }
         // Baselines may differ in keys that the recommendation does not set.
-        if let Some(same) = found.iter_mut().find(|old| old.values == values) {
+        if let Some(same) = groups.iter_mut().find(|old| old.values == values) {
             same.pods += count;
         } else if !values.is_empty() {
-            let left = |(_, target): &&(u32, ContainerResources)| restrict_to_keys(target, &values) == values;
-            let left_by = rollout.earlier_values.iter().find(left).map(|(run, _)| *run);
-            found.push(OldValues { values, pods: count, left_by });
+            let has_values = |(_, target): &&(u32, ContainerResources)| restrict_to_keys(target, &values) == values;
+            let left_by = rollout.earlier_values.iter().find(has_values).map(|(run, _)| *run);
+            groups.push(OldValues { values, pods: count, left_by });
         }
     }
-    found.sort_by_key(|old| std::cmp::Reverse(old.pods));
-    (found, template_values)
+    groups.sort_by_key(|old| std::cmp::Reverse(old.pods));
+    (groups, template_values)
 }
 
 fn next_commands(
     rollout: &Rollout,
     conclusion: &Conclusion,
-    born_with: &ContainerResources,
+    new_pod_values: &ContainerResources,
     workload: &ObservedWorkload,
 ) -> Vec<String> {
-    let delivery = workload.managed_by();
+    let managed_by = workload.managed_by();
     let workload = format!("{} -n {}", rollout.workload, rollout.workload.namespace);
     let command = |verb: &str| format!("kubectl kapr {verb} {workload}");
     let history = format!("kubectl kapr history {workload} --run {}", rollout.run.started.run);
@@ -234,7 +238,7 @@ fn next_commands(
         ) => Vec::new(),
         // Replacement pods lose the values, so suggest updating the template at its source.
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
-            vec![persist_command(rollout, delivery), command("status"), command("rollback")]
+            vec![persist_command(rollout, managed_by), command("status"), command("rollback")]
         }
         Conclusion::Ended(RunOutcome::RollbackIncomplete { .. } | RunOutcome::Aborted { .. }) => {
             vec![command("status"), command("rollback")]
@@ -244,7 +248,7 @@ fn next_commands(
         }
         // The manifest needs the values too, unless they came from it.
         Conclusion::Ended(RunOutcome::Persisted) if rollout.run.adoption.is_some() => {
-            let commit = (delivery.is_none() && !rollout.run.is_adopted_from_manifest()).then(|| command("commit"));
+            let commit = (managed_by.is_none() && !rollout.run.is_adopted_from_manifest()).then(|| command("commit"));
             commit.into_iter().chain([command("status"), command("rollback")]).collect()
         }
         Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
@@ -267,13 +271,13 @@ fn next_commands(
             vec![history, format!("{}{old} --persist=adopt", command("rollout"))]
         }
         // The manifest must be reverted too; `adopt` can then apply it without replacing pods.
-        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if delivery.is_some() => {
-            let deploy_command = delivery.map_or("", ManagedBy::command);
+        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if managed_by.is_some() => {
+            let deploy_command = managed_by.map_or("", ManagedBy::command);
             vec![history, format!("{} -- {deploy_command}", command("adopt"))]
         }
         // The restored values differ from the template, which the user may have meant to return to.
-        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if !born_with.is_empty() => {
-            vec![history, format!("{}{}", command("rollout"), set_flags(born_with))]
+        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if !new_pod_values.is_empty() => {
+            vec![history, format!("{}{}", command("rollout"), set_flags(new_pod_values))]
         }
         Conclusion::Ended(RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. }) => vec![history],
         Conclusion::Stopped(reason) => verbs_after_stop(reason).iter().map(|verb| command(verb)).collect(),
@@ -304,14 +308,14 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> String {
     }
 }
 
-pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, intent: &RecordedPod) -> PodResult {
-    let shown = rollout.pods.get(uid).and_then(TrackedRunPod::state_and_message);
-    let (state, message) = match intent.disposition {
-        PodDisposition::Foreign if !matches!(shown, Some((PodState::Gone, _))) => {
-            (PodState::Foreign, shown.map(|(_, message)| message).unwrap_or_default())
+pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, recorded: &RecordedPod) -> PodResult {
+    let observed = rollout.pods.get(uid).and_then(TrackedRunPod::state_and_message);
+    let (state, message) = match recorded.disposition {
+        PodDisposition::Foreign if !matches!(observed, Some((PodState::Gone, _))) => {
+            (PodState::Foreign, observed.map(|(_, message)| message).unwrap_or_default())
         }
         // NotRestored and Gone take precedence over Skipped.
-        PodDisposition::Skipped if !matches!(shown, Some((PodState::NotRestored | PodState::Gone, _))) => {
+        PodDisposition::Skipped if !matches!(observed, Some((PodState::NotRestored | PodState::Gone, _))) => {
             // An adoption also skips pods, for other reasons.
             let is_deferred =
                 rollout.run.started.policy.on_deferred == OnDeferred::Skip && rollout.run.adoption.is_none();
@@ -323,10 +327,10 @@ pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, intent: &RecordedPod) 
         | PodDisposition::Superseded
         | PodDisposition::Skipped
         | PodDisposition::Evicted
-        | PodDisposition::Foreign => shown.unwrap_or((PodState::Chosen, String::new())),
+        | PodDisposition::Foreign => observed.unwrap_or((PodState::Chosen, String::new())),
     };
-    let baseline = Arc::clone(&intent.baseline);
-    PodResult { name: intent.name.clone(), uid: uid.0.as_ref().into(), state, message, baseline }
+    let baseline = Arc::clone(&recorded.baseline);
+    PodResult { name: recorded.name.clone(), uid: uid.0.as_ref().into(), state, message, baseline }
 }
 
 /// Ready pods that the adopted template created with the values, such as the one of `--verify-startup=replace`.
@@ -345,7 +349,8 @@ fn replacements<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> i
     })
 }
 
-/// Existing pods that were ineligible, or were created after the last step. Pods of an older template are excluded on purpose and not listed.
+/// Existing pods that were ineligible, or were created after the last step. Pods of an older template are excluded on
+/// purpose and not listed.
 fn ineligible_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl Iterator<Item = PodResult> + 'a {
     // Pods created from an adopted template already have the values.
     let has_values =
@@ -353,10 +358,10 @@ fn ineligible_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -
     let is_late = |pod: &TrackedRunPod| {
         pod.progress == PodProgress::Eligible && pod.disposition.is_none() && pod.observed.spec != SpecMatches::Target
     };
-    let left = rollout.pods.iter().filter(move |(_, pod)| {
+    let unresized = rollout.pods.iter().filter(move |(_, pod)| {
         matches!(pod.progress, PodProgress::Ineligible { .. }) && !has_values(pod) || is_late(pod)
     });
-    left.filter_map(|(uid, pod)| {
+    unresized.filter_map(|(uid, pod)| {
         let (view, ObservedWorkload::Present(workload)) = (observation.pods.get(uid)?, observation.workload) else {
             return None;
         };
@@ -364,7 +369,7 @@ fn ineligible_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -
         let context = eligibility::EligibilityContext::of(workload, &started.policy, rollout.server_minor);
         let message = match eligibility::check_eligibility(view, &started.target, &context) {
             Err(IneligibleReason::OlderTemplate | IneligibleReason::TemplateUnknown) => return None,
-            Err(refusal) => refusal.to_string(),
+            Err(reason) => reason.to_string(),
             Ok(_) if pod.progress == PodProgress::Eligible => "was created after the last step".to_owned(),
             Ok(_) => "the change could not be undone in place".to_owned(),
         };
@@ -373,8 +378,8 @@ fn ineligible_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -
     })
 }
 
-/// The exit code of a conclusion. `except` is set if some pods were skipped.
-pub(super) fn exit_of(conclusion: &Conclusion, except: bool) -> Exit {
+/// The exit code of a conclusion. `is_partial` is set if some pods or the template lack the intended values.
+pub(super) fn exit_of(conclusion: &Conclusion, is_partial: bool) -> Exit {
     match conclusion {
         Conclusion::Ended(RunOutcome::Aborted { .. }) => Exit::Done,
         Conclusion::Ended(
@@ -383,7 +388,7 @@ pub(super) fn exit_of(conclusion: &Conclusion, except: bool) -> Exit {
             | RunOutcome::Persisted
             | RunOutcome::RolledBack { cause: Cause::Requested { .. } },
         ) => {
-            if except {
+            if is_partial {
                 Exit::PartiallyDone
             } else {
                 Exit::Done

@@ -164,10 +164,11 @@ impl Rollout {
         }
         let pause_start = self.stage_since(since, observation);
         let has_passed = self.run.steps.iter().any(|record| record.step == step && record.passed.is_some());
-        let is_over = out.deadlines.has_elapsed(pause_start, self.run.started.policy.pause.duration());
-        let is_empty = !self.run.pods.values().any(|intent| intent.disposition == PodDisposition::Selected { step });
-        let over = has_passed || is_empty || is_over;
-        if !over || self.counts.ready < self.counts.selected {
+        let has_elapsed = out.deadlines.has_elapsed(pause_start, self.run.started.policy.pause.duration());
+        let is_empty =
+            !self.run.pods.values().any(|recorded| recorded.disposition == PodDisposition::Selected { step });
+        let is_over = has_passed || is_empty || has_elapsed;
+        if !is_over || self.counts.ready < self.counts.selected {
             return false;
         }
         if self.run.awaited_approval().is_some() {
@@ -205,8 +206,8 @@ impl Rollout {
         out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });
     }
 
-    /// Selects substitutes for pods that a step lost after reaching its target, which restarts the step. Returns `None`
-    /// if there is nothing to do.
+    /// Selects substitutes for pods that a step lost after reaching its target. Selecting any restarts the step.
+    /// Returns `None` if there is nothing to do.
     fn refill(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         if let Some(changed) = self.await_replacements(observation, out) {
             return Some(changed);
@@ -250,11 +251,11 @@ impl Rollout {
     /// Waits for an eligible pod, as during a Recreate rollout. Fails the run after `--resize-timeout`.
     fn wait_for_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         let since = *self.no_pods_since.get_or_insert(observation.connected_now);
-        let over = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
-        if over {
+        let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
+        if timed_out {
             self.roll_back(Cause::NoPodsLeft { message: String::new() }, observation, out);
         }
-        over
+        timed_out
     }
 
     /// After the last step, resizes pods created since and waits for pods that are starting. Ineligible pods are listed
@@ -286,10 +287,10 @@ impl Rollout {
     }
 
     pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let pods = self.run.pods.values().filter(|intent| intent.disposition != PodDisposition::Foreign).count();
+        let pods = self.run.pods.values().filter(|recorded| recorded.disposition != PodDisposition::Foreign).count();
         self.record(out, Entry::RollbackStarted { cause: cause.clone(), is_abort: false }, observation.now);
         // Deny the revision now, regardless of how the rollback ends.
-        // A failed replacement pod is the exception: the rollback first shows whether it starts with the old values.
+        // The exception is a failed replacement pod: the rollback must first show that it starts with the old values.
         if cause.denies_revision() && !matches!(self.run.startup, Some(StartupCheck::Replacing(_))) {
             let revision = self.run.started.revision.clone();
             out.entries.push(Entry::Denied { revision, cause: cause.clone() });
@@ -374,12 +375,12 @@ impl Rollout {
     /// `NotRestored`.
     fn is_replacement_wait_over(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         let Some(awaited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else { return true };
-        let (uid, is_late) =
+        let (uid, timed_out) =
             (awaited.uid.clone(), out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout));
-        if let Some(pod) = self.pods.get_mut(&uid).filter(|_| is_late) {
+        if let Some(pod) = self.pods.get_mut(&uid).filter(|_| timed_out) {
             pod.progress = PodProgress::NotRestored("it was evicted, and no replacement is ready".into());
         }
-        is_late
+        timed_out
     }
 
     pub(super) fn end(&mut self, ending: RunOutcome, now: Timestamp, out: &mut PendingOutput) {
@@ -406,10 +407,10 @@ impl Rollout {
             }
             return false;
         };
-        let (ending, entry, notices) = persist::outcome(self, persist_outcome);
+        let (ending, entry, notice) = persist::outcome(self, persist_outcome);
         self.end(ending, observation.now, out);
         out.entries.extend(entry);
-        out.events.extend(notices);
+        out.events.extend(notice);
         true
     }
 }

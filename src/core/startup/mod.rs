@@ -78,7 +78,7 @@ pub struct Replacement {
     pub uid: PodUid,
     /// The latest `creationTimestamp` before the eviction. It comes from the API server, so clock skew does not matter.
     cutoff: Option<Timestamp>,
-    /// The pods that were created in that same second.
+    /// The pods whose `creationTimestamp` equals `cutoff`. Timestamps have a resolution of one second.
     at_cutoff: Vec<PodUid>,
 }
 

@@ -10,9 +10,9 @@ use crate::core::model::policy::Policy;
 use crate::core::time::{ConnectedInstant, Deadlines};
 
 /// Waiting reasons that CPU and memory cannot cause.
-const UNRELATED: [&str; 5] =
+const UNRELATED_REASONS: [&str; 5] =
     ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"];
-/// Long enough for the kubelet to retry a failed image pull twice.
+/// How long an unrelated waiting reason is tolerated: enough for the kubelet to retry a failed image pull twice.
 const UNRELATED_GRACE: Duration = Duration::from_secs(45);
 /// Minimum for `--min-ready`: a container without probes is ready at once, before it has allocated anything.
 const MIN_OBSERVATION: Duration = Duration::from_secs(5);
@@ -51,13 +51,13 @@ impl StartupMonitor {
         Self { uid: pod.uid.clone(), first_seen: now, running_since: None, ready_since: None, blocked_since: None }
     }
 
-    /// `None` while the pod is still starting.
+    /// The verdict for the pod's current status; `None` while it is still starting.
     pub fn observe(
         &mut self,
         pod: &PodView,
         policy: &Policy,
         now: ConnectedInstant,
-        limits: &mut Deadlines,
+        deadlines: &mut Deadlines,
     ) -> Option<StartupVerdict> {
         if pod.terminating {
             return Some(StartupVerdict::Blocked(format!("pod {} was deleted", pod.name)));
@@ -70,7 +70,7 @@ impl StartupMonitor {
         if pod.phase == PodPhase::Failed {
             return Some(StartupVerdict::Blocked(format!("pod {} was rejected by its node", pod.name)));
         }
-        self.observe_readiness(pod, policy, now, limits)
+        self.observe_readiness(pod, policy, now, deadlines)
     }
 
     /// Like [`Self::observe`], but tolerates restarts: for a pod that is recovering from a crash loop.
@@ -79,7 +79,7 @@ impl StartupMonitor {
         pod: &PodView,
         policy: &Policy,
         now: ConnectedInstant,
-        limits: &mut Deadlines,
+        deadlines: &mut Deadlines,
     ) -> Option<StartupVerdict> {
         let since = |timer: Option<ConnectedInstant>, condition: bool| condition.then(|| timer.unwrap_or(now));
         let long_running = || pod.containers.iter().filter(|(_, container)| container.role != ContainerRole::Init);
@@ -87,7 +87,8 @@ impl StartupMonitor {
             long_running()
                 .filter(|(_, container)| !matches!(container.state, ContainerState::Running { ready: true, .. }))
         };
-        let blocker = pod.containers.values().filter_map(waiting_reason).find(|reason| UNRELATED.contains(reason));
+        let blocker =
+            pod.containers.values().filter_map(waiting_reason).find(|reason| UNRELATED_REASONS.contains(reason));
         let has_run = |container: &ContainerView| {
             matches!(container.state, ContainerState::Running { .. }) || container.previous_termination.is_some()
         };
@@ -99,10 +100,10 @@ impl StartupMonitor {
         }
 
         if let Some(ready) = self.ready_since {
-            return limits.has_elapsed(ready, min_ready(policy)).then_some(StartupVerdict::Started);
+            return deadlines.has_elapsed(ready, min_ready(policy)).then_some(StartupVerdict::Started);
         }
-        let is_blocked = self.blocked_since.is_some_and(|since| limits.has_elapsed(since, UNRELATED_GRACE));
-        if !is_blocked && !limits.has_elapsed(self.running_since.unwrap_or(self.first_seen), policy.resize_timeout) {
+        let is_blocked = self.blocked_since.is_some_and(|since| deadlines.has_elapsed(since, UNRELATED_GRACE));
+        if !is_blocked && !deadlines.has_elapsed(self.running_since.unwrap_or(self.first_seen), policy.resize_timeout) {
             return None;
         }
         let timeout = format_duration(policy.resize_timeout);

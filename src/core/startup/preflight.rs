@@ -59,7 +59,8 @@ pub enum TrialBlocker {
 }
 
 impl TrialBlocker {
-    /// Worded here, because a resumed run records it as the reason for an inconclusive check.
+    /// The message is built here rather than in `render/`, because a resumed run records it as the reason for an
+    /// inconclusive check.
     pub fn message(&self, workload: &WorkloadRef) -> String {
         let reason = match self {
             Self::InjectedContainer(name) => &format!("container {name} is not in its pod template"),
@@ -165,7 +166,7 @@ pub const fn description(mode: StartupMode) -> &'static str {
     }
 }
 
-/// The risk that the user accepts with this mode, or without any.
+/// The warning for the prompt: downtime in `replace` mode, or untested startup if there is no check.
 pub fn warning(
     mode: Option<StartupMode>,
     workload: &WorkloadView,
@@ -187,8 +188,8 @@ pub fn warning(
     }
 }
 
-/// Whether `values` lower a limit below the one that `pod` started with, without restarting the container. `template` and `baseline` are
-/// from before the change; the baseline supplies limits that a LimitRange added.
+/// Whether `values` lower a limit below the one that `pod` started with, without restarting the container. `template`
+/// and `baseline` are from before the change; the baseline supplies limits that a LimitRange added.
 pub fn is_untested(
     values: &ContainerResources,
     template: &ContainerResources,
@@ -196,14 +197,15 @@ pub fn is_untested(
     pod: &PodView,
 ) -> bool {
     values.iter().any(|(name, new)| {
-        let of = |blocks: &ContainerResources| blocks.get(name).copied().unwrap_or_default().without_empty_limits();
-        let started: Resources = of(baseline).overlaid(&of(template));
+        let resources_in =
+            |containers: &ContainerResources| containers.get(name).copied().unwrap_or_default().without_empty_limits();
+        let at_start: Resources = resources_in(baseline).overlaid(&resources_in(template));
         let is_lower =
-            |(key, limit): (ResourceKey, u64)| key.is_limit() && started.get(key).is_none_or(|old| limit < old);
+            |(key, limit): (ResourceKey, u64)| key.is_limit() && at_start.get(key).is_none_or(|old| limit < old);
         let restarts = pod
             .containers
             .get(name.as_str())
-            .is_some_and(|container| container.restarts_for(&new.changes_from(&started)));
+            .is_some_and(|container| container.restarts_for(&new.changes_from(&at_start)));
         new.present().any(is_lower) && !restarts
     })
 }

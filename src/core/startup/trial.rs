@@ -10,7 +10,8 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::TemplateResources;
 
-/// The label that marks a trial pod (its value is the workload's UID), and the readiness gate that nothing sets.
+/// The key of the label that marks a trial pod, whose value is the workload's UID. Also the name of the readiness gate
+/// that keeps the pod from becoming Ready.
 pub const TRIAL: &str = "kapr.dev/startup-trial";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -84,7 +85,7 @@ pub fn manifest(
     spec["readinessGates"] = json!([{"conditionType": TRIAL}]);
     spec["restartPolicy"] = "Never".into();
     spec["activeDeadlineSeconds"] = deadline.as_secs().into();
-    // Not a controller reference: it only serves garbage collection.
+    // Not a controller reference: it is only for garbage collection.
     let owner = json!({
         "apiVersion": reference.kind.api_version(), "kind": reference.kind.name(),
         "name": reference.name, "uid": template.uid,
@@ -102,8 +103,8 @@ pub fn manifest(
     }))
 }
 
-/// A load balancer's readiness gate that admission added to the pod. The AWS and GKE controllers register such a pod before it is
-/// Ready, so it would receive traffic.
+/// A load balancer's readiness gate that admission added to the pod. The AWS and GKE controllers register such a pod
+/// before it is Ready, so it would receive traffic.
 pub fn load_balancer_gate(pod: &Value) -> Option<&str> {
     let gates = pod["spec"]["readinessGates"].as_array()?;
     let mut names = gates.iter().filter_map(|gate| gate["conditionType"].as_str());

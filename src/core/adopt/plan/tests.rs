@@ -11,8 +11,9 @@ fn template(cpu: &str) -> Value {
     json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": cpu}}}]}})
 }
 
-fn deployment(cpu: &str, of_set: &str) -> WorkloadSnapshot {
-    let set = json!({"metadata": {"name": "web-1", "uid": "r"}, "spec": {"replicas": 1, "template": template(of_set)}});
+fn deployment(cpu: &str, set_cpu: &str) -> WorkloadSnapshot {
+    let set =
+        json!({"metadata": {"name": "web-1", "uid": "r"}, "spec": {"replicas": 1, "template": template(set_cpu)}});
     let workload = json!({
         "metadata": {"uid": "w", "generation": 1}, "spec": {"template": template(cpu)},
         "status": {"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1},
@@ -40,14 +41,14 @@ fn a_paused_or_updating_deployment_is_refused() {
     assert!(planned_adoption(&snapshot).is_ok());
     snapshot.workload["spec"]["paused"] = true.into();
     assert_eq!(planned_adoption(&snapshot).unwrap_err(), "is paused: `kubectl rollout resume` first");
-    let rolls = "has a rollout in progress: `kubectl rollout status` waits for it";
-    assert_eq!(planned_adoption(&deployment("25m", "20m")).unwrap_err(), rolls);
-    let mut two = deployment("20m", "20m");
-    two.replica_sets.extend(deployment("20m", "25m").replica_sets);
-    assert_eq!(planned_adoption(&two).unwrap_err(), rolls);
-    let mut unseen = deployment("20m", "20m");
-    unseen.workload["metadata"]["generation"] = 2.into();
-    assert_eq!(planned_adoption(&unseen).unwrap_err(), "not yet");
+    let in_progress = "has a rollout in progress: `kubectl rollout status` waits for it";
+    assert_eq!(planned_adoption(&deployment("25m", "20m")).unwrap_err(), in_progress);
+    let mut two_replica_sets = deployment("20m", "20m");
+    two_replica_sets.replica_sets.extend(deployment("20m", "25m").replica_sets);
+    assert_eq!(planned_adoption(&two_replica_sets).unwrap_err(), in_progress);
+    let mut unobserved = deployment("20m", "20m");
+    unobserved.workload["metadata"]["generation"] = 2.into();
+    assert_eq!(planned_adoption(&unobserved).unwrap_err(), "not yet");
 }
 
 #[rstest]
@@ -80,13 +81,13 @@ fn only_known_strategies_are_allowed(
     #[case] kind: WorkloadKind,
     #[case] field: &str,
     #[case] strategy: Value,
-    #[case] desired: Option<&str>,
+    #[case] want: Option<&str>,
 ) {
     let mut snapshot = WorkloadSnapshot { kind, ..deployment("20m", "20m") };
     snapshot.workload["spec"][field] = strategy;
     let refusal = planned_adoption(&snapshot).err();
-    assert_eq!(refusal.is_some(), desired.is_some(), "{refusal:?}");
-    assert!(refusal.unwrap_or_default().starts_with(desired.unwrap_or_default()));
+    assert_eq!(refusal.is_some(), want.is_some(), "{refusal:?}");
+    assert!(refusal.unwrap_or_default().starts_with(want.unwrap_or_default()));
 }
 
 #[test]
@@ -117,8 +118,8 @@ fn an_unfinished_adoption_is_undone_from_any_point() {
     let snapshot = deployment("20m", "20m");
     let undo = planned_adoption(&snapshot).unwrap().reversed();
     assert_eq!(next_step(&undo, &snapshot), AdoptionStep::Done, "nothing was written");
-    let held = |cpu, of_set| {
-        let mut held = deployment(cpu, of_set);
+    let held = |cpu, set_cpu| {
+        let mut held = deployment(cpu, set_cpu);
         held.workload["spec"]["paused"] = true.into();
         held
     };
@@ -153,12 +154,12 @@ fn release_restores_only_the_hold_field() {
         json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1}}),
     ));
     let held = with(WorkloadKind::DaemonSet, json!({"type": "OnDelete", "rollingUpdate": {"maxUnavailable": "50%"}}));
-    let freed = held.strategy_without_hold(&daemon_set.unwrap());
-    assert_eq!(freed, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "50%"}}));
+    let released = held.strategy_without_hold(&daemon_set.unwrap());
+    assert_eq!(released, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "50%"}}));
     let stateful_set = planned_adoption(&with(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"}))).unwrap();
     let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": i32::MAX, "maxUnavailable": 2}});
-    let freed = with(WorkloadKind::StatefulSet, strategy).strategy_without_hold(&stateful_set);
-    assert_eq!(freed, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2}}));
+    let released = with(WorkloadKind::StatefulSet, strategy).strategy_without_hold(&stateful_set);
+    assert_eq!(released, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2}}));
     // A partition that a user sets while the manifest is awaited is kept.
     let waiting = Adoption { manifest_deadline: Some(Timestamp::MAX), ..stateful_set };
     let mut changed =
@@ -202,8 +203,8 @@ fn a_strategy_changed_by_the_user_is_kept() {
     json!({"managedFields": [{"operation": "Update", "fieldsV1": {"f:spec": {"f:updateStrategy": {"f:type": {}}}}}]}),
     None
 )]
-fn a_manifest_that_sets_the_hold_field_is_detected(#[case] meta: Value, #[case] desired: Option<&str>) {
+fn a_manifest_that_sets_the_hold_field_is_detected(#[case] meta: Value, #[case] want: Option<&str>) {
     let snapshot = WorkloadSnapshot { kind: WorkloadKind::DaemonSet, ..deployment("20m", "20m") };
     let snapshot = WorkloadSnapshot { workload: json!({"metadata": meta}), ..snapshot };
-    assert_eq!(snapshot.hold_field_in_manifest(), desired);
+    assert_eq!(snapshot.hold_field_in_manifest(), want);
 }

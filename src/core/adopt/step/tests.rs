@@ -57,8 +57,8 @@ fn operations(write: &AdoptionWrite) -> Vec<(String, Value)> {
         return Vec::new();
     };
     let all = patch.as_array().unwrap().iter();
-    let all = all.filter(|container| container["path"] != "/metadata/resourceVersion" && container["op"] != "test");
-    all.map(|container| (container["path"].as_str().unwrap().to_owned(), container["value"].clone())).collect()
+    let all = all.filter(|operation| operation["path"] != "/metadata/resourceVersion" && operation["op"] != "test");
+    all.map(|operation| (operation["path"].as_str().unwrap().to_owned(), operation["value"].clone())).collect()
 }
 
 fn written(next: AdoptionStep) -> Vec<(String, Value)> {
@@ -83,8 +83,8 @@ fn a_deployment_is_paused_and_patched_before_its_replica_set() {
     // The controller would prefer an older ReplicaSet with the same template.
     snapshot.replica_sets.push(replica_set("web-0", NEW, 0));
     let AdoptionStep::Write(writes) = next_step(&adoption, &snapshot) else { panic!("nothing to write") };
-    let forgotten = AdoptionWrite::DeleteReplicaSet { name: "web-0".into(), uid: "web-0".into(), version: "5".into() };
-    assert_eq!(writes[0], forgotten);
+    let deletion = AdoptionWrite::DeleteReplicaSet { name: "web-0".into(), uid: "web-0".into(), version: "5".into() };
+    assert_eq!(writes[0], deletion);
     assert_eq!(operations(&writes[1]), [(path, block)]);
     snapshot.replica_sets = vec![replica_set("web-1", NEW, 3)];
     assert_eq!(
@@ -127,9 +127,9 @@ fn quantities_are_compared_by_value() {
     assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Done);
 }
 
-fn set(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
-    let mut container = pod(&[("app", "requests.cpu=30m")]);
-    container.template_hash = Some("old".into());
+fn snapshot_with_strategy(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
+    let mut outdated_pod = pod(&[("app", "requests.cpu=30m")]);
+    outdated_pod.template_hash = Some("old".into());
     let mut snapshot = deployment(OLD);
     snapshot.workload["spec"]["updateStrategy"] = strategy;
     snapshot.workload["status"] = json!({"observedGeneration": 2, "replicas": 1, "updatedReplicas": 1,
@@ -138,7 +138,7 @@ fn set(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
         kind,
         replica_sets: Vec::new(),
         update_revision: Some("old".into()),
-        pods: vec![container],
+        pods: vec![outdated_pod],
         ..snapshot
     }
 }
@@ -155,7 +155,7 @@ fn set(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
     json!({"type": "OnDelete"})
 )]
 fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] original: Value, #[case] held: Value) {
-    let mut snapshot = set(kind, original.clone());
+    let mut snapshot = snapshot_with_strategy(kind, original.clone());
     let adoption = adoption(&snapshot);
     let strategy = "/spec/updateStrategy".to_owned();
     assert_eq!(written(next_step(&adoption, &snapshot))[0], (strategy.clone(), held.clone()));
@@ -179,7 +179,7 @@ fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] 
 
 #[rstest::rstest]
 #[case(deployment(OLD))]
-#[case(set(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"})))]
+#[case(snapshot_with_strategy(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"})))]
 fn an_added_empty_struct_is_a_normal_rollout(#[case] mut snapshot: WorkloadSnapshot) {
     let adoption = adoption(&snapshot);
     snapshot.workload["spec"]["template"] = template(NEW, "web:1");
@@ -199,7 +199,7 @@ fn a_record_without_the_exact_digest_can_be_resumed() {
 #[case(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate", "rollingUpdate": {"partition": HOLD_PARTITION}}))]
 #[case(WorkloadKind::DaemonSet, json!({"type": "OnDelete"}))]
 fn a_terminating_pod_does_not_block_the_release(#[case] kind: WorkloadKind, #[case] held: Value) {
-    let mut snapshot = set(kind, json!({"type": "RollingUpdate"}));
+    let mut snapshot = snapshot_with_strategy(kind, json!({"type": "RollingUpdate"}));
     let adoption = adoption(&snapshot);
     snapshot.workload["spec"] = json!({"replicas": 1, "updateStrategy": held, "template": template(NEW, "web:1")});
     (snapshot.update_revision, snapshot.pods[0].template_hash) = (Some("new".into()), Some("new".into()));

@@ -48,13 +48,13 @@ fn outcome(record: &Record) -> RunOutcome {
 
 #[test]
 fn a_template_with_the_values_is_recorded_once() {
-    let waiting = record(awaiting());
-    assert!(waiting.compacted.persistence.as_ref().unwrap().is_pending());
-    assert_eq!(waiting.persisted_entry(&workload(None, "100m")), None);
+    let pending = record(awaiting());
+    assert!(pending.compacted.persistence.as_ref().unwrap().is_pending());
+    assert_eq!(pending.persisted_entry(&workload(None, "100m")), None);
     // Both the annotation and the values are required.
-    assert_eq!(waiting.persisted_entry(&workload(Some('a'), "100m")), None);
-    assert_eq!(waiting.persisted_entry(&workload(None, "250m")), None);
-    let entry = waiting.persisted_entry(&workload(Some('a'), "0.25")).unwrap();
+    assert_eq!(pending.persisted_entry(&workload(Some('a'), "100m")), None);
+    assert_eq!(pending.persisted_entry(&workload(None, "250m")), None);
+    let entry = pending.persisted_entry(&workload(Some('a'), "0.25")).unwrap();
     assert_eq!(entry, Entry::Persisted { revision: revision('a') });
     let persisted = record([awaiting(), vec![entry]].concat());
     assert_eq!(outcome(&persisted), RunOutcome::Persisted);
@@ -78,10 +78,10 @@ fn a_cleared_run_is_no_longer_pending() {
 #[test]
 fn clearing_for_a_later_run_updates_the_earlier_outcome() {
     let later = vec![Entry::PersistenceCleared, started(2, 'b', Persist::None)];
-    let now = record([awaiting(), later].concat());
-    assert_eq!(now.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
+    let later_record = record([awaiting(), later].concat());
+    assert_eq!(later_record.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
     // Nothing is recorded while a run is active.
-    assert_eq!(now.persisted_entry(&workload(Some('a'), "250m")), None);
+    assert_eq!(later_record.persisted_entry(&workload(Some('a'), "250m")), None);
 }
 
 #[test]
@@ -93,19 +93,20 @@ fn only_persist_pods_overrides_new_pods() {
 
 #[test]
 fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
-    let had = |cpu: &str| containers(&[("app", &format!("requests.cpu={cpu}"))]);
+    let values = |cpu: &str| containers(&[("app", &format!("requests.cpu={cpu}"))]);
     let run = |number: u32, before: &str, ending: RunOutcome| {
         let pod = SelectedPod { uid: PodUid::new("a"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
-        let taken = Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![had(before)], pods: vec![pod] };
-        vec![started(number, 'a', Persist::None), taken, ended(ending)]
+        let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![values(before)], pods: vec![pod] };
+        vec![started(number, 'a', Persist::None), selected, ended(ending)]
     };
     let aborted = |before: &str| run(1, before, RunOutcome::Aborted { by: "ana@laptop".into() });
-    let undone = run(3, "250m", RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
-    let left =
-        |runs: &[Vec<Entry>], cpu: &str| record([&runs.concat()[..], &undone].concat()).unvalidated_run(&had(cpu));
-    assert_eq!(left(&[aborted("100m")], "250m"), Some(1));
-    assert_eq!(left(&[aborted("100m")], "100m"), None);
-    assert_eq!(left(&[aborted("250m")], "250m"), None, "it was there before");
+    let rolled_back = run(3, "250m", RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
+    let unvalidated_run = |runs: &[Vec<Entry>], cpu: &str| {
+        record([&runs.concat()[..], &rolled_back].concat()).unvalidated_run(&values(cpu))
+    };
+    assert_eq!(unvalidated_run(&[aborted("100m")], "250m"), Some(1));
+    assert_eq!(unvalidated_run(&[aborted("100m")], "100m"), None);
+    assert_eq!(unvalidated_run(&[aborted("250m")], "250m"), None, "it was there before");
     let validated = run(2, "250m", RunOutcome::ValidatedWithoutPersistence);
-    assert_eq!(left(&[aborted("100m"), validated], "250m"), None);
+    assert_eq!(unvalidated_run(&[aborted("100m"), validated], "250m"), None);
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::*;
 use crate::core::testing;
 
-fn owned(name: &str, references: &[(&str, &str, &str, bool)]) -> Option<OperatorOwner> {
+fn owner_of(name: &str, references: &[(&str, &str, &str, bool)]) -> Option<OperatorOwner> {
     let reference = |(version, kind, name, controller): &(&str, &str, &str, bool)| json!({"apiVersion": version, "kind": kind, "name": name, "uid": "u", "controller": controller});
     let references = references.iter().map(reference).collect::<Vec<_>>();
     let labels = json!({"serving.knative.dev/service": "hello"});
@@ -38,29 +38,29 @@ fn owned(name: &str, references: &[(&str, &str, &str, bool)]) -> Option<Operator
      in spec.template of UnitedDeployment x"
 )]
 fn the_field_to_change_is_named(#[case] version: &str, #[case] kind: &str, #[case] want: &str) {
-    let owner = owned("shop-kafka-exporter", &[(version, kind, "x", true)]).unwrap();
+    let owner = owner_of("shop-kafka-exporter", &[(version, kind, "x", true)]).unwrap();
     assert_eq!(owner.managed_reason().unwrap(), want);
 }
 
 /// Strimzi does not set `controller: true`. Built-in owners are handled elsewhere.
 #[rstest]
-#[case::known_but_not_in_control(&[("example.com/v1", "Widget", "w", true), ("kafka.strimzi.io/v1", "Kafka", "k", false)], Some("k"))]
-#[case::the_controller_of_two(&[("example.com/v1", "Widget", "w", true), ("example.com/v1", "Gadget", "g", false)], Some("w"))]
+#[case::known_operator_wins(&[("example.com/v1", "Widget", "w", true), ("kafka.strimzi.io/v1", "Kafka", "k", false)], Some("k"))]
+#[case::controller_wins(&[("example.com/v1", "Widget", "w", true), ("example.com/v1", "Gadget", "g", false)], Some("w"))]
 #[case::cronjob(&[("batch/v1", "CronJob", "c", true)], None)]
 #[case::deployment(&[("apps/v1", "Deployment", "d", true)], None)]
-#[case::of_the_core(&[("v1", "ConfigMap", "c", false)], None)]
+#[case::core_group(&[("v1", "ConfigMap", "c", false)], None)]
 #[case::no_owner(&[], None)]
 fn the_owner_is_chosen_from_owner_references(
     #[case] references: &[(&str, &str, &str, bool)],
     #[case] want: Option<&str>,
 ) {
-    assert_eq!(owned("web", references).map(|owner| owner.name).as_deref(), want);
+    assert_eq!(owner_of("web", references).map(|owner| owner.name).as_deref(), want);
 }
 
 #[test]
 fn an_unknown_owner_gets_a_warning() {
     let mut workload = testing::workload("");
-    workload.conflicting_controllers = owned("api", &[("example.com/v1", "Widget", "w", true)])
+    workload.conflicting_controllers = owner_of("api", &[("example.com/v1", "Widget", "w", true)])
         .map(ConflictingController::Owner)
         .into_iter()
         .collect();

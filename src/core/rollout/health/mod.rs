@@ -20,8 +20,8 @@ pub struct Unhealthy {
 /// Non-zero restart counts by container.
 pub type Restarts = BTreeMap<Box<str>, u32>;
 
-/// The pod's current restart counts. A stopped container counts one more, since it will restart regardless of the
-/// resize.
+/// The pod's current restart counts. The count of a stopped container is one higher, since it will restart regardless
+/// of the resize.
 pub fn restarts(view: &PodView) -> Restarts {
     let count = |container: &ContainerView| {
         let is_down =
@@ -54,15 +54,15 @@ const FATAL_WAITING_REASONS: [&str; 4] =
     ["CrashLoopBackOff", "RunContainerError", "CreateContainerError", "CreateContainerConfigError"];
 
 /// Compares a pod with its restart counts before the run. `expected` has the restarts that `resizePolicy` explains.
-/// Exit code 137 alone is no evidence: a container that ignores SIGTERM also exits with it when the kubelet restarts it
-/// for a resize.
+/// Exit code 137 alone does not indicate an OOM kill: a container that ignores SIGTERM also exits with it when the
+/// kubelet restarts it for a resize.
 pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
     for (name, container) in &view.containers {
         let previous = before.get(&**name).copied().unwrap_or(0);
         let allowed = expected.get(&**name).copied().unwrap_or(0);
         let new_restarts = container.restart_count.saturating_sub(previous);
         let unhealthy = |message: String| Some(Unhealthy { container: name.to_string(), message });
-        let ended = match &container.state {
+        let termination = match &container.state {
             // It was already stopped before the resize and has not started since.
             _ if container.restart_count < previous => None,
             ContainerState::Terminated(end) => Some(end),
@@ -73,7 +73,7 @@ pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Opti
                 container.previous_termination.as_ref().filter(|_| new_restarts > 0)
             }
         };
-        if ended.is_some_and(|end| &*end.reason == "OOMKilled") {
+        if termination.is_some_and(|end| &*end.reason == "OOMKilled") {
             return unhealthy("was killed because it ran out of memory (OOMKilled)".to_owned());
         }
         if new_restarts > allowed {
@@ -81,7 +81,7 @@ pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Opti
                 "restarted {}, {} expected{}",
                 times(new_restarts),
                 if allowed == 0 { "none".to_owned() } else { allowed.to_string() },
-                ended.map(termination_suffix).unwrap_or_default()
+                termination.map(termination_suffix).unwrap_or_default()
             ));
         }
         if let ContainerState::Waiting { reason } = &container.state
@@ -130,7 +130,7 @@ mod tests {
     #[case(3, 1, None)]
     #[case(3, 0, Some("restarted once, none expected (last termination: Error, exit code 1)"))]
     #[case(5, 1, Some("restarted 3 times, 1 expected (last termination: Error, exit code 1)"))]
-    fn restarts_beyond_the_expected(#[case] actual: u32, #[case] expected: u32, #[case] want: Option<&str>) {
+    fn unexpected_restarts_are_unhealthy(#[case] actual: u32, #[case] expected: u32, #[case] want: Option<&str>) {
         let view = pod_with(|c| (c.restart_count, c.previous_termination) = (actual, Some(end("Error", 1))));
         let unhealthy = check_pod(&view, &counts(2.min(actual)), &counts(expected));
         assert_eq!(unhealthy.map(|unhealthy| unhealthy.message).as_deref(), want);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn exit_code_137_alone_is_no_evidence() {
+    fn exit_code_137_alone_is_not_an_oom_kill() {
         let view = pod_with(|c| (c.restart_count, c.previous_termination) = (1, Some(end("Error", 137))));
         assert_eq!(check_pod(&view, &Restarts::new(), &counts(1)), None);
     }

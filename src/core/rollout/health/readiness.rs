@@ -6,7 +6,7 @@ use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::observation::Observation;
 
 /// A single loss of readiness is tolerated; this many are flapping.
-const REPEATED: u8 = 2;
+const FLAPPING_THRESHOLD: u8 = 2;
 
 /// Transitions from ready to not ready that this process observed. Not recorded: `resume` starts from zero.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -15,21 +15,22 @@ pub(crate) struct ReadinessLosses {
     pub at_target: u8,
 }
 
-/// A running container whose probe fails. A lost node only changes the pod's condition, and is not the change's fault.
+/// A running container whose readiness probe fails. The pod's Ready condition is not used, because an unreachable node
+/// also clears it.
 pub(crate) fn unready_container(view: &PodView) -> Option<&str> {
     let mut containers = view.containers.iter();
-    let waiting =
+    let unready =
         containers.find(|(_, container)| matches!(container.state, ContainerState::Running { ready: false, .. }));
-    waiting.map(|(name, _)| &**name)
+    unready.map(|(name, _)| &**name)
 }
 
 /// Why the step fails, if a resized pod is flapping.
 pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Option<Cause> {
     let counts = &rollout.counts;
     let (losses, uid) = counts.least_stable.as_ref()?;
-    // A shared outage may reach the canary first, so a weak comparison requires one more loss.
+    // A shared outage may reach the canary first, so without a stable control group one more loss is required.
     let is_control_stable = counts.control_losses == 0 && counts.selectable > 0;
-    if counts.control_losses >= REPEATED || *losses < REPEATED + u8::from(!is_control_stable) {
+    if counts.control_losses >= FLAPPING_THRESHOLD || *losses < FLAPPING_THRESHOLD + u8::from(!is_control_stable) {
         return None;
     }
     let view = observation.pods.get(uid)?;

@@ -1,4 +1,5 @@
-//! The health recheck right before a run makes its values permanent. Hours may have passed at a prompt or before a `resume`.
+//! The health recheck right before a run makes its values permanent. Hours may have passed at a prompt or before a
+//! `resume`.
 
 use super::recovery;
 use crate::core::adopt::AdoptionState;
@@ -40,6 +41,6 @@ impl Rollout {
     /// Whether the pod was OOM-killed before the run raised its limit, and has not restarted since.
     fn crashed_only_at_baseline(&self, pod: &PodView) -> bool {
         let has_failed = self.pods.get(&pod.uid).is_none_or(|pod| matches!(pod.progress, PodProgress::Failed(..)));
-        !has_failed && self.run.pods.get(&pod.uid).is_some_and(|intent| recovery::applies(&self.run, intent, pod))
+        !has_failed && self.run.pods.get(&pod.uid).is_some_and(|recorded| recovery::applies(&self.run, recorded, pod))
     }
 }

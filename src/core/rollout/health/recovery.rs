@@ -9,30 +9,36 @@ use crate::core::model::resize;
 use crate::core::rollout::health::Unhealthy;
 use crate::core::rollout::types::cause::Cause;
 
-/// Status lags behind the runtime: an OOM kill reported this soon after the kubelet accepted the resize may have happened
-/// at the old limit. Shorter than the first crash-loop backoff (10 s), so a continuing loop is still detected.
+/// Status lags behind the runtime: an OOM kill reported this soon after the kubelet accepted the resize may have
+/// happened at the old limit. Shorter than the first crash-loop backoff (10 s), so a continuing loop is still detected.
 pub(crate) const STATUS_LAG: Duration = Duration::from_secs(5);
 
 /// Whether the run is recovering a container of this pod.
-pub(crate) fn applies(run: &Run, intent: &RecordedPod, view: &PodView) -> bool {
-    intent.restarts.keys().any(|name| applies_to(run, intent, view, name))
+pub(crate) fn applies(run: &Run, recorded: &RecordedPod, view: &PodView) -> bool {
+    recorded.restarts.keys().any(|name| applies_to(run, recorded, view, name))
 }
 
-/// The container had terminated before the resize, was last OOM-killed, and gets a higher memory limit than its baseline
-/// or than a superseded run gave it.
-fn applies_to(run: &Run, intent: &RecordedPod, view: &PodView, name: &str) -> bool {
-    let Some(baseline) = intent.baseline.get(name) else { return false };
+/// Whether the container had terminated before the resize, was last OOM-killed, and gets a memory limit above its
+/// baseline or above a superseded run's target.
+fn applies_to(run: &Run, recorded: &RecordedPod, view: &PodView, name: &str) -> bool {
+    let Some(baseline) = recorded.baseline.get(name) else { return false };
     let desired = baseline.overlaid(&run.started.target.get(name).copied().unwrap_or_default());
     let mut earlier = run.superseded_targets.iter().filter_map(|target| target.get(name)).chain([baseline]);
-    intent.restarts.contains_key(name)
+    recorded.restarts.contains_key(name)
         && earlier.any(|from| resize::raises_memory_limit(from, &desired))
         && view.containers.get(name).is_some_and(super::was_last_oom_killed)
 }
 
 /// The cause for an unhealthy pod. The revision is not denied if the new limit may never have been in effect.
-pub(crate) fn cause(run: &Run, intent: &RecordedPod, view: &PodView, unhealthy: Unhealthy, server_minor: u32) -> Cause {
+pub(crate) fn cause(
+    run: &Run,
+    recorded: &RecordedPod,
+    view: &PodView,
+    unhealthy: Unhealthy,
+    server_minor: u32,
+) -> Cause {
     let Unhealthy { container, message } = unhealthy;
-    if applies_to(run, intent, view, &container) && resize::may_keep_pod_memory_limit(view, server_minor) {
+    if applies_to(run, recorded, view, &container) && resize::may_keep_pod_memory_limit(view, server_minor) {
         let message =
             format!("pod {}, container {container} was OOM-killed again; {}", view.name, resize::POD_LIMIT_ADVICE);
         return Cause::Inconclusive { evaluator: "health-check".to_owned(), message };

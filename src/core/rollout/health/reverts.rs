@@ -1,4 +1,5 @@
-//! Detects a controller that reverts the run's resizes, so that the run stops instead of patching one pod after another.
+//! Detects a controller that reverts the run's resizes, so that the run stops instead of patching one pod after
+//! another.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +7,16 @@ use crate::core::rollout::reconciler::Rollout;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::observation::Observation;
 
-/// One revert may be a manual edit, and that pod gets a substitute.
-const TOLERATED: usize = 1;
+/// One revert may be a manual edit, so the step selects another pod instead.
+const TOLERATED_REVERTS: usize = 1;
 
 /// Why the run stops, if its resizes are being reverted.
 pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Option<Cause> {
     let counts = &rollout.counts;
-    // Once every pod is selected, stopping spares none: a reverted minority is only reported in the result.
-    let is_systematic = counts.reverted > TOLERATED && (counts.beyond_step > 0 || counts.reverted > counts.selected);
+    // Once every pod is selected, stopping protects no further pods, so reverts of a minority are only reported in the
+    // result.
+    let is_systematic =
+        counts.reverted > TOLERATED_REVERTS && (counts.beyond_step > 0 || counts.reverted > counts.selected);
     let has_no_substitute = counts.reverted > 0 && counts.eligible() + counts.temporarily_ineligible == 0;
     if !is_systematic && !has_no_substitute {
         return None;

@@ -56,8 +56,8 @@ fn reconcile_once(
     reconcile(rollout, &observation)
 }
 
-fn written(step: &ReconcileOutput) -> Vec<&'static str> {
-    let entries = step.effects.iter().filter_map(|effect| match effect {
+fn written(output: &ReconcileOutput) -> Vec<&'static str> {
+    let entries = output.effects.iter().filter_map(|effect| match effect {
         Effect::Record(entries) => Some(entries),
         Effect::Resize(_)
         | Effect::ReadBudgets
@@ -73,9 +73,9 @@ fn written(step: &ReconcileOutput) -> Vec<&'static str> {
 
 #[test]
 fn without_persist_the_run_ends() {
-    let step = reconcile_once(validated_run(Persist::None), None, None);
+    let output = reconcile_once(validated_run(Persist::None), None, None);
     assert_eq!(
-        (written(&step), step.conclusion),
+        (written(&output), output.conclusion),
         (vec!["ended"], Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)))
     );
 }
@@ -84,10 +84,13 @@ fn without_persist_the_run_ends() {
 fn persistence_is_recorded_first_and_requested_once() {
     let first = reconcile_once(validated_run(Persist::Pods), None, None);
     assert_eq!((written(&first), &first.conclusion), (vec!["persisting"], &None));
-    let [Effect::Record(_), Effect::Persist(order)] = first.effects.as_slice() else { panic!("{:?}", first.effects) };
-    assert_eq!((order.revision.as_str(), order.by.as_str(), order.mode), ("aaaaaaaaaa", "ana@laptop", Persist::Pods));
-    assert_eq!(order.validated, containers(&[("app", "requests.cpu=25m,requests.memory=64Mi")]));
-    assert_eq!(order.owners, BTreeSet::from(["rs-uid".to_owned()]));
+    let [Effect::Record(_), Effect::Persist(request)] = first.effects.as_slice() else { panic!("{:?}", first.effects) };
+    assert_eq!(
+        (request.revision.as_str(), request.by.as_str(), request.mode),
+        ("aaaaaaaaaa", "ana@laptop", Persist::Pods)
+    );
+    assert_eq!(request.validated, containers(&[("app", "requests.cpu=25m,requests.memory=64Mi")]));
+    assert_eq!(request.owners, BTreeSet::from(["rs-uid".to_owned()]));
     let second = reconcile_once(first.rollout, None, None);
     assert_eq!(second.effects, []);
     let last = reconcile_once(second.rollout, Some(PersistOutcome::Pending), None);
@@ -99,22 +102,22 @@ fn persistence_is_recorded_first_and_requested_once() {
 
 #[test]
 fn a_persistence_failure_leaves_the_run_validated() {
-    let ordered = reconcile_once(validated_run(Persist::AdmissionOnNextPodTemplateChange), None, None);
+    let requested = reconcile_once(validated_run(Persist::AdmissionOnNextPodTemplateChange), None, None);
     let failed = PersistOutcome::Failed { message: "no".into(), leftovers: false };
-    let step = reconcile_once(ordered.rollout, Some(failed), None);
-    assert_eq!(written(&step), ["ended", "persistenceCleared"]);
-    let Some(Event::Result(result)) = step.events.last() else { panic!("{:?}", step.events) };
+    let output = reconcile_once(requested.rollout, Some(failed), None);
+    assert_eq!(written(&output), ["ended", "persistenceCleared"]);
+    let Some(Event::Result(result)) = output.events.last() else { panic!("{:?}", output.events) };
     assert_eq!(
         (result.exit_code, &result.conclusion),
         (8, &Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence))
     );
-    assert!(matches!(&step.events[0], Event::Notice { level: Level::Warning, message } if message.ends_with(": no")));
+    assert!(matches!(&output.events[0], Event::Notice { level: Level::Warning, message } if message.ends_with(": no")));
 }
 
 #[test]
 fn an_interrupted_request_is_repeated_on_resume() {
-    let ordered = reconcile_once(validated_run(Persist::Pods), None, None);
-    let stopped = reconcile_once(ordered.rollout, None, Some(Command::Interrupt { signal: 2 }));
+    let requested = reconcile_once(validated_run(Persist::Pods), None, None);
+    let stopped = reconcile_once(requested.rollout, None, Some(Command::Interrupt { signal: 2 }));
     assert_eq!(written(&stopped), ["stopped"]);
     let resumed = reconcile_once(Rollout::new(web(), stopped.rollout.run, 37), None, None);
     assert!(matches!(resumed.effects.as_slice(), [Effect::Persist(_)]), "{:?}", resumed.effects);

@@ -41,13 +41,13 @@ pub(crate) struct PodCounts {
     pub in_flight: usize,
     /// Pods that need a patch.
     pub needs_patch: usize,
-    /// Pods in flight that need another patch. They use no additional slot.
+    /// Pods with a resize in flight that need another patch. They use no additional slot.
     pub resends: usize,
     /// Pods with a patch request in flight.
     pub requests_in_flight: usize,
     /// Pods that are, or are about to be, unavailable because this run restarts them.
     pub unavailable: usize,
-    /// Those of them that are still ready, and so still count as healthy in a PDB.
+    /// The `unavailable` pods that are still ready, and so still count as healthy in a PDB.
     pub about_to_restart: usize,
     /// Pods that restarted after selection and before their resize started.
     pub restarted: usize,
@@ -60,8 +60,9 @@ pub(crate) struct PodCounts {
     /// Patched pods that are not Deferred and not yet resized.
     pub resizing: usize,
     pub deferred: usize,
-    /// The number of awaited pods, followed by the most urgent one (the oldest among equals).
+    /// Pods that the run is waiting for.
     pub awaited: usize,
+    /// The urgency, start of the wait and UID of the most urgent awaited pod. The longest wait breaks a tie.
     pub most_urgent: Option<(u8, ConnectedInstant, PodUid)>,
 }
 
@@ -142,10 +143,10 @@ impl PodCounts {
             Some(PodDisposition::Evicted | PodDisposition::Foreign) => self.excluded += usize::from(exists),
             Some(PodDisposition::Superseded) | None => {}
         }
-        let (is_in_flight, is_due) = (pod.is_in_flight(), matches!(pod.progress, PodProgress::NeedsPatch { .. }));
+        let (is_in_flight, needs_patch) = (pod.is_in_flight(), matches!(pod.progress, PodProgress::NeedsPatch { .. }));
         self.in_flight += usize::from(is_in_flight);
-        self.needs_patch += usize::from(is_due);
-        self.resends += usize::from(is_in_flight && is_due);
+        self.needs_patch += usize::from(needs_patch);
+        self.resends += usize::from(is_in_flight && needs_patch);
         self.unavailable += usize::from(pod.unavailable);
         self.about_to_restart += usize::from(pod.unavailable && pod.observed.ready);
         self.restarted += usize::from(pod.observed.restarted);
@@ -164,9 +165,9 @@ impl PodCounts {
         let is_settled = pod.goal == PodGoal::Current && pod.is_settled();
         if let Some(rank) = pod.state().filter(|_| !is_settled).and_then(|state| urgency(state, &pod.progress)) {
             self.awaited += 1;
-            let urgent =
+            let is_more_urgent =
                 |(top, since, _): &(u8, ConnectedInstant, _)| rank > *top || rank == *top && pod.since < *since;
-            if self.most_urgent.as_ref().is_none_or(urgent) {
+            if self.most_urgent.as_ref().is_none_or(is_more_urgent) {
                 self.most_urgent = Some((rank, pod.since, uid.clone()));
             }
         }

@@ -11,9 +11,9 @@ use crate::core::rollout::health::Restarts;
 use crate::core::rollout::health::reverts::writer;
 
 /// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
-/// resize is pending, a known applied value is enough.
-pub(crate) fn check_not_foreign(run: &Run, intent: &RecordedPod, view: &PodView) -> Result<(), String> {
-    for (name, baseline) in &*intent.baseline {
+/// resize is pending, the applied value may satisfy this instead of the spec.
+pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodView) -> Result<(), String> {
+    for (name, baseline) in &*recorded.baseline {
         let Some(container) = view.containers.get(name.as_str()) else {
             return Err(format!("container {name} is not in the pod"));
         };
@@ -38,63 +38,69 @@ fn is_known(run: &Run, (name, baseline): (&String, &Resources), key: ResourceKey
     let mut targets =
         std::iter::once(&run.started.target).chain(&run.superseded_targets).filter_map(|target| target.get(name));
     current == baseline.get(key)
-        || current.is_some() && targets.any(|block| block.get(key) == current || adds_request(block, key, current))
+        || current.is_some()
+            && targets.any(|resources| resources.get(key) == current || is_defaulted_request(resources, key, current))
 }
 
-/// The API server defaults a missing request to the limit.
-fn adds_request(block: &Resources, key: ResourceKey, current: Option<u64>) -> bool {
+/// Whether `current` is a request that equals its limit. The API server defaults a missing request to the limit.
+fn is_defaulted_request(resources: &Resources, key: ResourceKey, current: Option<u64>) -> bool {
     match key {
-        ResourceKey::RequestsCpu => block.get(ResourceKey::LimitsCpu) == current,
-        ResourceKey::RequestsMemory => block.get(ResourceKey::LimitsMemory) == current,
+        ResourceKey::RequestsCpu => resources.get(ResourceKey::LimitsCpu) == current,
+        ResourceKey::RequestsMemory => resources.get(ResourceKey::LimitsMemory) == current,
         ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => false,
     }
 }
 
 /// The desired resources of the touched containers. A key that this run added cannot be removed in place and is kept.
-pub(crate) fn desired_resources(run: &Run, intent: &RecordedPod, view: &PodView, goal: &PodGoal) -> ContainerResources {
+pub(crate) fn desired_resources(
+    run: &Run,
+    recorded: &RecordedPod,
+    view: &PodView,
+    goal: &PodGoal,
+) -> ContainerResources {
     let container_values = |(name, baseline): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
-        let now = container.map(|c| c.desired).unwrap_or_default();
+        let spec = container.map(|c| c.desired).unwrap_or_default();
         let target = || run.started.target.get(name).copied().unwrap_or_default();
-        let block = match goal {
-            PodGoal::Unchanged => now,
-            PodGoal::Target => now.overlaid(baseline).overlaid(&target()),
-            PodGoal::Baseline => now.overlaid(baseline),
+        let resources = match goal {
+            PodGoal::Unchanged => spec,
+            PodGoal::Target => spec.overlaid(baseline).overlaid(&target()),
+            PodGoal::Baseline => spec.overlaid(baseline),
             // A resize that the kubelet has accepted will complete, even if status does not show all of it yet.
-            PodGoal::Current | PodGoal::RestoreAbandoned(_) if resize::is_accepted(view) => now,
+            PodGoal::Current | PodGoal::RestoreAbandoned(_) if resize::is_accepted(view) => spec,
             PodGoal::Current | PodGoal::RestoreAbandoned(_) => {
                 let mut applied = container.map(resize::applied_resources).unwrap_or_default();
                 for key in ResourceKey::ALL {
                     // An unknown value is the kubelet's rounding of the spec value.
                     if !is_known(run, (name, baseline), key, applied.get(key)) {
-                        applied.set(key, now.get(key));
+                        applied.set(key, spec.get(key));
                     }
                 }
                 applied
             }
         };
-        (name.clone(), block)
+        (name.clone(), resources)
     };
-    intent.baseline.iter().map(container_values).collect()
+    recorded.baseline.iter().map(container_values).collect()
 }
 
 /// The keys to patch so that the spec matches the desired resources.
-pub(crate) fn changes(run: &Run, intent: &RecordedPod, view: &PodView, goal: &PodGoal) -> ContainerResources {
-    let container_changes = |(name, block): (String, Resources)| {
-        let now = view.containers.get(name.as_str())?.desired;
-        Some((name, block.changes_from(&now))).filter(|(_, changes)| !changes.is_empty())
+pub(crate) fn changes(run: &Run, recorded: &RecordedPod, view: &PodView, goal: &PodGoal) -> ContainerResources {
+    let container_changes = |(name, resources): (String, Resources)| {
+        let spec = view.containers.get(name.as_str())?.desired;
+        Some((name, resources.changes_from(&spec))).filter(|(_, changes)| !changes.is_empty())
     };
-    desired_resources(run, intent, view, goal).into_iter().filter_map(container_changes).collect()
+    desired_resources(run, recorded, view, goal).into_iter().filter_map(container_changes).collect()
 }
 
 /// Describes the added keys that a restore cannot remove; empty if there are none.
 pub(crate) fn unremovable_keys(baseline: &Arc<ContainerResources>, view: &PodView) -> Vec<String> {
     let mut out = Vec::new();
-    for (name, block) in &**baseline {
-        let now =
+    for (name, resources) in &**baseline {
+        let spec =
             view.containers.get(name.as_str()).map_or_else(Resources::default, |c| c.desired.without_empty_limits());
-        for key in now.added_to(block) {
-            let value = now.get(key).map(|v| key.exact(v)).unwrap_or_default();
+        for key in spec.added_to(resources) {
+            let value = spec.get(key).map(|v| key.exact(v)).unwrap_or_default();
             out.push(format!("container {name} {key} {value} was added and cannot be removed in place"));
         }
     }
@@ -102,26 +108,26 @@ pub(crate) fn unremovable_keys(baseline: &Arc<ContainerResources>, view: &PodVie
 }
 
 /// Whether resizing between the baseline and the target restarts a container.
-pub(crate) fn causes_restart(run: &Run, intent: &RecordedPod, view: &PodView) -> bool {
-    restarting(run, intent, view).next().is_some()
+pub(crate) fn causes_restart(run: &Run, recorded: &RecordedPod, view: &PodView) -> bool {
+    restarting(run, recorded, view).next().is_some()
 }
 
 /// The restarts that `resizePolicy` explains: one for this run, and one for each superseded run whose resize may still
 /// be applied.
-pub(crate) fn expected_restarts(run: &Run, intent: &RecordedPod, view: &PodView) -> Restarts {
+pub(crate) fn expected_restarts(run: &Run, recorded: &RecordedPod, view: &PodView) -> Restarts {
     let mut expected = Restarts::new();
-    for name in restarting(run, intent, view) {
+    for name in restarting(run, recorded, view) {
         *expected.entry(name.into()).or_default() += 1;
     }
     expected
 }
 
 /// The containers that restart, once per run that restarts them.
-fn restarting<'a>(run: &'a Run, intent: &'a RecordedPod, view: &'a PodView) -> impl Iterator<Item = &'a str> {
+fn restarting<'a>(run: &'a Run, recorded: &'a RecordedPod, view: &'a PodView) -> impl Iterator<Item = &'a str> {
     let changes = std::iter::once(&run.started.target).chain(&run.superseded_targets).flatten();
-    let restarts = move |(name, block): &(&String, &Resources)| {
-        let before = intent.baseline.get(*name).copied().unwrap_or_default();
-        view.containers.get(name.as_str()).is_some_and(|c| c.restarts_for(&block.changes_from(&before)))
+    let restarts = move |(name, resources): &(&String, &Resources)| {
+        let before = recorded.baseline.get(*name).copied().unwrap_or_default();
+        view.containers.get(name.as_str()).is_some_and(|c| c.restarts_for(&resources.changes_from(&before)))
     };
     changes.filter(restarts).map(|(name, _)| name.as_str())
 }

@@ -72,12 +72,13 @@ pub(crate) fn awaited_eviction<'a>(
         let since = evicted(pods).map(|(_, pod)| last_change(pod)).max()?;
         return Some(AwaitedEviction { uid, pending: terminating().count(), since });
     }
-    let left = || evicted(pods).filter(|(_, pod)| pod.is_gone());
-    let (uid, last) = left().max_by_key(|(_, pod)| last_change(pod))?;
+    let deleted = || evicted(pods).filter(|(_, pod)| pod.is_gone());
+    let (uid, last) = deleted().max_by_key(|(_, pod)| last_change(pod))?;
     // Neither a pod from a scale-up nor a pod without the values counts as a replacement.
     let (_, desired) = workload(observation)?;
     let available = ready(pods).filter(|pod| pod.observed.spec == SpecMatches::Target).count();
-    let is_missing = ready(pods).count() < desired.min(run.started.eligible) || available < desired.min(left().count());
+    let is_missing =
+        ready(pods).count() < desired.min(run.started.eligible) || available < desired.min(deleted().count());
     is_missing.then_some(AwaitedEviction { uid, pending: 0, since: last_change(last) })
 }
 
@@ -85,20 +86,20 @@ pub(crate) fn eviction_progress(
     run: &Run,
     pods: &BTreeMap<PodUid, TrackedRunPod>,
     observation: &Observation<'_>,
-    limits: &mut Deadlines,
+    deadlines: &mut Deadlines,
 ) -> EvictionProgress {
-    let Some(waited) = awaited_eviction(run, pods, observation) else { return EvictionProgress::None };
-    if !limits.has_elapsed(waited.since, run.started.policy.deferred_timeout) {
+    let Some(awaited) = awaited_eviction(run, pods, observation) else { return EvictionProgress::None };
+    if !deadlines.has_elapsed(awaited.since, run.started.policy.deferred_timeout) {
         return EvictionProgress::InProgress;
     }
-    let message = match pods[waited.uid].eviction_requested {
-        _ if waited.pending == 0 => "it was evicted, and no replacement with the values is ready",
+    let message = match pods[awaited.uid].eviction_requested {
+        _ if awaited.pending == 0 => "it was evicted, and no replacement with the values is ready",
         Some(_) => "its eviction did not complete",
         None => "its eviction is blocked by --max-unavailable",
     };
-    let pod = run.pods[waited.uid].name.clone();
-    let waited = observation.connected_now.since(waited.since);
-    EvictionProgress::TimedOut(Cause::NotReplaced { pod, message: message.to_owned(), waited })
+    let pod = run.pods[awaited.uid].name.clone();
+    let duration = observation.connected_now.since(awaited.since);
+    EvictionProgress::TimedOut(Cause::NotReplaced { pod, message: message.to_owned(), waited: duration })
 }
 
 /// The pods to evict now.

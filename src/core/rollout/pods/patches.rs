@@ -50,7 +50,7 @@ impl NodeSlots {
 pub(crate) struct PatchBlockers {
     pub by_unavailable: bool,
     pub by_budget: bool,
-    /// Why the PDB will never allow a restart, if so.
+    /// Set if the PDB will never allow a restart: the reason.
     pub permanent: Option<String>,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct PatchBatch {
     pub blockers: PatchBlockers,
 }
 
-/// `concurrency` is the limit on concurrent requests.
+/// Selects the patches to send now. `concurrency` is the limit on concurrent requests.
 pub(crate) fn next_patches(
     run: &Run,
     pods: &BTreeMap<PodUid, TrackedRunPod>,
@@ -190,7 +190,7 @@ fn patch_queue<'a>(
 /// Patch priority: first pods with an outstanding resize, which might still be applied, then the pod that failed the
 /// run.
 fn patch_priority(run: &Run, uid: &PodUid, pod: &TrackedRunPod) -> usize {
-    let name = || run.pods.get(uid).map(|intent| &*intent.name);
+    let name = || run.pods.get(uid).map(|recorded| &*recorded.name);
     let failed =
         || matches!(&run.stage, Stage::RollingBack { cause, .. } if cause.pod().is_some() && cause.pod() == name());
     if pod.observed.resize_outstanding {
@@ -204,11 +204,11 @@ fn patch_priority(run: &Run, uid: &PodUid, pod: &TrackedRunPod) -> usize {
 
 /// Whether these changes restart a container. Reverting a pending resize does not.
 fn restarts(view: &PodView, changes: &ContainerResources) -> bool {
-    changes.iter().filter_map(|(name, block)| Some((view.containers.get(name.as_str())?, block))).any(
-        |(container, block)| {
+    changes.iter().filter_map(|(name, resources)| Some((view.containers.get(name.as_str())?, resources))).any(
+        |(container, resources)| {
             let current =
                 if view.resize_pending.is_some() { resize::applied_resources(container) } else { container.desired };
-            container.restarts_for(&block.changes_from(&current))
+            container.restarts_for(&resources.changes_from(&current))
         },
     )
 }

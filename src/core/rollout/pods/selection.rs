@@ -31,7 +31,8 @@ impl StepSlots {
     pub(crate) fn of(run: &Run, step: usize, counts: &PodCounts) -> Self {
         let eligible = counts.eligible();
         let desired = share(run, step).of(eligible);
-        // If the step covers all pods, stopping would spare none. Pods removed by a scale-down do not count as lost.
+        // If the step covers all pods, stopping protects no further pods. Pods removed by a scale-down do not count as
+        // lost.
         let covers_all = desired == eligible || eligible + counts.reverted < run.started.eligible;
         let too_many_lost = !covers_all && counts.lost > desired;
         Self { desired, missing: desired.saturating_sub(counts.touched()), too_many_lost }
@@ -53,11 +54,11 @@ pub(crate) fn covers_all_pods(run: &Run, counts: &PodCounts) -> bool {
 pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, count: usize) -> Vec<PodUid> {
     let eligible = pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Eligible).map(|(uid, _)| uid);
     let mut order = stable_order(&run.started.workload_uid, eligible);
-    let evicted = run.pods.values().any(|intent| intent.disposition == PodDisposition::Evicted);
+    let has_evicted = run.pods.values().any(|recorded| recorded.disposition == PodDisposition::Evicted);
     order.sort_by_key(|uid| {
         let pod = &pods[uid];
         (
-            evicted && pod.observed.spec != SpecMatches::Target,
+            has_evicted && pod.observed.spec != SpecMatches::Target,
             pod.disposition != Some(PodDisposition::Superseded),
             pod.observed.old_template,
         )
@@ -79,8 +80,8 @@ pub(crate) fn selection_entry(
     let mut pods = Vec::with_capacity(uids.len());
     for view in uids.iter().filter_map(|uid| views.get(uid)) {
         let baseline = Arc::new(baseline(run, view));
-        let baseline_index = *index.entry(baseline).or_insert_with_key(|block| {
-            baselines.push((**block).clone());
+        let baseline_index = *index.entry(baseline).or_insert_with_key(|resources| {
+            baselines.push((**resources).clone());
             baselines.len() - 1
         });
         let restarts = health::restarts(view);
@@ -90,8 +91,8 @@ pub(crate) fn selection_entry(
     (Entry::PodsSelected { step, wanted: desired, baselines, pods }, names)
 }
 
-/// The container's effective resources. A CPU decrease always succeeds unless the whole resize is pending, so a startup
-/// boost that was just reverted is not part of the baseline.
+/// The container's effective resources. A CPU decrease in the spec counts as applied, because it always succeeds unless
+/// the whole resize is pending. This keeps a startup boost that was just reverted out of the baseline.
 fn effective_resources(view: &PodView, container: &ContainerView) -> Resources {
     let mut applied = resize::applied_resources(container);
     for key in [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu] {
@@ -110,7 +111,7 @@ fn baseline(run: &Run, view: &PodView) -> ContainerResources {
         |name: &String| Some((name.clone(), effective_resources(view, view.containers.get(name.as_str())?)));
     let mut baseline = run.started.target.keys().filter_map(container_baseline).collect::<ContainerResources>();
     if let Some(earlier) = run.pods.get(&view.uid) {
-        baseline.extend(earlier.baseline.iter().map(|(name, block)| (name.clone(), *block)));
+        baseline.extend(earlier.baseline.iter().map(|(name, resources)| (name.clone(), *resources)));
     }
     baseline
 }
@@ -136,9 +137,9 @@ mod tests {
     ) {
         let [effective, spec, expected] = [effective, spec, expected].map(|cpu| block(&format!("requests.cpu={cpu}")));
         let mut pod = pod(&[("app", "")]);
-        let reason =
+        let condition =
             ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None };
-        pod.resize_pending = is_pending.then_some(reason);
+        pod.resize_pending = is_pending.then_some(condition);
         let container = pod.containers.get_mut("app").unwrap();
         (container.desired, container.allocated, container.actual) = (spec, Some(effective.requests), Some(effective));
         let container = &pod.containers["app"];

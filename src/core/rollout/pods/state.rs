@@ -30,13 +30,13 @@ pub(crate) struct TrackedRunPod {
     pub deadline: Option<ConnectedInstant>,
     /// When the current attempt started, excluding time spent Deferred.
     pub attempt_started: Option<ConnectedInstant>,
-    /// Until then, a patch whose response was lost may still be applied.
+    /// The time until which a patch whose response was lost may still be applied.
     pub lost_patch_until: Option<ConnectedInstant>,
     /// When its eviction was requested.
     pub eviction_requested: Option<ConnectedInstant>,
     /// This run's resize restarts one of its containers.
     pub restarts: bool,
-    /// That restart makes it unavailable, or is about to.
+    /// A restart caused by the resize makes the pod unavailable, or is about to.
     pub unavailable: bool,
     /// Admission mutated this run's patch, so the unexpected spec is not another client's change.
     pub mutated: bool,
@@ -82,7 +82,7 @@ pub(crate) enum PodGoal {
     Baseline,
     /// The run was aborted: keep the applied values and cancel any pending resize.
     Current,
-    /// The same, because the restore failed for this reason.
+    /// The restore failed for this reason. Otherwise like `Current`.
     RestoreAbandoned(Box<str>),
 }
 
@@ -94,7 +94,7 @@ pub(crate) enum PodProgress {
     Ineligible {
         temporary: bool,
     },
-    /// Needs a patch. Has the number of failed attempts and the end of the backoff.
+    /// Needs a patch. `tries` counts the failed attempts, and `retry_at` is the end of the backoff.
     NeedsPatch {
         tries: u32,
         retry_at: Option<ConnectedInstant>,
@@ -106,10 +106,11 @@ pub(crate) enum PodProgress {
     },
     /// The spec has the values, but the status does not yet.
     Resizing(ResizeState),
-    /// Has the values. Tracks since when it is ready and, until it has been for `--min-ready`, since when that is
-    /// awaited.
+    /// The status shows the goal's values.
     AtTarget {
+        /// `None` while the pod is not ready.
         ready_since: Option<ConnectedInstant>,
+        /// When the wait for readiness began; `None` once the pod has been ready for `--min-ready`.
         awaiting_ready_since: Option<ConnectedInstant>,
     },
     /// Restored to its baseline.
@@ -134,8 +135,10 @@ impl PodProgress {
     /// Whether both are the same state, ignoring messages and counters.
     pub(crate) fn is_same_state(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Resizing(left), Self::Resizing(two)) => std::mem::discriminant(left) == std::mem::discriminant(two),
-            (left, two) => std::mem::discriminant(left) == std::mem::discriminant(two),
+            (Self::Resizing(left), Self::Resizing(right)) => {
+                std::mem::discriminant(left) == std::mem::discriminant(right)
+            }
+            (left, right) => std::mem::discriminant(left) == std::mem::discriminant(right),
         }
     }
 }
@@ -184,22 +187,23 @@ impl TrackedRunPod {
     /// Whether the pod counts toward `--max-in-flight`. A Deferred pod in a rollback does not, because restoring
     /// another pod may free the capacity that it needs.
     pub(crate) const fn is_in_flight(&self) -> bool {
-        let waits_back = matches!(
+        let is_deferred_restore = matches!(
             (&self.progress, &self.goal),
             (PodProgress::Resizing(ResizeState::Deferred(_)), PodGoal::Baseline)
         );
-        let is_turned = matches!(self.progress, PodProgress::NeedsPatch { .. }) && self.observed.resize_outstanding;
-        matches!(self.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_)) && !waits_back || is_turned
+        let needs_resend = matches!(self.progress, PodProgress::NeedsPatch { .. }) && self.observed.resize_outstanding;
+        matches!(self.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_)) && !is_deferred_restore
+            || needs_resend
     }
 
     /// Whether its rollback or abort is complete.
     pub(crate) const fn is_settled(&self) -> bool {
-        let is_over = matches!(
+        let is_final = matches!(
             self.progress,
             PodProgress::Restored | PodProgress::NotRestored(_) | PodProgress::Gone(_) | PodProgress::Foreign(_)
         );
         let is_kept_in_place = matches!((&self.progress, &self.goal), (PodProgress::AtTarget { .. }, PodGoal::Current));
-        (is_over || is_kept_in_place) && self.lost_patch_until.is_none()
+        (is_final || is_kept_in_place) && self.lost_patch_until.is_none()
     }
 
     /// Marks a pod without a pending resize as final after an abort.

@@ -13,7 +13,8 @@ const DOUBLES_AFTER: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PatchThrottle {
     Unthrottled,
-    /// No patch before `resume_at`. The server accepted this many of the throttled burst, not necessarily concurrently.
+    /// No patch before `resume_at`. `accepted` counts the patches of the burst that got no 429; the server may not have
+    /// handled them concurrently.
     Throttled {
         resume_at: ConnectedInstant,
         accepted: usize,
@@ -33,13 +34,13 @@ impl PatchThrottle {
         Self::Throttled { resume_at, accepted: sent.saturating_sub(1) }
     }
 
-    pub(crate) fn concurrency(self, now: ConnectedInstant, limits: &mut Deadlines) -> usize {
+    pub(crate) fn concurrency(self, now: ConnectedInstant, deadlines: &mut Deadlines) -> usize {
         match self {
             Self::Unthrottled => MAX_CONCURRENT_PATCHES,
-            Self::Throttled { resume_at, .. } if !limits.reached(resume_at) => 0,
+            Self::Throttled { resume_at, .. } if !deadlines.reached(resume_at) => 0,
             Self::Throttled { resume_at, accepted } => {
-                let doubled = now.since(resume_at).as_secs() / DOUBLES_AFTER.as_secs();
-                (0..doubled.min(7)).fold((accepted / 2).max(1), |count, _| count * 2).min(MAX_CONCURRENT_PATCHES)
+                let doublings = now.since(resume_at).as_secs() / DOUBLES_AFTER.as_secs();
+                (0..doublings.min(7)).fold((accepted / 2).max(1), |count, _| count * 2).min(MAX_CONCURRENT_PATCHES)
             }
         }
     }
@@ -51,7 +52,7 @@ mod tests {
 
     use super::*;
 
-    /// `refused` of 100 patches get a 429 with `Retry-After: 2`.
+    /// `throttled_count` of 100 patches get a 429 with `Retry-After: 2`.
     #[rstest]
     #[case::not_throttled(0, 0, 100)]
     #[case::during_retry_after(93, 1, 0)]
@@ -59,10 +60,10 @@ mod tests {
     #[case::doubled(86, 12, 14)]
     #[case::at_least_one(100, 2, 1)]
     #[case::recovered(100, 86_400, 100)]
-    fn after_a_burst(#[case] refused: usize, #[case] second: u64, #[case] want: usize) {
+    fn concurrency_after_a_throttled_burst(#[case] throttled_count: usize, #[case] second: u64, #[case] want: usize) {
         let at = |second| ConnectedInstant::after_start(Duration::from_secs(second));
         let throttle =
-            (0..refused).fold(PatchThrottle::Unthrottled, |throttle, _| throttle.throttled(100, at(0), at(2)));
+            (0..throttled_count).fold(PatchThrottle::Unthrottled, |throttle, _| throttle.throttled(100, at(0), at(2)));
         assert_eq!(throttle.concurrency(at(second), &mut Deadlines::at(at(second))), want);
     }
 }

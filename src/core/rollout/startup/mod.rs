@@ -30,7 +30,7 @@ pub(super) struct StartupState {
     /// The last request, and when it was sent.
     last_request: Option<(Action, ConnectedInstant)>,
     response: Option<Response>,
-    /// Until then, a create that got no response may still take effect.
+    /// The time until which a create that got no response may still take effect.
     lost_create_until: Option<ConnectedInstant>,
     phase: PhaseState,
 }
@@ -109,7 +109,7 @@ impl Rollout {
         self.record(out, Entry::Startup { check }, observation.now);
     }
 
-    /// Sends a request. The same one is repeated at most once per poll interval.
+    /// Sends a request. An identical request is repeated at most once per poll interval.
     fn request(&mut self, action: Action, observation: &Observation<'_>, out: &mut PendingOutput) {
         let last = self.startup.last_request.as_ref();
         if self.startup.in_flight
@@ -151,7 +151,8 @@ impl Rollout {
     }
 }
 
-/// A pod that was created with other values, as by a mutating webhook, says nothing about these.
+/// A message if the pod was not created with `values`, for example because of a mutating webhook. Such a pod cannot
+/// test them.
 fn wrong_values(pod: &PodView, values: &ContainerResources) -> Option<String> {
     let actual = pod.desired_of(values.keys());
     (!contains_values(&actual, values)).then(|| {

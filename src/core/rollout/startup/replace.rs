@@ -1,4 +1,5 @@
-//! `--verify-startup=replace`: evicts one pod after the adoption and watches its replacement. Unless that starts, the run is rolled back.
+//! `--verify-startup=replace`: evicts one pod after the adoption and watches its replacement. If the replacement does
+//! not start, the run is rolled back.
 
 use super::{notice, wrong_values};
 use crate::core::eviction::objects::Target;
@@ -34,7 +35,7 @@ fn target(pod: &PodView) -> Target {
 }
 
 impl Rollout {
-    /// The template has the values: ends the run, unless a pod has to be replaced first.
+    /// Ends the run once the template has the values, unless a pod has to be replaced first.
     pub(in crate::core::rollout) fn finish_adoption(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         if self.run.startup != Some(StartupCheck::Pending { mode: StartupMode::Replace }) {
             return self.end(RunOutcome::Persisted, observation.now, out);
@@ -99,8 +100,8 @@ impl Rollout {
         true
     }
 
-    /// The part of a rollback that restores the replacement, after the template. Returns whether anything changed, or `None` when done.
-    /// `is_abort`: the run was aborted, so nothing is resized.
+    /// The part of a rollback that restores the replacement, after the template. Returns whether anything changed, or
+    /// `None` when done. An abort resizes nothing.
     pub(in crate::core::rollout) fn restore_replacement(
         &mut self,
         cause: &Cause,
@@ -122,7 +123,7 @@ impl Rollout {
             return Some(false);
         }
         let Cause::StartupFailed(failure) = cause else { return None };
-        let Some(check) = self.attribute(failure, pod, observation, out) else { return Some(false) };
+        let Some(check) = self.attribute_failure(failure, pod, observation, out) else { return Some(false) };
         if let StartupCheck::Inconclusive { message } = &check {
             let cause = Cause::StartupInconclusive { message: message.clone() };
             self.record(out, Entry::RollbackStarted { cause, is_abort }, observation.now);
@@ -137,7 +138,8 @@ impl Rollout {
         wrong_values(pod, &self.run.started.target).is_none()
     }
 
-    /// Adds pods that were created with the new values to the rollback. Under GitOps, the template keeps creating such pods.
+    /// Extends the rollback to pods that were created with the new values. Under GitOps, the template keeps creating
+    /// such pods.
     pub(in crate::core::rollout) fn resize_back(
         &mut self,
         pods: &[&PodView],
@@ -167,8 +169,8 @@ impl Rollout {
         self.reconcile_pods(uids, observation, out);
     }
 
-    /// Deletes a replacement that is down, if the template is restored. Unlike a resize, this skips the crash loop backoff and works on
-    /// every Kubernetes version. Returns whether the deletion is in progress.
+    /// Deletes a replacement that is down, if the template is restored. Unlike a resize, this skips the crash loop
+    /// backoff and works on every Kubernetes version. Returns whether the deletion is in progress.
     fn recreate(&mut self, pod: &PodView, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         if let Some(Response::Rejected(error)) = self.startup.response.take() {
             out.events.push(warning(format!("cannot delete pod {}: {error}", pod.name)));
@@ -192,8 +194,9 @@ impl Rollout {
         !self.startup.timed_out(self.run.started.policy.resize_timeout, observation, out)
     }
 
-    /// Whether the values caused the failure. The restored replacement is the control.
-    fn attribute(
+    /// Decides whether the values caused the failure, using the restored replacement as the control. `None` until there
+    /// is a verdict.
+    fn attribute_failure(
         &mut self,
         failure: &StartupFailure,
         pod: Option<&PodView>,
@@ -221,9 +224,10 @@ impl Rollout {
             state.progress =
                 PodProgress::NotRestored("still down after the resize; delete it once the template is reverted".into());
         }
-        // An older kubelet may keep the lower memory limit of a crash-looping pod (docs/internals/resize.md), so such a pod is no control.
-        let raises_limit = self.run.pods.get(&pod.uid).is_some_and(|intent| {
-            let change = self.run.started.target.get(&failure.container).zip(intent.baseline.get(&failure.container));
+        // An older kubelet may keep the lower memory limit of a crash-looping pod (docs/internals/resize.md), so its
+        // failure with the old values proves nothing.
+        let raises_limit = self.run.pods.get(&pod.uid).is_some_and(|recorded| {
+            let change = self.run.started.target.get(&failure.container).zip(recorded.baseline.get(&failure.container));
             change.is_some_and(|(new, old)| resize::raises_memory_limit(new, old))
         });
         Some(if raises_limit && failure.is_oom_kill() && resize::may_keep_pod_memory_limit(pod, self.server_minor) {

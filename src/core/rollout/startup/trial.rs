@@ -22,7 +22,8 @@ const DEADLINE_MARGIN: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Rollout {
-    /// Runs the trial pod or, after its `failure`, the control pod.
+    /// Runs the trial pod. If `failure` is set, the trial pod has failed, and a control pod with the old values runs
+    /// instead.
     pub(super) fn run_trial(
         &mut self,
         failure: Option<StartupFailure>,
@@ -53,7 +54,8 @@ impl Rollout {
         true
     }
 
-    /// Each phase first deletes any earlier trial pod, so that the verdict is about a start that this process has watched.
+    /// Each phase first deletes any earlier trial pod, so that the verdict is about a start that this process has
+    /// watched.
     fn poll_trial(
         &mut self,
         is_control: bool,
@@ -122,7 +124,7 @@ impl Rollout {
         with_live_requests(with_earlier(target, &live, &self.earlier_values), &template, observation.pods.values())
     }
 
-    /// The template as it is or, if that has the new values already, the pods' baseline.
+    /// The control pod's overrides: none, or the pods' baseline if the template already has the new values.
     fn control_values(&self, observation: &Observation<'_>) -> ContainerResources {
         let is_adopted = contains_values(&current_template(self, observation), &self.run.started.target);
         self.run.distinct_baselines().into_iter().next().filter(|_| is_adopted).unwrap_or_default()
@@ -159,7 +161,7 @@ impl Rollout {
         false
     }
 
-    /// The time of the check does not count against `adopt --hold-timeout`.
+    /// Restarts `adopt --hold-timeout`, so that the time spent before the hold does not count against it.
     pub(in crate::core::rollout) fn restart_hold_timeout(
         &mut self,
         observation: &Observation<'_>,
@@ -181,7 +183,8 @@ impl Rollout {
         matches!(self.startup.last_request, Some((Action::DeleteTrial, _)))
     }
 
-    /// Best-effort deletion by a process that has been stopping `since` then. Returns whether it may exit.
+    /// Best-effort deletion of the trial pod by a process that began stopping at `since`. Returns whether the process
+    /// may exit.
     pub(in crate::core::rollout) fn delete_trial_on_stop(
         &mut self,
         since: ConnectedInstant,

@@ -42,7 +42,7 @@ pub enum Cause {
         #[serde(with = "duration_text")]
         waited: Duration,
     },
-    /// The patch kept failing or timing out. This is no evidence about the revision.
+    /// The patch kept failing or timing out. This does not count against the revision.
     NotSent {
         pod: Box<str>,
         #[serde(with = "duration_text")]
@@ -160,28 +160,37 @@ impl Cause {
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let long = |d: &Duration| humantime::format_duration(Duration::from_secs(d.as_secs())).to_string();
+        let format_wait = |d: &Duration| humantime::format_duration(Duration::from_secs(d.as_secs())).to_string();
         match self {
             Self::Infeasible { pod, message } => {
                 write!(f, "pod {pod}: Infeasible on its node: {}", shorten_capacity_error(message))
             }
             Self::DeferredTooLong { pod, message, waited } => {
-                write!(f, "pod {pod}: still Deferred after {}: {}", long(waited), shorten_capacity_error(message))
+                write!(
+                    f,
+                    "pod {pod}: still Deferred after {}: {}",
+                    format_wait(waited),
+                    shorten_capacity_error(message)
+                )
             }
-            Self::NotReplaced { pod, message, waited } => write!(f, "pod {pod}: {message} after {}", long(waited)),
+            Self::NotReplaced { pod, message, waited } => {
+                write!(f, "pod {pod}: {message} after {}", format_wait(waited))
+            }
             Self::ResizeFailed { pod, message } => write!(f, "pod {pod}: the resize failed: {}", resize_error(message)),
             Self::Refused { pod, message } => write!(f, "pod {pod}: the API server rejected the resize: {message}"),
             Self::NamespaceLimit { pod, message } => {
                 write!(f, "pod {pod}: rejected by a ResourceQuota or LimitRange: {message}")
             }
             Self::ResizeTimeout { pod, state, waited } => {
-                write!(f, "pod {pod}: not at target after {}, still {state}", long(waited))
+                write!(f, "pod {pod}: not at target after {}, still {state}", format_wait(waited))
             }
             Self::NotSent { pod, waited } => {
-                write!(f, "pod {pod}: the patch could not be applied within {}", long(waited))
+                write!(f, "pod {pod}: the patch could not be applied within {}", format_wait(waited))
             }
             Self::Diverged { pod, message } => write!(f, "pod {pod}: the node applied different values: {message}"),
-            Self::NotReady { pod, waited } => write!(f, "pod {pod}: at target but not ready after {}", long(waited)),
+            Self::NotReady { pod, waited } => {
+                write!(f, "pod {pod}: at target but not ready after {}", format_wait(waited))
+            }
             Self::Unhealthy { pod, container, message } => write!(f, "pod {pod}, container {container}: {message}"),
             Self::Analysis { evaluator, message, seen: observed, .. } => {
                 let times = match observed.len() {

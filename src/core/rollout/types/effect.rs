@@ -57,18 +57,22 @@ pub struct Resize {
 impl Resize {
     /// `template` holds the pod-level resources of the pod template.
     pub fn new(view: &PodView, changes: ContainerResources, template: &Resources) -> Self {
-        let mut places = changes
+        let mut positions = changes
             .keys()
             .filter_map(|name| {
                 let container = view.containers.get(name.as_str())?;
                 Some((container.position, container.role == ContainerRole::Regular, name.clone()))
             })
             .collect::<Vec<_>>();
-        places.sort();
-        let pick = |regular: bool| {
-            places.iter().filter(|(_, is_regular, _)| *is_regular == regular).map(|(_, _, name)| name.clone()).collect()
+        positions.sort();
+        let names = |regular: bool| {
+            positions
+                .iter()
+                .filter(|(_, is_regular, _)| *is_regular == regular)
+                .map(|(_, _, name)| name.clone())
+                .collect()
         };
-        let (regular, sidecars) = (pick(true), pick(false));
+        let (regular, sidecars) = (names(true), names(false));
         let after = |name: &str, container: &ContainerView| {
             let changes = changes.get(name).copied().unwrap_or_default();
             container.desired.overlaid(&changes).with_implied_requests()

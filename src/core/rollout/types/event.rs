@@ -41,7 +41,7 @@ pub enum Event {
         step: usize,
         pods: usize,
     },
-    /// The pause is over. These evaluators run once the settle gate opens.
+    /// The pause is over. These evaluators run once the pods have settled.
     AnalysisStarted {
         step: usize,
         evaluators: Vec<String>,
@@ -171,7 +171,7 @@ pub enum PodState {
     Gone,
     /// Another client changed its resources, so the run leaves it alone.
     Foreign,
-    /// Skipped because it stayed Deferred (`--on-deferred=skip`).
+    /// Left without the new values, for example because it stayed Deferred (`--on-deferred=skip`).
     Skipped,
     /// Restarted or crashed beyond what the resize explains.
     Unhealthy,

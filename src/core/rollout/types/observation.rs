@@ -67,8 +67,8 @@ impl<'a> Observation<'a> {
     }
 
     /// Converts a connected-time instant to wall-clock time.
-    pub fn wall_time(&self, mark: ConnectedInstant) -> Timestamp {
-        mark.to_wall_time(self.connected_now, self.now)
+    pub fn wall_time(&self, instant: ConnectedInstant) -> Timestamp {
+        instant.to_wall_time(self.connected_now, self.now)
     }
 }
 
@@ -100,7 +100,8 @@ pub enum DisruptionBudget {
     Unlimited,
     /// Reading PDBs is forbidden, with the server's message.
     Unreadable { message: String },
-    /// The PDB can never allow a disruption, because the pods' owner has no replica count. Has the PDB's message.
+    /// The PDB can never allow a disruption, because the pods' owner has no replica count. `message` comes from the
+    /// PDB's status.
     NeverAllows { name: String, message: String },
     /// The strictest PDB allows this many more disruptions.
     Limited { name: String, allowed: usize },
@@ -156,7 +157,7 @@ pub struct QueryFailure {
 pub enum ResizePatchResult {
     /// 200. Proves only that the spec was updated.
     Accepted,
-    /// 200, but admission mutated the values, as described.
+    /// 200, but admission mutated the values. `message` describes the change.
     Mutated { message: String },
     /// 403 with cause `NodeCapacity` (Kubernetes >= 1.36): equivalent to the kubelet's Infeasible.
     NodeCapacity { message: String },

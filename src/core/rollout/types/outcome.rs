@@ -88,7 +88,7 @@ pub enum Conclusion {
 impl Conclusion {
     /// Why the run was rolled back, if it was.
     pub const fn cause(&self) -> Option<&Cause> {
-        if let Self::Ended(ending) = self { ending.cause() } else { None }
+        if let Self::Ended(outcome) = self { outcome.cause() } else { None }
     }
 }
 
@@ -107,7 +107,7 @@ pub struct RunResult {
     pub target: ContainerResources,
     pub pods: Vec<PodResult>,
     pub checks: Checks,
-    /// A limit went down, and no container has started with it.
+    /// A limit was lowered, and no container has been started with the lower limit.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub startup_untested: bool,
     /// The template values that differ from the target, per container. New pods get these.
@@ -119,7 +119,7 @@ pub struct RunResult {
     /// This process reverted an adopted pod template.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub template_restored: bool,
-    /// The startup check did not pass and the template still has the values: the manifest must go back to these.
+    /// The startup check did not pass and the template still has the values: the values to revert the manifest to.
     #[serde(skip_serializing_if = "ContainerResources::is_empty")]
     pub revert_manifest_to: ContainerResources,
     /// Values that an earlier run's admission policy persists again after this rollback.
@@ -158,8 +158,8 @@ pub struct PodResult {
     pub baseline: Arc<ContainerResources>,
 }
 
-fn is_empty(block: &Arc<ContainerResources>) -> bool {
-    block.is_empty()
+fn is_empty(resources: &Arc<ContainerResources>) -> bool {
+    resources.is_empty()
 }
 
 impl PodResult {

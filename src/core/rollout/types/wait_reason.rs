@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::core::model::policy::duration_text;
 use crate::core::model::resize_errors::shorten_capacity_error;
 
-/// A run's current wait.
+/// What a run is waiting for, and since when.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WaitingOn {
@@ -161,12 +161,12 @@ impl fmt::Display for WaitReason {
                 )
             }
             Self::Readiness { pods: 1, pod } => write!(f, "pod {pod} to be ready"),
-            Self::Readiness { pods, pod } => write!(f, "{} to be ready, including {pod}", count(*pods)),
+            Self::Readiness { pods, pod } => write!(f, "{} to be ready, including {pod}", pod_count(*pods)),
             Self::Boosted { pods, pod } => {
-                write!(f, "{} with a startup CPU boost, including {pod}", count(*pods))
+                write!(f, "{} with a startup CPU boost, including {pod}", pod_count(*pods))
             }
             Self::StayingReady { pods, min_ready } => {
-                write!(f, "{} to stay ready for {}", count(*pods), humantime::format_duration(*min_ready))
+                write!(f, "{} to stay ready for {}", pod_count(*pods), humantime::format_duration(*min_ready))
             }
             Self::Pause => write!(f, "the pause after the step"),
             Self::Settling { pod } if pod.is_empty() => write!(f, "pods to settle before the analysis"),
@@ -187,7 +187,7 @@ impl fmt::Display for WaitReason {
             Self::Replacement { pod } => write!(f, "pod {pod} to be replaced"),
             Self::EvictedReplacement { pod } => write!(f, "the replacement of pod {pod}"),
             Self::Evicting { pods: 1, pod } => write!(f, "pod {pod} to be evicted"),
-            Self::Evicting { pods, pod } => write!(f, "{} to be evicted, including {pod}", count(*pods)),
+            Self::Evicting { pods, pod } => write!(f, "{} to be evicted, including {pod}", pod_count(*pods)),
             Self::Budget { name } => write!(f, "PodDisruptionBudget {name:?}, which allows no disruption now"),
             Self::NoPods => write!(f, "an eligible pod: the workload currently has none"),
             Self::Persistence => write!(f, "the admission policies that persist the values"),
@@ -199,7 +199,7 @@ impl fmt::Display for WaitReason {
             Self::Lease { workload, holder } => write!(f, "the lease on {workload}, held by {holder}"),
             Self::Resume => write!(f, "the run to be resumed: no process is running it"),
             Self::ApiServer { message } => write!(f, "the API server{}", paren_suffix(message)),
-            Self::Responses { pods } => write!(f, "the response to the patch of {}", count(*pods)),
+            Self::Responses { pods } => write!(f, "the response to the patch of {}", pod_count(*pods)),
         }
     }
 }
@@ -218,7 +218,7 @@ fn state_suffix(state: &str, message: &str) -> String {
     }
 }
 
-fn count(pods: usize) -> String {
+fn pod_count(pods: usize) -> String {
     if pods == 1 { "1 pod".to_owned() } else { format!("{pods} pods") }
 }
 

@@ -1,5 +1,5 @@
-//! Reconciliation of a single pod: derive its progress from the observed status, then apply `transitions`. Independent of
-//! all other pods.
+//! Reconciliation of a single pod: derive its progress from the observed status, then apply `transitions`. Independent
+//! of all other pods.
 
 mod transitions;
 
@@ -39,94 +39,94 @@ pub(crate) fn reconcile_pod(
     view: Option<&PodView>,
     before: Option<&TrackedRunPod>,
 ) -> Option<TrackedRunPod> {
-    let Some(intent) = reconciler
+    let Some(recorded) = reconciler
         .run
         .pods
         .get(uid)
-        .filter(|intent| intent.disposition != PodDisposition::Superseded || reconciler.restores_superseded())
+        .filter(|recorded| recorded.disposition != PodDisposition::Superseded || reconciler.restores_superseded())
     else {
         return view
             .filter(|view| resize::gone_reason(view).is_none())
             .map(|view| reconciler.reconcile_unselected(uid, view, before));
     };
-    let mut pod = reconciler.with_current_goal(intent, before);
+    let mut pod = reconciler.with_current_goal(recorded, before);
     if let Some(view) = view {
-        pod.restarts = causes_restart(reconciler.run, intent, view);
-        pod.observed = reconciler.observe(Some(intent), view);
+        pod.restarts = causes_restart(reconciler.run, recorded, view);
+        pod.observed = reconciler.observe(Some(recorded), view);
         pod.node.clone_from(&view.node);
     }
-    let found = reconciler.observed_progress(intent, view, &pod);
-    if !found.is_same_state(&pod.progress) {
+    let progress = reconciler.observed_progress(recorded, view, &pod);
+    if !progress.is_same_state(&pod.progress) {
         pod.since = reconciler.now;
     }
     // Time spent Deferred does not count toward the resize timeout.
-    let waited = matches!(pod.progress, PodProgress::Resizing(ResizeState::Deferred(_)));
-    let now_deferred = matches!(found, PodProgress::Resizing(ResizeState::Deferred(_)));
-    if waited && !now_deferred {
+    let was_deferred = matches!(pod.progress, PodProgress::Resizing(ResizeState::Deferred(_)));
+    let is_deferred = matches!(progress, PodProgress::Resizing(ResizeState::Deferred(_)));
+    if was_deferred && !is_deferred {
         pod.attempt_started = None;
     }
-    if matches!(found, PodProgress::Resizing(_)) {
+    if matches!(progress, PodProgress::Resizing(_)) {
         pod.attempt_started.get_or_insert(reconciler.now);
     }
     if matches!(pod.progress, PodProgress::Resizing(_))
         && is_resize_unstarted(&pod.progress)
-        && !is_resize_unstarted(&found)
+        && !is_resize_unstarted(&progress)
     {
         pod.accepted = Some(reconciler.now);
     }
     if matches!(
-        (&pod.progress, &found),
+        (&pod.progress, &progress),
         (PodProgress::AtTarget { ready_since: Some(_), .. }, PodProgress::AtTarget { ready_since: None, .. })
     ) && view.and_then(readiness::unready_container).is_some()
     {
         pod.losses.at_target = pod.losses.at_target.saturating_add(1);
     }
-    pod.progress = found;
+    pod.progress = progress;
     if let Some(view) =
-        view.filter(|view| pod.goal == PodGoal::Target && reconciler.predates_resize(intent, view, &pod))
+        view.filter(|view| pod.goal == PodGoal::Target && reconciler.predates_resize(recorded, view, &pod))
     {
-        pod.observed.restarted = health::restarts(view) != intent.restarts;
+        pod.observed.restarted = health::restarts(view) != recorded.restarts;
     }
-    Some(reconciler.evaluate(intent, view, pod))
+    Some(reconciler.evaluate(recorded, view, pod))
 }
 
 impl PodReconciler<'_> {
     /// Whether a restart reported now is attributed to the old values.
-    fn predates_resize(&self, intent: &RecordedPod, view: &PodView, pod: &TrackedRunPod) -> bool {
+    fn predates_resize(&self, recorded: &RecordedPod, view: &PodView, pod: &TrackedRunPod) -> bool {
         let may_lag = matches!(
             pod.progress,
             PodProgress::Resizing(_) | PodProgress::AtTarget { awaiting_ready_since: Some(_), .. }
         ) && pod.accepted.is_some_and(|at| self.now.since(at) < recovery::STATUS_LAG);
-        is_resize_unstarted(&pod.progress) || may_lag && recovery::applies(self.run, intent, view)
+        is_resize_unstarted(&pod.progress) || may_lag && recovery::applies(self.run, recorded, view)
     }
 
     /// Whether pods of a superseded run must be restored now. They keep their values until a step selects them, to
-    /// avoid shrinking only to grow again. The rest are restored after the last step.
+    /// avoid shrinking only to grow again. Those that no step selects are restored after the last step.
     fn restores_superseded(&self) -> bool {
         let steps = self.run.started.policy.steps.shares().len();
         self.run.is_rolling_back() || matches!(self.run.stage, Stage::Stepping { step } if step >= steps)
     }
 
-    fn goal(&self, intent: &RecordedPod, before: Option<&TrackedRunPod>) -> PodGoal {
+    fn goal(&self, recorded: &RecordedPod, before: Option<&TrackedRunPod>) -> PodGoal {
         match (&self.run.stage, before.map(|pod| &pod.goal)) {
             // A pod whose restore was abandoned is not retried.
             (_, Some(goal @ PodGoal::RestoreAbandoned(_)))
-                if self.run.is_rolling_back() || !matches!(intent.disposition, PodDisposition::Selected { .. }) =>
+                if self.run.is_rolling_back() || !matches!(recorded.disposition, PodDisposition::Selected { .. }) =>
             {
                 goal.clone()
             }
             (Stage::RollingBack { is_abort: true, .. }, _) => PodGoal::Current,
             (Stage::RollingBack { .. }, _) => PodGoal::Baseline,
-            _ if matches!(intent.disposition, PodDisposition::Selected { .. }) => PodGoal::Target,
+            _ if matches!(recorded.disposition, PodDisposition::Selected { .. }) => PodGoal::Target,
             _ => PodGoal::Baseline,
         }
     }
 
     /// The pod with its current goal. Progress toward a different goal is discarded.
-    fn with_current_goal(&self, intent: &RecordedPod, before: Option<&TrackedRunPod>) -> TrackedRunPod {
-        let goal = self.goal(intent, before);
+    fn with_current_goal(&self, recorded: &RecordedPod, before: Option<&TrackedRunPod>) -> TrackedRunPod {
+        let goal = self.goal(recorded, before);
         match before {
-            Some(pod) if pod.goal == goal => TrackedRunPod { disposition: Some(intent.disposition), ..pod.clone() },
+            Some(pod) if pod.goal == goal => TrackedRunPod { disposition: Some(recorded.disposition), ..pod.clone() },
             Some(pod) => {
                 // An abort leaves a resized pod as it is, and a foreign pod stays foreign.
                 let is_final = matches!(
@@ -146,11 +146,11 @@ impl PodReconciler<'_> {
                     eviction_requested,
                     mutated,
                     losses,
-                    ..TrackedRunPod::new(Some(intent.disposition), goal, progress, self.now)
+                    ..TrackedRunPod::new(Some(recorded.disposition), goal, progress, self.now)
                 }
             }
             None => TrackedRunPod::new(
-                Some(intent.disposition),
+                Some(recorded.disposition),
                 goal,
                 PodProgress::NeedsPatch { tries: 0, retry_at: None },
                 self.now,
@@ -158,21 +158,21 @@ impl PodReconciler<'_> {
         }
     }
 
-    fn observe(&self, intent: Option<&RecordedPod>, view: &PodView) -> PodFacts {
+    fn observe(&self, recorded: Option<&RecordedPod>, view: &PodView) -> PodFacts {
         let is_unobserved = view.observed_generation.is_some_and(|observed| observed < view.generation);
         let has_resize_condition = view.resize_in_progress.is_some() || view.resize_pending.is_some();
         let resize_outstanding = is_unobserved || has_resize_condition;
-        let spec = |block: &ContainerResources| {
-            let has = |name: &String, block: &Resources| {
+        let spec_has = |values: &ContainerResources| {
+            let has = |name: &String, resources: &Resources| {
                 view.containers
                     .get(name.as_str())
-                    .is_some_and(|container| block.changes_from(&container.desired).is_empty())
+                    .is_some_and(|container| resources.changes_from(&container.desired).is_empty())
             };
-            block.iter().all(|(name, block)| has(name, block))
+            values.iter().all(|(name, resources)| has(name, resources))
         };
-        let spec = if spec(&self.run.started.target) {
+        let spec = if spec_has(&self.run.started.target) {
             SpecMatches::Target
-        } else if intent.is_some_and(|intent| spec(&intent.baseline)) {
+        } else if recorded.is_some_and(|recorded| spec_has(&recorded.baseline)) {
             SpecMatches::Baseline
         } else {
             SpecMatches::Other
@@ -199,8 +199,9 @@ impl PodReconciler<'_> {
     fn reconcile_unselected(&self, uid: &PodUid, view: &PodView, before: Option<&TrackedRunPod>) -> TrackedRunPod {
         let progress = match self.workload {
             ObservedWorkload::Gone(_) => PodProgress::Ineligible { temporary: false },
-            // The superseded run already checked its eligibility and recorded its baseline. Its rollback may also have
-            // recorded a replacement that never started, which no kubelet would resize.
+            // A superseded run already checked the pod's eligibility and recorded its baseline. The phase matters
+            // because that run's rollback may have recorded a replacement that never started, which no kubelet would
+            // resize.
             ObservedWorkload::Present(_) if self.run.pods.contains_key(uid) && view.phase == PodPhase::Running => {
                 PodProgress::Eligible
             }
@@ -217,42 +218,42 @@ impl PodReconciler<'_> {
                     // The restart would otherwise be attributed to this run.
                     Ok(_) if awaits_restart(view) => PodProgress::Ineligible { temporary: true },
                     Ok(_) => PodProgress::Eligible,
-                    Err(refusal) => PodProgress::Ineligible { temporary: is_temporary(&refusal) },
+                    Err(reason) => PodProgress::Ineligible { temporary: is_temporary(&reason) },
                 }
             }
         };
-        let mut limits = Deadlines::at(self.now);
+        let mut deadlines = Deadlines::at(self.now);
         // A pod that was observed starting must stay ready before it becomes eligible.
         let min_ready = self.run.started.policy.min_ready;
         let has_restarted = health::restarts(view).values().any(|count| *count > 0);
-        let required = if has_restarted { min_ready.max(MIN_READY_AFTER_RESTART) } else { min_ready };
-        let intent = self.run.pods.get(uid);
-        let observed = self.observe(intent, view);
+        let required_ready_time = if has_restarted { min_ready.max(MIN_READY_AFTER_RESTART) } else { min_ready };
+        let recorded = self.run.pods.get(uid);
+        let observed = self.observe(recorded, view);
         // Pods of a superseded run are exempt: that run's resize may have restarted them.
-        let is_new = intent.is_none() && observed.spec != SpecMatches::Target;
+        let is_new = recorded.is_none() && observed.spec != SpecMatches::Target;
         let starting = before.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && is_new);
-        let ready =
+        let ready_since =
             starting.filter(|_| progress == PodProgress::Eligible).map(|pod| pod.attempt_started.unwrap_or(self.now));
-        let attempt_started = ready.filter(|ready| !limits.has_elapsed(*ready, required));
+        let attempt_started = ready_since.filter(|since| !deadlines.has_elapsed(*since, required_ready_time));
         let progress = if attempt_started.is_some() { PodProgress::Ineligible { temporary: true } } else { progress };
         let since = before.filter(|pod| pod.progress == progress).map_or(self.now, |pod| pod.since);
-        let disposition = intent.map(|intent| intent.disposition);
-        let restarts = intent.is_some_and(|intent| causes_restart(self.run, intent, view));
+        let disposition = recorded.map(|recorded| recorded.disposition);
+        let restarts = recorded.is_some_and(|recorded| causes_restart(self.run, recorded, view));
         let mut pod = TrackedRunPod::new(disposition, PodGoal::Unchanged, progress, self.now);
         if let Some(before) = before.filter(|_| is_new) {
             let lost = before.observed.ready && !observed.ready;
             pod.losses.before_resize = before.losses.before_resize.saturating_add(lost.into());
         }
-        self.with_availability(TrackedRunPod { since, attempt_started, restarts, observed, ..pod }, limits)
+        self.with_availability(TrackedRunPod { since, attempt_started, restarts, observed, ..pod }, deadlines)
     }
 
     /// The progress implied by the pod's spec and status, ignoring timeouts.
-    fn observed_progress(&self, intent: &RecordedPod, view: Option<&PodView>, pod: &TrackedRunPod) -> PodProgress {
+    fn observed_progress(&self, recorded: &RecordedPod, view: Option<&PodView>, pod: &TrackedRunPod) -> PodProgress {
         let gone = view.map_or(Some("the pod is gone"), resize::gone_reason);
         let Some(view) = view.filter(|_| gone.is_none()) else {
             return PodProgress::Gone(gone.unwrap_or_default());
         };
-        if intent.disposition == PodDisposition::Foreign {
+        if recorded.disposition == PodDisposition::Foreign {
             return if let PodProgress::Foreign(_) = &pod.progress {
                 pod.progress.clone()
             } else {
@@ -268,24 +269,24 @@ impl PodReconciler<'_> {
             return pod.progress.clone();
         }
         if !pod.mutated
-            && let Err(why) = check_not_foreign(self.run, intent, view)
+            && let Err(why) = check_not_foreign(self.run, recorded, view)
         {
             return PodProgress::Foreign(why.into());
         }
-        let want = desired_resources(self.run, intent, view, &pod.goal);
+        let desired = desired_resources(self.run, recorded, view, &pod.goal);
         if let PodGoal::Current | PodGoal::RestoreAbandoned(_) = &pod.goal {
-            return if resize::spec_difference(view, &want).is_some() {
+            return if resize::spec_difference(view, &desired).is_some() {
                 needs_patch(&pod.progress)
             } else if let PodGoal::RestoreAbandoned(why) = &pod.goal {
                 PodProgress::NotRestored(why.clone())
             } else {
-                self.at_target(intent, view, &pod.progress)
+                self.at_target(recorded, view, &pod.progress)
             };
         }
-        let state = resize::classify(view, &want);
+        let state = resize::classify(view, &desired);
         if let ResizeState::Foreign(_) = state {
             let had_values = matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
-                || intent.settled.is_some();
+                || recorded.settled.is_some();
             // During a rollback, revert our own values every time they appear: a lost patch may have been applied late.
             if !had_values || pod.goal != PodGoal::Target {
                 return needs_patch(&pod.progress);
@@ -297,17 +298,17 @@ impl PodReconciler<'_> {
         let generation_lags = state == ResizeState::Pending && matches!(pod.progress, PodProgress::AtTarget { .. });
         // A container that was crash-looping at its baseline cannot be expected to run there.
         let is_restored = pod.goal == PodGoal::Baseline
-            && recovery::applies(self.run, intent, view)
-            && resize::is_configured(view, &want);
-        if state == ResizeState::Applied || is_restored || generation_lags && resize::runs_with(view, &want) {
-            self.at_target(intent, view, &pod.progress)
+            && recovery::applies(self.run, recorded, view)
+            && resize::is_configured(view, &desired);
+        if state == ResizeState::Applied || is_restored || generation_lags && resize::runs_with(view, &desired) {
+            self.at_target(recorded, view, &pod.progress)
         } else {
             PodProgress::Resizing(state)
         }
     }
 
     /// The state of a pod that has its values, carrying over its readiness timers.
-    fn at_target(&self, intent: &RecordedPod, view: &PodView, before: &PodProgress) -> PodProgress {
+    fn at_target(&self, recorded: &RecordedPod, view: &PodView, before: &PodProgress) -> PodProgress {
         // A restored pod keeps its timer, so that it does not count as restarting forever.
         if *before == PodProgress::Restored {
             return PodProgress::Restored;
@@ -316,7 +317,7 @@ impl PodReconciler<'_> {
         let (ready_since, awaiting_ready_since) =
             if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = before {
                 (*ready_since, *awaiting_ready_since)
-            } else if is_recorded_ready(intent, view) {
+            } else if is_recorded_ready(recorded, view) {
                 // After a resume, rely on the record that the pod was ready for long enough.
                 (Some(now), None)
             } else {
@@ -329,15 +330,15 @@ impl PodReconciler<'_> {
         }
     }
 
-    fn with_availability(&self, mut pod: TrackedRunPod, mut limits: Deadlines) -> TrackedRunPod {
-        pod.unavailable = pod.restarts && self.is_unavailable(&pod, &mut limits);
-        pod.deadline = limits.next();
+    fn with_availability(&self, mut pod: TrackedRunPod, mut deadlines: Deadlines) -> TrackedRunPod {
+        pod.unavailable = pod.restarts && self.is_unavailable(&pod, &mut deadlines);
+        pod.deadline = deadlines.next();
         pod
     }
 
-    /// Whether a restart caused by this run or a superseded one makes the pod unavailable, or is about to. An idle pod
-    /// that stays unready beyond the timeout is assumed to have another cause.
-    fn is_unavailable(&self, pod: &TrackedRunPod, limits: &mut Deadlines) -> bool {
+    /// Whether a restart caused by this run or a superseded one makes the pod unavailable, or is about to. A pod with
+    /// no resize in flight that stays unready beyond the timeout is assumed to have another cause.
+    fn is_unavailable(&self, pod: &TrackedRunPod, deadlines: &mut Deadlines) -> bool {
         let policy = &self.run.started.policy;
         match pod.progress {
             PodProgress::PatchSent { .. } | PodProgress::Resizing(_) => true,
@@ -355,7 +356,7 @@ impl PodReconciler<'_> {
                 // The kubelet may still apply the resize of a superseded run.
                 let is_about_to_restart = pod.progress == PodProgress::Eligible && pod.observed.has_unapplied_resources;
                 (!pod.observed.ready || is_about_to_restart)
-                    && !limits.has_elapsed(pod.since, policy.resize_timeout.saturating_add(policy.min_ready))
+                    && !deadlines.has_elapsed(pod.since, policy.resize_timeout.saturating_add(policy.min_ready))
             }
             PodProgress::DoesNotFit { .. } | PodProgress::Gone(_) => false,
         }
@@ -363,9 +364,9 @@ impl PodReconciler<'_> {
 }
 
 /// Whether the pod is only temporarily ineligible, for example while starting.
-const fn is_temporary(refusal: &IneligibleReason) -> bool {
+const fn is_temporary(reason: &IneligibleReason) -> bool {
     matches!(
-        refusal,
+        reason,
         IneligibleReason::NotReady
             | IneligibleReason::NotRunning { .. }
             | IneligibleReason::ContainerNotRunning { .. }
@@ -390,7 +391,7 @@ const fn is_resize_unstarted(progress: &PodProgress) -> bool {
     )
 }
 
-/// The state "needs a patch", keeping the retry count.
+/// `NeedsPatch`, keeping the retry count and backoff if the pod is already in that state.
 fn needs_patch(progress: &PodProgress) -> PodProgress {
     if let PodProgress::NeedsPatch { .. } = progress {
         progress.clone()
@@ -400,8 +401,8 @@ fn needs_patch(progress: &PodProgress) -> PodProgress {
 }
 
 /// Whether the record shows the pod at target and ready, with no spec or readiness change since.
-fn is_recorded_ready(intent: &RecordedPod, view: &PodView) -> bool {
-    intent.settled.is_some_and(|(at, generation)| {
+fn is_recorded_ready(recorded: &RecordedPod, view: &PodView) -> bool {
+    recorded.settled.is_some_and(|(at, generation)| {
         generation == view.generation && view.ready_since.is_some_and(|ready| ready <= at)
     })
 }

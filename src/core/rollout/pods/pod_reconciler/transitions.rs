@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// How long a resize error is tolerated. The kubelet retries on every sync (10 s), and a container that has just
 /// started has no memory usage statistics to check a limit against.
-const FAILED_GRACE: Duration = Duration::from_secs(10);
+const RESIZE_ERROR_GRACE: Duration = Duration::from_secs(10);
 
 enum PodTransition {
     Unchanged,
@@ -37,24 +37,24 @@ impl PodReconciler<'_> {
     /// Applies health checks and timeouts to the pod's progress.
     pub(super) fn evaluate(
         &self,
-        intent: &RecordedPod,
+        recorded: &RecordedPod,
         view: Option<&PodView>,
         mut pod: TrackedRunPod,
     ) -> TrackedRunPod {
-        let mut limits = Deadlines::at(self.now);
-        pod.lost_patch_until = pod.lost_patch_until.filter(|at| !limits.reached(*at));
+        let mut deadlines = Deadlines::at(self.now);
+        pod.lost_patch_until = pod.lost_patch_until.filter(|at| !deadlines.reached(*at));
         if let PodProgress::NeedsPatch { retry_at: Some(at), .. } = pod.progress {
-            limits.reached(at);
+            deadlines.reached(at);
         }
         if let Some(view) = view {
-            let verdict = match &pod.goal {
+            let transition = match &pod.goal {
                 PodGoal::Unchanged => PodTransition::Unchanged,
-                PodGoal::Target => self.evaluate_rollout(intent, view, &mut pod, &mut limits),
-                PodGoal::Baseline => self.evaluate_restore(intent, view, &mut pod, &mut limits),
-                PodGoal::Current => self.evaluate_cancellation(CANCEL_FAILED, &pod, &mut limits),
-                PodGoal::RestoreAbandoned(reason) => self.evaluate_cancellation(reason, &pod, &mut limits),
+                PodGoal::Target => self.evaluate_rollout(recorded, view, &mut pod, &mut deadlines),
+                PodGoal::Baseline => self.evaluate_restore(recorded, view, &mut pod, &mut deadlines),
+                PodGoal::Current => self.evaluate_cancellation(CANCEL_FAILED, &pod, &mut deadlines),
+                PodGoal::RestoreAbandoned(reason) => self.evaluate_cancellation(reason, &pod, &mut deadlines),
             };
-            match verdict {
+            match transition {
                 PodTransition::Unchanged => {}
                 PodTransition::To(progress) if progress.is_same_state(&pod.progress) => pod.progress = progress,
                 PodTransition::To(progress) => (pod.progress, pod.since) = (progress, self.now),
@@ -76,19 +76,19 @@ impl PodReconciler<'_> {
                         node,
                         ..next
                     };
-                    pod.progress = self.observed_progress(intent, Some(view), &pod);
-                    return self.with_availability(pod, limits);
+                    pod.progress = self.observed_progress(recorded, Some(view), &pod);
+                    return self.with_availability(pod, deadlines);
                 }
             }
         }
-        self.with_availability(pod, limits)
+        self.with_availability(pod, deadlines)
     }
 
-    fn evaluate_cancellation(&self, reason: &str, pod: &TrackedRunPod, limits: &mut Deadlines) -> PodTransition {
+    fn evaluate_cancellation(&self, reason: &str, pod: &TrackedRunPod, deadlines: &mut Deadlines) -> PodTransition {
         let timed_out = !matches!(pod.progress, PodProgress::AtTarget { .. })
             && pod
                 .attempt_started
-                .is_some_and(|began| limits.has_elapsed(began, self.run.started.policy.resize_timeout));
+                .is_some_and(|began| deadlines.has_elapsed(began, self.run.started.policy.resize_timeout));
         if timed_out || matches!(pod.progress, PodProgress::Failed(..)) {
             PodTransition::To(PodProgress::NotRestored(reason.into()))
         } else {
@@ -98,24 +98,24 @@ impl PodReconciler<'_> {
 
     fn evaluate_rollout(
         &self,
-        intent: &RecordedPod,
+        recorded: &RecordedPod,
         view: &PodView,
         pod: &mut TrackedRunPod,
-        limits: &mut Deadlines,
+        deadlines: &mut Deadlines,
     ) -> PodTransition {
         let policy = &self.run.started.policy;
         let name = view.name.clone();
         if matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
-            && !self.predates_resize(intent, view, pod)
+            && !self.predates_resize(recorded, view, pod)
             && let Some(unhealthy) =
-                health::check_pod(view, &intent.restarts, &expected_restarts(self.run, intent, view))
+                health::check_pod(view, &recorded.restarts, &expected_restarts(self.run, recorded, view))
         {
-            let cause = recovery::cause(self.run, intent, view, unhealthy, self.server_minor);
+            let cause = recovery::cause(self.run, recorded, view, unhealthy, self.server_minor);
             return PodTransition::failed(PodState::Unhealthy, cause);
         }
         let began = pod.attempt_started.unwrap_or(self.now);
         if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
-            && limits.has_elapsed(began, policy.resize_timeout)
+            && deadlines.has_elapsed(began, policy.resize_timeout)
         {
             return PodTransition::failed(
                 PodState::Chosen,
@@ -123,7 +123,7 @@ impl PodReconciler<'_> {
             );
         }
         if let PodProgress::Resizing(state) = &pod.progress {
-            return self.evaluate_resizing(name, state, (pod.since, began), limits);
+            return self.evaluate_resizing(name, state, (pod.since, began), deadlines);
         }
         // A `NodeCapacity` rejection is equivalent to the kubelet's Infeasible.
         if let PodProgress::Failed(PodState::Infeasible, cause) = &pod.progress {
@@ -132,12 +132,12 @@ impl PodReconciler<'_> {
         if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = &mut pod.progress
             && let Some(since) = *awaiting_ready_since
         {
-            let is_recovering = recovery::applies(self.run, intent, view);
+            let is_recovering = recovery::applies(self.run, recorded, view);
             let min_ready =
                 if is_recovering { policy.min_ready.max(MIN_READY_AFTER_RESTART) } else { policy.min_ready };
-            if ready_since.is_some_and(|ready_since| limits.has_elapsed(ready_since, min_ready)) {
+            if ready_since.is_some_and(|ready_since| deadlines.has_elapsed(ready_since, min_ready)) {
                 *awaiting_ready_since = None;
-            } else if limits.has_elapsed(since, policy.resize_timeout.saturating_add(min_ready)) {
+            } else if deadlines.has_elapsed(since, policy.resize_timeout.saturating_add(min_ready)) {
                 return PodTransition::failed(
                     PodState::Applied,
                     Cause::NotReady { pod: name, waited: self.now.since(since) },
@@ -153,7 +153,7 @@ impl PodReconciler<'_> {
         pod: Box<str>,
         state: &ResizeState,
         (since, began): (ConnectedInstant, ConnectedInstant),
-        limits: &mut Deadlines,
+        deadlines: &mut Deadlines,
     ) -> PodTransition {
         let policy = &self.run.started.policy;
         match state {
@@ -161,19 +161,19 @@ impl PodReconciler<'_> {
                 self.does_not_fit(PodState::Infeasible, Cause::Infeasible { pod, message: message.to_string() })
             }
             ResizeState::Deferred(message) => {
-                if !limits.has_elapsed(since, policy.deferred_timeout) {
+                if !deadlines.has_elapsed(since, policy.deferred_timeout) {
                     return PodTransition::Unchanged;
                 }
                 let (message, waited) = (message.to_string(), self.now.since(since));
                 self.does_not_fit(PodState::Deferred, Cause::DeferredTooLong { pod, message, waited })
             }
-            ResizeState::Failed(message) if limits.has_elapsed(since, FAILED_GRACE) => {
+            ResizeState::Failed(message) if deadlines.has_elapsed(since, RESIZE_ERROR_GRACE) => {
                 PodTransition::failed(PodState::Failed, Cause::ResizeFailed { pod, message: message.to_string() })
             }
-            ResizeState::Unsettled(message) if limits.has_elapsed(since, resize::DIVERGENCE_GRACE) => {
+            ResizeState::Unsettled(message) if deadlines.has_elapsed(since, resize::DIVERGENCE_GRACE) => {
                 PodTransition::failed(PodState::Diverged, Cause::Diverged { pod, message: message.clone() })
             }
-            _ if !limits.has_elapsed(began, policy.resize_timeout) => PodTransition::Unchanged,
+            _ if !deadlines.has_elapsed(began, policy.resize_timeout) => PodTransition::Unchanged,
             ResizeState::Pending
             | ResizeState::InProgress
             | ResizeState::Failed(_)
@@ -207,15 +207,15 @@ impl PodReconciler<'_> {
 
     fn evaluate_restore(
         &self,
-        intent: &RecordedPod,
+        recorded: &RecordedPod,
         view: &PodView,
         pod: &mut TrackedRunPod,
-        limits: &mut Deadlines,
+        deadlines: &mut Deadlines,
     ) -> PodTransition {
         let policy = &self.run.started.policy;
         let began = pod.attempt_started.unwrap_or(self.now);
         if let PodProgress::AtTarget { .. } = pod.progress {
-            let unremovable = unremovable_keys(&intent.baseline, view);
+            let unremovable = unremovable_keys(&recorded.baseline, view);
             return PodTransition::To(if unremovable.is_empty() {
                 PodProgress::Restored
             } else {
@@ -226,18 +226,18 @@ impl PodReconciler<'_> {
             return PodTransition::AbandonRestore(cause.message().into());
         }
         if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
-            && limits.has_elapsed(began, policy.resize_timeout)
+            && deadlines.has_elapsed(began, policy.resize_timeout)
         {
             return PodTransition::AbandonRestore("the patch could not be applied".into());
         }
         if let PodProgress::Resizing(state) = &pod.progress {
             let is_deferred = matches!(state, ResizeState::Deferred(_));
-            let limit = if is_deferred { policy.deferred_timeout } else { policy.resize_timeout };
-            if limits.has_elapsed(if is_deferred { pod.since } else { began }, limit) {
-                let (name, message) = (to_pod_state(state), kubelet_message(state));
+            let timeout = if is_deferred { policy.deferred_timeout } else { policy.resize_timeout };
+            if deadlines.has_elapsed(if is_deferred { pod.since } else { began }, timeout) {
+                let (pod_state, message) = (to_pod_state(state), kubelet_message(state));
                 let colon = if message.is_empty() { "" } else { ": " };
                 return PodTransition::AbandonRestore(
-                    format!("still {name:?} after {}s{colon}{message}", limit.as_secs()).into(),
+                    format!("still {pod_state:?} after {}s{colon}{message}", timeout.as_secs()).into(),
                 );
             }
         }
