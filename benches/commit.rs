@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::repository::files::Files;
 use kapr::repository::live::LiveSource;
-use kapr::repository::{Choice, Renderer, Repository, Tools};
+use kapr::repository::{PlacementOptions, Renderer, Repository, Tools};
 use serde_json::json;
 
 /// Each service has ten files.
@@ -73,7 +73,12 @@ fn measure(root: &Path, names: &BTreeSet<String>, workloads: usize) -> anyhow::R
         let annotations = json!({"argocd.argoproj.io/tracking-id": format!("{name}-prod:apps/Deployment:shop/{name}")});
         let live = LiveSource { workload: json!({"metadata": {"annotations": annotations}}), ..LiveSource::default() };
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".to_owned(), name };
-        let placement = repository.place(&workload, &live, &desired, &Choice { strict: true, ..Choice::default() })?;
+        let placement = repository.place(
+            &workload,
+            &live,
+            &desired,
+            &PlacementOptions { strict: true, ..PlacementOptions::default() },
+        )?;
         anyhow::ensure!(placement.files.keys().any(|file| file.contains("prod")), "{workload} was not edited");
         repository.apply(placement.files);
     }

@@ -24,7 +24,7 @@ use crate::core::exit::Exit;
 
 /// Runs the command line of this process, or answers a shell completion request.
 pub fn main() -> ExitCode {
-    commands::completion::answer_shell(commands::command);
+    commands::completion::complete_if_requested(commands::command);
     // Fails only if the embedding program has already installed a provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let cli = match commands::parse(std::env::args_os()) {

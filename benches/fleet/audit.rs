@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::environment::Environment;
 
 /// A start time for reading the audit log. A time is used because the API server rotates the file every 100 MB.
-pub struct Mark {
+pub struct AuditCursor {
     folder: PathBuf,
     at: Timestamp,
 }
@@ -46,7 +46,7 @@ pub struct ResponseStatus {
     pub code: u16,
 }
 
-impl Mark {
+impl AuditCursor {
     pub fn now(env: &Environment) -> Result<Self> {
         let folder = env.cluster.join("log");
         ensure!(folder.join("audit.jsonl").exists(), "no audit log in {}: cluster up --audit", folder.display());
@@ -74,7 +74,7 @@ impl Mark {
 }
 
 impl AuditEvent {
-    pub fn is_of_kapr(&self) -> bool {
+    pub fn is_from_kapr(&self) -> bool {
         self.user_agent.starts_with("kubectl-kapr")
     }
 

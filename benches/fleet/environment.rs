@@ -50,7 +50,7 @@ impl Environment {
     }
 
     /// Creates `workloads` Deployments of `replicas` pods and waits until they have settled.
-    pub async fn shop(&self, workloads: usize, replicas: usize, heavy: bool) -> Result<Workloads<'_>> {
+    pub async fn create_workloads(&self, workloads: usize, replicas: usize, heavy: bool) -> Result<Workloads<'_>> {
         let namespace = format!("kapr-bench-{}{replicas}", if heavy { "heavy-" } else { "" });
         let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         self.bare.apply(&format!("/api/v1/namespaces/{namespace}"), &object).await?;
@@ -195,6 +195,6 @@ pub fn median(durations: impl IntoIterator<Item = Duration>) -> Duration {
 }
 
 /// `count / total` as a float.
-pub fn per(count: usize, total: usize) -> Result<f64> {
+pub fn ratio(count: usize, total: usize) -> Result<f64> {
     Ok(f64::from(u32::try_from(count)?) / f64::from(u32::try_from(total)?))
 }

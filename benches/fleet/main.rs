@@ -29,7 +29,7 @@ pub fn print_line(line: &str) -> Result<()> {
 async fn measure(env: &Environment, arg: &str, rounds: usize) -> Result<()> {
     let (benchmark, size) = arg.split_once(':').unwrap_or((arg, "1000"));
     let (workloads, replicas) = size.split_once('x').unwrap_or(("1", size));
-    let fleet = env.shop(workloads.parse()?, replicas.parse()?, benchmark == "heavy");
+    let fleet = env.create_workloads(workloads.parse()?, replicas.parse()?, benchmark == "heavy");
     match benchmark {
         "start" => startup::measure(env),
         "wave" => wave::measure(&fleet.await?, rounds).await,

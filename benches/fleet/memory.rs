@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::audit::Mark;
+use crate::audit::AuditCursor;
 use crate::environment::{Workloads, median, run};
 use crate::print_line;
 use crate::requests;
@@ -26,7 +26,7 @@ pub async fn measure(fleet: &Workloads<'_>) -> Result<()> {
     let (cpu, mut gets, mut plans) = (fleet.more_cpu(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         gets.push(run(Command::new("kubectl").args(["get", "pods", "-n", &fleet.namespace]))?);
-        plans.push(used(&mut fleet.change("plan", &cpu)?)?);
+        plans.push(measure_process(&mut fleet.change("plan", &cpu)?)?);
     }
     let (get, plan) = (median(gets), median(plans.iter().map(|plan| plan.wall)));
     let peak = plans.iter().map(|plan| plan.peak).fold(0.0, f64::max);
@@ -39,31 +39,31 @@ pub async fn measure(fleet: &Workloads<'_>) -> Result<()> {
         "  plan {plan:.2?}, {peak:.0} MB; kubectl get pods {get:.2?}: {:.2}",
         plan.div_duration_f64(get)
     ))?;
-    let mark = Mark::now(fleet.env)?;
-    let rollout = used(&mut fleet.change("rollout", &cpu)?)?;
+    let mark = AuditCursor::now(fleet.env)?;
+    let rollout = measure_process(&mut fleet.change("rollout", &cpu)?)?;
     fleet.settle().await?;
     let events = mark.since()?;
     for (name, ProcessUsage { peak, wall, processor }) in
-        [("rollout", rollout), ("status", used(&mut fleet.kapr("status"))?)]
+        [("rollout", rollout), ("status", measure_process(&mut fleet.kapr("status"))?)]
     {
         print_line(&format!("  {name} {wall:.2?}, {peak:.0} MB, {processor:.1?} of processor time"))?;
     }
     for output_flag in ["-o=wide", "-o=json", "-o=yaml"].into_iter().filter(|_| fleet.workloads == 1) {
-        let plan = used(fleet.change("plan", &fleet.more_cpu())?.arg(output_flag))?.peak;
+        let plan = measure_process(fleet.change("plan", &fleet.more_cpu())?.arg(output_flag))?.peak;
         print_line(&format!(
             "  {output_flag}: plan {plan:.0} MB, status {:.0} MB",
-            used(fleet.kapr("status").arg(output_flag))?.peak
+            measure_process(fleet.kapr("status").arg(output_flag))?.peak
         ))?;
     }
     if fleet.workloads == 1 {
-        let ProcessUsage { peak, wall, .. } = used(fleet.kapr("rollback").arg("--yes"))?;
+        let ProcessUsage { peak, wall, .. } = measure_process(fleet.kapr("rollback").arg("--yes"))?;
         print_line(&format!("  rollback {wall:.2?}, {peak:.0} MB"))?;
     }
-    requests::tell(fleet, &events)
+    requests::print_counts(fleet, &events)
 }
 
 /// Runs the command to completion and measures it.
-pub fn used(command: &mut Command) -> Result<ProcessUsage> {
+pub fn measure_process(command: &mut Command) -> Result<ProcessUsage> {
     let started = Instant::now();
     let mut stderr = tempfile::tempfile()?;
     let mut child = command.stdout(Stdio::null()).stderr(stderr.try_clone()?).spawn()?;

@@ -6,20 +6,20 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::audit::{AuditEvent, Mark};
-use crate::environment::{Workloads, per, run};
+use crate::audit::{AuditCursor, AuditEvent};
+use crate::environment::{Workloads, ratio, run};
 use crate::print_line;
 
 /// Prints kapr's requests: patches, per-workload requests and shared ones.
-pub fn tell(fleet: &Workloads<'_>, events: &[AuditEvent]) -> Result<()> {
+pub fn print_counts(fleet: &Workloads<'_>, events: &[AuditEvent]) -> Result<()> {
     let (patches, others): (Vec<_>, Vec<_>) =
-        events.iter().filter(|event| event.is_of_kapr()).partition(|event| event.is_resize());
+        events.iter().filter(|event| event.is_from_kapr()).partition(|event| event.is_resize());
     let (per_workload, shared): (Vec<_>, Vec<_>) =
         others.into_iter().partition(|event| event.object_ref.name.contains("web-") || event.uri.contains("%3Dweb-"));
-    print_line(&format!("  patches for each pod: {:.3}", per(patches.len(), fleet.pods.len())?))?;
+    print_line(&format!("  patches for each pod: {:.3}", ratio(patches.len(), fleet.pods.len())?))?;
     print_line(&format!(
         "  for each workload: {:.1} ({})",
-        per(per_workload.len(), fleet.workloads)?,
+        ratio(per_workload.len(), fleet.workloads)?,
         counts_by_request(&per_workload)
     ))?;
     print_line(&format!("  for all together: {} ({})", shared.len(), counts_by_request(&shared)))
@@ -36,7 +36,7 @@ fn counts_by_request(events: &[&AuditEvent]) -> String {
 
 /// Counts the requests of a rollout of all workloads at once, with a one-minute pause.
 pub async fn pause(fleet: &Workloads<'_>) -> Result<()> {
-    let mark = Mark::now(fleet.env)?;
+    let mark = AuditCursor::now(fleet.env)?;
     run(fleet.change("rollout", &fleet.more_cpu())?.args([
         "--pause",
         "1m",
@@ -45,7 +45,7 @@ pub async fn pause(fleet: &Workloads<'_>) -> Result<()> {
     ]))?;
     fleet.settle().await?;
     print_line(&format!("{} workloads that pause for a minute", fleet.workloads))?;
-    tell(fleet, &mark.since()?)
+    print_counts(fleet, &mark.since()?)
 }
 
 /// Runs as a user whom API Priority and Fairness limits to a few concurrent requests and no queue.
@@ -73,11 +73,11 @@ pub async fn limited(fleet: &Workloads<'_>) -> Result<()> {
         fleet.env.bare.apply(&format!("/apis/{version}/{}s/{NAME}", kind.to_lowercase()), &object).await?;
     }
     run(Command::new("kubectl").args(["wait", "flowschema", NAME, "--for=condition=Dangling=False"]))?;
-    let mark = Mark::now(fleet.env)?;
+    let mark = AuditCursor::now(fleet.env)?;
     let took = run(fleet.change("rollout", &fleet.more_cpu())?.args(["--as", NAME]))?;
     fleet.settle().await?;
     let throttled =
-        mark.since()?.iter().filter(|event| event.is_of_kapr() && event.response_status.code == 429).count();
+        mark.since()?.iter().filter(|event| event.is_from_kapr() && event.response_status.code == 429).count();
     ensure!(throttled > 0, "the server throttled no request");
     print_line(&format!(
         "{} pods under priority and fairness: {took:.1?}, {throttled} requests answered with 429",

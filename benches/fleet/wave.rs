@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::audit::{AuditEvent, Mark, span};
+use crate::audit::{AuditCursor, AuditEvent, span};
 use crate::bare::patch;
-use crate::environment::{Workloads, median, per, run};
-use crate::memory::used;
+use crate::environment::{Workloads, median, ratio, run};
+use crate::memory::measure_process;
 use crate::print_line;
 
 /// The number of pods that each kubectl loop patches. The measured time is extrapolated to all pods.
@@ -26,14 +26,14 @@ struct Wave {
 }
 
 impl Wave {
-    async fn since(mark: &Mark, fleet: &Workloads<'_>) -> Result<Self> {
+    async fn since(mark: &AuditCursor, fleet: &Workloads<'_>) -> Result<Self> {
         fleet.settle().await?;
         let mut events = mark.since()?;
         let patches = events.iter().filter(|event| event.is_resize());
         ensure!(patches.clone().count() == fleet.pods.len(), "expected one patch per pod in the audit log");
         let (patched, applied) =
             (span(patches), span(events.iter().filter(|event| event.is_resize() || event.is_status_update())));
-        events.retain(AuditEvent::is_of_kapr);
+        events.retain(AuditEvent::is_from_kapr);
         Ok(Self { patched, applied, kapr_requests: events })
     }
 }
@@ -47,11 +47,11 @@ pub async fn measure(fleet: &Workloads<'_>, rounds: usize) -> Result<()> {
     print_line(&format!("wave of {count} pods"))?;
     let (mut bare_waves, mut kapr_waves, mut wall_times) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let mark = Mark::now(env)?;
+        let mark = AuditCursor::now(env)?;
         env.bare.wave(&fleet.namespace, &fleet.pods, &fleet.more_cpu()).await?;
         let bare = Wave::since(&mark, fleet).await?;
-        let mark = Mark::now(env)?;
-        let usage = used(&mut fleet.change("rollout", &fleet.more_cpu())?)?;
+        let mark = AuditCursor::now(env)?;
+        let usage = measure_process(&mut fleet.change("rollout", &fleet.more_cpu())?)?;
         let wave = Wave::since(&mark, fleet).await?;
         print_line(&format!(
             "  patched {:.2?} (bare {:.2?}), applied {:.2?} (bare {:.2?}); {:.0} MB, {:.1?} of processor time",
@@ -78,7 +78,7 @@ pub async fn measure(fleet: &Workloads<'_>, rounds: usize) -> Result<()> {
         print_line(&format!("  whole command ({wall:.1?}) against {name} ({time:.1?}): {ratio:.3} (target {target})"))?;
     }
     let events = &kapr_waves.last().context("no round")?.kapr_requests;
-    let (per_pod, writes) = (per(events.len(), count)?, events.iter().filter(|event| event.writes_record()).count());
+    let (per_pod, writes) = (ratio(events.len(), count)?, events.iter().filter(|event| event.writes_record()).count());
     print_line(&format!("  requests per resized pod: {per_pod:.3} (target <= 1.05); writes of the record: {writes}"))
 }
 

@@ -42,7 +42,7 @@ pub const FIELD_MANAGER: &str = "kubectl-kapr";
 pub const WORKLOAD_MANAGER: &str = "kapr";
 
 /// The engine's interface to a cluster. A rejected write is a value; an error means that the state is unknown.
-pub trait Cluster: persist::PolicyClient + adopt::AdoptionApi + startup::StartupPods {
+pub trait Cluster: persist::PolicyClient + adopt::AdoptionApi + startup::StartupApi {
     /// Gets a workload from the server. `None` if it does not exist.
     fn workload(
         &self,

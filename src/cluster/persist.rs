@@ -211,9 +211,12 @@ impl PolicyClient for KubeCluster {
             };
             for (index, document) in manifest.text.split("\n---\n").enumerate() {
                 let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
-                let request =
-                    policy_requests(manifest.form, index > 0).patch(&manifest.name, &params, &Patch::Apply(object));
-                let operation = format!("cannot write {} {}", manifest.form.kind(), manifest.name);
+                let request = policy_requests(manifest.policy_type, index > 0).patch(
+                    &manifest.name,
+                    &params,
+                    &Patch::Apply(object),
+                );
+                let operation = format!("cannot write {} {}", manifest.policy_type.kind(), manifest.name);
                 if let Err(rejection) = split_rejection(&operation, send_json(&self.write, request).await)? {
                     return Ok(Err(rejection));
                 }

@@ -19,12 +19,12 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::startup::preflight::{TrialContext, claim_names};
 use crate::core::startup::trial::{Action, Request, Response, TRIAL, load_balancer_gate, manifest, pod_name};
 
-pub trait StartupPods: Send + Sync {
+pub trait StartupApi: Send + Sync {
     /// Performs one request. Writes are not retried.
     fn startup_request<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Response>;
 }
 
-impl StartupPods for KubeCluster {
+impl StartupApi for KubeCluster {
     fn startup_request<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Response> {
         async move { self.perform(request).await.unwrap_or_else(|error| error_response(&error, Response::Retry)) }
             .boxed()

@@ -107,7 +107,7 @@ impl ControlArgs {
             checked: true,
             ..SourceArgs::default()
         };
-        let loaded = source.read(&session.load_context(), None).await?;
+        let loaded = source.read(&session.source_scope(), None).await?;
         let target = |entry: LoadedRecommendation| ControlTarget {
             workload: entry.recommendation.workload.clone(),
             recommendation: Some(Box::new(entry)),

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
 use super::args::workload::parse;
-use super::offline_load_context;
+use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::status::history::read_workload_record;
 use super::validated_values::{drop_injected_sidecars, validated_values, warn_if_unhealthy};
@@ -75,8 +75,8 @@ pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> C
     let session = if needs_cluster { Some(Session::open(kube, output, "export").await?) } else { None };
     let mut items = match &session {
         Some(session) if args.source.is_empty() => vec![validated(args, session).await?],
-        Some(session) => from_sources(args, &session.load_context(), Some(session)).await?,
-        None => from_sources(args, &offline_load_context(kube)?, None).await?,
+        Some(session) => from_sources(args, &session.source_scope(), Some(session)).await?,
+        None => from_sources(args, &offline_source_scope(kube)?, None).await?,
     };
     if items.len() > 1 && !matches!(args.format, Format::Kustomize | Format::Ssa | Format::Recommendation) {
         let message = format!("this format supports one recommendation, but {} were given", items.len());

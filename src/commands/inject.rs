@@ -9,7 +9,7 @@ use clap::Args;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
 use super::export::diagnostic;
-use super::offline_load_context;
+use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::validated_values::{validated_values, warn_if_unhealthy};
 use crate::core::exit::Exit;
@@ -57,7 +57,7 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
     if args.filename.iter().chain(&args.recommendation).filter(|file| *file == "-").count() > 1 {
         return Err(CommandError::usage("standard input can be read once: pass - for only one file"));
     }
-    let scope = offline_load_context(kube)?;
+    let scope = offline_source_scope(kube)?;
     let source = SourceArgs {
         workload: args.workload.clone(),
         filename: args.recommendation.clone(),

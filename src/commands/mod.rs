@@ -175,7 +175,7 @@ pub async fn run(cli: Cli) -> CommandResult {
         Command::Evict(args) => Box::pin(evict::run(&args, &open("evict").await?)).await,
         Command::Respond(args) => Box::pin(respond::run(&args, &open("respond").await?)).await,
         Command::Persist(args) => persist::run(&args, &open("persist").await?).await,
-        Command::Revision(args) => revision::run(&args, &offline_load_context(&kube)?).await,
+        Command::Revision(args) => revision::run(&args, &offline_source_scope(&kube)?).await,
         Command::Job(args) => job::run(&args, open("job").await?).await,
         Command::Export(args) => export::run(&args, &kube, &output).await,
         Command::Commit(args) => Box::pin(commit::run(&args, &open("commit").await?)).await,
@@ -201,7 +201,7 @@ pub async fn run(cli: Cli) -> CommandResult {
 
 /// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. An unreadable
 /// kubeconfig is an error, because the namespace is part of the revision.
-pub fn offline_load_context(kube: &KubeFlags) -> CommandResult<SourceScope> {
+pub fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScope> {
     use crate::cluster::client::environment::Environment;
     use crate::cluster::client::kubeconfig::{choose, load};
     let options = kube.connect_options();

@@ -158,7 +158,7 @@ async fn policies_with_roles(session: &Session, all_namespaces: bool) -> Command
     }
     let mut out = Vec::new();
     for (workload, mut policies) in groups {
-        policies.sort_by_key(|policy| policy.form);
+        policies.sort_by_key(|policy| policy.policy_type);
         let template = session.cluster.template(&workload).await?;
         out.extend(PolicyWithRole::explain(policies, template.as_ref()));
     }
@@ -246,7 +246,7 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
         session.append_entry(&workload, entry).await?;
     }
     for policy in &removed {
-        print(&format!("{}/{} removed\n", policy.form.kind().to_lowercase(), policy.name))?;
+        print(&format!("{}/{} removed\n", policy.policy_type.kind().to_lowercase(), policy.name))?;
     }
     let template_revision = template.and_then(|template| template.revision);
     if let (Some(revision), false) = (template_revision, removed.is_empty()) {
@@ -292,8 +292,8 @@ async fn prune(args: &PruneArgs, session: &Session) -> CommandResult {
         return Ok(Exit::Done);
     }
     for PolicyWithRole { installed, role } in &inert {
-        session.cluster.remove(installed.form, &installed.name).await?;
-        let kind = installed.form.kind().to_lowercase();
+        session.cluster.remove(installed.policy_type, &installed.name).await?;
+        let kind = installed.policy_type.kind().to_lowercase();
         print(&format!("{kind}/{} removed: it {}\n", installed.name, role.description()))?;
     }
     Ok(Exit::Done)

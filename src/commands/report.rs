@@ -172,8 +172,8 @@ async fn live(session: &Session, reference: &WorkloadRef, record: &Record) -> Li
         };
         let pods = session.cluster.pods(&workload).await?.pods.into_iter();
         let pods = pods.filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
-        let (pod_level, delivery) = (workload.pod_level, workload.managed_by);
-        Ok::<_, ClusterError>(LiveWorkload::Present { template: workload.template, pod_level, delivery, pods })
+        let (pod_level, managed_by) = (workload.pod_level, workload.managed_by);
+        Ok::<_, ClusterError>(LiveWorkload::Present { template: workload.template, pod_level, managed_by, pods })
     };
     read.await.unwrap_or_else(|error| LiveWorkload::Unreadable(error.to_string()))
 }

@@ -102,7 +102,7 @@ impl Session {
     }
 
     /// The default namespace and context for loading recommendations.
-    pub fn load_context(&self) -> SourceScope {
+    pub fn source_scope(&self) -> SourceScope {
         let Connection { namespace, context, .. } = &self.connection;
         SourceScope { namespace: namespace.clone(), is_explicit: self.is_namespace_given, context: context.clone() }
     }
@@ -165,7 +165,7 @@ impl Session {
             let mut journal = self.journal(workload).await?;
             let Some(entry) = entry(&journal.record)? else { return Ok(()) };
             if journal.append(&self.store, vec![entry], self.clock.now(), |_| {}).await? == AppendResult::Done {
-                warn(journal.removed().as_slice());
+                warn(journal.take_redaction_warning().as_slice());
                 return Ok(());
             }
         }

@@ -9,7 +9,7 @@ use crate::core::exit::Exit;
 use crate::core::journal::{Record, Validated};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::persist::with_earlier;
+use crate::core::persist::with_earlier_values;
 use crate::core::status::command;
 use crate::error::{CommandError, CommandResult};
 
@@ -29,7 +29,7 @@ pub fn validated_values<'a>(
         ))
         .hint(command("denied", workload)));
     }
-    let values = with_earlier(&run.started.target, &run.baselines, &record.left_on_pods());
+    let values = with_earlier_values(&run.started.target, &run.baselines, &record.values_left_on_pods());
     let recommendation = Recommendation::new(workload.clone(), values);
     Ok((recommendation.map_err(|error| CommandError::new(Exit::Unexpected, error))?, run))
 }

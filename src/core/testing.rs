@@ -18,7 +18,7 @@ use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
 
 /// Parses `requests.cpu=250m,limits.memory=1Gi`.
-pub fn block(text: &str) -> Resources {
+pub fn parse_resources(text: &str) -> Resources {
     let mut out = Resources::default();
     for part in text.split(',').filter(|part| !part.is_empty()) {
         let (path, value) = part.split_once('=').unwrap();
@@ -32,11 +32,11 @@ pub fn block(text: &str) -> Resources {
 
 /// Containers by name, each in the form of [`block`].
 pub fn containers(list: &[(&str, &str)]) -> ContainerResources {
-    list.iter().map(|(name, text)| ((*name).to_owned(), block(text))).collect()
+    list.iter().map(|(name, text)| ((*name).to_owned(), parse_resources(text))).collect()
 }
 
 /// Arbitrary small requests and limits, each of which may be absent.
-pub fn any_block() -> impl Strategy<Value = Resources> {
+pub fn any_resources() -> impl Strategy<Value = Resources> {
     proptest::array::uniform4(proptest::option::of(0u64..4)).prop_map(|values| {
         let mut out = Resources::default();
         for (key, value) in ResourceKey::ALL.into_iter().zip(values) {
@@ -106,7 +106,7 @@ pub fn workload(template: &str) -> WorkloadView {
 
 /// A running, ready pod `web-0` with these containers and the resulting `QosClass`.
 pub fn pod(list: &[(&str, &str)]) -> PodView {
-    let containers = list.iter().map(|(name, text)| ((*name).into(), container(block(text)))).collect();
+    let containers = list.iter().map(|(name, text)| ((*name).into(), container(parse_resources(text)))).collect();
     let mut pod = PodView {
         name: "web-0".into(),
         uid: PodUid::new("pod-uid-0"),

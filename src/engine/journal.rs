@@ -116,7 +116,7 @@ impl Journal {
     }
 
     /// Takes the pending warning about removed secrets.
-    pub fn removed(&mut self) -> Option<String> {
+    pub fn take_redaction_warning(&mut self) -> Option<String> {
         self.redaction_warning.take()
     }
 

@@ -69,7 +69,7 @@ async fn try_install(policies: &dyn PolicyClient, request: &PersistRequest) -> R
     }
     let is_in_template = manifests
         .iter()
-        .any(|manifest| manifest.form == PolicyType::Template && template.has_blocks(&manifest.blocks.want));
+        .any(|manifest| manifest.policy_type == PolicyType::Template && template.has_blocks(&manifest.blocks.want));
     Ok(if is_in_template { PersistOutcome::InTemplate } else { PersistOutcome::Pending })
 }
 
@@ -90,11 +90,11 @@ async fn verify_active(
     manifest: &PolicyManifest,
 ) -> Result<Result<(), AdmissionRejection>, ClusterError> {
     let want = &manifest.blocks.want;
-    match (manifest.form, manifest.owners.first()) {
+    match (manifest.policy_type, manifest.owners.first()) {
         (PolicyType::Warning, _) | (PolicyType::Pods, None) => Ok(Ok(())),
         (PolicyType::Template, _) => {
             let send_probe = || probe(policies, workload, &manifest.blocks);
-            probe_until(send_probe, |response| persist::shows_want(response, want, &manifest.revision)).await
+            probe_until(send_probe, |response| persist::has_desired_blocks(response, want, &manifest.revision)).await
         }
         (PolicyType::Pods, Some(owner)) => {
             probe_until(|| policies.dry_run_create_pod(workload, owner, None), |response| response.has_blocks(want))
@@ -174,7 +174,7 @@ pub async fn remove_pending_policy(
         )
     };
     let Some(pending) = installed.iter().find(is_pending) else { return Ok(None) };
-    if pending.form == PolicyType::Pods {
+    if pending.policy_type == PolicyType::Pods {
         // The template policy sorts first, so if there is one, it is not pending and can stay.
         policies.remove(PolicyType::Pods, &pending.name).await?;
         return Ok(Some(pending.revision.clone()));
@@ -186,8 +186,8 @@ pub async fn remove_pending_policy(
         return Ok(Some(pending.revision.clone()));
     };
     // Keep enforcing the earlier revision, or the old manifest would revert it.
-    for policy in installed.iter().filter(|policy| policy.form != PolicyType::Template) {
-        policies.remove(policy.form, &policy.name).await?;
+    for policy in installed.iter().filter(|policy| policy.policy_type != PolicyType::Template) {
+        policies.remove(policy.policy_type, &policy.name).await?;
     }
     let written = match policies.put(&earlier).await? {
         Ok(()) => verify_active(policies, workload, &earlier).await?,
@@ -241,15 +241,16 @@ pub async fn remove_policies(
 ) -> Result<Vec<InstalledPolicy>, ClusterError> {
     let installed = policies.installed(Some(workload)).await?;
     for policy in &installed {
-        policies.remove(policy.form, &policy.name).await?;
+        policies.remove(policy.policy_type, &policy.name).await?;
     }
-    let applied = installed.iter().find(|policy| policy.form == PolicyType::Template && policy.bound);
+    let applied = installed.iter().find(|policy| policy.policy_type == PolicyType::Template && policy.bound);
     if let Some(blocks) = applied.and_then(|policy| policy.blocks.as_ref())
         && policies.template(workload).await?.is_some()
     {
         let base = blocks.base();
         let verified =
-            probe_until(|| probe(policies, workload, blocks), |response| persist::shows_base(response, &base)).await?;
+            probe_until(|| probe(policies, workload, blocks), |response| persist::has_base_blocks(response, &base))
+                .await?;
         if let Err(AdmissionRejection(reason)) = verified {
             let operation = format!("cannot verify removal of the admission policy of {workload}");
             return Err(ClusterError::Unknown { operation, reason });

@@ -27,7 +27,7 @@ pub(super) struct PodCache {
     /// The first complete list has arrived.
     pub listed: bool,
     /// The error that permanently ended the watch.
-    pub refused: Option<String>,
+    pub forbidden: Option<String>,
 }
 
 impl PodCache {
@@ -42,7 +42,7 @@ impl PodCache {
             disruptions: 0,
             outage: None,
             listed: false,
-            refused: None,
+            forbidden: None,
         }
     }
 
@@ -76,7 +76,7 @@ impl PodCache {
                 self.outage.get_or_insert((now, message));
             }
             WatchEvent::Connected => self.outage = None,
-            WatchEvent::Forbidden(message) => self.refused = Some(message),
+            WatchEvent::Forbidden(message) => self.forbidden = Some(message),
         }
     }
 

@@ -116,7 +116,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
             while let Some(Some(change)) = changes.next().now_or_never() {
                 cache.apply(change, self.clock.now());
             }
-            if let Some(reason) = cache.refused.take() {
+            if let Some(reason) = cache.forbidden.take() {
                 return Err(ClusterError::Forbidden { operation: "cannot watch pods".to_owned(), reason }.into());
             }
             if Instant::now() >= workload_due || cache.has_new_unowned {

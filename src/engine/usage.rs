@@ -104,8 +104,8 @@ pub async fn read_usage(
         };
         // A multi-tenant proxy accepts one namespace per query.
         let needs_namespace =
-            matches!(error.problem, MetricsErrorKind::Forbidden { .. }) && reader.namespace(&batch).is_none();
-        if error.problem == MetricsErrorKind::Partial {
+            matches!(error.kind, MetricsErrorKind::Forbidden { .. }) && reader.namespace(&batch).is_none();
+        if error.kind == MetricsErrorKind::Partial {
             reader.mark_incomplete(&batch, &error.to_string());
         } else if error.is_too_expensive() || needs_namespace {
             reader.split(&batch, &error.to_string());

@@ -64,7 +64,7 @@ pub struct Writer<'a> {
 impl Writer<'_> {
     /// The edits that set `changes` on a container. Edits at the same offset apply in the order returned.
     pub fn edits(&self, container: &Node, changes: &Resources) -> Result<Vec<Edit>, InputError> {
-        self.reject_anchor(container)?;
+        self.reject_if_aliased(container)?;
         match container.entry("resources") {
             None => Ok(vec![self.insert_resources(container, changes)?]),
             Some(block) => self.edit_resources(block, changes, uses_json_style(container)),
@@ -73,7 +73,7 @@ impl Writer<'_> {
 
     /// Like `edits`, for the block at `path` below a map. Missing keys are created.
     pub fn edits_below(&self, map: &Node, path: &[&str], changes: &Resources) -> Result<Vec<Edit>, InputError> {
-        self.reject_anchor(map)?;
+        self.reject_if_aliased(map)?;
         let Some((first, rest)) = path.split_first() else { return Ok(Vec::new()) };
         let json = uses_json_style(map);
         let is_flow = matches!(map.value, Value::Map { flow: true, .. });
@@ -97,7 +97,7 @@ impl Writer<'_> {
     }
 
     fn edit_resources(&self, block: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, InputError> {
-        self.reject_anchor(&block.value)?;
+        self.reject_if_aliased(&block.value)?;
         if block.value.entries().is_empty() {
             if block.value.text().is_some() || !block.value.items().is_empty() {
                 return Err(InputError::at(block.value.place, format!("{} is not a map", block.name())));
@@ -115,7 +115,7 @@ impl Writer<'_> {
             match block.value.entry(section) {
                 None => additions.push(self.insert_section(&block.value, section, &values, json)),
                 Some(entry) => {
-                    self.reject_anchor(&entry.value)?;
+                    self.reject_if_aliased(&entry.value)?;
                     edits.extend(self.edit_amounts(entry, &values, json)?);
                 }
             }
@@ -125,7 +125,7 @@ impl Writer<'_> {
     }
 
     /// Fails if an alias refers to the node, because the edit would apply there too.
-    pub(super) fn reject_anchor(&self, node: &Node) -> Result<(), InputError> {
+    pub(super) fn reject_if_aliased(&self, node: &Node) -> Result<(), InputError> {
         if node.anchor != 0 && self.document.aliased_anchors.contains(&node.anchor) {
             return Err(InputError::at(
                 node.place,
@@ -154,7 +154,7 @@ impl Writer<'_> {
                 additions.push(self.append(&section.value, &entry));
                 continue;
             };
-            self.reject_anchor(&entry.value)?;
+            self.reject_if_aliased(&entry.value)?;
             match &entry.value.value {
                 Value::Scalar { style: Quotes::Block, .. } | Value::List { .. } | Value::Map { .. } | Value::Alias => {
                     return Err(InputError::at(entry.value.place, format!("{key} is not a single-line scalar")));

@@ -170,7 +170,7 @@ fn edits(
     let pod = template.and_then(|node| node.get("spec"));
     let list = pod.and_then(|node| node.get(container.list));
     for node in [Some(workload.node), spec, template, pod, list].into_iter().flatten() {
-        writer.reject_anchor(node)?;
+        writer.reject_if_aliased(node)?;
     }
     writer.edits(container.node, changed)
 }

@@ -91,7 +91,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     };
     let (writer, mut node) = (Writer { text, document }, &document.root);
     for (at, segment) in path[..required_len].iter().enumerate() {
-        writer.reject_anchor(node)?;
+        writer.reject_if_aliased(node)?;
         node = match segment {
             Segment::Key(key) => node.get(key).ok_or_else(missing)?,
             Segment::Index(index) => node.items().get(*index).ok_or_else(missing)?,
@@ -175,7 +175,7 @@ fn nested_maps(keys: &[&str], value: &str, indent: usize, newline: &str) -> Stri
 }
 
 fn scalar_edit(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result<Edit, InputError> {
-    writer.reject_anchor(map)?;
+    writer.reject_if_aliased(map)?;
     let Some((first, rest)) = keys.split_first().filter(|_| !map.entries().is_empty()) else {
         return Err(InputError::at(map.place, "expected a map"));
     };
@@ -189,7 +189,7 @@ fn scalar_edit(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> R
         };
         return Ok(writer.append(map, &text));
     };
-    writer.reject_anchor(&entry.value)?;
+    writer.reject_if_aliased(&entry.value)?;
     let text = match &entry.value.value {
         _ if entry.value.value == Value::Null || entry.value.is_empty_map() => {
             return Ok(writer.replace_empty(entry, &flow));

@@ -165,9 +165,9 @@ pub async fn discover(
     let queries = PROBE_METRICS.map(|metric| format!("{metric}{{{}}}", selector.matchers()));
     let probe = async |candidate: &PrometheusCandidate| {
         let client = connect(&candidate.source(selector.source), connection, selector.namespace());
-        let client = client.map_err(|error| error.problem.to_string())?;
+        let client = client.map_err(|error| error.kind.to_string())?;
         let response = tokio::time::timeout(PROBE_TIMEOUT, client.query_all(&queries, now)).await;
-        response.map_err(|_| "timed out".to_owned())?.map_err(|error| error.problem.to_string())
+        response.map_err(|_| "timed out".to_owned())?.map_err(|error| error.kind.to_string())
     };
     let responses = join_all(candidates.iter().map(probe)).await;
     choose(&candidates, &responses).map(|candidate| candidate.source(selector.source))
@@ -253,9 +253,9 @@ mod tests {
     }
 
     fn with_series(fingerprint: u64) -> QueryResult {
-        let trace = SeriesSummary::new(Point { at: Timestamp::UNIX_EPOCH, value: 1.0 });
+        let summary = SeriesSummary::new(Point { at: Timestamp::UNIX_EPOCH, value: 1.0 });
         let labels = Labels { pod: "web-0".into(), fingerprint, ..Labels::default() };
-        QueryResult { series: vec![Series { labels, trace }], ..QueryResult::default() }
+        QueryResult { series: vec![Series { labels, summary }], ..QueryResult::default() }
     }
 
     #[rstest]

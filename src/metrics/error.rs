@@ -6,11 +6,11 @@ use crate::core::analysis::secrets::REDACTED;
 
 /// A failed query and its server.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{server}: {problem}")]
+#[error("{server}: {kind}")]
 pub struct MetricsError {
     /// The server's location, without secrets.
     pub server: String,
-    pub problem: MetricsErrorKind,
+    pub kind: MetricsErrorKind,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -87,14 +87,14 @@ pub(super) fn redact(text: &mut String, secrets: &[String]) {
 }
 
 impl MetricsError {
-    pub fn new(server: &str, problem: MetricsErrorKind) -> Self {
-        Self { server: server.to_owned(), problem }
+    pub fn new(server: &str, kind: MetricsErrorKind) -> Self {
+        Self { server: server.to_owned(), kind }
     }
 
     /// Whether a smaller query may succeed: this one hit a sample limit, a size limit or a timeout.
     pub fn is_too_expensive(&self) -> bool {
         const KEYWORDS: [&str; 5] = ["too many", "exceed", "limit", "timed out", "timeout"];
-        match &self.problem {
+        match &self.kind {
             MetricsErrorKind::Timeout(_)
             | MetricsErrorKind::TooLong(_)
             | MetricsErrorKind::TooLarge(_)
@@ -111,7 +111,7 @@ impl MetricsError {
 
     /// Whether the error is permanent, so that a retry will not help.
     pub const fn is_permanent(&self) -> bool {
-        match &self.problem {
+        match &self.kind {
             MetricsErrorKind::NotConfigured
             | MetricsErrorKind::Settings(_)
             | MetricsErrorKind::NotPrometheus(_)

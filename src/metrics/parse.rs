@@ -158,8 +158,8 @@ impl<'de> Visitor<'de> for Results<'_> {
                     let at = scalar_at.ok_or_else(|| A::Error::custom("a scalar without a time"))?;
                     // A string result is treated as NaN.
                     let value = value.parse().unwrap_or(f64::NAN);
-                    let trace = SeriesSummary::of([point(at, value).map_err(A::Error::custom)?]);
-                    all.extend(trace.map(|trace| Series { labels: Labels::default(), trace }));
+                    let summary = SeriesSummary::of([point(at, value).map_err(A::Error::custom)?]);
+                    all.extend(summary.map(|summary| Series { labels: Labels::default(), summary }));
                 }
             }
             if all.len() > MAX_SERIES {
@@ -211,18 +211,18 @@ impl<'de> DeserializeSeed<'de> for ItemSeed<'_> {
 
             fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Item, A::Error> {
                 let mut labels = Labels::default();
-                let mut trace = None;
+                let mut summary = None;
                 while let Some(key) = map.next_key::<String>()? {
                     match key.as_str() {
                         "metric" => map.next_value_seed(LabelSet(&mut labels, self.0))?,
-                        "values" => map.next_value_seed(Points(&mut trace, self.1.as_deref_mut()))?,
-                        "value" => map.next_value_seed(OnePoint(&mut trace, None))?,
+                        "values" => map.next_value_seed(Points(&mut summary, self.1.as_deref_mut()))?,
+                        "value" => map.next_value_seed(OnePoint(&mut summary, None))?,
                         _ => {
                             map.next_value::<IgnoredAny>()?;
                         }
                     }
                 }
-                Ok(Item::Series(trace.map(|trace| Box::new(Series { labels, trace }))))
+                Ok(Item::Series(summary.map(|summary| Box::new(Series { labels, summary }))))
             }
         }
         deserializer.deserialize_any(ItemVisitor(self.0, self.1))
@@ -352,8 +352,8 @@ mod tests {
         );
         assert_eq!(body.status, "success");
         let [series] = body.result.series.as_slice() else { panic!("one series") };
-        assert_eq!((&*series.labels.pod, &*series.labels.id, series.trace.samples), ("web-0", "/a", 2));
-        assert_eq!((series.trace.count(), series.trace.span_ms()), (90, 30_000));
+        assert_eq!((&*series.labels.pod, &*series.labels.id, series.summary.samples), ("web-0", "/a", 2));
+        assert_eq!((series.summary.count(), series.summary.span_ms()), (90, 30_000));
     }
 
     #[test]
@@ -368,7 +368,7 @@ mod tests {
         let body =
             parsed(r#"{"status":"success","data":{"resultType":"scalar","result":[1796006790.781,"1796006790.781"]}}"#);
         let [series] = body.result.series.as_slice() else { panic!("one series") };
-        assert_eq!(series.trace.last.at.as_millisecond(), 1_796_006_790_781);
+        assert_eq!(series.summary.last.at.as_millisecond(), 1_796_006_790_781);
         assert_eq!(series.labels, Labels::default());
     }
 

@@ -157,7 +157,7 @@ impl Metrics for Prometheus {
     fn time(&self) -> BoxFuture<'_, Result<Timestamp, MetricsError>> {
         async move {
             let response = self.query("time()", None).await?;
-            let reported = response.series.first().map(|series| series.trace.last.at);
+            let reported = response.series.first().map(|series| series.summary.last.at);
             reported.ok_or_else(|| {
                 MetricsError::new(&self.name, MetricsErrorKind::Malformed("time() returned no result".to_owned()))
             })

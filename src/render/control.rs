@@ -84,7 +84,7 @@ pub fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
             ("refused", "its run has values that differ from the file; run `rollout -f` to supersede it")
         }
         Incomplete::RollingBack | Incomplete::NotValidated => ("not validated", "its run was rolled back or aborted"),
-        Incomplete::NotKept => ("incomplete", "the requested persistence or startup check did not succeed"),
+        Incomplete::NotPersisted => ("incomplete", "the requested persistence or startup check did not succeed"),
         Incomplete::PodsLackValues(pods) => {
             return ("incomplete", format!("the values are missing on {}; run `rollout` again", plural(pods, "pod")));
         }

@@ -56,7 +56,7 @@ pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
     for PolicyWithRole { installed, role } in &view.policies {
         let age = installed.created_at.map_or_else(String::new, |at| format!(", {} ago", text::age_at(at, view.now)));
         let (name, by) = (text::sanitize(&installed.name), text::sanitize(&installed.by));
-        let (label, revision) = (policy_type_name(installed.form), text::sanitize(&installed.revision));
+        let (label, revision) = (policy_type_name(installed.policy_type), text::sanitize(&installed.revision));
         page.gap();
         page.field("policy", &format!("{name} ({label}), revision {revision}, by {by}{age}"));
         page.field("", role.description());
@@ -118,7 +118,7 @@ pub fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timest
         table.row([
             installed.workload.namespace.clone(),
             installed.workload.to_string(),
-            policy_type_name(installed.form).to_owned(),
+            policy_type_name(installed.policy_type).to_owned(),
             installed.revision.clone(),
             role.name().to_owned(),
             if role.is_inert() { "yes" } else { "no" }.to_owned(),
@@ -140,8 +140,8 @@ fn policy_json(policy: &PolicyWithRole) -> Value {
     let PolicyWithRole { installed, role } = policy;
     json!({
         "name": installed.name,
-        "kind": installed.form.kind(),
-        "for": policy_type_name(installed.form),
+        "kind": installed.policy_type.kind(),
+        "for": policy_type_name(installed.policy_type),
         "workload": installed.workload,
         "uid": installed.uid,
         "revision": installed.revision,

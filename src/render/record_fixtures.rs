@@ -167,7 +167,8 @@ pub fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder, Vec<Po
         bring_to_target(pod, target);
     }
     let last = &mut pods[second - 1];
-    last.containers.get_mut("app").unwrap().actual = Some(testing::block("requests.cpu=20m,limits.memory=64Mi"));
+    last.containers.get_mut("app").unwrap().actual =
+        Some(testing::parse_resources("requests.cpu=20m,limits.memory=64Mi"));
     last.resize_pending = Some(ResizeCondition {
         reason: "Deferred".into(),
         message: DEFERRED_MESSAGE.into(),

@@ -22,7 +22,7 @@ use self::edit::search::{Generators, place};
 use self::error::PlacementError;
 use self::files::{Edits, Files, Snapshot};
 use self::live::LiveSource;
-use self::remembered::{Chart, FILE, Remembered};
+use self::remembered::{Chart, FILE, RepositoryConfig};
 pub use self::render::Renderer;
 pub use self::render::tool::Tools;
 use crate::core::model::resources::ContainerResources;
@@ -38,7 +38,7 @@ pub struct Repository {
 
 /// The user's choice of location. Paths are relative to the root.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Choice {
+pub struct PlacementOptions {
     /// A manifest, a patch, a kustomization or a directory.
     pub file: Option<String>,
     pub values_file: Option<String>,
@@ -50,7 +50,7 @@ pub struct Choice {
     pub strict: bool,
 }
 
-impl Choice {
+impl PlacementOptions {
     fn path(&self) -> Option<&str> {
         self.values_file.as_deref().or(self.file.as_deref())
     }
@@ -74,12 +74,12 @@ impl Repository {
         workload: &WorkloadRef,
         live: &LiveSource,
         desired: &ContainerResources,
-        choice: &Choice,
+        choice: &PlacementOptions,
     ) -> Result<Placement, PlacementError> {
         check_containers(workload, live, desired, choice)?;
         self.catalog.renderer.trim();
         let text = self.snapshot().text(FILE);
-        let remembered = Remembered::read(text.as_deref().unwrap_or_default())
+        let remembered = RepositoryConfig::read(text.as_deref().unwrap_or_default())
             .map_err(|error| PlacementError::uneditable(error, FILE))?;
         let mut entry = Chart {
             namespace: workload.namespace.clone(),
@@ -89,10 +89,10 @@ impl Repository {
             ..Chart::default()
         };
         let known = remembered.chart(&entry).cloned();
-        let search = |choice: &Choice| self.search(workload, live, desired, choice);
+        let search = |choice: &PlacementOptions| self.search(workload, live, desired, choice);
         let search_entry = |chart: &Chart| {
             let (values_file, values_paths) = (Some(chart.values_file.clone()), chart.values_paths.clone());
-            search(&Choice { values_file, values_paths, ..choice.clone() })
+            search(&PlacementOptions { values_file, values_paths, ..choice.clone() })
         };
         let placement = match (&choice.values_file, known.as_ref().filter(|_| choice.file.is_none())) {
             (Some(file), known) => {
@@ -135,13 +135,13 @@ impl Repository {
         workload: &WorkloadRef,
         live: &LiveSource,
         desired: &ContainerResources,
-        choice: &Choice,
+        choice: &PlacementOptions,
     ) -> Result<Placement, PlacementError> {
-        let search = |choice: &Choice| {
+        let search = |choice: &PlacementOptions| {
             let lookup = Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, choice };
             place(lookup, &self.generators, desired)
         };
-        search(&Choice { allow_shared: false, ..choice.clone() })
+        search(&PlacementOptions { allow_shared: false, ..choice.clone() })
             .or_else(|error| if choice.allow_shared { search(choice) } else { Err(error) })
     }
 
@@ -166,7 +166,7 @@ fn check_containers(
     workload: &WorkloadRef,
     live: &LiveSource,
     desired: &ContainerResources,
-    choice: &Choice,
+    choice: &PlacementOptions,
 ) -> Result<(), PlacementError> {
     let names = json::containers(&live.workload).map(|(_, container)| json::string(&container["name"]).to_owned());
     let present = names.chain(desired.keys().cloned()).collect::<BTreeSet<_>>();

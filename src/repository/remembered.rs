@@ -13,7 +13,7 @@ const HEADER: &str = "# The Helm values that `kubectl kapr commit` edits, by wor
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Remembered {
+pub struct RepositoryConfig {
     /// Sorted by namespace, workload and environment.
     #[serde(default)]
     pub charts: Vec<Chart>,
@@ -38,7 +38,7 @@ pub struct Chart {
     pub values_paths: BTreeMap<String, String>,
 }
 
-impl Remembered {
+impl RepositoryConfig {
     pub fn read(text: &str) -> Result<Self, InputError> {
         documents(text).first().map_or_else(|| Ok(Self::default()), Document::read)
     }

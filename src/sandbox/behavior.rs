@@ -53,11 +53,11 @@ pub struct Behaviour {
     pub history: Duration,
     /// Prometheus does not scrape the pod (`unscraped`).
     pub unscraped: bool,
-    /// The kubelet admits a resize and never actuates it (`stubborn`).
+    /// The kubelet admits a resize and never actuates it (`never-actuates`).
     pub never_actuates: bool,
     /// The kubelet reports admission and actuation in one status update, as it does under load (`coalesces`).
     pub coalesces: bool,
-    /// The kubelet ignores spec changes (`deaf`).
+    /// The kubelet ignores spec changes (`ignores-updates`).
     pub ignores_updates: bool,
     /// The containers crash this long after a resize, repeatedly, until their initial resources are restored
     /// (`crash-after-resize`).
@@ -137,9 +137,9 @@ impl Behaviour {
             "metrics-lag" => set(&mut self.metrics_lag),
             "history" => set(&mut self.history),
             "unscraped" => self.unscraped = enabled,
-            "stubborn" => self.never_actuates = enabled,
+            "never-actuates" | "stubborn" => self.never_actuates = enabled,
             "coalesces" => self.coalesces = enabled,
-            "deaf" => self.ignores_updates = enabled,
+            "ignores-updates" | "deaf" => self.ignores_updates = enabled,
             "crash-after-resize" => self.crash_after_resize = time(),
             "oom-after-resize" => self.oom_after_resize = time(),
             "unready-after-resize" => self.unready_after_resize = enabled,

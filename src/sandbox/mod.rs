@@ -132,7 +132,7 @@ impl SandboxConfig {
     /// Whether a resource is served.
     fn serves(&self, kind: &apiserver::registry::Kind) -> bool {
         let has_lifecycle = self.version.minor >= 37 && self.lifecycle != Lifecycle::Absent;
-        kind.is_served(self.version.minor) && (has_lifecycle || !validation::lifecycle::owns(kind))
+        kind.is_served(self.version.minor) && (has_lifecycle || !validation::lifecycle::is_lifecycle_kind(kind))
     }
 }
 
@@ -155,7 +155,7 @@ impl Sandbox {
     pub async fn start(config: SandboxConfig) -> Self {
         let (nodes, minor, patch) = (config.nodes.clone(), config.version.minor, config.version.patch);
         let shared = Shared::start(config);
-        shared.world(|state| {
+        shared.with_state(|state| {
             for name in ["default", "kube-system"] {
                 apiserver::handlers::writes::create_namespace(state, name);
             }
@@ -261,7 +261,7 @@ impl Sandbox {
 
     /// A snapshot of all stored objects, bypassing the API.
     pub fn view(&self) -> ClusterSnapshot {
-        self.shared.world(|state| {
+        self.shared.with_state(|state| {
             let mut objects = Vec::new();
             for kind in apiserver::registry::KINDS {
                 objects.extend(state.store.list(kind.id, None).map(|(_, object)| (kind.plural, object.clone())));
@@ -294,7 +294,7 @@ impl Sandbox {
 
     /// Overrides the behavior of a namespace's pods whose names start with `name_prefix`.
     pub fn behave(&self, namespace: &str, name_prefix: &str, change: impl Fn(&mut Behaviour) + Send + Sync + 'static) {
-        self.shared.world(|state| {
+        self.shared.with_state(|state| {
             state.rules.add(namespace, name_prefix, Arc::new(change));
             prometheus::cadvisor::record_all(state);
         });
@@ -302,7 +302,7 @@ impl Sandbox {
 
     /// Removes all [`Sandbox::behave`] overrides.
     pub fn behave_normally(&self) {
-        self.shared.world(|state| {
+        self.shared.with_state(|state| {
             state.rules.clear();
             prometheus::cadvisor::record_all(state);
         });
@@ -311,17 +311,17 @@ impl Sandbox {
     /// Configures the sandbox's Prometheus, which is served under `/prometheus` and through the proxy of any Service
     /// labeled `app.kubernetes.io/name=prometheus`.
     pub fn prometheus(&self, change: impl FnOnce(&mut PrometheusConfig)) {
-        self.shared.world(|state| change(&mut state.prometheus));
+        self.shared.with_state(|state| change(&mut state.prometheus));
     }
 
     /// Calls `hook` for each object change, in order and before controllers react. The hook must not call the sandbox.
     pub fn observe(&self, hook: Option<Observer>) {
-        self.shared.world(|state| state.observer = hook);
+        self.shared.with_state(|state| state.observer = hook);
     }
 
     /// OOM-kills a pod's first container, regardless of its usage.
     pub fn oom_kill(&self, namespace: &str, pod: &str) {
-        self.shared.world(|state| {
+        self.shared.with_state(|state| {
             let key = (namespace.to_owned(), pod.to_owned());
             let kubelet_pod =
                 state.kubelets.pods.values().find(|kubelet_pod| kubelet_pod.key == key && kubelet_pod.started);
@@ -334,17 +334,17 @@ impl Sandbox {
     /// Stops a node's kubelet. After 40 s the node and its pods are marked not ready. [`Sandbox::set_node_ready`]
     /// restarts it.
     pub fn stop_kubelet(&self, node: &str) {
-        self.shared.world(|state| kubelet::stop(state, node));
+        self.shared.with_state(|state| kubelet::stop(state, node));
     }
 
     /// Sets a node's readiness. The kubelet is idle while its node is not ready.
     pub fn set_node_ready(&self, name: &str, ready: bool) {
-        self.shared.world(|state| kubelet::set_node_ready(state, name, ready));
+        self.shared.with_state(|state| kubelet::set_node_ready(state, name, ready));
     }
 
     /// Compacts the watch log. Older watches and continue tokens get 410.
     pub fn compact(&self) {
-        self.shared.world(|state| state.store.compact());
+        self.shared.with_state(|state| state.store.compact());
     }
 
     /// Replaces the denied permissions.
@@ -369,7 +369,7 @@ impl Sandbox {
 
     /// The cluster's time.
     pub fn now(&self) -> jiff::Timestamp {
-        self.shared.world(|state| state.clock.wall())
+        self.shared.with_state(|state| state.clock.wall())
     }
 }
 

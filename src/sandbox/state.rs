@@ -62,7 +62,7 @@ pub(crate) struct SandboxState {
     pub meters: super::prometheus::cadvisor::Meters,
     pub prometheus: super::prometheus::PrometheusConfig,
     /// Pod counts by controller UID.
-    pub tallies: BTreeMap<String, OwnedPodCounts>,
+    pub pod_counts_by_owner: BTreeMap<String, OwnedPodCounts>,
     /// When the eviction controller saw each pod terminate, by UID.
     pub terminated_at: BTreeMap<String, Instant>,
     /// The evictor's last attempt for each pod, by UID.
@@ -92,7 +92,7 @@ impl SandboxState {
             kubelets: Kubelets::default(),
             meters: super::prometheus::cadvisor::Meters::default(),
             prometheus: super::prometheus::PrometheusConfig::default(),
-            tallies: BTreeMap::new(),
+            pod_counts_by_owner: BTreeMap::new(),
             terminated_at: BTreeMap::new(),
             last_evict_attempt: BTreeMap::new(),
             policies: super::admission::policies::Policies::default(),
@@ -200,7 +200,7 @@ impl SandboxState {
     }
 
     pub(super) fn pod_counts(&self, owner: &str) -> OwnedPodCounts {
-        self.tallies.get(owner).copied().unwrap_or_default()
+        self.pod_counts_by_owner.get(owner).copied().unwrap_or_default()
     }
 
     fn on_change(&mut self, kind: &'static Kind, before: Option<&Value>, after: Option<&Value>) {
@@ -296,11 +296,11 @@ impl SandboxState {
                 continue;
             };
             let health = health(pod);
-            let counts = self.tallies.entry(owner.clone()).or_default();
+            let counts = self.pod_counts_by_owner.entry(owner.clone()).or_default();
             counts.alive = counts.alive.saturating_add_signed(if health.alive { sign } else { 0 });
             counts.ready = counts.ready.saturating_add_signed(if health.alive && health.ready { sign } else { 0 });
             if *counts == OwnedPodCounts::default() {
-                self.tallies.remove(&owner);
+                self.pod_counts_by_owner.remove(&owner);
             }
         }
     }

@@ -151,7 +151,7 @@ mod tests {
         }
 
         #[test]
-        fn displayed_values_round_trip(values in crate::core::testing::any_block()) {
+        fn displayed_values_round_trip(values in crate::core::testing::any_resources()) {
             // Less than a page of memory is rejected as a unit mistake.
             let is_below_a_page = |(key, value): (ResourceKey, u64)| !key.is_cpu() && (1..4096).contains(&value);
             prop_assume!(!values.is_empty() && !values.present().any(is_below_a_page));

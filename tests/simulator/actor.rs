@@ -10,7 +10,7 @@ use kapr::cluster::client::connection::Connection;
 use kapr::cluster::discovery::ServerVersion;
 use kapr::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle};
 use kapr::core::adopt::preflight;
-use kapr::core::adopt::request::AdoptRequest;
+use kapr::core::adopt::request::AdoptOptions;
 use kapr::core::control::ControlAction;
 use kapr::core::preflight::{RunSpec, first_entries};
 
@@ -220,7 +220,7 @@ impl Actor {
 
     async fn preflight_adopt(&self, flags: AdoptFlags) -> Result<FirstEntriesFn<'_, String>, RunError<String>> {
         let until = flags.hold.then(|| self.clock.now() + HOLD_TIMEOUT);
-        let request = AdoptRequest { until, verify_startup: flags.verify_startup, allow_unhealthy: false };
+        let request = AdoptOptions { until, verify_startup: flags.verify_startup, allow_unhealthy: false };
         let reference = reference(&self.scenario);
         let adoptable = self.preflight().check_adoption(&reference, request).await.map_err(preflight_failure)?;
         let validated = adoptable.validated;

@@ -37,7 +37,7 @@ where
 }
 
 /// Watches objects and converts each with `view`. Starts with a complete list, and retries after every error.
-pub(crate) fn changes<K, V>(
+pub(crate) fn watch_objects<K, V>(
     api: Api<K>,
     config: watcher::Config,
     view: impl Fn(&K) -> Option<V> + Send + 'static,

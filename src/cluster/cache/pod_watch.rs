@@ -269,7 +269,7 @@ pub(crate) async fn list_pods<P: Send + 'static>(
     let parts = u32::try_from(page.bytes().div_ceil(MAX_PAGE_BYTES)).unwrap_or(FIRST_PAGE_SIZE).max(1);
     let later_params = first_params.limit(FIRST_PAGE_SIZE.div_ceil(parts));
     loop {
-        let metadata = page.head().map_err(failed)?;
+        let metadata = page.metadata().map_err(failed)?;
         let names = names.clone();
         let decode = move || Ok(page.pods()?.iter().filter_map(|pod| view(pod, &names)).collect::<Vec<_>>());
         let Some(token) = metadata.next.filter(|token| !token.is_empty()) else {

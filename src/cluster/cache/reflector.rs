@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::list_watch::changes;
+use super::list_watch::watch_objects;
 use crate::cluster::WatchEvent;
 
 /// Maximum wait for the initial list.
@@ -87,7 +87,7 @@ impl<V: Clone + Send + Sync + 'static> Reflector<V> {
     where
         K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
     {
-        Self::new(changes(api, config, move |object| Some((object.meta().uid.as_deref()?.into(), view(object)?))))
+        Self::new(watch_objects(api, config, move |object| Some((object.meta().uid.as_deref()?.into(), view(object)?))))
     }
 
     /// The objects that match `filter`. `None` if the cache may be stale.

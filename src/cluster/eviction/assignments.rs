@@ -7,7 +7,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::convert;
 use crate::cluster::WatchEvent;
-use crate::cluster::cache::list_watch::changes;
+use crate::cluster::cache::list_watch::watch_objects;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::rbac::{Permission, RbacFeature, permissions_for};
 use crate::core::eviction::objects::EvictionView;
@@ -50,7 +50,7 @@ impl Assignments for KubeAssignments {
         };
         // The controller labels an Eviction with each of its requesters and responders.
         let selector = format!("{responder} in (responder,requester-responder)");
-        changes(api, watcher::Config::default().labels(&selector), |eviction: &Eviction| {
+        watch_objects(api, watcher::Config::default().labels(&selector), |eviction: &Eviction| {
             let namespace = eviction.namespace().unwrap_or_default().into();
             Some(Assignment { namespace, eviction: convert::eviction_view(eviction)? })
         })

@@ -14,7 +14,7 @@ use super::convert;
 use super::partial_pod;
 use super::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
 use crate::cluster::WatchEvent;
-use crate::cluster::cache::list_watch::{changes, list};
+use crate::cluster::cache::list_watch::{list, watch_objects};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::resources::pdbs::PdbList;
@@ -172,17 +172,17 @@ impl Lifecycle for KubeLifecycle {
         if let Some(name) = &filter.name {
             config = config.fields(&format!("metadata.name={name}"));
         }
-        changes(partial_pod::api(&self.watch, namespace), config, convert::target_pod)
+        watch_objects(partial_pod::api(&self.watch, namespace), config, convert::target_pod)
     }
 
     fn watch_requests(&self, namespace: &str) -> BoxStream<'static, WatchEvent<RequestView>> {
         let api = Api::<EvictionRequest>::namespaced(self.watch.clone(), namespace);
-        changes(api, watcher::Config::default(), convert::request_view)
+        watch_objects(api, watcher::Config::default(), convert::request_view)
     }
 
     fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, WatchEvent<EvictionView>> {
         let api = Api::<Eviction>::namespaced(self.watch.clone(), namespace);
-        changes(api, watcher::Config::default(), convert::eviction_view)
+        watch_objects(api, watcher::Config::default(), convert::eviction_view)
     }
 
     async fn requests(&self, namespace: &str) -> Result<Vec<RequestView>, ClusterError> {

@@ -131,7 +131,7 @@ impl RawResponse {
     }
 
     /// Decodes only the list metadata.
-    pub(crate) fn head(&self) -> kube::Result<PageMeta> {
+    pub(crate) fn metadata(&self) -> kube::Result<PageMeta> {
         Ok(self.read::<Page<IgnoredAny>>(PAGE)?.metadata)
     }
 

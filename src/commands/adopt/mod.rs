@@ -25,7 +25,7 @@ use super::ui::confirm::confirm;
 use super::ui::screen::Screen;
 use crate::clock::Clock as _;
 use crate::core::adopt::preflight;
-use crate::core::adopt::request::AdoptRequest;
+use crate::core::adopt::request::AdoptOptions;
 use crate::core::exit::Exit;
 use crate::core::fleet::Parallel;
 use crate::core::journal::{Record, Run};
@@ -112,9 +112,9 @@ impl AdoptArgs {
         self.hold || !self.command.is_empty()
     }
 
-    fn request(&self, now: Timestamp) -> AdoptRequest {
+    fn request(&self, now: Timestamp) -> AdoptOptions {
         let until = now.checked_add(SignedDuration::try_from(self.hold_timeout).unwrap_or(SignedDuration::MAX));
-        AdoptRequest {
+        AdoptOptions {
             until: self.waits_for_manifest().then(|| until.unwrap_or(Timestamp::MAX)),
             verify_startup: self.verify_startup,
             allow_unhealthy: self.allow_unhealthy,
@@ -277,7 +277,7 @@ async fn workloads_with_a_run(args: &AdoptArgs, session: &Session) -> CommandRes
         let source =
             SourceArgs { workload, filename, recursive: args.recursive, checked: true, ..SourceArgs::default() };
         source
-            .read(&session.load_context(), None)
+            .read(&session.source_scope(), None)
             .await?
             .into_iter()
             .map(|loaded| loaded.recommendation.workload)

@@ -29,7 +29,7 @@ use crate::render::commit_message::CommitEvidence;
 use crate::render::term::text::plural;
 use crate::repository::error::PlacementError;
 use crate::repository::git::{Git, GitError, Write};
-use crate::repository::{Choice, Placement, Repository, Tools};
+use crate::repository::{Placement, PlacementOptions, Repository, Tools};
 
 /// Commit validated values to a git repository, one commit per workload
 ///
@@ -145,7 +145,7 @@ async fn prompt(question: String, signals: &mut Signals) -> CommandResult<bool> 
 }
 
 /// Resolves the path flags, which are relative to `--repo`, against the root of the work tree.
-fn choice(args: &CommitArgs, git: &Git) -> CommandResult<Choice> {
+fn choice(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOptions> {
     let path = |given: &PathBuf| {
         let failed = |error: std::io::Error| {
             let error = anyhow::Error::new(error).context(format!("cannot find {}", given.display()));
@@ -157,7 +157,7 @@ fn choice(args: &CommitArgs, git: &Git) -> CommandResult<Choice> {
         })?;
         Ok::<_, CommandError>(to_slash_path(inside))
     };
-    Ok(Choice {
+    Ok(PlacementOptions {
         file: args.file.as_ref().map(path).transpose()?,
         values_file: args.values_file.as_ref().map(path).transpose()?,
         values_paths: values_paths(&args.values_path)?,

@@ -16,11 +16,11 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
 use crate::repository::git::Git;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
-use crate::repository::{Choice, Placement, Renderer, Repository, Tools};
+use crate::repository::{Placement, PlacementOptions, Renderer, Repository, Tools};
 
 pub(crate) struct Planner {
     repository: Arc<Mutex<Repository>>,
-    choice: Choice,
+    choice: PlacementOptions,
     tools: Tools,
     cluster: Option<String>,
 }
@@ -61,7 +61,7 @@ impl Planner {
     pub async fn open(
         session: &Session,
         git: &Git,
-        choice: Choice,
+        choice: PlacementOptions,
         tools: Tools,
         signals: &mut Signals,
     ) -> CommandResult<Self> {

@@ -86,7 +86,7 @@ pub fn run(args: &CompletionArgs, out: &mut dyn Write) -> Result<(), CompletionE
 }
 
 /// Handles a shell's completion request, if any, and exits. Call it first in `main`, before starting threads.
-pub fn answer_shell(command: impl Fn() -> clap::Command) {
+pub fn complete_if_requested(command: impl Fn() -> clap::Command) {
     CompleteEnv::with_factory(command).bin(BINARY).completer(BINARY).shells(SHELLS).complete();
 }
 

@@ -100,7 +100,7 @@ impl RolloutArgs {
 
     /// Loads the recommendations for one cluster. A downloaded one may only use credentials that the user confirms.
     pub async fn load(&self, session: &Session) -> CommandResult<Vec<RunSpec>> {
-        let specs = self.recommendation.read(&session.load_context(), Some(session)).await?;
+        let specs = self.recommendation.read(&session.source_scope(), Some(session)).await?;
         for spec in specs.iter().filter(|spec| spec.policy.queries_prometheus() || self.history.is_some()) {
             let guard = self.guard(session, spec, &warn);
             if guard.named.is_none() {

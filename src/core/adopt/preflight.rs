@@ -11,7 +11,7 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::persist::{ManagedBy, with_earlier};
+use crate::core::persist::{ManagedBy, with_earlier_values};
 use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::plan::{Plan, PodPlan};
@@ -43,7 +43,7 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
     };
     let (target, revision) = (started.target.clone(), started.revision.clone());
     let is_persisted = *outcome == RunOutcome::Persisted;
-    let values = with_earlier(&target, &run.distinct_baselines(), &record.left_on_pods());
+    let values = with_earlier_values(&target, &run.distinct_baselines(), &record.values_left_on_pods());
     let validated = AdoptableValues { target, values, revision, run: number, is_persisted, new_run: None };
     if outcome.is_validated() {
         return Ok(validated);
@@ -90,7 +90,7 @@ fn restored_values(run: &Run, record: &Record) -> Option<ContainerResources> {
     let before = restrict_to_keys(baselines.first()?, &run.started.target);
     let is_uniform = baselines.iter().all(|baseline| restrict_to_keys(baseline, &run.started.target) == before);
     (is_uniform && before.keys().eq(run.started.target.keys()))
-        .then(|| with_earlier(&before, &baselines, &record.left_on_pods()))
+        .then(|| with_earlier_values(&before, &baselines, &record.values_left_on_pods()))
 }
 
 /// Whether the pod was created after the last run started, and was not part of it.
@@ -150,7 +150,9 @@ pub fn check_workload(
     until: Option<Timestamp>,
 ) -> Option<PreflightError> {
     let template = snapshot.template();
-    if let Some(error) = template.as_ref().and_then(|template| template.owner.as_ref()?.objection(workload)) {
+    if let Some(error) =
+        template.as_ref().and_then(|template| template.owner.as_ref()?.operator_managed_error(workload))
+    {
         return Some(error);
     }
     if let Some(managed_by) = template.and_then(|template| template.managed_by).filter(|_| until.is_none()) {

@@ -8,14 +8,14 @@ use crate::core::journal::{Entry, Record};
 use crate::core::startup::{StartupCheck, StartupMode};
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AdoptRequest {
+pub struct AdoptOptions {
     /// The deadline for a manifest that another tool applies.
     pub until: Option<Timestamp>,
     pub verify_startup: Option<StartupMode>,
     pub allow_unhealthy: bool,
 }
 
-impl AdoptRequest {
+impl AdoptOptions {
     /// The entries that reopen the run. `is_in_template` is set if new pods already get the values.
     pub fn entries(self, record: &Record, validated: AdoptableValues, is_in_template: bool) -> Vec<Entry> {
         let check = self.verify_startup.map(|mode| Entry::Startup { check: StartupCheck::Pending { mode } });

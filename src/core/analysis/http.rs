@@ -167,14 +167,14 @@ impl HttpSource {
         if clusters > 1 {
             return Err(SampleState::Ambiguous { series: u32::try_from(clusters).unwrap_or(u32::MAX) });
         }
-        let longest = counters.iter().max_by_key(|series| series.trace.span_ms()).ok_or(SampleState::NoSeries)?;
-        window.check_freshness(&longest.trace)?;
-        window.check_coverage(&longest.trace)?;
+        let longest = counters.iter().max_by_key(|series| series.summary.span_ms()).ok_or(SampleState::NoSeries)?;
+        window.check_freshness(&longest.summary)?;
+        window.check_coverage(&longest.summary)?;
         // Client libraries create a series on first use, so the first value of a new series counts as an increase.
         // Otherwise a burst of errors would be missed.
         let increase = |series: &Series| {
-            let is_new = series.trace.first.at > longest.trace.first.at;
-            round_to_u64(series.trace.increase + if is_new { series.trace.first.value } else { 0.0 })
+            let is_new = series.summary.first.at > longest.summary.first.at;
+            round_to_u64(series.summary.increase + if is_new { series.summary.first.value } else { 0.0 })
         };
         let sum = |include: fn(Option<bool>) -> bool| {
             let included = counters.iter().filter(|series| include(series.labels.is_server_error));
@@ -184,7 +184,7 @@ impl HttpSource {
         Ok(Requests {
             total: sum(|_| true),
             failed: has_status.then(|| sum(|is_error| is_error == Some(true))),
-            samples: longest.trace.samples,
+            samples: longest.summary.samples,
         })
     }
 }

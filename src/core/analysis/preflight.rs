@@ -128,7 +128,7 @@ fn applicable<'a>(policy: &AnalysisPolicy, evaluator: &dyn Evaluator, expected: 
 
 /// The median sample interval of the series.
 fn median_interval<'a>(series: impl Iterator<Item = &'a Series>) -> Option<Duration> {
-    let mut spacings = series.filter_map(|series| series.trace.spacing_ms()).collect::<Vec<_>>();
+    let mut spacings = series.filter_map(|series| series.summary.spacing_ms()).collect::<Vec<_>>();
     spacings.sort_unstable();
     spacings.get(spacings.len() / 2).copied().map(Duration::from_millis)
 }

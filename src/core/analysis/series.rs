@@ -47,42 +47,42 @@ impl SeriesSummary {
 
     /// Summarizes the finite points; `None` if there are none.
     pub fn of(points: impl IntoIterator<Item = Point>) -> Option<Self> {
-        let mut trace = None;
+        let mut summary = None;
         for point in points {
-            Self::push(&mut trace, point);
+            Self::push(&mut summary, point);
         }
-        trace
+        summary
     }
 
     /// Adds the next point. Non-finite and out-of-order points are ignored.
-    pub fn push(trace: &mut Option<Self>, point: Point) {
+    pub fn push(summary: &mut Option<Self>, point: Point) {
         if !point.value.is_finite() {
             return;
         }
-        let Some(trace) = trace else {
-            *trace = Some(Self::new(point));
+        let Some(summary) = summary else {
+            *summary = Some(Self::new(point));
             return;
         };
-        if point.at <= trace.last.at {
+        if point.at <= summary.last.at {
             return;
         }
-        trace.samples += 1;
-        match point.value.total_cmp(&trace.last.value) {
+        summary.samples += 1;
+        match point.value.total_cmp(&summary.last.value) {
             std::cmp::Ordering::Less => {
-                trace.resets += 1;
-                trace.refreshes += 1;
-                trace.increase += point.value;
+                summary.resets += 1;
+                summary.refreshes += 1;
+                summary.increase += point.value;
             }
             std::cmp::Ordering::Greater => {
-                trace.refreshes += 1;
-                trace.increase += point.value - trace.last.value;
+                summary.refreshes += 1;
+                summary.increase += point.value - summary.last.value;
             }
             std::cmp::Ordering::Equal => {}
         }
-        if point.value > trace.max {
-            (trace.max, trace.max_at) = (point.value, point.at);
+        if point.value > summary.max {
+            (summary.max, summary.max_at) = (point.value, point.at);
         }
-        trace.last = point;
+        summary.last = point;
     }
 
     /// Milliseconds between the first and the last point.
@@ -169,7 +169,7 @@ fn fingerprint(name: &str, value: &str) -> u64 {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Series {
     pub labels: Labels,
-    pub trace: SeriesSummary,
+    pub summary: SeriesSummary,
 }
 
 /// A successful query result with the server's warnings.
@@ -213,21 +213,21 @@ mod tests {
 
     #[test]
     fn a_counter_is_folded() {
-        let trace = points(&[(0, 10.0), (15, 20.0), (30, 20.0), (45, 35.0)]).unwrap();
-        assert_eq!((trace.samples, trace.refreshes, trace.resets, trace.count()), (4, 3, 0, 25));
-        assert_eq!((trace.span_ms(), trace.spacing_ms()), (45_000, Some(15_000)));
+        let summary = points(&[(0, 10.0), (15, 20.0), (30, 20.0), (45, 35.0)]).unwrap();
+        assert_eq!((summary.samples, summary.refreshes, summary.resets, summary.count()), (4, 3, 0, 25));
+        assert_eq!((summary.span_ms(), summary.spacing_ms()), (45_000, Some(15_000)));
     }
 
     #[test]
     fn a_counter_reset_keeps_the_earlier_increase() {
-        let trace = points(&[(0, 100.0), (15, 150.0), (30, 20.0), (45, 40.0)]).unwrap();
-        assert_eq!((trace.resets, trace.count()), (1, 90));
+        let summary = points(&[(0, 100.0), (15, 150.0), (30, 20.0), (45, 40.0)]).unwrap();
+        assert_eq!((summary.resets, summary.count()), (1, 90));
     }
 
     #[test]
     fn non_finite_and_out_of_order_points_are_ignored() {
-        let trace = points(&[(0, f64::NAN), (15, 1.0), (15, 2.0), (10, 7.0), (30, f64::INFINITY)]).unwrap();
-        assert_eq!((trace.samples, trace.count()), (1, 0));
+        let summary = points(&[(0, f64::NAN), (15, 1.0), (15, 2.0), (10, 7.0), (30, f64::INFINITY)]).unwrap();
+        assert_eq!((summary.samples, summary.count()), (1, 0));
         assert_eq!(points(&[(0, f64::NAN)]), None);
     }
 

@@ -48,15 +48,15 @@ impl Window {
     }
 
     /// Checks that the newest point is recent.
-    pub fn check_freshness(&self, trace: &SeriesSummary) -> Result<(), SampleState> {
-        let age = u64::try_from(self.end.as_millisecond() - trace.last.at.as_millisecond()).unwrap_or(0);
+    pub fn check_freshness(&self, summary: &SeriesSummary) -> Result<(), SampleState> {
+        let age = u64::try_from(self.end.as_millisecond() - summary.last.at.as_millisecond()).unwrap_or(0);
         if age > self.stale_after_ms() { Err(SampleState::Stale { seconds: age / 1000 }) } else { Ok(()) }
     }
 
     /// Checks that the points cover the window.
-    pub fn check_coverage(&self, trace: &SeriesSummary) -> Result<(), SampleState> {
-        if trace.samples < MIN_SAMPLES || trace.span_ms() < self.min_span_ms() {
-            return Err(SampleState::TooFewSamples { samples: trace.samples });
+    pub fn check_coverage(&self, summary: &SeriesSummary) -> Result<(), SampleState> {
+        if summary.samples < MIN_SAMPLES || summary.span_ms() < self.min_span_ms() {
+            return Err(SampleState::TooFewSamples { samples: summary.samples });
         }
         Ok(())
     }
@@ -80,7 +80,7 @@ pub struct SeriesIndex<'a> {
 /// The deduplicated series of one metric for one container.
 #[derive(Clone, Copy, Debug)]
 pub struct MetricSeries<'a> {
-    pub trace: &'a SeriesSummary,
+    pub summary: &'a SeriesSummary,
     fingerprint: u64,
 }
 
@@ -96,7 +96,7 @@ impl<'a> SeriesIndex<'a> {
         for series in &result.series {
             let pod = evaluator.pod_name(&series.labels);
             by_container.entry((pod, &*series.labels.container)).or_default().push(series);
-            by_pod.entry(pod).or_default().push(series.trace.last.value);
+            by_pod.entry(pod).or_default().push(series.summary.last.value);
         }
         Self { by_container, by_pod }
     }
@@ -149,11 +149,11 @@ impl<'a> ContainerSeries<'a> {
     pub fn metric(&self, name: &str, paired_with: Option<&MetricSeries<'a>>) -> Option<MetricSeries<'a>> {
         let mut best: Option<MetricSeries<'a>> = None;
         for series in self.series.iter().filter(|series| &*series.labels.metric == name) {
-            let candidate = MetricSeries { trace: &series.trace, fingerprint: series.labels.fingerprint };
+            let candidate = MetricSeries { summary: &series.summary, fingerprint: series.labels.fingerprint };
             if paired_with.is_some_and(|paired_with| paired_with.fingerprint == candidate.fingerprint) {
                 return Some(candidate);
             }
-            if best.as_ref().is_none_or(|best| candidate.trace.increase.total_cmp(&best.trace.increase).is_gt()) {
+            if best.as_ref().is_none_or(|best| candidate.summary.increase.total_cmp(&best.summary.increase).is_gt()) {
                 best = Some(candidate);
             }
         }
@@ -188,11 +188,11 @@ impl<'a> ContainerSeries<'a> {
             return Err(state);
         }
         let series = self.metric(metric, None).ok_or(SampleState::NoSeries)?;
-        window.check_freshness(series.trace)?;
-        if is_counter && series.trace.resets > 0 {
+        window.check_freshness(series.summary)?;
+        if is_counter && series.summary.resets > 0 {
             return Err(SampleState::Restarted);
         }
-        window.check_coverage(series.trace)?;
+        window.check_coverage(series.summary)?;
         Ok(series)
     }
 }

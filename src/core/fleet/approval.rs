@@ -19,7 +19,7 @@ pub enum Incomplete {
     RollingBack,
     NotValidated,
     /// The requested persistence or startup check did not succeed.
-    NotKept,
+    NotPersisted,
     PodsLackValues(usize),
 }
 
@@ -54,7 +54,7 @@ pub fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &[PodVie
     match count_without_values(&run.started.target) {
         _ if !outcome.is_validated() => Some(Incomplete::NotValidated),
         _ if !is_persisted || run.startup.as_ref().is_some_and(|check| *check != StartupCheck::Passed) => {
-            Some(Incomplete::NotKept)
+            Some(Incomplete::NotPersisted)
         }
         pods => (pods > beyond_last_step).then_some(Incomplete::PodsLackValues(pods)),
     }
@@ -123,7 +123,7 @@ mod tests {
     )]
     #[case::validated(validated(Persist::None), Some(NEW), NEW, None)]
     #[case::pods_replaced(validated(Persist::None), Some(NEW), OLD, Some(Incomplete::PodsLackValues(1)))]
-    #[case::not_adopted(validated(Persist::Adopt), Some(NEW), NEW, Some(Incomplete::NotKept))]
+    #[case::not_adopted(validated(Persist::Adopt), Some(NEW), NEW, Some(Incomplete::NotPersisted))]
     #[case::earlier_values(validated(Persist::None), Some("requests.cpu=1"), NEW, Some(Incomplete::NotStarted))]
     #[case::rolled_back(rolled_back(), None, OLD, Some(Incomplete::NotValidated))]
     fn a_workload_is_judged_by_its_run_and_its_pods(

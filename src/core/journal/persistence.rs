@@ -55,7 +55,7 @@ impl Record {
     }
 
     /// The values that finished runs may have left on pods, with their run numbers, newest first.
-    pub fn left_on_pods(&self) -> Vec<(u32, ContainerResources)> {
+    pub fn values_left_on_pods(&self) -> Vec<(u32, ContainerResources)> {
         let leaves_values = |outcome: &RunOutcome| match outcome {
             RunOutcome::ValidatedWithoutPersistence
             | RunOutcome::ValidatedAwaitingPersistence

@@ -81,7 +81,7 @@ impl Index<&str> for Containers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{block, container};
+    use crate::core::testing::{container, parse_resources};
 
     fn names(containers: &Containers) -> Vec<&str> {
         containers.iter().map(|(name, _)| &**name).collect()
@@ -89,20 +89,21 @@ mod tests {
 
     #[test]
     fn lookup_is_independent_of_insertion_order() {
-        let views = ["web", "app", "mid"].map(|name| (Arc::from(name), container(block("requests.cpu=1"))));
+        let views = ["web", "app", "mid"].map(|name| (Arc::from(name), container(parse_resources("requests.cpu=1"))));
         let mut containers = Containers::from_iter(views);
         assert_eq!(names(&containers), ["app", "mid", "web"]);
-        containers.insert("log", container(block("requests.cpu=2")));
-        containers.insert("web", container(block("requests.cpu=3")));
+        containers.insert("log", container(parse_resources("requests.cpu=2")));
+        containers.insert("web", container(parse_resources("requests.cpu=3")));
         assert_eq!(names(&containers), ["app", "log", "mid", "web"]);
-        assert_eq!(containers["web"].desired, block("requests.cpu=3"));
+        assert_eq!(containers["web"].desired, parse_resources("requests.cpu=3"));
         assert!(containers.get("none").is_none());
     }
 
     #[test]
     fn the_last_duplicate_wins() {
-        let views = ["1", "2"].map(|cpu| (Arc::from("app"), container(block(&format!("requests.cpu={cpu}")))));
+        let views =
+            ["1", "2"].map(|cpu| (Arc::from("app"), container(parse_resources(&format!("requests.cpu={cpu}")))));
         let containers = Containers::from_iter(views);
-        assert_eq!((names(&containers), containers["app"].desired), (vec!["app"], block("requests.cpu=2")));
+        assert_eq!((names(&containers), containers["app"].desired), (vec!["app"], parse_resources("requests.cpu=2")));
     }
 }

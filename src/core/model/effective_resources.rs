@@ -26,7 +26,7 @@ mod tests {
 
     use super::*;
     use crate::core::model::pod::ContainerRole::{Init, Regular, Sidecar};
-    use crate::core::testing::block;
+    use crate::core::testing::parse_resources;
 
     #[rstest]
     #[case::containers_are_summed(
@@ -47,6 +47,9 @@ mod tests {
         "requests.cpu=200m,requests.memory=2Mi"
     )]
     fn effective_requests(#[case] containers: &[(ContainerRole, &str)], #[case] want: &str) {
-        assert_eq!(effective_resources(containers.iter().map(|(role, text)| (*role, block(text)))), block(want));
+        assert_eq!(
+            effective_resources(containers.iter().map(|(role, text)| (*role, parse_resources(text)))),
+            parse_resources(want)
+        );
     }
 }

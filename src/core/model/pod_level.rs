@@ -120,29 +120,29 @@ mod tests {
     )]
     #[case::none("", "", "")]
     fn a_resize_updates_defaulted_values(#[case] template: &str, #[case] pod_level: &str, #[case] want: &str) {
-        let block = testing::block;
+        let parse_resources = testing::block;
         let mut pod =
             testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m,limits.cpu=50m")]);
-        pod.pod_level = block(pod_level);
+        pod.pod_level = parse_resources(pod_level);
         let unchanged = |_: &str, view: &ContainerView| view.desired;
         let large = |name: &str, view: &ContainerView| {
-            if name == "app" { block("requests.cpu=40m,limits.cpu=150m") } else { view.desired }
+            if name == "app" { parse_resources("requests.cpu=40m,limits.cpu=150m") } else { view.desired }
         };
-        let grown = after(&pod, &block(template), large);
-        assert_eq!(grown, block(want));
+        let grown = after(&pod, &parse_resources(template), large);
+        assert_eq!(grown, parse_resources(want));
         // The rollback needs only the pod's current state.
         let mut pod = PodView { pod_level: grown, ..pod };
         let before = pod.containers["app"].desired;
-        pod.containers.get_mut("app").unwrap().desired = block("requests.cpu=40m,limits.cpu=150m");
+        pod.containers.get_mut("app").unwrap().desired = parse_resources("requests.cpu=40m,limits.cpu=150m");
         let restored = |name: &str, view: &ContainerView| if name == "app" { before } else { unchanged(name, view) };
-        assert_eq!(after(&pod, &block(template), restored), block(pod_level));
+        assert_eq!(after(&pod, &parse_resources(template), restored), parse_resources(pod_level));
     }
 
     #[test]
     fn a_limit_is_defaulted_only_if_every_container_has_one() {
         let mut pod = testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m")]);
-        pod.pod_level = testing::block("requests.cpu=100m,limits.cpu=100m");
-        let large = |_: &str, _: &ContainerView| testing::block("requests.cpu=20m,limits.cpu=90m");
+        pod.pod_level = testing::parse_resources("requests.cpu=100m,limits.cpu=100m");
+        let large = |_: &str, _: &ContainerView| testing::parse_resources("requests.cpu=20m,limits.cpu=90m");
         assert_eq!(after(&pod, &Resources::default(), large), pod.pod_level);
     }
 }

@@ -34,7 +34,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::block;
+    use crate::core::testing::parse_resources;
 
     #[rstest]
     #[case(&[""], QosClass::BestEffort)]
@@ -49,7 +49,7 @@ mod tests {
     #[case(&["limits.cpu=1,limits.memory=1Gi", "limits.cpu=1"], QosClass::Burstable)]
     #[case(&["limits.cpu=1,limits.memory=1Gi", "limits.cpu=2,limits.memory=1Mi"], QosClass::Guaranteed)]
     fn qos_class_follows_requests_and_limits(#[case] containers: &[&str], #[case] want: QosClass) {
-        let resources = containers.iter().map(|text| block(text)).collect::<Vec<_>>();
+        let resources = containers.iter().map(|text| parse_resources(text)).collect::<Vec<_>>();
         assert_eq!(qos_class(&resources), want);
     }
 }

@@ -83,7 +83,7 @@ pub fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
 
 /// Whether `to` raises a memory limit that `from` has.
 pub fn raises_memory_limit(from: &Resources, to: &Resources) -> bool {
-    let from = from.without_empty_limits().get(ResourceKey::LimitsMemory);
+    let from = from.without_zero_limits().get(ResourceKey::LimitsMemory);
     from.is_some() && to.get(ResourceKey::LimitsMemory) > from
 }
 
@@ -218,7 +218,7 @@ mod tests {
     use crate::core::model::pod::ResizeCondition;
     use crate::core::model::quantity::Millicores;
     use crate::core::model::resources::Amounts;
-    use crate::core::testing::{block, containers, pod};
+    use crate::core::testing::{containers, parse_resources, pod};
 
     const TARGET: &[(&str, &str)] = &[("app", "requests.cpu=200m,limits.memory=1Gi")];
 
@@ -281,7 +281,8 @@ mod tests {
     #[test]
     fn allocated_is_not_applied_until_the_runtime_reports_it() {
         let stale = |view: &mut PodView| {
-            view.containers.get_mut("app").unwrap().actual = Some(block("requests.cpu=100m,limits.memory=1Gi"));
+            view.containers.get_mut("app").unwrap().actual =
+                Some(parse_resources("requests.cpu=100m,limits.memory=1Gi"));
         };
         assert_eq!(
             state_with(stale),
@@ -295,8 +296,8 @@ mod tests {
         let container = view.containers.get_mut("app").unwrap();
         container.allocated = Some(Amounts { cpu: Some(Millicores::new(50)), memory: None });
         // 10m is how the kubelet reports a limit of 5m.
-        container.actual = Some(block("requests.cpu=50m,limits.cpu=10m,limits.memory=2Gi"));
-        assert_eq!(applied_resources(container), block("requests.cpu=50m,limits.cpu=5m,limits.memory=2Gi"));
+        container.actual = Some(parse_resources("requests.cpu=50m,limits.cpu=10m,limits.memory=2Gi"));
+        assert_eq!(applied_resources(container), parse_resources("requests.cpu=50m,limits.cpu=5m,limits.memory=2Gi"));
     }
 
     #[test]
@@ -304,8 +305,8 @@ mod tests {
         let mut view = pod(&[("app", "limits.memory=64Mi")]);
         let container = view.containers.get_mut("app").unwrap();
         container.fractions.limits = true;
-        container.actual = Some(block("limits.memory=67108865"));
-        assert_eq!(applied_resources(container), block("limits.memory=64Mi"));
+        container.actual = Some(parse_resources("limits.memory=67108865"));
+        assert_eq!(applied_resources(container), parse_resources("limits.memory=64Mi"));
     }
 
     #[test]
@@ -327,7 +328,8 @@ mod tests {
 
     #[test]
     fn other_values_in_the_spec_are_foreign() {
-        let state = state_with(|view| view.containers.get_mut("app").unwrap().desired = block("requests.cpu=300m"));
+        let state =
+            state_with(|view| view.containers.get_mut("app").unwrap().desired = parse_resources("requests.cpu=300m"));
         assert_eq!(state, ResizeState::Foreign("container app requests.cpu is 300m, not 200m".into()));
     }
 

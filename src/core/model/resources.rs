@@ -193,7 +193,7 @@ impl Resources {
 
     /// Drops limits of 0, which mean unlimited.
     #[must_use]
-    pub fn without_empty_limits(mut self) -> Self {
+    pub fn without_zero_limits(mut self) -> Self {
         for key in [ResourceKey::LimitsCpu, ResourceKey::LimitsMemory] {
             self.set(key, self.get(key).filter(|limit| *limit > 0));
         }
@@ -270,7 +270,7 @@ pub fn template_differences(target: &ContainerResources, template: &ContainerRes
 mod tests {
     use super::*;
 
-    fn block(text: &str) -> Resources {
+    fn parse_resources(text: &str) -> Resources {
         let mut out = Resources::default();
         for part in text.split(',').filter(|p| !p.is_empty()) {
             let (path, value) = part.split_once('=').unwrap();
@@ -284,27 +284,30 @@ mod tests {
 
     #[test]
     fn an_overlay_changes_only_the_keys_it_sets() {
-        let current = block("requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi");
-        let got = current.overlaid(&block("requests.cpu=250m"));
-        assert_eq!(got, block("requests.cpu=250m,requests.memory=64Mi,limits.memory=128Mi"));
+        let current = parse_resources("requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi");
+        let got = current.overlaid(&parse_resources("requests.cpu=250m"));
+        assert_eq!(got, parse_resources("requests.cpu=250m,requests.memory=64Mi,limits.memory=128Mi"));
     }
 
     #[test]
     fn a_patch_contains_only_changed_keys() {
-        let want = block("requests.cpu=250m,limits.memory=128Mi");
-        assert_eq!(want.changes_from(&block("requests.cpu=100m,limits.memory=128Mi")), block("requests.cpu=250m"));
+        let want = parse_resources("requests.cpu=250m,limits.memory=128Mi");
+        assert_eq!(
+            want.changes_from(&parse_resources("requests.cpu=100m,limits.memory=128Mi")),
+            parse_resources("requests.cpu=250m")
+        );
     }
 
     #[test]
     fn added_keys_are_named() {
-        let want = block("requests.cpu=250m,limits.cpu=1");
-        assert_eq!(want.added_to(&block("requests.cpu=100m")), vec![ResourceKey::LimitsCpu]);
+        let want = parse_resources("requests.cpu=250m,limits.cpu=1");
+        assert_eq!(want.added_to(&parse_resources("requests.cpu=100m")), vec![ResourceKey::LimitsCpu]);
     }
 
     #[test]
     fn display_uses_the_set_flag_format() {
         assert_eq!(
-            block("limits.memory=1.5Gi,requests.cpu=0.25").to_string(),
+            parse_resources("limits.memory=1.5Gi,requests.cpu=0.25").to_string(),
             "requests.cpu=250m,limits.memory=1536Mi"
         );
     }

@@ -127,7 +127,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::block as values;
+    use crate::core::testing::parse_resources as values;
 
     /// A Kubernetes 1.37 API server returns these forms unchanged.
     #[rstest]

@@ -55,7 +55,7 @@ impl PolicyType {
 /// The rendered manifests of a policy and its binding.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PolicyManifest {
-    pub form: PolicyType,
+    pub policy_type: PolicyType,
     pub name: String,
     /// Two YAML documents: the policy, then its binding.
     pub text: String,
@@ -103,7 +103,7 @@ impl PolicyManifest {
         ];
         let text = fill(policy_type.manifest_template(), &BTreeMap::from(values));
         let (revision, owners) = (request.revision.clone(), request.owners.clone());
-        Self { form: policy_type, name, text, blocks: blocks.clone(), revision, owners }
+        Self { policy_type, name, text, blocks: blocks.clone(), revision, owners }
     }
 }
 
@@ -149,7 +149,7 @@ fn changes(blocks: &PolicyBlocks, target: &ContainerResources, show: impl Fn(&st
 /// A kapr policy installed in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InstalledPolicy {
-    pub form: PolicyType,
+    pub policy_type: PolicyType,
     pub name: String,
     pub workload: WorkloadRef,
     /// UID of the workload it was created for.
@@ -180,7 +180,7 @@ impl InstalledPolicy {
             _ => [PolicyType::Template, PolicyType::Pods].into_iter().find(has_name),
         }?;
         Some(Self {
-            form: policy_type,
+            policy_type,
             name: name.to_owned(),
             uid: annotation("uid")?.to_owned(),
             revision: annotation("revision")?.to_owned(),

@@ -20,11 +20,11 @@ pub use self::managed_by::ManagedBy;
 pub use self::manifest::{InstalledPolicy, PolicyManifest, PolicyType, policy_name};
 pub use self::policy_blocks::PolicyBlocks;
 pub use self::request::{
-    PersistDecision, PersistRequest, decide, holding_policy, unsupported_reason, validated_values, with_earlier,
+    PersistDecision, PersistRequest, decide, holding_policy, unsupported_reason, validated_values, with_earlier_values,
 };
 pub use block::ResourceBlock;
 pub use owner::OperatorOwner;
-pub use probe::{Probe, shows_base, shows_want};
+pub use probe::{Probe, has_base_blocks, has_desired_blocks};
 pub use role::PolicyRole;
 pub use template::{ContainerBlock, TemplateResources};
 

@@ -124,7 +124,7 @@ impl OperatorOwner {
         ))
     }
 
-    pub fn objection(&self, workload: &WorkloadRef) -> Option<PreflightError> {
+    pub fn operator_managed_error(&self, workload: &WorkloadRef) -> Option<PreflightError> {
         self.managed_reason().map(|reason| PreflightError::OperatorManaged { workload: workload.clone(), reason })
     }
 }
@@ -172,8 +172,8 @@ pub fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> {
 }
 
 /// The preflight error for a workload whose resources an operator manages.
-pub fn objection(workload: &WorkloadView) -> Option<PreflightError> {
-    operator_owner(workload)?.objection(&workload.reference)
+pub fn operator_managed_error(workload: &WorkloadView) -> Option<PreflightError> {
+    operator_owner(workload)?.operator_managed_error(&workload.reference)
 }
 
 /// The warning that an unknown owner may overwrite the template.

@@ -35,11 +35,15 @@ impl Probe {
 }
 
 /// Whether this revision's policy mutated the probe.
-pub fn shows_want(response: &TemplateResources, want: &BTreeMap<String, ResourceBlock>, revision: &str) -> bool {
+pub fn has_desired_blocks(
+    response: &TemplateResources,
+    want: &BTreeMap<String, ResourceBlock>,
+    revision: &str,
+) -> bool {
     response.revision.as_deref() == Some(revision) && response.has_blocks(want)
 }
 
 /// Whether no kapr policy mutated the probe. Containers no longer in the template are ignored.
-pub fn shows_base(response: &TemplateResources, base: &BTreeMap<String, ResourceBlock>) -> bool {
+pub fn has_base_blocks(response: &TemplateResources, base: &BTreeMap<String, ResourceBlock>) -> bool {
     base.iter().all(|(name, block)| response.get(name).is_none_or(|current| current == block))
 }

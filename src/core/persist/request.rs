@@ -69,7 +69,7 @@ pub fn decide(
     }
     // Ignore policies of an earlier workload with the same name.
     let installed_blocks = |policy_type: PolicyType| {
-        let existing = installed.iter().find(|policy| policy.form == policy_type && policy.uid == request.uid);
+        let existing = installed.iter().find(|policy| policy.policy_type == policy_type && policy.uid == request.uid);
         existing.and_then(|policy| policy.blocks.as_ref())
     };
     let missing = || PersistDecision::Refused("a container in the recommendation is not in the template".to_owned());
@@ -137,7 +137,7 @@ pub fn validated_values(target: &ContainerResources, baselines: &[ContainerResou
 
 /// The recommendation, plus the values that earlier runs left in the same containers of all pods. The run validated the
 /// recommendation together with those values.
-pub fn with_earlier(
+pub fn with_earlier_values(
     target: &ContainerResources,
     baselines: &[ContainerResources],
     earlier: &[(u32, ContainerResources)],
@@ -202,7 +202,7 @@ mod tests {
         let earlier = [(1, containers(&[("app", "requests.memory=300Mi"), ("log", "requests.cpu=5m")]))];
         let baseline =
             |memory| containers(&[("app", &format!("requests.cpu=100m,requests.memory={memory},limits.memory=1Gi"))]);
-        let with = |baselines: &[ContainerResources]| with_earlier(&target, baselines, &earlier);
+        let with = |baselines: &[ContainerResources]| with_earlier_values(&target, baselines, &earlier);
         assert_eq!(with(&[baseline("300Mi")]), containers(&[("app", "requests.cpu=250m,requests.memory=300Mi")]));
         assert_eq!(with(&[baseline("300Mi"), baseline("200Mi")]), target);
         assert_eq!(with(&[baseline("200Mi")]), target);

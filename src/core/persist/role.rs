@@ -37,10 +37,10 @@ pub enum PolicyRole {
 impl PolicyRole {
     /// The roles of one workload's policies, in the same order.
     pub fn of_all(policies: &[InstalledPolicy], template: Option<&TemplateResources>) -> Vec<Self> {
-        let role = |policy: &InstalledPolicy| match policy.form {
+        let role = |policy: &InstalledPolicy| match policy.policy_type {
             PolicyType::Template | PolicyType::Pods => Self::of(policy, template),
             // A warning policy follows the template policy.
-            PolicyType::Warning => match policies.iter().find(|other| other.form == PolicyType::Template) {
+            PolicyType::Warning => match policies.iter().find(|other| other.policy_type == PolicyType::Template) {
                 Some(other) if !Self::of(other, template).is_inert() => Self::Warning,
                 _ => Self::Pointless,
             },
@@ -55,15 +55,15 @@ impl PolicyRole {
             return Self::Unbound;
         }
         // Pod admission cannot see the workload's annotations.
-        if template.opted_out && policy.form != PolicyType::Pods {
+        if template.opted_out && policy.policy_type != PolicyType::Pods {
             return Self::OptedOut;
         }
         let has_revision = template.revision.as_deref() == Some(policy.revision.as_str());
-        if policy.form == PolicyType::Pods && has_revision {
+        if policy.policy_type == PolicyType::Pods && has_revision {
             return Self::Served;
         }
         let Some(blocks) = &policy.blocks else { return Self::Unreadable };
-        if policy.form == PolicyType::Pods {
+        if policy.policy_type == PolicyType::Pods {
             return Self::Serving;
         }
         if template.has_blocks(&blocks.want) {
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn rendered_policies_parse_back() {
-        let types = installed().iter().map(|policy| policy.form).collect::<Vec<_>>();
+        let types = installed().iter().map(|policy| policy.policy_type).collect::<Vec<_>>();
         assert_eq!(types, [PolicyType::Template, PolicyType::Warning, PolicyType::Pods]);
         let policy = &installed()[0];
         assert_eq!((policy.by.as_str(), policy.revision.as_str()), ("ana\"@laptop", "aaaaaaaaaa"));

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::ineligible::{IneligibleReason, PodWarning, name_of_qos};
+use super::ineligible::{IneligibleReason, PodWarning, qos_class_name};
 use super::reversibility::forbids_memory_limit_decrease;
 use crate::core::did_you_mean::nearest;
 use crate::core::model::pod::{
@@ -300,7 +300,7 @@ fn check_qos(
     if class == pod.qos {
         return Ok(());
     }
-    Err(IneligibleReason::QosWouldChange { from: name_of_qos(pod.qos), to: name_of_qos(class) })
+    Err(IneligibleReason::QosWouldChange { from: qos_class_name(pod.qos), to: qos_class_name(class) })
 }
 
 fn check_memory_limit(change: &ContainerChange<'_>, context: &EligibilityContext<'_>) -> Result<(), IneligibleReason> {

@@ -161,7 +161,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::{block, containers, pod};
+    use crate::core::testing::{containers, parse_resources, pod};
 
     fn hpa_with_target(key: ResourceKey, container: Option<&str>, current_percent: Option<u64>) -> Hpa {
         let utilization =
@@ -208,7 +208,7 @@ mod tests {
         #[case] want: &str,
     ) {
         let pod = pod(&[("app", "requests.cpu=100m"), ("log", "requests.cpu=100m")]);
-        let target = block(&format!("requests.cpu={cpu}"));
+        let target = parse_resources(&format!("requests.cpu={cpu}"));
         let after = |name: &str, view: &ContainerView| if name == "app" { target } else { view.desired };
         let hpa = hpa_with_target(ResourceKey::RequestsCpu, container, used);
         let shift = hpa.shifted_targets(&pod, after).map(|(utilization, shift)| {

@@ -299,16 +299,16 @@ fn write_fractional_bytes(f: &mut fmt::Formatter<'_>, rounded: &ContainerResourc
 
 fn write_qos(f: &mut fmt::Formatter<'_>, from: &str, to: &str) -> fmt::Result {
     write!(f, "would change QoS class from {from} to {to}, which a resize cannot do: ")?;
-    f.write_str(if from == name_of_qos(QosClass::BestEffort) {
+    f.write_str(if from == qos_class_name(QosClass::BestEffort) {
         "its containers have no requests and limits at all"
-    } else if from == name_of_qos(QosClass::Guaranteed) {
+    } else if from == qos_class_name(QosClass::Guaranteed) {
         "keep every request equal to its limit"
     } else {
         "keep one request below its limit, or one limit unset"
     })
 }
 
-pub const fn name_of_qos(class: QosClass) -> &'static str {
+pub const fn qos_class_name(class: QosClass) -> &'static str {
     match class {
         QosClass::Guaranteed => "Guaranteed",
         QosClass::Burstable => "Burstable",

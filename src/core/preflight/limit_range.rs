@@ -142,10 +142,10 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::{block, containers};
+    use crate::core::testing::{containers, parse_resources};
 
     fn range(min: &str, max: &str, default: &str) -> LimitRange {
-        let of = |text: &str| if text.is_empty() { Amounts::default() } else { block(text).limits };
+        let of = |text: &str| if text.is_empty() { Amounts::default() } else { parse_resources(text).limits };
         LimitRange { min: of(min), max: of(max), default: of(default), max_ratio: [None; 2] }
     }
 
@@ -180,7 +180,7 @@ mod tests {
     #[case::ratio("requests.cpu=49m,limits.cpu=200m", Some(ResourceKey::RequestsCpu))]
     fn violations_are_found(#[case] resources: &str, #[case] want: Option<ResourceKey>) {
         let range = LimitRange { max_ratio: [Some(4000), None], ..range("limits.cpu=10m", "limits.cpu=1", "") };
-        assert_eq!(range.violation(&block(resources)), want);
+        assert_eq!(range.violation(&parse_resources(resources)), want);
     }
 
     #[test]

@@ -253,7 +253,7 @@ impl PreflightReport {
         let reference = &self.workload.reference;
         let argo_errors = argo::update_in_progress(reference, &self.plan).into_iter();
         let argo_errors = argo_errors.chain(argo::unsupported_persistence(reference, spec.policy.persist));
-        let errors = owner::objection(&self.workload).into_iter().chain(argo_errors).chain(heap_errors);
+        let errors = owner::operator_managed_error(&self.workload).into_iter().chain(argo_errors).chain(heap_errors);
         errors.chain(self.history_errors(spec)).filter(|_| is_new_run && has_work).collect()
     }
 

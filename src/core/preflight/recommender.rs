@@ -64,7 +64,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::{block, containers, pod};
+    use crate::core::testing::{containers, parse_resources, pod};
 
     #[test]
     fn injected_containers_are_read_from_the_pods() {
@@ -88,6 +88,6 @@ mod tests {
             RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
         assert_eq!(options.adapt(&recommended, &template), containers(&[("app", want)]));
         let requests_only = RecommenderOptions::default().adapt(&recommended, &template);
-        assert_eq!(requests_only["app"], block("requests.cpu=250m"));
+        assert_eq!(requests_only["app"], parse_resources("requests.cpu=250m"));
     }
 }

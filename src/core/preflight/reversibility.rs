@@ -102,7 +102,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::{any_block, containers};
+    use crate::core::testing::{any_resources, containers};
 
     fn context(server_minor: u32) -> ReversibilityContext {
         ReversibilityContext { server_minor, memory_restarts: BTreeSet::from(["patient".to_owned()]) }
@@ -136,7 +136,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn changing_existing_keys_is_reversible(before in any_block(), change in any_block()) {
+        fn changing_existing_keys_is_reversible(before in any_resources(), change in any_resources()) {
             let before = before.with_implied_requests();
             let mut kept = change;
             for key in ResourceKey::ALL {
@@ -149,7 +149,7 @@ mod tests {
         }
 
         #[test]
-        fn a_reversible_change_adds_no_key(before in any_block(), change in any_block()) {
+        fn a_reversible_change_adds_no_key(before in any_resources(), change in any_resources()) {
             let as_app = |resources: Resources| ContainerResources::from([("app".to_owned(), resources)]);
             let after = before.overlaid(&change).with_implied_requests();
             if irreversible_changes(&as_app(before), &as_app(change), &context(37)).is_empty() {
@@ -159,7 +159,7 @@ mod tests {
         }
 
         #[test]
-        fn unchanged_values_are_reversible(before in any_block()) {
+        fn unchanged_values_are_reversible(before in any_resources()) {
             let before = ContainerResources::from([("app".to_owned(), before.with_implied_requests())]);
             prop_assert_eq!(irreversible_changes(&before, &before, &context(33)), vec![]);
         }

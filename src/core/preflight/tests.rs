@@ -7,7 +7,7 @@ use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
 use crate::core::model::policy::OnInfeasible;
 use crate::core::model::resources::ResourceKey;
 use crate::core::rollout::types::cause::Cause;
-use crate::core::testing::{self, block, containers};
+use crate::core::testing::{self, containers, parse_resources};
 
 fn fixture(
     kind: WorkloadKind,
@@ -48,7 +48,7 @@ fn a_resize_that_admission_mutates_is_refused() {
 #[test]
 fn a_quota_must_fit_all_pods() {
     let (mut preflight, spec) = fixture(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
-    let (hard, used) = (block("requests.cpu=60m"), block("requests.cpu=40m"));
+    let (hard, used) = (parse_resources("requests.cpu=60m"), parse_resources("requests.cpu=40m"));
     preflight.quotas = vec![QuotaUsage { name: "team".into(), hard, used }];
     assert!(
         first_error(&preflight, &spec).starts_with("deployment/api: ResourceQuota team has capacity for 1 of 2 pods")

@@ -127,7 +127,7 @@ impl Candidate {
                 .any(|pod| pod.qos != first.qos || shape(pod) != shape(first))
                 .then_some(SkipReason::PodsDiffer),
         };
-        owner::objection(&self.workload).map(SkipReason::Preflight).or(reason)
+        owner::operator_managed_error(&self.workload).map(SkipReason::Preflight).or(reason)
     }
 
     fn is_guaranteed(&self) -> bool {

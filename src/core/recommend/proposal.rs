@@ -32,7 +32,7 @@ impl Proposal {
     }
 
     /// Like [`Self::at_least`], for a bound that only stops a decrease of `current` and never causes an increase.
-    pub(super) fn lowered_at_most_to(self, bound: impl Into<Option<Self>>, current: u64) -> Self {
+    pub(super) fn not_lowered_below(self, bound: impl Into<Option<Self>>, current: u64) -> Self {
         self.at_least(bound.into().map(|bound| Self { value: bound.value.min(current), ..bound }))
     }
 }

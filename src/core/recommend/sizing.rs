@@ -203,7 +203,7 @@ impl Sizing {
         let gap = if equals_request { 0 } else { demand.unit() };
         let min = min.map(|min| Proposal::new(round_up(key, min.saturating_add(gap)), "the LimitRange's minimum"));
         for bound in lower_bounds.into_iter().chain([Some(floor(key)), min]) {
-            proposal = proposal.lowered_at_most_to(bound, current);
+            proposal = proposal.not_lowered_below(bound, current);
         }
         let proposal = proposal.at_most(max.map(|max| Proposal::new(max.max(current), "the LimitRange's maximum")));
         let required = demand.highest.max(starved_at.map_or(0, |(_, limit)| limit.saturating_add(1)));
@@ -221,7 +221,7 @@ impl Sizing {
         let ratio_min = limit.and_then(|limit| self.limit_range.min_request(demand.limit_key, limit));
         let min = self.limit_range.bounds(demand.limit_key).0.max(ratio_min);
         let proposal = Proposal::with_margin(key, demand.steady_label, demand.steady, self.margins.request)
-            .lowered_at_most_to(floor(key), current)
+            .not_lowered_below(floor(key), current)
             .at_least(demand.never_lowered(current))
             .at_least(min.map(|min| Proposal::new(round_up(key, min), "the lowest that the LimitRange allows")))
             .at_most(ceiling.map(|ceiling| Proposal::new(ceiling, "kept below the limit")));

@@ -13,7 +13,7 @@ use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::plan::plan;
 use crate::core::preflight::runtime::{Heap, MaxHeap, Runtime};
 use crate::core::rollout::types::cause::Cause;
-use crate::core::testing::{self, block};
+use crate::core::testing::{self, parse_resources};
 use crate::core::usage::Period;
 
 const SPAN: Duration = Duration::from_hours(14 * 24);
@@ -306,7 +306,10 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
             let all = fixture.candidate.pods.iter().flat_map(|pod| pod.containers.values()).map(|view| view.desired);
             fixture.limit_ranges.container = tight_range(&all.collect::<Vec<_>>(), [has_min, has_max, has_ratio]);
             if let Some(limit) = denied {
-                fixture.deny("revision", [("app".to_owned(), block(&format!("limits.memory={limit}Mi")))].into());
+                fixture.deny(
+                    "revision",
+                    [("app".to_owned(), parse_resources(&format!("limits.memory={limit}Mi")))].into(),
+                );
             }
             fixture
         },

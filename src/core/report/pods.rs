@@ -17,7 +17,7 @@ pub enum LiveWorkload {
         /// The pod-level resources of the template.
         pod_level: Resources,
         /// The tool that manages its manifest.
-        delivery: Option<ManagedBy>,
+        managed_by: Option<ManagedBy>,
         pods: BTreeMap<PodUid, PodView>,
     },
     /// The workload was deleted.

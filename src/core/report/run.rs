@@ -323,7 +323,7 @@ fn measurement_gaps(signal: &EvaluatorMeasurements) -> Vec<ObservationGap> {
 
 fn new_pod_values(run: &Run, status: ReportStatus, source: ReportInputs<'_>) -> NewPodValues {
     match (status, source.live) {
-        (ReportStatus::Done, LiveWorkload::Present { template, delivery, .. }) => {
+        (ReportStatus::Done, LiveWorkload::Present { template, managed_by, .. }) => {
             let is_pending = source
                 .record
                 .compacted
@@ -336,7 +336,7 @@ fn new_pod_values(run: &Run, status: ReportStatus, source: ReportInputs<'_>) -> 
             } else if is_pending {
                 NewPodValues::WithNextDeploy
             } else {
-                let verb = next_verbs(source.workload, *delivery, run, source.operator).first().copied();
+                let verb = next_verbs(source.workload, *managed_by, run, source.operator).first().copied();
                 NewPodValues::OnThesePodsOnly {
                     template_values,
                     keep: command(verb.unwrap_or("adopt"), source.workload),

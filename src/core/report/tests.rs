@@ -85,7 +85,7 @@ fn live_workload(template: &str, pods: &[&str]) -> LiveWorkload {
     LiveWorkload::Present {
         template,
         pod_level: Resources::default(),
-        delivery: None,
+        managed_by: None,
         pods: pods.iter().enumerate().map(pod).collect(),
     }
 }
@@ -124,7 +124,10 @@ fn requests_are_summed_before_and_after(
 ) {
     let ending = ended(RunOutcome::ValidatedWithoutPersistence);
     let record = record(vec![started(target), pods_selected(baselines), at_target(pods_at_target), ending]);
-    let resized = testing::block(baselines[0].0).with_implied_requests().overlaid(&testing::block(target)).to_string();
+    let resized = testing::parse_resources(baselines[0].0)
+        .with_implied_requests()
+        .overlaid(&testing::parse_resources(target))
+        .to_string();
     let report = report_of(&record, &live_workload(OLD, &vec![resized.as_str(); pods_at_target]));
     let RunEffect::Changed(change) = report.effect else { panic!("it is known") };
     assert_eq!((change.pods, sums(&change)), (pods_at_target, want));
@@ -195,7 +198,7 @@ fn savings_are_priced(
 ) {
     let price = |text: Option<&str>| text.map(|text| text.parse::<Decimal>().unwrap());
     let prices = Prices { cpu: price(cpu), memory: price(memory), currency: "EUR".into() };
-    let amounts = |cpu: u64| testing::block(&format!("requests.cpu={cpu}m,requests.memory=1Gi")).requests;
+    let amounts = |cpu: u64| testing::parse_resources(&format!("requests.cpu={cpu}m,requests.memory=1Gi")).requests;
     let delta = delta.trim_end_matches('m').parse::<i64>().unwrap();
     let change =
         RequestsChange { pods: 1, before: amounts(1000), after: amounts(1000_u64.saturating_add_signed(delta)) };
@@ -270,8 +273,8 @@ fn add_init_container(pod: &mut PodView) {
 #[rstest]
 #[case::still_in_effect(|_: &mut PodView| {}, Some(600))]
 #[case::larger_init_container(add_init_container, Some(200))]
-#[case::pod_level_request(|pod: &mut PodView| pod.pod_level = testing::block("requests.cpu=1"), Some(0))]
-#[case::not_released_yet(|pod: &mut PodView| pod.containers.get_mut("app").unwrap().allocated = Some(testing::block("requests.cpu=400m").requests), Some(0))]
+#[case::pod_level_request(|pod: &mut PodView| pod.pod_level = testing::parse_resources("requests.cpu=1"), Some(0))]
+#[case::not_released_yet(|pod: &mut PodView| pod.containers.get_mut("app").unwrap().allocated = Some(testing::parse_resources("requests.cpu=400m").requests), Some(0))]
 #[case::replaced_with_the_new_values(|pod: &mut PodView| pod.uid = PodUid::new("new"), Some(600))]
 #[case::replaced_with_the_old_values(|pod: &mut PodView| *pod = testing::pod(&[("app", OLD)]), None)]
 #[case::lowered_by_a_deploy(|pod: &mut PodView| *pod = testing::pod(&[("app", "requests.cpu=50m")]), None)]

@@ -14,7 +14,7 @@ use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::with_earlier;
+use crate::core::persist::with_earlier_values;
 use crate::core::rollout::health;
 use crate::core::time::ConnectedInstant;
 
@@ -345,7 +345,7 @@ impl Rollout {
 
     fn adoption_request(&self, task: AdoptionTask, observation: &Observation<'_>) -> AdoptionRequest {
         let started = &self.run.started;
-        let values = with_earlier(&started.target, &self.run.distinct_baselines(), &self.earlier_values);
+        let values = with_earlier_values(&started.target, &self.run.distinct_baselines(), &self.earlier_values);
         AdoptionRequest {
             workload: self.workload.clone(),
             uid: started.workload_uid.clone(),

@@ -59,7 +59,7 @@ pub(super) fn roll_back_mutated_pods(rollout: &mut Rollout, observation: &Observ
         resize::gone_reason(pod).is_none() && pod.created_at.is_some_and(|at| at.as_second() >= run.at.as_second())
     };
     let pods = observation.pods.values().filter(is_new).collect::<Vec<_>>();
-    rollout.resize_back(&pods, observation, out);
+    rollout.add_to_rollback(&pods, observation, out);
 }
 
 /// An earlier run's policy that this run removed.
@@ -85,7 +85,11 @@ impl RemovedPolicy {
 }
 
 /// Restores the removed policy during a rollback. Returns `true` once nothing is left to restore.
-pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+pub(super) fn restore_removed_policy(
+    rollout: &mut Rollout,
+    observation: &Observation<'_>,
+    out: &mut PendingOutput,
+) -> bool {
     let Some(removed_policy) = rollout.removed_policy.as_mut().filter(|removed_policy| removed_policy.is_due()) else {
         return true;
     };

@@ -206,7 +206,7 @@ impl Rollout {
     /// Adds the history of earlier runs: the values they left and the policy that persisted them.
     #[must_use]
     pub fn with_history(mut self, record: &Record) -> Self {
-        self.earlier_values = record.left_on_pods();
+        self.earlier_values = record.values_left_on_pods();
         self.history.clone_from(&record.compacted.runs);
         self.removed_policy = record
             .earlier_persist_request(&self.workload)

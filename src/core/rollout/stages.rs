@@ -345,7 +345,7 @@ impl Rollout {
         if !is_abort {
             persist::roll_back_mutated_pods(self, observation, out);
         }
-        let is_policy_restored = persist::is_restored(self, observation, out);
+        let is_policy_restored = persist::restore_removed_policy(self, observation, out);
         if let Some(changed) = self.restore_replacement(&cause, is_abort, observation, out) {
             return changed;
         }

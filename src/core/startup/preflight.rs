@@ -198,7 +198,7 @@ pub fn is_untested(
 ) -> bool {
     values.iter().any(|(name, new)| {
         let resources_in =
-            |containers: &ContainerResources| containers.get(name).copied().unwrap_or_default().without_empty_limits();
+            |containers: &ContainerResources| containers.get(name).copied().unwrap_or_default().without_zero_limits();
         let at_start: Resources = resources_in(baseline).overlaid(&resources_in(template));
         let is_lower =
             |(key, limit): (ResourceKey, u64)| key.is_limit() && at_start.get(key).is_none_or(|old| limit < old);

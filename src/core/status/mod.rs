@@ -171,7 +171,7 @@ impl Status {
     pub fn has_earlier_values(&self) -> bool {
         let rolled_back = |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::RolledBack { .. }, .. });
         self.record.run.as_ref().is_some_and(rolled_back)
-            && !self.record.left_on_pods().is_empty()
+            && !self.record.values_left_on_pods().is_empty()
             && preflight::adoptable_values(&self.record, &self.workload).is_ok()
             && self.pods.iter().any(PodStatus::is_lost_when_replaced)
     }

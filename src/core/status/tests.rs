@@ -34,7 +34,7 @@ fn without_a_run_only_what_differs_is_shown() {
     assert!(got.pods[0].is_lost_when_replaced());
     // In the spec, but not applied yet.
     if let Some(app) = pod.containers.get_mut("app") {
-        app.actual = Some(testing::block("requests.cpu=25m,requests.memory=32Mi"));
+        app.actual = Some(testing::parse_resources("requests.cpu=25m,requests.memory=32Mi"));
     }
     let got = deployment_status("requests.cpu=25m,requests.memory=64Mi", vec![pod]);
     assert_eq!(got.values, [("app".to_owned(), ResourceKey::RequestsMemory)]);

@@ -187,7 +187,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::block;
+    use crate::core::testing::parse_resources;
 
     /// A quiet week for a container whose new limits are 128Mi and 250m.
     fn week() -> UsageHistory {
@@ -205,7 +205,7 @@ mod tests {
             memory_line: PeakSeries::default(),
             restarts: Some(0),
             oom_kills: Some(0),
-            wanted: block("limits.cpu=250m,limits.memory=128Mi"),
+            wanted: parse_resources("limits.cpu=250m,limits.memory=128Mi"),
         }
     }
 

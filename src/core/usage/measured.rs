@@ -117,7 +117,8 @@ impl WorkloadUsage {
         let (period, pod) = (&self.period, &*series.labels.pod);
         let is_valid = |point: &Point| point.value.is_finite() && point.value >= 0.0;
         let usage = self.containers.entry(series.labels.container.to_string()).or_default();
-        let scaled = |scale: f64| is_valid(&series.trace.last).then(|| round_to_u64(series.trace.last.value * scale));
+        let scaled =
+            |scale: f64| is_valid(&series.summary.last).then(|| round_to_u64(series.summary.last.value * scale));
         let keep_highest = |field: &mut Option<u64>, scale: f64| *field = (*field).max(scaled(scale));
         let add_count = |field: &mut Option<u64>| {
             *field = scaled(1.0).map(|count| count.saturating_add(field.unwrap_or(0))).or(*field);
@@ -135,9 +136,9 @@ impl WorkloadUsage {
                 }
             }
             UsageQuery::MemoryPeakTime { .. } => {
-                let value = round_to_u64(series.trace.max);
+                let value = round_to_u64(series.summary.max);
                 if let Some((peak, _)) = usage.memory.highest.as_mut().filter(|(peak, _)| peak.value == value) {
-                    peak.at = Some(series.trace.max_at);
+                    peak.at = Some(series.summary.max_at);
                 }
             }
             UsageQuery::CpuSamples => {
@@ -193,7 +194,7 @@ impl WorkloadUsage {
             let count = usage.cpu_histogram.range(millicores..).map(|(_, count)| count).sum();
             (!usage.cpu_histogram.is_empty()).then_some(count)
         };
-        let above = |key| samples_from(target.without_empty_limits().get(key)?.saturating_add(1));
+        let above = |key| samples_from(target.without_zero_limits().get(key)?.saturating_add(1));
         UsageHistory {
             container: container.to_owned(),
             span: self.period.span,

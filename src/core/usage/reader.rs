@@ -128,7 +128,7 @@ impl<'a> UsageReader<'a> {
                 if is_own {
                     usage.add(&batch.query, series, result.points.get(position).map_or(&[], Vec::as_slice));
                     let percent = highest.entry(*index).or_default();
-                    *percent = round_to_u64(series.trace.max * 100.0).max(*percent);
+                    *percent = round_to_u64(series.summary.max * 100.0).max(*percent);
                     clusters.extend(Some(&series.labels.cluster).filter(|cluster| !cluster.is_empty()));
                 }
             }

@@ -10,7 +10,7 @@ use super::*;
 use crate::core::analysis::series::{Labels, Point, QueryResult, Series, SeriesSummary};
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::testing::block;
+use crate::core::testing::parse_resources;
 
 const HOUR: i64 = 3600;
 /// Not a multiple of the interval.
@@ -41,7 +41,7 @@ fn result(series: &[(&str, &str, &str)], points: &[(i64, f64)]) -> QueryResult {
             container: "app".into(),
             ..Labels::default()
         },
-        trace: SeriesSummary::of(points.clone()).unwrap(),
+        summary: SeriesSummary::of(points.clone()).unwrap(),
     };
     QueryResult {
         series: series.iter().map(build).collect(),
@@ -112,7 +112,7 @@ fn memory_intervals_give_the_peak_the_steady_usage_and_the_coverage() {
     let summary = usage[0].summary("app");
     assert_eq!((summary.memory_peak, summary.memory_steady), (Some(900), Some(100)));
     assert_eq!(summary.covered, Duration::from_hours(47));
-    let chart = usage[0].history("app", &block("limits.memory=1Gi")).memory_line.highest;
+    let chart = usage[0].history("app", &parse_resources("limits.memory=1Gi")).memory_line.highest;
     assert_eq!(chart[23..], [None, Some(900), Some(100), Some(100), Some(100)]);
     assert_eq!(usage[1].summary("app"), UsageSummary::default(), "the same name in another namespace");
 }

@@ -8,7 +8,7 @@ use crate::cluster::adopt::AdoptionApi as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::{Cluster as _, ClusterError};
 use crate::core::adopt::preflight::{self as adoption, AdoptableValues};
-use crate::core::adopt::request::AdoptRequest;
+use crate::core::adopt::request::AdoptOptions;
 use crate::core::evidence::preflight::has_passed_startup;
 use crate::core::evidence::recheck;
 use crate::core::model::policy::Policy;
@@ -34,10 +34,10 @@ impl PreflightRunner<'_> {
     pub async fn check_adoption(
         &self,
         reference: &WorkloadRef,
-        request: AdoptRequest,
+        request: AdoptOptions,
     ) -> Result<Adoptable, PreflightFailure> {
-        self.expect_adopt_permissions(reference).await?;
-        self.expect_startup_permissions(&reference.namespace, request.verify_startup).await?;
+        self.require_adopt_permissions(reference).await?;
+        self.require_startup_permissions(&reference.namespace, request.verify_startup).await?;
         let workload = self.workload(reference).await?;
         let record = self.open(&workload).await?.record;
         let validated = adoption::adoptable_values(&record, reference).map_err(PreflightFailure::Refused)?;
@@ -81,7 +81,7 @@ impl PreflightRunner<'_> {
         Ok(snapshot.and_then(|snapshot| adoption::check_workload(&snapshot, reference, target, until)))
     }
 
-    pub(crate) async fn expect_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {
+    pub(crate) async fn require_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {
         let needed = permissions_for(RbacFeature::Adopt).into_iter().filter(|permission| match permission.resource {
             "replicasets" => workload.kind.has_replica_sets(),
             "pods" => !workload.kind.has_replica_sets(),

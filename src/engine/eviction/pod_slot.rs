@@ -139,7 +139,7 @@ impl PodSlot {
 }
 
 /// The existing object that a write modifies.
-pub(super) const fn object(write: &Write) -> Option<&EvictionObjectRef> {
+pub(super) const fn modified_object(write: &Write) -> Option<&EvictionObjectRef> {
     match write {
         Write::SetIntent { request: object, .. }
         | Write::UpdateRequestStatus { request: object, .. }

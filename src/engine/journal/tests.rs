@@ -149,14 +149,14 @@ async fn the_lease_holder_removes_old_secrets_and_warns_once() {
         write(&mut concurrent, &store, vec![Entry::Allowed { revision: revision('b') }]).await,
         AppendResult::Done
     );
-    assert_eq!((concurrent.removed(), store.0.lock().unwrap().0.had_secrets), (None, true));
+    assert_eq!((concurrent.take_redaction_warning(), store.0.lock().unwrap().0.had_secrets), (None, true));
 
     let mut next = Journal::open(&store, subject(), "bo@desk").await.unwrap();
     assert_eq!(write(&mut next, &store, vec![Entry::Resumed]).await, AppendResult::Done);
-    let warning = next.removed().unwrap();
+    let warning = next.take_redaction_warning().unwrap();
     assert!(warning.starts_with("the record of deployment/web held a password or token for Prometheus"), "{warning}");
-    assert_eq!((next.removed(), store.0.lock().unwrap().0.had_secrets), (None, false));
+    assert_eq!((next.take_redaction_warning(), store.0.lock().unwrap().0.had_secrets), (None, false));
     assert_eq!(write(&mut next, &store, vec![Entry::Passed { step: 0 }]).await, AppendResult::Done);
-    assert_eq!(next.removed(), None);
+    assert_eq!(next.take_redaction_warning(), None);
     assert_eq!(next.record, store.read(&subject()).await.unwrap().record);
 }

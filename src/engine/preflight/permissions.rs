@@ -12,12 +12,12 @@ impl PreflightRunner<'_> {
         let workload = &spec.recommendation.workload;
         let policy = &spec.policy;
         self.require_permissions(&workload.namespace, &run_permissions(), PermissionPurpose::Run).await?;
-        self.expect_startup_permissions(&workload.namespace, policy.verify_startup).await?;
+        self.require_startup_permissions(&workload.namespace, policy.verify_startup).await?;
         if policy.persist.is_none() {
             return Ok(());
         }
         if policy.persist == Persist::Adopt {
-            return self.expect_adopt_permissions(workload).await;
+            return self.require_adopt_permissions(workload).await;
         }
         if !supports_policies(self.version.minor) {
             return Err(PreflightFailure::Refused(PreflightError::PersistUnsupported {

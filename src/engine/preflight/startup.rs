@@ -38,7 +38,7 @@ impl PreflightRunner<'_> {
         })
     }
 
-    pub(crate) async fn expect_startup_permissions(
+    pub(crate) async fn require_startup_permissions(
         &self,
         namespace: &str,
         mode: Option<StartupMode>,

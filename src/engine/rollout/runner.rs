@@ -250,7 +250,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         if may_be_pending || journal.record.must_clear_policies(initial_command.is_some()) {
             self.clear_pending_policies(&mut journal, report).await?;
         }
-        if let Some(message) = journal.removed() {
+        if let Some(message) = journal.take_redaction_warning() {
             report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
         }
         Ok(Some((journal, resumed)))

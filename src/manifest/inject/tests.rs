@@ -269,7 +269,7 @@ fn any_entries() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn injection_sets_the_values_and_is_idempotent(text in any_entries(), target in crate::core::testing::any_block()) {
+    fn injection_sets_the_values_and_is_idempotent(text in any_entries(), target in crate::core::testing::any_resources()) {
         prop_assume!(!target.is_empty() && target.request_above_limit().is_none());
         let web = recommendation(&["app=requests.cpu=1"]).workload;
         let recommendation = Recommendation::new(web, [("app".to_owned(), target)].into()).unwrap();

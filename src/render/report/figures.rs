@@ -38,7 +38,7 @@ pub struct Figure {
     /// `−69 %`; empty where nothing changed.
     pub share: String,
     /// The change in millicores or bytes, used as the sort key.
-    pub beyond: i64,
+    pub sort_key: i64,
 }
 
 impl Figure {
@@ -66,11 +66,11 @@ impl Figure {
             (Some(before), Some(delta)) if before > 0 && delta != 0 => share(delta, before),
             _ => String::new(),
         };
-        Self { name, before: side(before), after: side(after), difference, share, beyond: delta.unwrap_or(0) }
+        Self { name, before: side(before), after: side(after), difference, share, sort_key: delta.unwrap_or(0) }
     }
 
     pub const fn is_changed(&self) -> bool {
-        self.beyond != 0
+        self.sort_key != 0
     }
 }
 

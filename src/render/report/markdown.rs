@@ -83,10 +83,10 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
         .iter()
         .map(|row| [row.container.clone(), row.setting.to_owned(), row.before.clone(), row.after.clone()]);
     table(out, &["Container", "Value", "Before", "After"], rows);
-    if let Some((message, command)) = &section.lasting {
+    if let Some((message, command)) = &section.new_pods_advice {
         sentence_with_command(out, message, command.as_deref());
     }
-    for usage in &section.past {
+    for usage in &section.usage {
         subheading(out, "Usage history");
         let lines = std::iter::once(usage.title.as_str()).chain(usage.sentences.iter().map(String::as_str));
         for line in lines.chain(usage.picture.lines()) {

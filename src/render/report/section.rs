@@ -30,11 +30,11 @@ pub struct Section {
     pub figures: Vec<Figure>,
     pub money: Option<String>,
     /// The cost change in millionths, used as the sort key.
-    pub paid: i64,
+    pub cost_sort_key: i64,
     /// Why there are no figures.
     pub unknown: Option<String>,
     pub values: Vec<ValueRow>,
-    pub past: Vec<UsageSection>,
+    pub usage: Vec<UsageSection>,
     pub charts: Vec<Chart>,
     pub bars: Vec<Bar>,
     /// The headers of the value columns in the pod table.
@@ -43,7 +43,7 @@ pub struct Section {
     /// What the run did not observe.
     pub gaps: Vec<String>,
     /// Whether new pods get the values, or how to resume an unfinished run.
-    pub lasting: Option<Advice>,
+    pub new_pods_advice: Option<Advice>,
     pub undo: Advice,
     pub facts: Vec<(&'static str, String)>,
     pub others: Vec<OtherRunRow>,
@@ -102,12 +102,12 @@ impl Section {
             pods: change.map_or_else(|| run_report.history_entry.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
             money: change.and_then(|change| money(report.prices.as_ref(), change)),
-            paid: change
+            cost_sort_key: change
                 .and_then(|change| report.prices.as_ref()?.saved(change))
                 .map_or(0, |saved| -saved.get_millionths()),
             unknown: unknown(&run_report.effect),
             values: values(run_report, wording),
-            past: run.started.history.iter().map(usage_section).collect(),
+            usage: run.started.history.iter().map(usage_section).collect(),
             charts: run_report.signals.iter().filter_map(|series| Chart::of(series, run_report, wording)).collect(),
             bars: bars(run_report),
             settings: settings(run_report, wording),
@@ -116,7 +116,7 @@ impl Section {
                 ReportPods::Counted(_) => Vec::new(),
             },
             gaps: run_report.gaps.iter().map(|gap| wording.gap(gap, run_report)).collect(),
-            lasting: wording.lasting(&run_report.new_pods).or_else(|| resume(run_report)),
+            new_pods_advice: wording.new_pods_advice(&run_report.new_pods).or_else(|| resume(run_report)),
             undo: undo(&run_report.undo),
             facts: facts(run_report, report.generated_at, wording),
             others: others(run_report),

@@ -102,7 +102,7 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     let live = if name == HOSTILE_TEXT {
         LiveWorkload::Unreadable(name.to_owned())
     } else {
-        LiveWorkload::Present { template, pod_level, delivery: None, pods }
+        LiveWorkload::Present { template, pod_level, managed_by: None, pods }
     };
     let source =
         ReportInputs { workload: &workload, record: &builder.record, operator: &LeaseHolder::Vacant, live: &live };

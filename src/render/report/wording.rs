@@ -210,8 +210,8 @@ impl ReportWording {
     }
 
     /// Whether new pods get the values, and the command that persists them.
-    pub fn lasting(self, lasting: &NewPodValues) -> Option<Advice> {
-        match lasting {
+    pub fn new_pods_advice(self, new_pods_advice: &NewPodValues) -> Option<Advice> {
+        match new_pods_advice {
             NewPodValues::NotApplicable => None,
             NewPodValues::NotKnown => Some(("It is unknown whether new pods get these values.".to_owned(), None)),
             NewPodValues::InTemplate => {

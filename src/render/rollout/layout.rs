@@ -120,7 +120,7 @@ impl RunViewModel {
             StepPhase::Passed => (state_style::GOOD, TextStyle::Good),
             StepPhase::Failed => (state_style::BAD, TextStyle::Bad),
         };
-        let count = row.desired.map_or(String::new(), |desired| format!(" {}/{desired}", self.done_now(row)));
+        let count = row.desired.map_or(String::new(), |desired| format!(" {}/{desired}", self.done_count(row)));
         Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {}", row.share)).with(TextStyle::Plain, count)
     }
 
@@ -162,10 +162,10 @@ impl RunViewModel {
 
     /// `… 37 more ok, 450 not started`.
     fn hidden_summary(&self, hidden: StateCounts) -> String {
-        let class = |state| StateStyle::of(state, false).class;
+        let priority = |state| StateStyle::of(state, false).priority;
         let (ok, all) = STATE_ORDER.into_iter().fold((0, 0), |(ok, all), state| {
             let count = hidden.get(state);
-            (if class(state) == DisplayPriority::Ok { ok + count } else { ok }, all + count)
+            (if priority(state) == DisplayPriority::Ok { ok + count } else { ok }, all + count)
         });
         let mut parts = Vec::new();
         if all > 0 && ok == all {
@@ -293,7 +293,7 @@ fn column_headers(columns: Columns) -> Line {
 
 fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -> Line {
     let style = StateStyle::of(row.state, row.restoring);
-    let body = match style.class {
+    let body = match style.priority {
         DisplayPriority::Failing => TextStyle::Bad,
         DisplayPriority::Queued | DisplayPriority::Gone => TextStyle::Faint,
         DisplayPriority::Waiting | DisplayPriority::InFlight | DisplayPriority::Excluded | DisplayPriority::Ok => {

@@ -145,7 +145,7 @@ impl Plain {
         self.write_batch(now);
         let mut message = self.view.current_step().map_or(String::new(), |(step, row)| {
             let progress =
-                row.desired.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_now(row)));
+                row.desired.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_count(row)));
             format!("step {}/{} ({}{progress}): ", step + 1, self.view.steps.len(), row.share)
         });
         message.push_str(&self.view.counts());
@@ -210,7 +210,7 @@ impl Plain {
     fn result(&mut self, at: Timestamp, result: &RunResult) {
         let (_, _, mut message) = wording::outcome(result);
         if let Some((steps, eligible)) = &self.steps {
-            message.push_str(&wording::beyond_steps(result, steps, *eligible));
+            message.push_str(&wording::uncovered_suffix(result, steps, *eligible));
         }
         // The rollback line already has the cause.
         let cause = wording::cause(result).filter(|_| self.view.rollback.is_none());

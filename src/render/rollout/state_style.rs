@@ -24,7 +24,7 @@ pub struct StateStyle {
     pub text_style: TextStyle,
     /// One word, at most `STATE_LABEL_WIDTH` columns.
     pub label: &'static str,
-    pub class: DisplayPriority,
+    pub priority: DisplayPriority,
 }
 
 /// The width of the longest state label.
@@ -40,7 +40,7 @@ const DOT: &str = "·";
 impl StateStyle {
     /// `restoring` is set while the pod is being rolled back.
     pub fn of(state: PodState, restoring: bool) -> Self {
-        let style = |symbol, text_style, label, class| Self { symbol, text_style, label, class };
+        let style = |symbol, text_style, label, priority| Self { symbol, text_style, label, priority };
         match state {
             PodState::Chosen | PodState::Pending | PodState::InProgress | PodState::Applied if restoring => {
                 style(IN_FLIGHT, TextStyle::Attention, "Restoring", DisplayPriority::InFlight)

@@ -81,7 +81,7 @@ impl Summary {
     fn outcome_line(&self, result: &RunResult) -> Line {
         let (symbol, style, mut message) = wording::outcome(result);
         if let Some(start_info) = &self.start_info {
-            message.push_str(&wording::beyond_steps(result, &start_info.steps, start_info.eligible));
+            message.push_str(&wording::uncovered_suffix(result, &start_info.steps, start_info.eligible));
         }
         Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, message)
     }
@@ -134,10 +134,10 @@ fn pods(result: &RunResult) -> String {
 
 /// The pods with their old and new values. Pods with problems come first, with their full message.
 fn pod_lines(result: &RunResult) -> Vec<Line> {
-    let class = |pod: &PodResult| StateStyle::of(pod.state, false).class;
-    let mut pods = result.pods.iter().filter(|pod| class(pod) != DisplayPriority::Gone).collect::<Vec<_>>();
-    pods.sort_by_key(|pod| class(pod));
-    let problems = pods.iter().filter(|pod| class(pod) != DisplayPriority::Ok).count();
+    let priority = |pod: &PodResult| StateStyle::of(pod.state, false).priority;
+    let mut pods = result.pods.iter().filter(|pod| priority(pod) != DisplayPriority::Gone).collect::<Vec<_>>();
+    pods.sort_by_key(|pod| priority(pod));
+    let problems = pods.iter().filter(|pod| priority(pod) != DisplayPriority::Ok).count();
     let shown = problems.clamp(MAX_HEALTHY_PODS, MAX_PROBLEM_PODS).min(pods.len());
     let name_width = pods.iter().take(shown).map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
     let row = |pod: &&PodResult| {

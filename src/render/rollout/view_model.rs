@@ -222,7 +222,7 @@ impl RunViewModel {
     }
 
     fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
-        let class = StateStyle::of(pod.state, pod.restoring).class;
+        let priority = StateStyle::of(pod.state, pod.restoring).priority;
         let Some(&index) = self.by_name.get(&pod.name) else {
             let index = self.rows.len();
             let name = text::sanitize(&pod.name).into_owned();
@@ -240,12 +240,12 @@ impl RunViewModel {
             };
             self.rows.push(row);
             self.counts.add(pod.state);
-            self.assign_slot(index, class);
+            self.assign_slot(index, priority);
             self.update_row(index, pod);
             return;
         };
         let row = &mut self.rows[index];
-        let before = StateStyle::of(row.state, row.restoring).class;
+        let before = StateStyle::of(row.state, row.restoring).priority;
         if (row.state, row.restoring) != (pod.state, pod.restoring) {
             row.since = at;
         }
@@ -255,20 +255,20 @@ impl RunViewModel {
         if pod.restoring {
             row.measured.clear();
         }
-        if before != class {
+        if before != priority {
             self.ranked.remove(&(before, row.slot, index));
             if before == DisplayPriority::InFlight {
                 self.free_slots.insert(row.slot);
             }
-            self.assign_slot(index, class);
+            self.assign_slot(index, priority);
         }
         self.update_row(index, pod);
     }
 
     /// Assigns a row its slot within its class. In-flight pods reuse the slots of finished ones, so that other rows do
     /// not move. All other classes are in selection order.
-    fn assign_slot(&mut self, index: usize, class: DisplayPriority) {
-        let slot = if class == DisplayPriority::InFlight {
+    fn assign_slot(&mut self, index: usize, priority: DisplayPriority) {
+        let slot = if priority == DisplayPriority::InFlight {
             self.free_slots.pop_first().unwrap_or_else(|| {
                 self.next_slot += 1;
                 self.next_slot - 1
@@ -277,7 +277,7 @@ impl RunViewModel {
             index
         };
         self.rows[index].slot = slot;
-        self.ranked.insert((class, slot, index));
+        self.ranked.insert((priority, slot, index));
     }
 
     fn update_row(&mut self, index: usize, pod: &PodEvent) {
@@ -312,7 +312,7 @@ impl RunViewModel {
     }
 
     /// The number of pods of a step that are currently done.
-    pub(crate) fn done_now(&self, row: &StepRow) -> usize {
+    pub(crate) fn done_count(&self, row: &StepRow) -> usize {
         match row.phase {
             StepPhase::InProgress => self.counts.get(PodState::Ready),
             StepPhase::NotStarted | StepPhase::AtTarget | StepPhase::Passed | StepPhase::Failed => row.done,

@@ -332,11 +332,13 @@ fn rows(pods: &[PodStatus], wide: bool) -> (Vec<&PodStatus>, Vec<&PodStatus>) {
     if wide || pods.len() <= MAX_ROWS {
         return (pods.iter().collect(), Vec::new());
     }
-    let class = |pod: &&PodStatus| {
-        pod.in_run.as_ref().map_or(DisplayPriority::Queued, |event| StateStyle::of(event.state, event.restoring).class)
+    let priority = |pod: &&PodStatus| {
+        pod.in_run
+            .as_ref()
+            .map_or(DisplayPriority::Queued, |event| StateStyle::of(event.state, event.restoring).priority)
     };
     let mut all = pods.iter().collect::<Vec<_>>();
-    all.sort_by_key(class);
+    all.sort_by_key(priority);
     let hidden = all.split_off(MAX_ROWS);
     (all, hidden)
 }

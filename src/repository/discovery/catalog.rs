@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::owner::Sources;
+use super::owner::SourceResolver;
 use super::pipeline::{Pipeline, generated_owners};
 use super::release::is_manifest;
 use crate::manifest::path::json_documents;
@@ -41,7 +41,7 @@ impl DeclaredOwner {
 pub struct Catalog {
     pub files: Files,
     pub renderer: Renderer,
-    pub sources: Sources,
+    pub sources: SourceResolver,
     /// The files with a manifest or patch of a workload or `HelmRelease`, by kind and name.
     definitions: BTreeMap<(String, String), BTreeSet<String>>,
     /// The kustomization files that read a file, directly or through a base.
@@ -55,7 +55,7 @@ pub struct Catalog {
 
 impl Catalog {
     pub fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
-        let sources = Sources::new(&files, remotes);
+        let sources = SourceResolver::new(&files, remotes);
         let (definitions, readers, bases, owners, unrendered) = Default::default();
         let mut catalog = Self { files, renderer, sources, definitions, readers, bases, owners, unrendered };
         let (mut manifests, mut charts) = (Vec::new(), BTreeSet::new());

@@ -13,7 +13,7 @@ use crate::repository::render::objects;
 
 /// Resolves the source references of owners.
 #[derive(Debug)]
-pub struct Sources {
+pub struct SourceResolver {
     /// The Flux source objects in the work tree.
     objects: Vec<Value>,
     /// The repository names of the git remotes.
@@ -29,7 +29,7 @@ pub fn repository_name(url: &str) -> String {
     last.trim_end_matches(".git").to_lowercase()
 }
 
-impl Sources {
+impl SourceResolver {
     pub fn new(files: &Files, remotes: &[String]) -> Self {
         let has_source = |text: &&str| text.contains("apiVersion: source.") && text.contains("fluxcd.io/");
         let texts = || files.texts().map(|(_, text)| text);

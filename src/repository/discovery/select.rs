@@ -10,7 +10,7 @@ use super::owner::{override_files, repository_name};
 use super::pipeline::{Pipeline, ResolvedPipeline};
 use super::release::InstalledValues;
 use crate::core::model::workload::WorkloadRef;
-use crate::repository::Choice;
+use crate::repository::PlacementOptions;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, default_values, is_kustomization};
 use crate::repository::json::{self, leaves, string};
@@ -26,7 +26,7 @@ pub struct Lookup<'a> {
     pub snapshot: Snapshot<'a>,
     pub workload: &'a WorkloadRef,
     pub live: &'a LiveSource,
-    pub choice: &'a Choice,
+    pub choice: &'a PlacementOptions,
 }
 
 pub struct SelectedSource {

@@ -43,7 +43,7 @@ struct WorkTree {
     names: std::collections::BTreeSet<String>,
     tools: Tools,
     live: LiveSource,
-    choice: Choice,
+    choice: PlacementOptions,
     name: &'static str,
 }
 

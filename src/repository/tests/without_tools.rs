@@ -196,12 +196,12 @@ fn a_remembered_location_belongs_to_one_cluster() {
     tree.live.cluster = "test-uid".to_owned();
     tree.edit(&[".kapr.yaml", "test.yaml"]);
     tree.put("test.yaml", RESOURCES);
-    tree.choice = Choice::default();
+    tree.choice = PlacementOptions::default();
     tree.edit(&["test.yaml"]);
     tree.live.cluster = "prod-uid".to_owned();
     assert!(tree.refusal().starts_with("no tracked file produces"));
     let placement = tree.values("prod.yaml", "resources").edit(&[".kapr.yaml", "prod.yaml"]);
-    assert_eq!(Remembered::read(&placement.files[FILE]).unwrap().charts.len(), 2);
+    assert_eq!(RepositoryConfig::read(&placement.files[FILE]).unwrap().charts.len(), 2);
 }
 
 #[test]

@@ -68,7 +68,7 @@ impl Shared {
     }
 
     /// Calls `action` while holding the state lock.
-    pub(crate) fn world<T>(&self, action: impl FnOnce(&mut SandboxState) -> T) -> T {
+    pub(crate) fn with_state<T>(&self, action: impl FnOnce(&mut SandboxState) -> T) -> T {
         action(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -79,7 +79,7 @@ impl Shared {
     fn run_batch(&self) -> NextBatch {
         /// Work items to process before yielding to requests.
         const BATCH_SIZE: usize = 256;
-        self.world(|state| {
+        self.with_state(|state| {
             for _ in 0..BATCH_SIZE {
                 if let Some(work) = state.next_work() {
                     controllers::run(state, work);
@@ -144,7 +144,7 @@ impl Shared {
     /// Handles the request if it is for Prometheus.
     fn handle_prometheus(&self, request: &Request<Bytes>) -> Option<Result<Response<SandboxBody>, ConnectionLost>> {
         let (method, uri) = (request.method().as_str(), request.uri());
-        let reply = self.world(|state| {
+        let reply = self.with_state(|state| {
             Some(match prometheus::route(state, uri.path())? {
                 Ok(route) => prometheus::handle(state, method, route, uri.query().unwrap_or_default(), request.body()),
                 Err(reply) => Some(reply),
@@ -157,8 +157,8 @@ impl Shared {
     fn dispatch(self: Arc<Self>, request: Request<Bytes>) -> Response<SandboxBody> {
         let (parts, body) = request.into_parts();
         match route(parts.uri.path()) {
-            Route::Objects(target) if !self.world(|state| state.config.serves(target.kind)) => {
-                let group = self.world(|state| discovery::group(&state.config, target.kind.group));
+            Route::Objects(target) if !self.with_state(|state| state.config.serves(target.kind)) => {
+                let group = self.with_state(|state| discovery::group(&state.config, target.kind.group));
                 self.handle_non_resource(if group.is_some() { Route::NoResource } else { Route::Nothing })
             }
             Route::Objects(target) => self.handle_resource(&parts, target, body).unwrap_or_else(|f| error_response(&f)),
@@ -167,7 +167,7 @@ impl Shared {
     }
 
     fn handle_non_resource(&self, route: Route) -> Response<SandboxBody> {
-        let config = self.world(|state| state.config.clone());
+        let config = self.with_state(|state| state.config.clone());
         let document = match route {
             Route::CoreVersions => Some(discovery::core_versions()),
             Route::Groups => Some(discovery::groups(&config)),
@@ -208,7 +208,7 @@ impl Shared {
         }
         authorization::check(&denied, &req)?;
         let format = ResponseFormat::of(&req.accept, req.param("includeObject"));
-        let (reply, now) = self.world(|state| (handle_verb(state, &req), state.clock.wall().as_second()));
+        let (reply, now) = self.with_state(|state| (handle_verb(state, &req), state.clock.wall().as_second()));
         Ok(match reply? {
             Reply::Object { code, object } => {
                 let mut bytes = Vec::new();

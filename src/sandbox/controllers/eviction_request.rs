@@ -18,7 +18,7 @@ use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::clock::Clock;
 use crate::sandbox::kubelet::Timer;
 use crate::sandbox::state::{SandboxState, Work, condition, is_deleting};
-use crate::sandbox::validation::lifecycle::{EVICTOR, in_order};
+use crate::sandbox::validation::lifecycle::{EVICTOR, in_activation_order};
 
 const MANAGER: &str = "evictionrequest-controller";
 /// A responder that sends no heartbeat for this long is interrupted.
@@ -209,7 +209,7 @@ fn target_responders(target_state: &EvictionTargetState, eviction: &Value) -> Ve
     {
         let declared = pod["spec"]["evictionResponders"].as_array().cloned().unwrap_or_default();
         let all: Vec<Value> = declared.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
-        targets = in_order(&all)
+        targets = in_activation_order(&all)
             .into_iter()
             .map(|r| json!({"name": r["name"], "priority": r["priority"], "state": "Inactive"}))
             .collect();

@@ -18,7 +18,7 @@ pub(super) fn collect(state: &mut SandboxState, owner: &str) {
                 }
             });
         } else {
-            crate::sandbox::apiserver::handlers::deletes::start(state, kind, &dependent.key, None);
+            crate::sandbox::apiserver::handlers::deletes::delete_object(state, kind, &dependent.key, None);
         }
     }
 }
@@ -29,7 +29,7 @@ pub(super) fn empty_namespace(state: &mut SandboxState, name: &str) {
     for kind in KINDS.iter().filter(|k| k.namespaced) {
         let keys: Vec<Key> = state.store.list(kind.id, Some(name)).map(|(key, _)| key.clone()).collect();
         for key in keys {
-            crate::sandbox::apiserver::handlers::deletes::start(state, kind, &key, Some(0));
+            crate::sandbox::apiserver::handlers::deletes::delete_object(state, kind, &key, Some(0));
             has_remaining |= state.get(kind, &key).is_some();
         }
     }

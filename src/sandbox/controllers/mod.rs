@@ -86,7 +86,7 @@ mod pods {
 
     /// Deletes a pod gracefully.
     pub(crate) fn delete_pod(state: &mut SandboxState, key: &Key) {
-        crate::sandbox::apiserver::handlers::deletes::pod_gracefully(state, key, None);
+        crate::sandbox::apiserver::handlers::deletes::delete_pod_gracefully(state, key, None);
     }
 
     /// A controller's pods that are neither terminating nor terminated.

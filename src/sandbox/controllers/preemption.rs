@@ -135,5 +135,5 @@ fn preempt(state: &mut SandboxState, victim: &Key, preemptor: &str, node: &str) 
         let message = format!("Preempted by pod {preemptor} on node {node}");
         kubelet::event_by(state, "default-scheduler", &pod, "Normal", "Preempted", &message);
     }
-    deletes::pod_gracefully(state, victim, None);
+    deletes::delete_pod_gracefully(state, victim, None);
 }

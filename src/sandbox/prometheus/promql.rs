@@ -34,12 +34,12 @@ pub(crate) struct Selector {
 #[derive(Clone, Debug)]
 pub(crate) struct Matcher {
     pub label: String,
-    pub test: Test,
+    pub test: MatchOperator,
     pub value: String,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Test {
+pub(crate) enum MatchOperator {
     Equal,
     NotEqual,
     Matches(Regex),
@@ -50,10 +50,10 @@ impl Matcher {
     /// An absent label matches as the empty string.
     pub(crate) fn matches(&self, value: &str) -> bool {
         match &self.test {
-            Test::Equal => value == self.value,
-            Test::NotEqual => value != self.value,
-            Test::Matches(regex) => regex.is_match(value),
-            Test::MatchesNot(regex) => !regex.is_match(value),
+            MatchOperator::Equal => value == self.value,
+            MatchOperator::NotEqual => value != self.value,
+            MatchOperator::Matches(regex) => regex.is_match(value),
+            MatchOperator::MatchesNot(regex) => !regex.is_match(value),
         }
     }
 }
@@ -180,7 +180,7 @@ impl<'a> Parser<'a> {
     fn selector(&mut self, name: &str) -> Option<Selector> {
         let mut matchers = Vec::new();
         if !name.is_empty() {
-            matchers.push(Matcher { label: "__name__".to_owned(), test: Test::Equal, value: name.to_owned() });
+            matchers.push(Matcher { label: "__name__".to_owned(), test: MatchOperator::Equal, value: name.to_owned() });
         }
         if self.take("{").is_some() {
             self.matchers(&mut matchers)?;
@@ -207,10 +207,10 @@ impl<'a> Parser<'a> {
             // Prometheus anchors every regular expression.
             let regex = || Regex::new(&format!("^(?s:{value})$")).ok();
             let test = match operator {
-                "=~" => Test::Matches(regex()?),
-                "!~" => Test::MatchesNot(regex()?),
-                "!=" => Test::NotEqual,
-                _ => Test::Equal,
+                "=~" => MatchOperator::Matches(regex()?),
+                "!~" => MatchOperator::MatchesNot(regex()?),
+                "!=" => MatchOperator::NotEqual,
+                _ => MatchOperator::Equal,
             };
             matchers.push(Matcher { label, test, value });
             self.skip_spaces();

@@ -55,7 +55,7 @@ async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/
         reject_writes(&cluster, suffix, failure(code, reason, expected));
         cluster.sandbox.clear_requests();
         let output = workdir.run(&ROLLOUT);
-        output.refused(7, &[expected]);
+        output.assert_error(7, &[expected]);
         for misleading in ["too large", "kapr check", "did not answer"] {
             assert!(!output.stderr.contains(misleading), "{misleading:?} for {code}: {}", output.stderr);
         }
@@ -72,10 +72,10 @@ async fn a_rejected_resize_fails_preflight() {
     let cluster = Cluster::start(&workdir).await;
     for code in [400, 403, 409, 429, 500] {
         reject_writes(&cluster, "/resize", failure(code, "", WEBHOOK));
-        workdir.run(&ROLLOUT).refused(7, &[WEBHOOK]);
+        workdir.run(&ROLLOUT).assert_error(7, &[WEBHOOK]);
     }
     reject_writes(&cluster, "/resize", failure(500, "InternalError", WEBHOOK_DOWN));
-    workdir.run(&ROLLOUT).refused(7, &["failed calling webhook \"team.example.com\""]);
+    workdir.run(&ROLLOUT).assert_error(7, &["failed calling webhook \"team.example.com\""]);
     cluster.sandbox.intercept(None);
     cluster.assert_untouched();
 }

@@ -30,7 +30,7 @@ async fn monitored(workdir: &TestDir) -> Cluster {
             poll.tick().await;
             let now = prometheus.time().await.unwrap();
             let result = prometheus.instant_query("container_memory_working_set_bytes[1m]", now).await.unwrap();
-            if result.series.iter().all(|series| series.trace.span_ms() > 5000) && !result.series.is_empty() {
+            if result.series.iter().all(|series| series.summary.span_ms() > 5000) && !result.series.is_empty() {
                 break;
             }
         }
@@ -72,8 +72,8 @@ async fn auto_refuses_before_any_change_unless_one_server_has_usable_metrics() {
     let candidate = "candidate: --prometheus-service monitoring/prometheus:web";
 
     workdir.put("token", "hunter2");
-    rollout(&["--prometheus-token-file=token"]).refused(7, &["never sent to a discovered Service", candidate]);
-    rollout(&["--prometheus-label=cluster=other"]).refused(7, &[candidate, "(no series for these pods)"]);
+    rollout(&["--prometheus-token-file=token"]).assert_error(7, &["never sent to a discovered Service", candidate]);
+    rollout(&["--prometheus-label=cluster=other"]).assert_error(7, &[candidate, "(no series for these pods)"]);
 
     let dropped = ["container_memory_working_set_bytes", "http_server_request_duration_seconds_count"];
     cluster.sandbox.prometheus(|prometheus| prometheus.dropped = dropped.map(str::to_owned).into());
@@ -81,6 +81,6 @@ async fn auto_refuses_before_any_change_unless_one_server_has_usable_metrics() {
     assert!(unusable.code == Some(7) && unusable.stderr.contains("no usable metrics"), "{unusable:?}");
 
     cluster.sandbox.apply_yaml(&PROMETHEUS_SERVICE.replace("monitoring", "other")).await.unwrap();
-    rollout(&[]).refused(7, &["2 servers have series", candidate, "other/prometheus:web"]);
+    rollout(&[]).assert_error(7, &["2 servers have series", candidate, "other/prometheus:web"]);
     cluster.assert_untouched();
 }

@@ -68,7 +68,10 @@ async fn a_run_is_refused_during_an_update() {
     let has_canary = |view: &kapr::sandbox::ClusterSnapshot| view.list("replicasets", "shop").len() == 2;
     cluster.sandbox.wait_until(std::time::Duration::from_secs(30), has_canary).await.unwrap();
     let refused = run(&workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat());
-    refused.refused(7, &["rollout/web is in the middle of an update", "kubectl argo rollouts get rollout web -n shop"]);
+    refused.assert_error(
+        7,
+        &["rollout/web is in the middle of an update", "kubectl argo rollouts get rollout web -n shop"],
+    );
     cluster.assert_untouched();
 }
 
@@ -77,8 +80,10 @@ async fn unsupported_options_name_the_alternative() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir).await;
     let set = "--set=app=requests.cpu=150m";
-    run(&workdir, &[&QUICK[..], &[set, "--persist=pods"]].concat()).refused(7, &["--persist=adopt puts the values"]);
-    run(&workdir, &["export", set]).refused(2, &["would replace all containers of rollout/web", "--format=json6902"]);
+    run(&workdir, &[&QUICK[..], &[set, "--persist=pods"]].concat())
+        .assert_error(7, &["--persist=adopt puts the values"]);
+    run(&workdir, &["export", set])
+        .assert_error(2, &["would replace all containers of rollout/web", "--format=json6902"]);
     let patch = run(&workdir, &["export", set, "--format=json6902"]);
     assert!(patch.stdout.contains("/spec/template/spec/containers/0/resources/requests/cpu"), "{}", patch.stdout);
     cluster.assert_untouched();
@@ -148,7 +153,7 @@ async fn blue_green_is_refused_before_any_write() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir).await;
     patch(&cluster, "/spec/strategy", json!({"blueGreen": {"activeService": "web"}})).await;
-    adopt(&workdir).refused(7, &["is not a canary Rollout"]);
+    adopt(&workdir).assert_error(7, &["is not a canary Rollout"]);
     cluster.assert_untouched();
 }
 

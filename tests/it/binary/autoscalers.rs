@@ -54,7 +54,7 @@ async fn recommender_output_excludes_autoscaled_requests() {
 
     workdir.put("vpa.yaml", vpa_manifest("{cpu: 250m}"));
     let refused = workdir.run(&["rollout", "-f", "vpa.yaml", "-n", "shop", "--yes"]);
-    refused.refused(
+    refused.assert_error(
         7,
         &[
             "scales deployment/web on every value that vpa.yaml:1 recommends: app: requests.cpu 250m",
@@ -118,7 +118,7 @@ async fn preempted_pods_are_in_the_result_and_the_report() {
     all.unwrap_or_else(|_| panic!("all run"));
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes", "-n", "shop"];
     let rollout = [&["rollout", "deploy/web", "--set=app=requests.cpu=200m"], &quick[..]].concat();
-    workdir.run(&rollout).refused(7, &["shop/spare", "--allow-preemption"]);
+    workdir.run(&rollout).assert_error(7, &["shop/spare", "--allow-preemption"]);
     let output = workdir.run(&[&rollout[..], &["--allow-preemption"]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
     let expected = "1 pod preempted by the scheduler: shop/spare";

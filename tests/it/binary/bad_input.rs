@@ -62,7 +62,7 @@ fn many_containers() -> Vec<u8> {
 fn invalid_files_are_rejected(#[case] content: &[u8], #[case] expected: &[&str]) {
     let workdir = TestDir::new();
     workdir.put("file.yaml", content);
-    workdir.run(&["revision", "-f", "file.yaml", "-n", "shop"]).refused(2, expected);
+    workdir.run(&["revision", "-f", "file.yaml", "-n", "shop"]).assert_error(2, expected);
 }
 
 #[rstest]
@@ -85,7 +85,7 @@ fn unreadable_sources_are_rejected(#[case] source: &str, #[case] expected: &str)
     assert!(!output.stderr.contains("hunter"), "{}", output.stderr);
     // On a busy machine, a notice about the slow read comes first.
     output.stderr = output.stderr.split_inclusive('\n').skip_while(|line| line.starts_with("waiting for")).collect();
-    output.refused(2, &[expected]);
+    output.assert_error(2, &[expected]);
 }
 
 #[test]
@@ -126,7 +126,7 @@ async fn invalid_flags_are_rejected(#[case] extra_args: &[&str], #[case] expecte
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let line = ["rollout", "deploy/web", "-n", "shop", "--yes", "--set=app=requests.cpu=150m"];
-    workdir.run(&[&line[..], extra_args].concat()).refused(2, expected);
+    workdir.run(&[&line[..], extra_args].concat()).assert_error(2, expected);
     cluster.assert_untouched();
 }
 
@@ -146,7 +146,7 @@ async fn invalid_flags_are_rejected(#[case] extra_args: &[&str], #[case] expecte
 async fn missing_or_invalid_targets(#[case] extra_args: &[&str], #[case] code: i32, #[case] expected: &[&str]) {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    workdir.run(&[&["rollout", "-n", "shop", "--yes"], extra_args].concat()).refused(code, expected);
+    workdir.run(&[&["rollout", "-n", "shop", "--yes"], extra_args].concat()).assert_error(code, expected);
     cluster.assert_untouched();
 }
 
@@ -187,7 +187,7 @@ fn invalid_kubeconfigs_are_rejected(#[case] name: &str, #[case] expected: &str) 
     );
     for command in [&["status"][..], &["check"], &["rollout", "deploy/web", "--set=a=requests.cpu=1", "--yes"]] {
         let output = workdir.run(&[command, &["--kubeconfig", name]].concat());
-        output.refused(2, &[expected, "hint: specify another file with --kubeconfig"]);
+        output.assert_error(2, &[expected, "hint: specify another file with --kubeconfig"]);
         assert!(!output.stderr.contains("hunter"), "{}", output.stderr);
     }
 }

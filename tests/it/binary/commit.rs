@@ -178,7 +178,7 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     tree.put("notes.txt", "mine");
     let before = tree.status();
     commit(&workdir, &tree.root, &["deploy/web", "--yes"])
-        .refused(7, &["git commit failed", "\nno commits on a Friday\n"]);
+        .assert_error(7, &["git commit failed", "\nno commits on a Friday\n"]);
     assert_eq!((tree.text("web.yaml"), tree.status(), tree.commits()), (old.clone(), before.clone(), 1));
     // A hook that passes only if nothing but the manifest is staged.
     tree.put(".git/hooks/pre-commit", "#!/bin/sh\ntest \"$(git diff --cached --name-only -- '*.yaml')\" = web.yaml\n");
@@ -194,12 +194,12 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     // Uncommitted changes in the same file.
     let tree = Tree::new(&workdir, "dirty", &[("web.yaml", &old)]);
     tree.put("web.yaml", &format!("{old}# mine\n"));
-    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).assert_error(7, &["web.yaml has uncommitted changes"]);
     assert_eq!((tree.text("web.yaml"), tree.commits()), (format!("{old}# mine\n"), 1));
 
     // A killed `commit` left its edit in the work tree, uncommitted.
     tree.put("web.yaml", &new);
-    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).assert_error(7, &["web.yaml has uncommitted changes"]);
 
     // A deleted input, unstaged and staged.
     let patch = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web, namespace: shop}\nspec: {replicas: 1}\n";
@@ -207,20 +207,21 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     let files = [("web.yaml", old.as_str()), ("patch.yaml", patch), ("kustomization.yaml", kustomization)];
     let tree = Tree::new(&workdir, "deleted", &files);
     std::fs::remove_file(tree.root.join("patch.yaml")).unwrap();
-    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["patch.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).assert_error(7, &["patch.yaml has uncommitted changes"]);
     tree.git(&["add", "--all"]);
-    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["patch.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).assert_error(7, &["patch.yaml has uncommitted changes"]);
 
     // A repository without commits, and no repository at all.
     let root = workdir.dir.path().join("empty");
     std::fs::create_dir(&root).unwrap();
-    commit(&workdir, &root, &["deploy/web", "--yes"]).refused(7, &["\nfatal: not a git repository"]);
+    commit(&workdir, &root, &["deploy/web", "--yes"]).assert_error(7, &["\nfatal: not a git repository"]);
     let tree = Tree { root };
     tree.git(&["init", "--quiet"]);
     tree.put("web.yaml", &old);
-    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"])
+        .assert_error(7, &["no tracked file produces deployment/web"]);
     tree.git(&["add", "web.yaml"]);
-    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).assert_error(7, &["web.yaml has uncommitted changes"]);
     assert_eq!(tree.status(), "A  web.yaml\n");
 }
 
@@ -261,7 +262,8 @@ async fn unusual_paths_submodules_and_new_files() {
         "inner",
     ]);
     outer.git(&["commit", "--quiet", "--message=inner"]);
-    commit(&workdir, &outer.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
+    commit(&workdir, &outer.root, &["deploy/web", "--yes"])
+        .assert_error(7, &["no tracked file produces deployment/web"]);
 
     // New files: an overlay patch and `.kapr.yaml`.
     let files = [
@@ -300,7 +302,8 @@ async fn a_topic_branch_is_merged_through_adopt() {
 
     // Neither the cluster nor the repository has the Kustomization.
     let reason = "the source of Kustomization apps was not found";
-    commit(&workdir, &tree.root, &["deploy/web", "--yes", "--strict"]).refused(7, &[reason, "app: requests.cpu=150m"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes", "--strict"])
+        .assert_error(7, &[reason, "app: requests.cpu=150m"]);
     assert_eq!((tree.commits(), tree.status()), (1, String::new()));
     let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
     for phrase in [&format!("not verified: {reason}"), " push -u origin resize\n", "-n shop -- MERGE-COMMAND\n"] {
@@ -334,7 +337,7 @@ async fn an_interrupt_during_a_render_leaves_nothing_behind() {
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let mut command = workdir.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
     CommandOutput::from(command.envs(GIT).env("PATH", path).env("TMPDIR", &scratch).output().unwrap())
-        .refused(130, &["interrupted"]);
+        .assert_error(130, &["interrupted"]);
     assert_eq!((tree.commits(), tree.status(), scratch.read_dir().unwrap().count()), (1, String::new(), 0));
 }
 

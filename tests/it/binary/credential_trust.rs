@@ -42,7 +42,7 @@ async fn a_downloaded_recommendation_cannot_send_a_local_file(#[case] command: &
     let (file, url) = (format!("-f={}/web.yaml", server.uri()), format!("--prometheus-url={}/", server.uri()));
 
     let refused = workdir.run(&[command, &[&file]].concat());
-    refused.refused(7, &["/token from this machine", &format!("{url} --prometheus-token-file=token")]);
+    refused.assert_error(7, &["/token from this machine", &format!("{url} --prometheus-token-file=token")]);
     assert!(!has_received_the_token(&server).await);
     cluster.assert_untouched();
 
@@ -59,7 +59,7 @@ async fn another_user_must_pass_the_credential_flags_to_resume() {
     author.put("token", TOKEN);
     admin.put("token", TOKEN);
     let prometheus = format!("http://{}/prometheus", cluster.served.address());
-    super::secrets::scraped(&prometheus).await;
+    super::secrets::wait_for_samples(&prometheus).await;
     let url = format!("--prometheus-url={prometheus}");
     let flags = [url.as_str(), "--prometheus-token-file=token"];
     let rollout = ["rollout", "deploy/web", "-n=shop", "--set=requests.cpu=150m", "--yes", "--pause=10m"];
@@ -69,10 +69,10 @@ async fn another_user_must_pass_the_credential_flags_to_resume() {
 
     let resume = ["resume", "deploy/web", "-n=shop", "--yes", "--timeout=1s"];
     let expected = ["the record of deployment/web would send /", &flags.join(" ")];
-    admin.run(&resume).refused(7, &expected);
-    admin.run(&rollout).refused(7, &expected);
-    admin.run(&[&resume[..], &flags[..1]].concat()).refused(7, &expected);
-    admin.run(&[&resume[..], &flags[1..]].concat()).refused(7, &expected);
+    admin.run(&resume).assert_error(7, &expected);
+    admin.run(&rollout).assert_error(7, &expected);
+    admin.run(&[&resume[..], &flags[..1]].concat()).assert_error(7, &expected);
+    admin.run(&[&resume[..], &flags[1..]].concat()).assert_error(7, &expected);
     let fleet = admin.run(&[&resume[..], &["--parallel=2"]].concat());
     assert!(fleet.code != Some(0) && fleet.stdout.contains("refused"), "{fleet:?}");
 

@@ -27,14 +27,15 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
-    run(&["evict", "deploy/web", "--off-target"]).refused(7, &["no run of deployment/web is active or has succeeded"]);
+    run(&["evict", "deploy/web", "--off-target"])
+        .assert_error(7, &["no run of deployment/web is active or has succeeded"]);
     assert_eq!(run(ROLLOUT).code, Some(0));
 
     let lost = "The template of deployment/web has app: requests.memory 64Mi: replacement pods lose the validated values of run 1. \
                 `kubectl kapr adopt deployment/web -n shop` keeps them.";
     let planned = run(&["evict", "deploy/web", "--dry-run=client"]);
     assert!(planned.stderr.contains(&format!("Warning: {lost}\n")), "{planned:?}");
-    run(&["evict", "deploy/web"]).refused(2, &["Evict 3 pods of deployment/web in namespace shop", lost]);
+    run(&["evict", "deploy/web"]).assert_error(2, &["Evict 3 pods of deployment/web in namespace shop", lost]);
 
     // No pod is off target, so there is no prompt.
     assert_eq!(run(&["evict", "deploy/web", "--off-target"]).stderr, "no pod to evict\n");
@@ -47,7 +48,7 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     assert_eq!(evicted.code, Some(0), "{evicted:?}");
     assert!(evicted.stderr.contains(lost), "{evicted:?}");
     settled(&cluster).await;
-    run(&["evict", "deploy/web", "--off-target", "--yes"]).refused(
+    run(&["evict", "deploy/web", "--off-target", "--yes"]).assert_error(
         7,
         &[
             "has app: requests.memory 64Mi: replacement pods would also be off target",
@@ -58,7 +59,7 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     let patch = r#"{"spec":{"paused":true,"template":{"spec":{"containers":[{"name":"app","resources":{"requests":{"memory":"80Mi"}}}]}}}}"#;
     let (path, merge) = ("/apis/apps/v1/namespaces/shop/deployments/web", "application/strategic-merge-patch+json");
     cluster.sandbox.request("PATCH", path, merge, patch.into()).await.unwrap();
-    run(&["evict", "deploy/web", "--off-target", "--yes"]).refused(
+    run(&["evict", "deploy/web", "--off-target", "--yes"]).assert_error(
         7,
         &[
             "deployment/web is paused: an evicted pod would be recreated from an older template",
@@ -67,7 +68,8 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     );
 
     assert_eq!(run(&["rollback", "deploy/web", "--yes"]).code, Some(0));
-    run(&["evict", "deploy/web", "--off-target"]).refused(7, &["no run of deployment/web is active or has succeeded"]);
+    run(&["evict", "deploy/web", "--off-target"])
+        .assert_error(7, &["no run of deployment/web is active or has succeeded"]);
     let planned = run(&["evict", "deploy/web", "--dry-run=client"]);
     assert!(!planned.stderr.contains("Warning"), "{planned:?}");
 }
@@ -195,7 +197,7 @@ async fn warns_about_a_budget_that_never_allows_an_eviction() {
         ("minAvailable: 100%", "Use maxUnavailable: 1 instead."),
     ] {
         replace_budget(&cluster, rule).await;
-        workdir.run(&["evict", "deploy/web", "-n", "shop"]).refused(2, &[never, remedy]);
+        workdir.run(&["evict", "deploy/web", "-n", "shop"]).assert_error(2, &[never, remedy]);
         let planned = workdir.run(&["evict", "deploy/web", "-n", "shop", "--dry-run=client"]);
         assert!(planned.stderr.contains(&format!("Warning: {never}")), "{planned:?}");
     }
@@ -262,7 +264,7 @@ async fn warns_about_empty_dirs_bare_pods_and_jobs() {
         "PodDisruptionBudget agent allows no disruptions (daemonsets.apps does not implement the scale subresource): agent-",
         "Set minAvailable to an integer.",
     ];
-    workdir.run(&["evict", "-l", "team=search", "-n", "shop"]).refused(2, &warnings);
+    workdir.run(&["evict", "-l", "team=search", "-n", "shop"]).assert_error(2, &warnings);
     let planned = workdir.run(&["evict", "-l", "team=search", "-n", "shop", "--dry-run=server"]);
     assert!(warnings.iter().all(|phrase| planned.stderr.contains(phrase)), "{planned:?}");
 

@@ -30,7 +30,7 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
         "set the limit to 125Mi or more",
     ];
     let refused = run(&workdir, "rollout", "64Mi", &["--yes"]);
-    refused.refused(7, &expected);
+    refused.assert_error(7, &expected);
     let planned = run(&workdir, "plan", "64Mi", &["--exit-code"]);
     assert_eq!(planned.code, Some(7), "{planned:?}");
     assert!(planned.stdout.contains("blocked    deployment/web: container app would have"), "{}", planned.stdout);
@@ -74,7 +74,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
     });
     let cluster = cluster.await;
     run(&workdir, "rollout", "64Mi", &["--yes"])
-        .refused(7, &["the memory of the Go runtime may grow to 100Mi (GOMEMLIMIT)"]);
+        .assert_error(7, &["the memory of the Go runtime may grow to 100Mi (GOMEMLIMIT)"]);
     let planned = run(&workdir, "plan", "126Mi", &["-o", "json"]);
     let want = "container app: _JAVA_OPTIONS comes from a Secret, which is never read: it is unknown whether the heap of the JVM \
                 fits limits.memory 126Mi";
@@ -105,14 +105,14 @@ async fn an_operator_owned_workload_is_refused() {
     let expected =
         ["deployment/web belongs to Pooler hello", "spec.template.spec.containers[].resources of Pooler hello"];
     let set = "--set=app=requests.cpu=150m";
-    run(&["rollout", "deploy/web", set, "--yes"]).refused(7, &expected);
-    run(&["rollout", "deploy/web", set, "--yes", "--persist=adopt"]).refused(7, &expected);
+    run(&["rollout", "deploy/web", set, "--yes"]).assert_error(7, &expected);
+    run(&["rollout", "deploy/web", set, "--yes", "--persist=adopt"]).assert_error(7, &expected);
     let planned = run(&["plan", "deploy/web", set]);
     assert!(planned.stdout.contains("blocked    deployment/web belongs to Pooler hello"), "{}", planned.stdout);
     let plan: Value = serde_json::from_str(&run(&["plan", "deploy/web", set, "-o", "json"]).stdout).unwrap();
     assert_eq!(plan["owner"]["writes"]["by"], "CloudNativePG");
     // kapr does not support this kind.
-    run(&["rollout", "cloneset/shop", set]).refused(7, &["OpenKruise writes the resources of its pods"]);
+    run(&["rollout", "cloneset/shop", set]).assert_error(7, &["OpenKruise writes the resources of its pods"]);
     cluster.assert_untouched();
 }
 

@@ -19,7 +19,7 @@ async fn check_reports_the_error_that_refuses_a_rollout() {
     let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--yes", &url];
     workdir
         .run(&[&rollout[..], &["--analyze=memory-headroom"]].concat())
-        .refused(7, &[&message, "nothing was changed"]);
+        .assert_error(7, &[&message, "nothing was changed"]);
     cluster.assert_untouched();
 }
 
@@ -35,6 +35,6 @@ async fn missing_history_is_refused_when_required() {
     let args = ["deploy/web", "-n", "shop", "--set=app=limits.memory=150Mi", "--require-history=7d", &url];
     let plan = workdir.run(&[&["plan", "--exit-code"], &args[..]].concat());
     assert!(plan.code == Some(7) && plan.stdout.contains("usage is unknown"), "{plan:?}");
-    workdir.run(&[&["rollout", "--yes"], &args[..]].concat()).refused(7, &["usage is unknown"]);
+    workdir.run(&[&["rollout", "--yes"], &args[..]].concat()).assert_error(7, &["usage is unknown"]);
     cluster.assert_untouched();
 }

@@ -15,7 +15,9 @@ async fn a_resize_that_restarts_containers_requires_listing_pdbs() {
     let checked = workdir.run(&["check", "-n", "shop"]);
     assert_eq!(checked.code, Some(0), "{checked:?}");
     assert!(checked.stdout.contains("without it, resizes that restart containers are refused"), "{}", checked.stdout);
-    workdir.run(&ROLLOUT).refused(7, &["would restart", "cannot be read", "poddisruptionbudgets", "kind: RoleBinding"]);
+    workdir
+        .run(&ROLLOUT)
+        .assert_error(7, &["would restart", "cannot be read", "poddisruptionbudgets", "kind: RoleBinding"]);
     cluster.assert_untouched();
 }
 
@@ -72,7 +74,7 @@ async fn missing_permissions_are_listed_with_rbac_manifests() {
 
     for line in [&ROLLOUT[..], &["resume", "deploy/web", "-n", "shop"], &["rollback", "deploy/web", "-n", "shop"]] {
         let refused = workdir.run(line);
-        refused.refused(
+        refused.assert_error(
             7,
             &["you may not patch pods/resize, create leases", "in namespace \"shop\"", "kind: RoleBinding"],
         );

@@ -16,7 +16,7 @@ async fn a_missing_percent_sign_and_a_full_node_are_reported_before_the_run() {
     let planned = run(&[&["plan"], &args[..]].concat());
     assert!(warnings.iter().all(|warning| planned.stdout.contains(warning)), "{}", planned.stdout);
     assert!(planned.stdout.contains("time       at least 2m 20s\n"), "{}", planned.stdout);
-    run(&[&["rollout"], &args[..]].concat()).refused(2, &warnings);
+    run(&[&["rollout"], &args[..]].concat()).assert_error(2, &warnings);
 
     let planned = run(&["plan", "deploy/web", "--set=app=requests.cpu=150m", "--steps=1"]);
     assert!(planned.stdout.ends_with("1 to change, 0 at target, 0 refused, 2 in no step\n"), "{}", planned.stdout);
@@ -40,7 +40,7 @@ async fn several_containers_require_a_name() {
     let second = "      containers:\n      - {name: log, image: kapr.test/busybox:1}\n";
     let cluster = Cluster::with(&workdir, |manifest| manifest.replace("      containers:\n", second)).await;
     let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
-    planned.refused(2, &["deployment/web has these containers: log, app", "--set log=requests.cpu=150m"]);
+    planned.assert_error(2, &["deployment/web has these containers: log, app", "--set log=requests.cpu=150m"]);
     drop(cluster);
 }
 
@@ -53,7 +53,7 @@ async fn one_container_needs_no_name() {
     assert!(planned.stdout.contains("change     app: requests.cpu 100m → 150m\n"), "{}", planned.stdout);
     // `revision` does not contact a cluster, so it cannot infer the container.
     let revision = workdir.run(&["revision", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
-    revision.refused(2, &["names no container", "--set app=requests.cpu=150m"]);
+    revision.assert_error(2, &["names no container", "--set app=requests.cpu=150m"]);
     cluster.assert_untouched();
 }
 

@@ -60,14 +60,14 @@ async fn template_values_are_kept_and_bound_the_resize() {
             set,
         ])
     };
-    rollout("--set=app=limits.memory=512Mi").refused(
+    rollout("--set=app=limits.memory=512Mi").assert_error(
         7,
         &[
             "container \"app\" would have limits.memory 512Mi, but the pod-level value is limits.memory 256Mi",
             "or raise spec.resources.limits.memory in its template",
         ],
     );
-    rollout("--set=app=requests.cpu=250m").refused(
+    rollout("--set=app=requests.cpu=250m").assert_error(
         7,
         &["would need requests.cpu 250m for all of its containers, but the pod-level value is requests.cpu 200m"],
     );

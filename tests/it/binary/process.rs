@@ -86,7 +86,7 @@ impl From<Output> for CommandOutput {
 impl CommandOutput {
     /// Asserts the exit code and a single `error:` with these fragments, without a panic or control characters.
     #[track_caller]
-    pub fn refused(&self, code: i32, expected: &[&str]) {
+    pub fn assert_error(&self, code: i32, expected: &[&str]) {
         assert_eq!(self.code, Some(code), "{self:?}");
         assert!(self.stderr.starts_with("error: "), "{}", self.stderr);
         let errors = self.stderr.lines().filter(|line| line.starts_with("error: ")).count();

@@ -95,23 +95,23 @@ async fn one_workload_gets_reasons_and_charts() {
     let selected = shop.json("recommend -A -l=app=web");
     assert_eq!(selected["total"], json!({"millicores": -225, "bytes": -3 * (396 << 20)}));
     assert_eq!(selected["workloads"][0]["containers"][0]["usage"]["memoryPeak"], 200 << 20);
-    shop.run("recommend deploy/gone").refused(7, &["not found"]);
-    shop.run("recommend -l=app=gone").refused(7, &["no workloads with the labels app=gone"]);
-    shop.run("recommend --history=12h").refused(2, &["at least 1d"]);
+    shop.run("recommend deploy/gone").assert_error(7, &["not found"]);
+    shop.run("recommend -l=app=gone").assert_error(7, &["no workloads with the labels app=gone"]);
+    shop.run("recommend --history=12h").assert_error(2, &["at least 1d"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partial_or_short_data_is_not_trusted() {
     let shop = Shop::start().await;
     let rollout = "rollout deploy/web --set=limits.memory=768Mi --yes --require-history";
-    shop.run(&format!("{rollout}=30d")).refused(7, &["the data covers only"]);
+    shop.run(&format!("{rollout}=30d")).assert_error(7, &["the data covers only"]);
     shop.cluster.sandbox.prometheus(|prometheus| prometheus.warnings = vec!["a store is down".to_owned()]);
-    shop.run(&format!("{rollout}=7d")).refused(7, &["partial result: a store is down"]);
+    shop.run(&format!("{rollout}=7d")).assert_error(7, &["partial result: a store is down"]);
     let workload = &shop.json("recommend deploy/web")["workloads"][0];
     assert_eq!(workload["skipped"], "Prometheus returned a partial result: a store is down");
     assert_eq!(workload["containers"][0]["recommended"], json!({}));
     shop.cluster.sandbox.prometheus(|prometheus| prometheus.mode = PrometheusMode::TimedOut);
-    shop.run("recommend").refused(7, &["timed out"]);
+    shop.run("recommend").assert_error(7, &["timed out"]);
     shop.cluster.assert_untouched();
 }
 

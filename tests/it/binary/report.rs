@@ -92,15 +92,16 @@ async fn totals_are_the_sum_of_the_histories() {
     assert!(text.stdout.contains("2 of 2 workloads have new values."), "{text:?}");
     workdir
         .run(&["report", "deploy/web", "-n", "shop", "--run=7"])
-        .refused(7, &["deployment/web", "has no run 7; recorded runs: 1"]);
+        .assert_error(7, &["deployment/web", "has no run 7; recorded runs: 1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_report_requests_get_clear_errors() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    let refused =
-        |args: &[&str], code, expected: &[&str]| workdir.run(&[args, &["-n", "shop"]].concat()).refused(code, expected);
+    let refused = |args: &[&str], code, expected: &[&str]| {
+        workdir.run(&[args, &["-n", "shop"]].concat()).assert_error(code, expected)
+    };
     refused(
         &["report", "deploy/web"],
         7,

@@ -181,12 +181,12 @@ async fn basic_auth_server() -> MockServer {
 }
 
 /// Waits until Prometheus has several samples for each pod.
-pub async fn scraped(prometheus: &str) {
+pub async fn wait_for_samples(prometheus: &str) {
     let prometheus = by_url(prometheus, |_| {});
     let query = "container_memory_working_set_bytes{namespace=\"shop\"}[1m]";
     eventually("several samples per pod", async || {
         let series = prometheus.instant_query(query, Timestamp::now()).await.unwrap().series;
-        (series.len() == 3 && series.iter().all(|series| series.trace.samples > 3)).then_some(())
+        (series.len() == 3 && series.iter().all(|series| series.summary.samples > 3)).then_some(())
     })
     .await;
 }
@@ -209,7 +209,7 @@ async fn prometheus_credentials_are_used_but_never_stored() {
         assert_no_secret(&output);
         output
     };
-    scraped(&format!("http://{address}/prometheus")).await;
+    wait_for_samples(&format!("http://{address}/prometheus")).await;
     let rollout: [&[&str]; 3] = [
         &["rollout", "-f", &file, "--yes", "--steps=100%", "--pause=20s", "--min-ready=0s", "--timeout=6s"],
         &["--analyze=memory-headroom", "--lookback=4s", "--collection-lag=1s", &prometheus, "-v=9"],
@@ -224,15 +224,15 @@ async fn prometheus_credentials_are_used_but_never_stored() {
 
     let resume = ["resume", "deploy/web", "--yes", "--timeout=1s"];
     let expected = ["its password or token was not stored with the run: pass --prometheus-user USER", "X-Api-Key=FILE"];
-    run(&resume).refused(7, &expected);
+    run(&resume).assert_error(7, &expected);
     let flags = [prometheus.as_str(), "--prometheus-header-file=x-api-key=key"];
     assert_eq!(run(&[&resume[..], &flags, &["-v=9"]].concat()).code, Some(5));
     let files = ["--prometheus-user=ann", "--prometheus-password-file=key", "--prometheus-header-file=x-api-key=key"];
-    run(&[&resume[..], &files].concat()).refused(7, &["--prometheus-url with its full query string"]);
+    run(&[&resume[..], &files].concat()).assert_error(7, &["--prometheus-url with its full query string"]);
     let full_url = format!("--prometheus-url=http://{address}/prometheus?token=hunter2-query");
     assert_eq!(run(&[&resume[..], &files, &[full_url.as_str()]].concat()).code, Some(5));
-    run(&["resume", "deploy/web", "--yes", "--prometheus-header=hunter2"]).refused(2, &["expected NAME=VALUE"]);
-    run(&["check", "--prometheus-service=http://ann:hunter2@p"]).refused(2, &["expected NAMESPACE/NAME:PORT"]);
+    run(&["resume", "deploy/web", "--yes", "--prometheus-header=hunter2"]).assert_error(2, &["expected NAME=VALUE"]);
+    run(&["check", "--prometheus-service=http://ann:hunter2@p"]).assert_error(2, &["expected NAMESPACE/NAME:PORT"]);
     run(&["check", &format!("--prometheus-url=http://{address}/prometheus"), "--prometheus-token-file=hunter2"]);
 
     for line in [

@@ -23,7 +23,7 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     cluster.sandbox.apply_yaml(AUTOSCALER).await.unwrap();
-    workdir.run(&["plan", "-n", "shop", "--from", "vpa/web"]).refused(7, &["no recommendation in its status yet"]);
+    workdir.run(&["plan", "-n", "shop", "--from", "vpa/web"]).assert_error(7, &["no recommendation in its status yet"]);
     let status = r#"{"status": {"recommendation": {"containerRecommendations": [
         {"containerName": "app", "target": {"cpu": "150m", "memory": "96Mi"}}, {"containerName": "istio-proxy", "target": {"cpu": "10m"}}]}}}"#;
     let path = "/apis/autoscaling.k8s.io/v1/namespaces/shop/verticalpodautoscalers/web/status";
@@ -36,11 +36,12 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     assert_eq!(planned.stderr, "skipped from vpa/web:1: containers not found in deployment/web: istio-proxy\n");
     workdir.put("vpa.yaml", AUTOSCALER);
     assert_eq!(run(&["plan", "-f", "vpa.yaml", "-o", "json"]).stdout, planned.stdout);
-    run(&["plan", "--from", "vpa/api"]).refused(7, &["VerticalPodAutoscaler \"api\" not found in namespace \"shop\""]);
-    run(&["plan", "--from", "web"]).refused(2, &["expected vpa/NAME"]);
-    run(&["revision", "--from", "vpa/web"]).refused(2, &["this command runs offline"]);
+    run(&["plan", "--from", "vpa/api"])
+        .assert_error(7, &["VerticalPodAutoscaler \"api\" not found in namespace \"shop\""]);
+    run(&["plan", "--from", "web"]).assert_error(2, &["expected vpa/NAME"]);
+    run(&["revision", "--from", "vpa/web"]).assert_error(2, &["this command runs offline"]);
     let set = ["--set", "app=requests.cpu=1"];
-    run(&[&["rollout", "deploy/web", "--follow"], &set[..]].concat()).refused(2, &["--follow requires a source"]);
+    run(&[&["rollout", "deploy/web", "--follow"], &set[..]].concat()).assert_error(2, &["--follow requires a source"]);
     cluster.assert_untouched();
 }
 

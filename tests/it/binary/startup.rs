@@ -24,8 +24,8 @@ async fn unsafe_modes_are_refused_before_any_write() {
     let cluster =
         Cluster::with(&workdir, |web| web.replace("replicas: 3", "replicas: 3\n  strategy: {type: Recreate}")).await;
     kapr(&workdir, &format!("rollout {LOWER_LIMIT} --verify-startup -y"))
-        .refused(7, &["Recreate", "--verify-startup=replace"]);
-    kapr(&workdir, &format!("rollout {LOWER_LIMIT} --verify-startup=replace -y")).refused(7, &["--persist=adopt"]);
+        .assert_error(7, &["Recreate", "--verify-startup=replace"]);
+    kapr(&workdir, &format!("rollout {LOWER_LIMIT} --verify-startup=replace -y")).assert_error(7, &["--persist=adopt"]);
     for fleet in ["", " --parallel=2"] {
         let plan = kapr(&workdir, &format!("plan {LOWER_LIMIT} --verify-startup --exit-code{fleet}"));
         assert_eq!(plan.code, Some(7));
@@ -57,7 +57,7 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
         "commit deployment/web -n shop -y",
         &format!("rollout {LOWER_LIMIT} --persist=pods -y"),
     ] {
-        kapr(&workdir, line).refused(7, &[&pod, "OOMKilled", "kapr rollback", "--allow-unhealthy"]);
+        kapr(&workdir, line).assert_error(7, &[&pod, "OOMKilled", "kapr rollback", "--allow-unhealthy"]);
     }
     workdir.put("web.yaml", crate::runs::harness::WEB);
     for line in ["export deployment/web -n shop", "inject --proven -f web.yaml"] {
@@ -78,7 +78,7 @@ async fn a_requested_check_is_never_skipped_silently() {
     let interrupted = kapr(&workdir, &format!("rollout {LOWER_LIMIT} --steps=1,100% --pause=10m --timeout=5s -y"));
     assert_eq!(interrupted.code, Some(5), "{interrupted:?}");
     let checked = format!("rollout {LOWER_LIMIT} --verify-startup -y");
-    kapr(&workdir, &checked).refused(7, &["was started without --verify-startup", "kapr rollback"]);
+    kapr(&workdir, &checked).assert_error(7, &["was started without --verify-startup", "kapr rollback"]);
 
     assert_eq!(kapr(&workdir, "rollback deployment/web -n shop -y").code, Some(0));
     assert_contains(&kapr(&workdir, &checked).stdout, &["startup: passed"]);

@@ -36,9 +36,9 @@ async fn kubectl_style_commands_inspect_a_run() {
     assert!(run("allow deploy/web").stderr.contains("no revision is denied on deployment/web"));
 
     let elsewhere = workdir.run(&["status", "deploy/web", "-n", "nowhere"]);
-    elsewhere.refused(7, &["there is no namespace nowhere", "kubectl get namespaces"]);
+    elsewhere.assert_error(7, &["there is no namespace nowhere", "kubectl get namespaces"]);
     assert!(stdout_of(run("check -o yaml")).contains("kind: Check\n"));
-    run("rollout deploy/web --set=requests.cpu=1 -o yaml").refused(2, &["allowed formats are: table,wide,json\n"]);
+    run("rollout deploy/web --set=requests.cpu=1 -o yaml").assert_error(2, &["allowed formats are: table,wide,json\n"]);
     drop(cluster);
 }
 

@@ -87,11 +87,11 @@ impl Cluster {
 
     /// Creates a pod with these resources and waits until it is ready.
     pub async fn pod(&self, name: &str, resources: Value) -> Value {
-        self.pod_of(pod(name, resources)).await
+        self.create_ready_pod(pod(name, resources)).await
     }
 
     /// Creates a pod from a manifest and waits until it is ready.
-    pub async fn pod_of(&self, pod: Value) -> Value {
+    pub async fn create_ready_pod(&self, pod: Value) -> Value {
         let name = pod["metadata"]["name"].as_str().expect("a name").to_owned();
         self.create(pod).await.expect("the pod is created");
         self.wait(&name, ready).await

@@ -13,7 +13,7 @@ pub async fn memory_limit_below_usage(cluster: &Cluster) {
     new["spec"]["containers"][0]["command"] = json!(["sh", "-c", script]);
     new["spec"]["containers"][0]["readinessProbe"] =
         json!({"exec": {"command": ["test", "-e", "/tmp/full"]}, "periodSeconds": 1});
-    cluster.pod_of(new).await;
+    cluster.create_ready_pod(new).await;
     let (pod, observed) = lower_until_refused(cluster).await;
     let first = observed.iter().find_map(|p| condition(p, "PodResizeInProgress")).expect("it was in progress");
     assert_eq!(first.get("reason"), None, "there is no reason at first");

@@ -129,7 +129,7 @@ pub async fn prometheus_errors(cluster: &Cluster) {
     let prometheus = prometheus(cluster);
     let at = now(&prometheus).await;
     for query in ["up{", "", "up[300s"] {
-        let problem = prometheus.instant_query(query, at).await.expect_err("no query").problem;
+        let problem = prometheus.instant_query(query, at).await.expect_err("no query").kind;
         assert!(
             matches!(&problem, MetricsErrorKind::BadQuery(text) if text.contains("invalid parameter \"query\"")),
             "{problem}"
@@ -138,16 +138,16 @@ pub async fn prometheus_errors(cluster: &Cluster) {
     let nothing = prometheus.instant_query("there_is_no_such_metric[1m]", at).await.expect("an answer");
     assert_eq!(nothing, kapr::core::analysis::series::QueryResult::default());
     let scalar = prometheus.instant_query("time()", at).await.expect("a scalar");
-    assert_eq!(scalar.series[0].trace.last.at.as_millisecond(), at.as_millisecond());
+    assert_eq!(scalar.series[0].summary.last.at.as_millisecond(), at.as_millisecond());
 }
 
 pub async fn prometheus_counters(cluster: &Cluster) {
     let prometheus = prometheus(cluster);
     let limit = |cpu: &str| json!({"cpu": cpu, "memory": "16Mi"});
-    cluster.pod_of(worker("work-0", &bursts(6), "120m", &limit("20m"))).await;
-    cluster.pod_of(worker("work-1", &bursts(1), "20m", &limit("400m"))).await;
-    cluster.pod_of(worker("work-2", &bursts(1), "20m", &json!({"memory": "16Mi"}))).await;
-    cluster.pod_of(worker("work-3", "exec sleep 100000", "0", &limit("40m"))).await;
+    cluster.create_ready_pod(worker("work-0", &bursts(6), "120m", &limit("20m"))).await;
+    cluster.create_ready_pod(worker("work-1", &bursts(1), "20m", &limit("400m"))).await;
+    cluster.create_ready_pod(worker("work-2", &bursts(1), "20m", &json!({"memory": "16Mi"}))).await;
+    cluster.create_ready_pod(worker("work-3", "exec sleep 100000", "0", &limit("40m"))).await;
     let measured = |states: &BTreeMap<String, SampleState>| {
         ["work-0", "work-1"].iter().all(|pod| states[*pod].measured().is_some())
     };
@@ -170,7 +170,7 @@ pub async fn prometheus_counters(cluster: &Cluster) {
 
 pub async fn prometheus_over_a_resize(cluster: &Cluster) {
     let prometheus = prometheus(cluster);
-    cluster.pod_of(worker("work-0", &bursts(6), "120m", &json!({"cpu": "500m", "memory": "16Mi"}))).await;
+    cluster.create_ready_pod(worker("work-0", &bursts(6), "120m", &json!({"cpu": "500m", "memory": "16Mi"}))).await;
     let (before, _) = wait(cluster, &prometheus, |states| value(states).is_some()).await;
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "40m"}}}]}});
     cluster.resize("work-0", &patch).await.expect("the resize is accepted");
@@ -186,7 +186,7 @@ pub async fn prometheus_after_a_restart(cluster: &Cluster) {
     let mut pod = worker("work-0", &bursts(6), "120m", &json!({"cpu": "100m", "memory": "16Mi"}));
     pod["spec"]["containers"][0]["resizePolicy"] =
         json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
-    cluster.pod_of(pod).await;
+    cluster.create_ready_pod(pod).await;
     wait(cluster, &prometheus, |states| value(states).is_some()).await;
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "200m"}}}]}});
     cluster.resize("work-0", &patch).await.expect("the resize is accepted");
@@ -208,7 +208,7 @@ pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
     let mut pod = worker("way-0", "exec sleep 100000", "0", &json!({"memory": "16Mi"}));
     pod["metadata"]["labels"] = json!({"app": "way"});
     pod["spec"]["hostNetwork"] = true.into();
-    cluster.pod_of(pod).await;
+    cluster.create_ready_pod(pod).await;
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "way"},
         "spec": {"selector": {"app": "way"}, "ports": [{"name": "web", "port": 80, "targetPort": port}]}});
     cluster.create(service).await.expect("the service is created");
@@ -225,6 +225,6 @@ pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
     assert!(!result.series.is_empty());
     let wrong = connect(&source(format!("{}/way:grpc", cluster.namespace)), &connection, &cluster.namespace)
         .expect("settings that work");
-    let problem = wrong.time().await.expect_err("no such port").problem;
+    let problem = wrong.time().await.expect_err("no such port").kind;
     assert!(matches!(&problem, MetricsErrorKind::Settings(text) if text.contains("has no such port")), "{problem}");
 }

@@ -155,7 +155,7 @@ pub async fn wrong_uid(cluster: &Cluster) {
 pub async fn order_of_containers(cluster: &Cluster) {
     let mut new = pod("a", burstable());
     new["spec"]["containers"] = json!([container("app", burstable()), container("other", burstable())]);
-    cluster.pod_of(new).await;
+    cluster.create_ready_pod(new).await;
     let cpu = |name: &str| json!({"name": name, "resources": {"requests": {"cpu": "20m"}}});
     let patch = json!({"spec": {"containers": [cpu("other"), cpu("app")]}});
     let refusal = cluster.resize("a", &patch).await.expect_err("the patch's order becomes the pod's");

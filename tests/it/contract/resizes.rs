@@ -95,7 +95,7 @@ pub async fn restart_container(cluster: &Cluster) {
     let mut new = pod("a", burstable());
     new["spec"]["containers"][0]["resizePolicy"] =
         json!([{"resourceName": "memory", "restartPolicy": "RestartContainer"}]);
-    let before = cluster.pod_of(new).await;
+    let before = cluster.create_ready_pod(new).await;
     let response = cluster.resize("a", &cpu("20m")).await.expect("a resize of CPU");
     let (pod, _) = cluster.follow("a", version(&response), |p| applied(p, "20m")).await;
     assert_eq!(app_status(&pod)["restartCount"], 0, "only memory restarts");
@@ -119,7 +119,7 @@ pub async fn sidecar(cluster: &Cluster) {
     let mut side = container("side", burstable());
     side["restartPolicy"] = "Always".into();
     new["spec"]["initContainers"] = json!([side]);
-    let before = cluster.pod_of(new).await;
+    let before = cluster.create_ready_pod(new).await;
     assert_eq!(before["status"]["initContainerStatuses"][0]["resources"]["requests"]["cpu"], "10m");
     let patch = json!({"spec": {"initContainers": [{"name": "side", "resources": {"requests": {"cpu": "20m"}}}]}});
     let response = cluster.resize("a", &patch).await.expect("a resize");
@@ -144,7 +144,7 @@ pub async fn adds_a_limit(cluster: &Cluster) {
 pub async fn pod_level_resources(cluster: &Cluster) {
     let mut new = pod("a", burstable());
     new["spec"]["resources"] = json!({"limits": {"cpu": "100m", "memory": "64Mi"}});
-    let before = cluster.pod_of(new).await;
+    let before = cluster.create_ready_pod(new).await;
     if cluster.minor < 35 {
         let refusal = cluster.resize("a", &cpu("20m")).await.expect_err("not yet");
         assert!(refusal.message().contains("pods with pod-level resources cannot be resized"), "{}", refusal.message());

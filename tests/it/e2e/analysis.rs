@@ -44,7 +44,7 @@ fn start(ns: &TestNamespace, manifest: &Value, pods: usize, seconds: u32) {
         let now = Timestamp::now();
         let response = runtime.block_on(prometheus.instant_query(&query, now)).ok()?;
         let complete = response.series.iter().filter(|series| {
-            series.trace.samples >= 3 && now.duration_since(series.trace.first.at).as_secs() >= seconds.into()
+            series.summary.samples >= 3 && now.duration_since(series.summary.first.at).as_secs() >= seconds.into()
         });
         (complete.count() == pods).then_some(())
     });

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::Value;
 
-pub use crate::support::eventually::{TIMEOUT as PATIENCE, eventually_blocking as wait_for};
+pub use crate::support::eventually::{TIMEOUT, eventually_blocking as wait_for};
 
 /// The Kubernetes versions under test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -154,7 +154,7 @@ impl TestNamespace {
     /// Waits for `kubectl rollout status` to succeed.
     #[track_caller]
     pub fn rolled_out(&self, workload: &str) {
-        self.kubectl(&["rollout", "status", workload, &format!("--timeout={}s", PATIENCE.as_secs())]);
+        self.kubectl(&["rollout", "status", workload, &format!("--timeout={}s", TIMEOUT.as_secs())]);
     }
 
     /// Applies a workload and waits until `pods` pods are ready.
@@ -203,7 +203,7 @@ impl TestNamespace {
     }
 
     /// Resizes a pod with kubectl, as another client would.
-    pub fn resize_by_hand(&self, pod: &str, container: &str, resources: &Value) {
+    pub fn resize_with_kubectl(&self, pod: &str, container: &str, resources: &Value) {
         let patch = serde_json::json!({"spec": {"containers": [{"name": container, "resources": resources}]}});
         self.kubectl(&["patch", "pod", pod, "--subresource", "resize", "--patch", &patch.to_string()]);
     }

@@ -27,7 +27,7 @@ pub enum WriteCrashPoint {
 pub struct CrashProxy {
     pub kubeconfig: PathBuf,
     /// Receives a message when the proxy reaches the crash point.
-    pub closed: mpsc::Receiver<()>,
+    pub reached: mpsc::Receiver<()>,
     _folder: TempDir,
     _serving: tokio::runtime::Runtime,
     proxy: Child,
@@ -53,10 +53,10 @@ impl CrashProxy {
         let kubeconfig = folder.path().join("kubeconfig");
         let address = listener.local_addr().unwrap();
         std::fs::write(&kubeconfig, kapr::sandbox::kubeconfig(address)).unwrap();
-        let (reached, closed) = mpsc::channel();
-        let state = Arc::new(CrashProxyState { upstream, crash_point, writes: AtomicUsize::new(0), reached });
+        let (sender, reached) = mpsc::channel();
+        let state = Arc::new(CrashProxyState { upstream, crash_point, writes: AtomicUsize::new(0), reached: sender });
         serving.spawn(serve(listener, state));
-        Self { kubeconfig, closed, _folder: folder, _serving: serving, proxy }
+        Self { kubeconfig, reached, _folder: folder, _serving: serving, proxy }
     }
 }
 

@@ -103,7 +103,7 @@ fn kill_adoption_at(ns: &TestNamespace, workload: &str, crash_point: WriteCrashP
     let args = ["adopt", workload, "--yes", "-o=json", "--kubeconfig", proxy.kubeconfig.to_str().unwrap()];
     let mut adopting = ns.spawn(&args);
     let is_reached = wait_for("the moment, or the end", || {
-        let reached = proxy.closed.try_recv().is_ok();
+        let reached = proxy.reached.try_recv().is_ok();
         (reached || adopting.has_ended()).then_some(reached)
     });
     adopting.kill();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::cluster::{PATIENCE, TestNamespace, wait_for};
+use super::cluster::{TIMEOUT, TestNamespace, wait_for};
 
 /// The output of a finished process.
 #[derive(Debug)]
@@ -138,14 +138,14 @@ impl Running {
     /// Waits for the process to exit.
     pub fn wait(mut self) -> ProcessOutput {
         let status: ExitStatus = {
-            let deadline = std::time::Instant::now() + PATIENCE;
+            let deadline = std::time::Instant::now() + TIMEOUT;
             loop {
                 if let Some(status) = self.child.try_wait().unwrap() {
                     break status;
                 }
                 assert!(
                     std::time::Instant::now() < deadline,
-                    "still at work after {PATIENCE:?}:\n{}{}",
+                    "still at work after {TIMEOUT:?}:\n{}{}",
                     self.read_output("stdout"),
                     self.read_output("stderr")
                 );

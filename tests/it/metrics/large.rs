@@ -99,7 +99,7 @@ async fn check_memory_and_time() {
     let (before, start) = (memory("VmHWM:"), Instant::now());
     let result = prometheus.instant_query("…", Timestamp::UNIX_EPOCH).await.unwrap();
     assert_eq!(result.series.len(), PODS * CONTAINERS * METRICS.len());
-    assert_eq!((result.series[7].trace.samples, result.series[7].trace.count()), (75, 74 * 150));
+    assert_eq!((result.series[7].summary.samples, result.series[7].summary.count()), (75, 74 * 150));
     eprintln!("{} MB of text in {:?}", response_bytes >> 20, start.elapsed());
     if let (Some(before), Some(after)) = (before, memory("VmHWM:")) {
         eprintln!("{} KB more at the highest", after - before);

@@ -15,7 +15,7 @@ async fn query_with_response(status: u16, content_type: &str, body: &str) -> Res
     let template = ResponseTemplate::new(status).set_body_raw(body.to_owned(), content_type);
     Mock::given(path("/api/v1/query")).respond_with(template).mount(&server).await;
     let result = by_url(&server.uri(), |_| {}).instant_query("up[1m]", Timestamp::UNIX_EPOCH).await;
-    result.map(|result| result.series.len()).map_err(|error| error.problem)
+    result.map(|result| result.series.len()).map_err(|error| error.kind)
 }
 
 #[rstest]

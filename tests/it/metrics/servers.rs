@@ -186,7 +186,7 @@ async fn a_rejection_includes_the_server_message(
 ) {
     let server = server(rejects, r#""isPartial":true,"#).await;
     let error = query_throttling(&format!("{}{path}", server.uri()), |_| {}).await.unwrap_err();
-    assert_eq!(error.problem.to_string(), expected);
+    assert_eq!(error.kind.to_string(), expected);
     assert_eq!(error.is_permanent(), !expected.contains("isPartial"));
 }
 

@@ -45,7 +45,7 @@ async fn a_url_with_a_prefix_a_token_and_a_tenant() {
     }
     std::fs::remove_file(&file).unwrap();
     let error = prometheus.time().await.unwrap_err();
-    assert!(error.is_permanent() && matches!(error.problem, MetricsErrorKind::Settings(_)), "{error}");
+    assert!(error.is_permanent() && matches!(error.kind, MetricsErrorKind::Settings(_)), "{error}");
 }
 
 /// As for the API server, the CA file may hold the CA or the server's own certificate.
@@ -64,7 +64,7 @@ async fn the_ca_file_verifies_the_server() {
     client_trusting("authority", terminator.authority.pem()).time().await.unwrap();
     client_trusting("server", terminator.certificate.clone()).time().await.unwrap();
     let error = client_trusting("other", Authority::new("other").pem()).time().await.unwrap_err();
-    assert!(matches!(error.problem, MetricsErrorKind::Unreachable(_)), "{error}");
+    assert!(matches!(error.kind, MetricsErrorKind::Unreachable(_)), "{error}");
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn sandbox_failure_modes_are_classified() {
     let prometheus = SandboxTransport::prometheus(&sandbox);
     let error_in_mode = async |mode: PrometheusMode| {
         sandbox.prometheus(|prometheus| prometheus.mode = mode);
-        prometheus.time().await.unwrap_err().problem
+        prometheus.time().await.unwrap_err().kind
     };
     assert!(matches!(error_in_mode(PrometheusMode::Stopped).await, MetricsErrorKind::Unreachable(_)));
     assert!(matches!(error_in_mode(PrometheusMode::LoginPage).await, MetricsErrorKind::NotPrometheus(_)));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kapr::core::adopt::preflight;
-use kapr::core::adopt::request::AdoptRequest;
+use kapr::core::adopt::request::AdoptOptions;
 use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;
 use kapr::core::rollout::types::observation::Command;
@@ -126,7 +126,7 @@ async fn a_cancelled_hold_is_released_despite_failed_requests() {
     harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     let ann = harness.process("ann");
     let request =
-        AdoptRequest { until: Some(harness.clock_now() + Duration::from_mins(10)), ..AdoptRequest::default() };
+        AdoptOptions { until: Some(harness.clock_now() + Duration::from_mins(10)), ..AdoptOptions::default() };
     let cancel = async {
         assert!(ann.deploy_gate.ready().await);
         let patches = AtomicU32::new(0);

@@ -85,7 +85,7 @@ async fn a_fleet_run_does_not_poll_during_a_pause() {
 async fn a_health_probe_is_shared_briefly_between_runs() {
     let harness = four_node_cluster(1).await;
     let ann = harness.process("ann");
-    let owner = harness.subject(&ann).await;
+    let owner = harness.record_owner(&ann).await;
     for round in 1..=2 {
         futures::future::try_join_all((0..20).map(|_| ann.store.probe(&owner))).await.unwrap();
         assert_eq!(count_reads(&harness, "/leases"), round);

@@ -8,7 +8,7 @@ use kapr::clock::{Clock, TokioClock};
 use kapr::cluster::client::connection::Connection;
 use kapr::cluster::{Cluster as _, KubeCluster, KubeLifecycle};
 use kapr::core::adopt::preflight;
-use kapr::core::adopt::request::AdoptRequest;
+use kapr::core::adopt::request::AdoptOptions;
 use kapr::core::analysis::gate::ServerTiming;
 use kapr::core::control::ControlAction;
 use kapr::core::journal::{Entry, Record, RunStarted};
@@ -61,7 +61,7 @@ pub struct TestProcess {
 pub enum TestCommand<'a> {
     /// `rollout --set …`
     Rollout(&'a str, Policy),
-    Adopt(AdoptRequest),
+    Adopt(AdoptOptions),
     Resume,
     RollBack,
     Abort,
@@ -169,13 +169,13 @@ impl RunHarness {
     /// Leaves the lease held, as a crashed process would.
     pub async fn hold_lease(&self, holder: &str) {
         let process = self.process("reader");
-        let owner = self.subject(&process).await;
+        let owner = self.record_owner(&process).await;
         let lease = process.store.read_lease(&owner).await.unwrap();
         let claim = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
         process.store.acquire_lease(&owner, claim, holder).await.unwrap();
     }
 
-    pub async fn subject(&self, process: &TestProcess) -> RecordOwner {
+    pub async fn record_owner(&self, process: &TestProcess) -> RecordOwner {
         let workload = process.cluster.workload(&web()).await.unwrap().expect("the workload is there");
         RecordOwner { workload: web(), uid: workload.uid }
     }
@@ -187,7 +187,7 @@ impl RunHarness {
     /// The record as a new process reads it.
     pub async fn record(&self) -> Record {
         let process = self.process("reader");
-        let owner = self.subject(&process).await;
+        let owner = self.record_owner(&process).await;
         process.store.read(&owner).await.unwrap().record
     }
 
@@ -336,7 +336,7 @@ fn start(
     first_entries(record, &web(), &start).map_err(|error| error.to_string())
 }
 
-fn adopt(request: AdoptRequest, workload: WorkloadView) -> FirstEntriesFn<'static, String> {
+fn adopt(request: AdoptOptions, workload: WorkloadView) -> FirstEntriesFn<'static, String> {
     Box::new(move |record, _| {
         let validated = preflight::adoptable_values(record, &web()).map_err(|error| error.to_string())?;
         let is_in_template = workload.new_pods_have(&validated.target);

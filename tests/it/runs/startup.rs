@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kapr::core::adopt::request::AdoptRequest;
+use kapr::core::adopt::request::AdoptOptions;
 use kapr::core::evidence::CheckResult::{Failed, NotChecked, Passed};
 use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;
@@ -36,7 +36,7 @@ fn rollout(values: &str, mode: StartupMode) -> TestCommand<'_> {
 }
 
 fn adopt(verify_startup: Option<StartupMode>) -> TestCommand<'static> {
-    TestCommand::Adopt(AdoptRequest { verify_startup, ..AdoptRequest::default() })
+    TestCommand::Adopt(AdoptOptions { verify_startup, ..AdoptOptions::default() })
 }
 
 async fn run(harness: &RunHarness, command: TestCommand<'_>) -> RunResult {
@@ -167,7 +167,7 @@ async fn under_gitops_the_pods_are_restored_and_the_manifest_is_named() {
             .await
             .unwrap();
     };
-    let request = AdoptRequest {
+    let request = AdoptOptions {
         until: Some(harness.clock_now() + Duration::from_mins(10)),
         verify_startup: Some(Replace),
         allow_unhealthy: false,
@@ -277,7 +277,7 @@ async fn an_oom_kill_since_the_run_blocks_adoption() {
         7
     );
     assert_limits(&harness, "128Mi", "110Mi");
-    run(&harness, TestCommand::Adopt(AdoptRequest { allow_unhealthy: true, ..AdoptRequest::default() })).await;
+    run(&harness, TestCommand::Adopt(AdoptOptions { allow_unhealthy: true, ..AdoptOptions::default() })).await;
     assert_limits(&harness, "110Mi", "110Mi");
 }
 

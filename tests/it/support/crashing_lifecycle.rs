@@ -90,11 +90,11 @@ pub async fn process<L: Lifecycle + Sync>(
 ) -> EvictResult {
     // Keep the sender alive, so that the stop channel stays open.
     let (_stop_sender, stops) = mpsc::unbounded_channel::<EvictStopReason>();
-    process_until(lifecycle, clock, namespace, targets, (mode, stops), report).await
+    run_evictions_until_stopped(lifecycle, clock, namespace, targets, (mode, stops), report).await
 }
 
 /// Runs the evictions until they complete or are stopped.
-pub async fn process_until<L: Lifecycle + Sync>(
+pub async fn run_evictions_until_stopped<L: Lifecycle + Sync>(
     lifecycle: &L,
     clock: &dyn Clock,
     namespace: &str,

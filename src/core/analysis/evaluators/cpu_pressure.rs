@@ -51,11 +51,11 @@ impl Evaluator for CpuPressure {
             Ok(waiting) => waiting,
             Err(state) => return state,
         };
-        let (part, whole) = (waiting.trace.thousandths(), waiting.trace.span_ms());
+        let (part, whole) = (waiting.summary.thousandths(), waiting.summary.span_ms());
         let Some(value) = Decimal::ratio(part, whole) else {
-            return SampleState::TooFewSamples { samples: waiting.trace.samples };
+            return SampleState::TooFewSamples { samples: waiting.summary.samples };
         };
         let value = value.min(Decimal::ONE);
-        SampleState::Measured(SampleValue { part, whole, ..SampleValue::plain(value, waiting.trace.samples) })
+        SampleState::Measured(SampleValue { part, whole, ..SampleValue::plain(value, waiting.summary.samples) })
     }
 }

@@ -72,8 +72,8 @@ impl Evaluator for CpuThrottling {
         };
         let Some(throttled) = series.metric(THROTTLED, Some(&periods)) else { return SampleState::NoNumerator };
         let usage = series.metric(USAGE, Some(&periods));
-        let usage = usage.and_then(|usage| (usage.trace.thousandths() * 1000).checked_div(usage.trace.span_ms()));
-        let (whole, part) = (periods.trace.count(), throttled.trace.count());
+        let usage = usage.and_then(|usage| (usage.summary.thousandths() * 1000).checked_div(usage.summary.span_ms()));
+        let (whole, part) = (periods.summary.count(), throttled.summary.count());
         if whole < MIN_PERIODS {
             return match (part, whole, usage) {
                 (0, 0, Some(usage)) if usage > IDLE_USAGE => frozen(window),
@@ -81,7 +81,7 @@ impl Evaluator for CpuThrottling {
                 _ => SampleState::TooFewPeriods { periods: whole },
             };
         }
-        if periods.trace.refreshes < MIN_REFRESHES {
+        if periods.summary.refreshes < MIN_REFRESHES {
             return frozen(window);
         }
         // The counters are not read atomically and can differ by one period.
@@ -91,7 +91,7 @@ impl Evaluator for CpuThrottling {
             whole,
             usage,
             limit,
-            ..SampleValue::plain(value, periods.trace.samples)
+            ..SampleValue::plain(value, periods.summary.samples)
         })
     }
 }

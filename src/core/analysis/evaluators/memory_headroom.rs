@@ -70,7 +70,7 @@ impl Evaluator for MemoryHeadroom {
         {
             return state;
         }
-        let part = round_to_u64(working_set.trace.max);
+        let part = round_to_u64(working_set.summary.max);
         // A running container always uses memory, so the exporter is broken.
         if part == 0 {
             return SampleState::NoSeries;
@@ -80,7 +80,7 @@ impl Evaluator for MemoryHeadroom {
         SampleState::Measured(SampleValue {
             part,
             whole: limit,
-            ..SampleValue::plain(value, working_set.trace.samples)
+            ..SampleValue::plain(value, working_set.summary.samples)
         })
     }
 
@@ -92,8 +92,8 @@ impl Evaluator for MemoryHeadroom {
         let mut sample = PodSample::of_containers(pod.uid.clone(), pod.name.clone(), pod.group, states);
         if let SampleState::Measured(value) = &mut sample.state {
             let counters = pod.containers.keys().filter_map(|name| {
-                let trace = index.of(pod, name).metric(OOM_EVENTS, None)?.trace;
-                let counter = OomCounter { total: round_to_u64(trace.last.value), in_window: trace.count() };
+                let summary = index.of(pod, name).metric(OOM_EVENTS, None)?.summary;
+                let counter = OomCounter { total: round_to_u64(summary.last.value), in_window: summary.count() };
                 (counter.total > 0).then(|| (name.clone(), counter))
             });
             value.oom_counters = counters.collect();
@@ -116,7 +116,7 @@ impl Evaluator for MemoryHeadroom {
             .then(|| format!("cannot check for OOM-killed child processes: Prometheus has no {OOM_EVENTS} series"));
         let above_request = expected.memory_requests.iter().filter_map(|(container, request)| {
             let peaks = pods().filter_map(|pod| index.of(pod, container).metric(WORKING_SET, None));
-            let peaks = peaks.map(|series| round_to_u64(series.trace.max)).filter(|peak| *peak > request.get());
+            let peaks = peaks.map(|series| round_to_u64(series.summary.max)).filter(|peak| *peak > request.get());
             let peaks = peaks.collect::<Vec<_>>();
             let (peak, request) = ResourceKey::RequestsMemory.display_pair(*peaks.iter().max()?, request.get());
             Some(format!(

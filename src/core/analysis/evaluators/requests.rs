@@ -101,8 +101,8 @@ impl RequestEvaluator {
 /// counter's requests.
 fn latency_ms(source: HttpSource, pod: &ExpectedPod, index: &SeriesIndex<'_>, requests: Requests) -> Option<Estimate> {
     let aggregated = || index.of_pod(&pod.name).filter(|series| series.labels.metric.is_empty());
-    let sum = aggregated().find(|series| series.labels.le.is_empty())?.trace.last.value;
-    let buckets = aggregated().filter_map(|series| Some((series.labels.le.parse().ok()?, series.trace.last.value)));
+    let sum = aggregated().find(|series| series.labels.le.is_empty())?.summary.last.value;
+    let buckets = aggregated().filter_map(|series| Some((series.labels.le.parse().ok()?, series.summary.last.value)));
     let histogram = Histogram::new(buckets.collect(), sum)?;
     let total = to_float(requests.total);
     if histogram.count() * 2.0 < total {
@@ -170,8 +170,8 @@ impl Evaluator for RequestEvaluator {
         }
         let per_window = expected.pods.iter().filter_map(|pod| {
             let counters = || index.of_pod(&pod.name).filter(|series| &*series.labels.metric == preset.counter);
-            let span_ms = counters().map(|series| series.trace.span_ms()).max()?;
-            let requests = counters().map(|series| u128::from(series.trace.count())).sum::<u128>();
+            let span_ms = counters().map(|series| series.summary.span_ms()).max()?;
+            let requests = counters().map(|series| u128::from(series.summary.count())).sum::<u128>();
             (requests * lookback.as_millis()).checked_div(u128::from(span_ms))
         });
         let mut per_window = per_window.collect::<Vec<_>>();

@@ -160,9 +160,9 @@ fn usage_is_in_millicores() {
     // 28.5 s of CPU in 285 s: 100 millicores.
     let mut series = cfs_counters(NAME, 0.0, 1000.0);
     let points = (END - 285..=END).step_by(15).map(|second| (second, float(second - END + 285) * 0.1));
-    let trace = SeriesSummary::of(points.map(|(second, value)| Point { at: at(second), value })).unwrap();
+    let summary = SeriesSummary::of(points.map(|(second, value)| Point { at: at(second), value })).unwrap();
     let metric = "container_cpu_usage_seconds_total";
     let labels = Labels { metric: metric.into(), pod: NAME.into(), container: "app".into(), ..Labels::default() };
-    series.push(Series { labels, trace });
+    series.push(Series { labels, summary });
     assert_eq!(state_of(&query_result([series]), |_| {}).measured().unwrap().usage, Some(100));
 }

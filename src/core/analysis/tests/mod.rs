@@ -90,9 +90,9 @@ fn rising(metric: &str, pod: &str, increase: f64) -> Series {
 }
 
 fn scraped(metric: &str, pod: &str, points: impl Iterator<Item = (i64, f64)>) -> Series {
-    let trace = SeriesSummary::of(points.map(|(second, value)| Point { at: at(second), value: value.round() }));
+    let summary = SeriesSummary::of(points.map(|(second, value)| Point { at: at(second), value: value.round() }));
     let labels = Labels { metric: metric.into(), pod: pod.into(), container: "app".into(), ..Labels::default() };
-    Series { labels, trace: trace.unwrap() }
+    Series { labels, summary: summary.unwrap() }
 }
 
 const PERIODS: &str = "container_cpu_cfs_periods_total";

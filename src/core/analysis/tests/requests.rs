@@ -25,7 +25,7 @@ fn with_status(mut series: Series, status: &str) -> Series {
 fn latency_series(pod: &str, requests: &[(f64, f64)]) -> Vec<Series> {
     let aggregate = |le: String, value: f64| Series {
         labels: Labels { pod: pod.into(), le: le.into(), ..Labels::default() },
-        trace: SeriesSummary::new(Point { at: at(END), value }),
+        summary: SeriesSummary::new(Point { at: at(END), value }),
     };
     let below = |bound: f64| requests.iter().filter(|(ms, _)| ms / 1e3 <= bound).map(|(_, count)| count).sum::<f64>();
     let sum = aggregate(String::new(), requests.iter().map(|(ms, count)| ms / 1e3 * count).sum());

@@ -66,7 +66,7 @@ fn an_unknown_owner_gets_a_warning() {
         .collect();
     let want = "deployment/api belongs to Widget w (example.com), whose controller may overwrite its template";
     assert_eq!(unknown_owner_warning(&workload).as_deref(), Some(want));
-    assert_eq!(objection(&workload), None);
+    assert_eq!(operator_managed_error(&workload), None);
     workload.reference.kind = WorkloadKind::Job;
     assert_eq!(unknown_owner_warning(&workload), None);
 }

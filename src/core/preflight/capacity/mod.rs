@@ -303,7 +303,7 @@ mod tests {
     use crate::core::model::pod::{PodUid, PodView};
     use crate::core::model::policy::Policy;
     use crate::core::preflight::plan::{Plan, plan};
-    use crate::core::testing::{self, block};
+    use crate::core::testing::{self, parse_resources};
 
     #[rstest]
     #[case("requests.cpu=2,requests.memory=1Gi", None)]
@@ -311,10 +311,10 @@ mod tests {
     #[case("requests.memory=3Gi", Some("2Gi memory allocatable, 3Gi requested"))]
     fn a_pod_above_allocatable(#[case] pod: &str, #[case] want: Option<&str>) {
         let node = NodeCapacity {
-            allocatable: block("requests.cpu=2,requests.memory=2Gi").requests,
+            allocatable: parse_resources("requests.cpu=2,requests.memory=2Gi").requests,
             ..NodeCapacity::default()
         };
-        assert_eq!(node.exceeds_allocatable(&block(pod)).as_deref(), want);
+        assert_eq!(node.exceeds_allocatable(&parse_resources(pod)).as_deref(), want);
     }
 
     #[rstest]
@@ -410,7 +410,7 @@ mod tests {
     }
 
     fn node(allocatable: &str, requested: &str) -> NodeCapacity {
-        let requests = block(requested).requests;
+        let requests = parse_resources(requested).requests;
         let node_pod = NodePod {
             uid: PodUid::new("all"),
             name: "shop/all".into(),
@@ -422,7 +422,7 @@ mod tests {
         };
         NodeCapacity {
             name: "n1".into(),
-            allocatable: block(allocatable).requests,
+            allocatable: parse_resources(allocatable).requests,
             pods: vec![node_pod],
             ..NodeCapacity::default()
         }
@@ -454,7 +454,11 @@ mod tests {
     #[case::quota_on_another_resource("requests.cpu=40m", "limits.memory=1Gi", "")]
     fn a_quota_counts_all_pods(#[case] target: &str, #[case] hard: &str, #[case] want: &str) {
         let plan = plan_of_five_pods(target);
-        let quotas = [QuotaUsage { name: "team".into(), hard: block(hard), used: block("requests.cpu=100m") }];
+        let quotas = [QuotaUsage {
+            name: "team".into(),
+            hard: parse_resources(hard),
+            used: parse_resources("requests.cpu=100m"),
+        }];
         let messages = over_quota(&plan.changes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
         let full = quota_surge_warnings(&plan.changes(), &quotas, &testing::workload("requests.cpu=20m").template);
         assert_eq!([messages, full].concat().join("; "), want);

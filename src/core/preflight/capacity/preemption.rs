@@ -204,7 +204,7 @@ mod tests {
     use crate::core::model::pod::PodUid;
     use crate::core::model::policy::Policy;
     use crate::core::preflight::plan::plan;
-    use crate::core::testing::{self, block};
+    use crate::core::testing::{self, parse_resources};
 
     fn node_pod(name: &str, priority: i32, requests: &str, age: i64) -> NodePod {
         let started_at = Some(jiff::Timestamp::from_second(1000 - age).unwrap());
@@ -212,7 +212,7 @@ mod tests {
             uid: PodUid::new(name),
             name: format!("pay/{name}").into(),
             priority,
-            requests: block(requests).requests,
+            requests: parse_resources(requests).requests,
             started_at,
             budgets: Vec::new(),
             is_nominated: false,
@@ -230,7 +230,7 @@ mod tests {
         let plan = plan(&testing::workload(""), &pods, &target, &Policy::default(), 38);
         let own_pods = ["high-0", "high-1"].map(|name| node_pod(name, priority.unwrap_or(0), "requests.cpu=150m", 0));
         let node_pods = own_pods.into_iter().chain(others.iter().cloned()).collect();
-        let allocatable = block("requests.cpu=2,requests.memory=1Gi").requests;
+        let allocatable = parse_resources("requests.cpu=2,requests.memory=1Gi").requests;
         let mut node = NodeCapacity {
             name: "n1".into(),
             allocatable,
@@ -327,7 +327,7 @@ mod tests {
         let unrelated = PodView { uid: PodUid::new("other"), ..pod.clone() };
         let changes = rollback_changes(&run, &[pod, unrelated], &Resources::default());
         let sums = changes.iter().map(|change| (change.effective.before, change.effective.after)).collect::<Vec<_>>();
-        assert_eq!(sums, [(block("requests.cpu=55m"), block("requests.cpu=405m"))]);
+        assert_eq!(sums, [(parse_resources("requests.cpu=55m"), parse_resources("requests.cpu=405m"))]);
         assert!(may_preempt(&changes[0]));
     }
 }

@@ -7,7 +7,7 @@ use rstest::rstest;
 use super::*;
 use crate::core::model::pod::{ContainerTermination, FractionalBytes, ResizeCondition, RestartsOn};
 use crate::core::model::quantity::{Bytes, Millicores};
-use crate::core::testing::{any_block, block, container, containers, hpa_on, pod};
+use crate::core::testing::{any_resources, container, containers, hpa_on, parse_resources, pod};
 
 const WEB: [(&str, &str); 2] =
     [("app", "requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi"), ("log", "requests.cpu=10m,limits.cpu=20m")];
@@ -63,7 +63,7 @@ fn an_ordinary_pod_is_eligible() {
 fn a_pod_with_the_target_in_its_spec(#[case] actual: &str, #[case] is_pending: bool) {
     let mut pod = pod(&WEB);
     let app = pod.containers.get_mut("app").unwrap();
-    app.actual = Some(app.desired.overlaid(&block(actual)));
+    app.actual = Some(app.desired.overlaid(&parse_resources(actual)));
     let eligible = check_eligibility(&pod, &target("requests.cpu=100m"), &context()).unwrap();
     assert_eq!((eligible.at_target, eligible.is_pending), (true, is_pending));
 }
@@ -106,10 +106,11 @@ fn a_pod_that_cannot_be_resized_says_why() {
     restarts=[] at_target=false pod-counts: the scheduler still counts the pod-level requests.cpu=200m (spec.resources), so the decrease frees no capacity"
 )]
 fn pod_level_resources(#[case] pod_level_values: &str, #[case] desired: &str, #[case] want: &str) {
-    let named = block(pod_level_values).combine(&block("requests.cpu=0"), u64::max);
-    let pod = PodView { pod_level: block(pod_level_values), ..pod(&WEB) };
+    let named = parse_resources(pod_level_values).combine(&parse_resources("requests.cpu=0"), u64::max);
+    let pod = PodView { pod_level: parse_resources(pod_level_values), ..pod(&WEB) };
     // The template sets every value except a request that equals the containers' sum.
-    let template = if pod_level_values.starts_with("requests.cpu=110m") { block("limits.cpu=150m") } else { named };
+    let template =
+        if pod_level_values.starts_with("requests.cpu=110m") { parse_resources("limits.cpu=150m") } else { named };
     let output =
         show(check_eligibility(&pod, &target(desired), &EligibilityContext { pod_level: template, ..context() }));
     assert!(output.starts_with(want), "{output}");
@@ -122,7 +123,7 @@ fn pod_level_resources(#[case] pod_level_values: &str, #[case] desired: &str, #[
 
 #[test]
 fn pod_level_resources_determine_the_qos_class() {
-    let pod_level = block("requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi");
+    let pod_level = parse_resources("requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi");
     let pod = PodView { pod_level, qos: QosClass::Guaranteed, ..pod(&WEB) };
     assert!(
         check_eligibility(&pod, &target("requests.cpu=200m"), &EligibilityContext { pod_level, ..context() }).is_ok()
@@ -153,7 +154,7 @@ fn a_container_must_be_running(#[case] state: ContainerState, #[case] want: &str
 fn missing_and_init_containers_are_ineligible() {
     let check_container = |name: &str| {
         let mut pod = pod(&WEB);
-        let mut init = container(block("requests.cpu=1"));
+        let mut init = container(parse_resources("requests.cpu=1"));
         init.role = ContainerRole::Init;
         pod.containers.insert("migrate", init);
         show(check_eligibility(&pod, &containers(&[(name, "requests.cpu=200m")]), &context()))
@@ -229,7 +230,7 @@ fn the_qos_class_must_not_change() {
 #[test]
 fn an_init_container_counts_for_the_qos_class() {
     let mut pod = pod(&[("app", "requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=1Gi")]);
-    let mut init = container(block("requests.cpu=1"));
+    let mut init = container(parse_resources("requests.cpu=1"));
     init.role = ContainerRole::Init;
     pod.containers.insert("migrate", init);
     assert!(check_eligibility(&pod, &target("limits.cpu=1"), &context()).is_ok());
@@ -343,7 +344,7 @@ fn server_messages_are_preserved() {
 proptest! {
     /// Every eligible resize passes the API server's validation.
     #[test]
-    fn eligible_targets_pass_server_validation(a in any_block(), b in any_block(), want in any_block(), minor in 33u32..38) {
+    fn eligible_targets_pass_server_validation(a in any_resources(), b in any_resources(), want in any_resources(), minor in 33u32..38) {
         let mut pod = pod(&[]);
         for (name, block) in [("app", a), ("log", b)] {
             if block.request_above_limit().is_some() {

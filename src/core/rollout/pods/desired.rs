@@ -17,9 +17,9 @@ pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodVie
         let Some(container) = view.containers.get(name.as_str()) else {
             return Err(format!("container {name} is not in the pod"));
         };
-        let applied = resize::applied_resources(container).without_empty_limits();
+        let applied = resize::applied_resources(container).without_zero_limits();
         for key in ResourceKey::ALL {
-            let current = container.desired.without_empty_limits().get(key);
+            let current = container.desired.without_zero_limits().get(key);
             let known = |current| is_known(run, (name, baseline), key, current);
             if !(known(current) || view.resize_pending.is_some() && known(applied.get(key))) {
                 let current_text = current.map_or_else(|| "absent".to_owned(), |value| key.exact(value));
@@ -98,7 +98,7 @@ pub(crate) fn unremovable_keys(baseline: &Arc<ContainerResources>, view: &PodVie
     let mut out = Vec::new();
     for (name, resources) in &**baseline {
         let spec =
-            view.containers.get(name.as_str()).map_or_else(Resources::default, |c| c.desired.without_empty_limits());
+            view.containers.get(name.as_str()).map_or_else(Resources::default, |c| c.desired.without_zero_limits());
         for key in spec.added_to(resources) {
             let value = spec.get(key).map(|v| key.exact(v)).unwrap_or_default();
             out.push(format!("container {name} {key} {value} was added and cannot be removed in place"));

@@ -101,7 +101,7 @@ fn effective_resources(view: &PodView, container: &ContainerView) -> Resources {
             applied.set(key, requested);
         }
     }
-    applied.without_empty_limits()
+    applied.without_zero_limits()
 }
 
 /// The pod's resources before this run, excluding values that were requested but never applied. A pod of a superseded
@@ -122,7 +122,7 @@ mod tests {
 
     use super::*;
     use crate::core::model::pod::ResizeCondition;
-    use crate::core::testing::{block, pod};
+    use crate::core::testing::{parse_resources, pod};
 
     /// `effective` is the CPU request in the status, and `spec` the one in the spec.
     #[rstest]
@@ -135,7 +135,8 @@ mod tests {
         #[case] is_pending: bool,
         #[case] expected: &str,
     ) {
-        let [effective, spec, expected] = [effective, spec, expected].map(|cpu| block(&format!("requests.cpu={cpu}")));
+        let [effective, spec, expected] =
+            [effective, spec, expected].map(|cpu| parse_resources(&format!("requests.cpu={cpu}")));
         let mut pod = pod(&[("app", "")]);
         let condition =
             ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None };

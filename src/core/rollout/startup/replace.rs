@@ -116,7 +116,7 @@ impl Rollout {
         };
         let pods = new_pods(replacement, observation);
         if !is_abort {
-            self.resize_back(&pods, observation, out);
+            self.add_to_rollback(&pods, observation, out);
         }
         let pod = pods.first().copied();
         if pod.is_some_and(|pod| self.recreate(pod, observation, out)) {
@@ -140,7 +140,7 @@ impl Rollout {
 
     /// Extends the rollback to pods that were created with the new values. Under GitOps, the template keeps creating
     /// such pods.
-    pub(in crate::core::rollout) fn resize_back(
+    pub(in crate::core::rollout) fn add_to_rollback(
         &mut self,
         pods: &[&PodView],
         observation: &Observation<'_>,

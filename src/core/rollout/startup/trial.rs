@@ -6,7 +6,7 @@ use super::{notice, wrong_values};
 use crate::core::adopt::{AdoptionState, with_live_requests};
 use crate::core::journal::{Entry, Stage};
 use crate::core::model::resources::{ContainerResources, contains_values};
-use crate::core::persist::with_earlier;
+use crate::core::persist::with_earlier_values;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout, warning};
 use crate::core::rollout::result::current_template;
 use crate::core::rollout::types::observation::Observation;
@@ -121,7 +121,11 @@ impl Rollout {
             .filter(|pod| !pod.terminating)
             .map(|pod| pod.desired_of(target.keys()))
             .collect::<Vec<_>>();
-        with_live_requests(with_earlier(target, &live, &self.earlier_values), &template, observation.pods.values())
+        with_live_requests(
+            with_earlier_values(target, &live, &self.earlier_values),
+            &template,
+            observation.pods.values(),
+        )
     }
 
     /// The control pod's overrides: none, or the pods' baseline if the template already has the new values.

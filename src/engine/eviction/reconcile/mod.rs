@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use self::polling::{EvictionResponse, ReplicaPoll};
-use super::pod_slot::{PodSlot, object};
+use super::pod_slot::{PodSlot, modified_object};
 use super::watches::Watches;
 use super::{CONTROLLER_TIMEOUT, EvictionEventSink, EvictionRunner, EvictionSpec};
 use crate::cluster::WatchEvent;
@@ -299,7 +299,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let Some(slot) = self.pods.get_mut(uid) else { return };
         (slot.busy, slot.dirty) = (false, true);
         let is_same_version =
-            |version: &str| object(write).is_some_and(|base| base.version.as_deref() == Some(version));
+            |version: &str| modified_object(write).is_some_and(|base| base.version.as_deref() == Some(version));
         match written {
             // Back off after a no-op write, which would otherwise repeat at once.
             LifecycleWriteResult::Request(request) if is_same_version(&request.version) => slot.back_off(now),
@@ -314,7 +314,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
             LifecycleWriteResult::Gone => {
                 slot.reset_backoff();
-                if let Some(object) = object(write) {
+                if let Some(object) = modified_object(write) {
                     self.cache.mark_deleted(&object.uid);
                 }
             }

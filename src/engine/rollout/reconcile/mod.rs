@@ -285,7 +285,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
         if let Some((_, by)) = &journal.record.supersede_request {
             self.command.get_or_insert(Command::Supersede { by: by.clone() });
         }
-        if let Some(message) = self.cache.refused.take() {
+        if let Some(message) = self.cache.forbidden.take() {
             self.handle_forbidden(message);
         }
         if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {

@@ -84,7 +84,7 @@ pub(crate) fn delete(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply
         if options.propagation.as_deref() == Some("Orphan") {
             orphan_dependents(state, &object);
         }
-        start(state, kind, &key, options.grace);
+        delete_object(state, kind, &key, options.grace);
     }
     let remaining = state.get(kind, &key);
     let object = match (remaining, kind.plural) {
@@ -101,7 +101,7 @@ pub(crate) fn delete_collection(state: &mut SandboxState, req: &ApiRequest) -> R
     let Reply::List { items, metadata } = reads::list(state, req)? else { return Err(StatusError::no_such_resource()) };
     if !options.dry_run {
         for item in &items {
-            start(state, req.target.kind, &crate::sandbox::state::key_of(item), options.grace);
+            delete_object(state, req.target.kind, &crate::sandbox::state::key_of(item), options.grace);
         }
     }
     Ok(Reply::List { items, metadata })
@@ -120,9 +120,9 @@ fn orphan_dependents(state: &mut SandboxState, owner: &Value) {
 }
 
 /// Deletes an object immediately, or marks it for deletion if it has a grace period or finalizers.
-pub(crate) fn start(state: &mut SandboxState, kind: &'static Kind, key: &Key, grace: Option<u64>) {
+pub(crate) fn delete_object(state: &mut SandboxState, kind: &'static Kind, key: &Key, grace: Option<u64>) {
     if kind.id == PODS.id {
-        pod_gracefully(state, key, grace);
+        delete_pod_gracefully(state, key, grace);
         return;
     }
     let Some(object) = state.get(kind, key) else { return };
@@ -143,7 +143,7 @@ pub(crate) fn start(state: &mut SandboxState, kind: &'static Kind, key: &Key, gr
 }
 
 /// Starts a pod's graceful deletion. An unscheduled or terminated pod has no grace period.
-pub(crate) fn pod_gracefully(state: &mut SandboxState, key: &Key, grace: Option<u64>) {
+pub(crate) fn delete_pod_gracefully(state: &mut SandboxState, key: &Key, grace: Option<u64>) {
     let Some(pod) = state.get(&PODS, key) else { return };
     let is_terminated = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
     let default_grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);

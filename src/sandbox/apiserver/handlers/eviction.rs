@@ -25,7 +25,7 @@ pub(crate) fn evict(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
         consume_disruption(state, &key, &pod, options.dry_run)?;
     }
     if !options.dry_run {
-        deletes::start(state, &PODS, &key, options.grace);
+        deletes::delete_object(state, &PODS, &key, options.grace);
     }
     let success = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
     Ok(Reply::Object { code: 201, object: Arc::new(success) })

@@ -95,7 +95,7 @@ impl Watch {
         if std::mem::take(&mut self.start.initial_end) {
             chunk.extend(self.bookmark_line(true));
         }
-        let changes = self.shared.world(|state| {
+        let changes = self.shared.with_state(|state| {
             let changes = state.store.since(self.kind.id, self.start.version);
             (changes, state.store.version())
         });
@@ -128,7 +128,7 @@ impl Watch {
 
     fn write_event(&self, chunk: &mut Vec<u8>, event_type: &str, object: &Value) {
         chunk.extend_from_slice(format!("{{\"type\":\"{event_type}\",\"object\":").as_bytes());
-        let now = self.shared.world(|state| state.clock.wall().as_second());
+        let now = self.shared.with_state(|state| state.clock.wall().as_second());
         self.format.write_one(self.kind, object, now, chunk);
         chunk.extend_from_slice(b"}\n");
     }

@@ -189,7 +189,7 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
         let mut merged = base;
         let mut applied = crate::sandbox::apiserver::request::parse("yaml", &req.body)?;
         applied["metadata"].as_object_mut().map(|m| m.remove("managedFields"));
-        if lifecycle::owns(kind) {
+        if lifecycle::is_lifecycle_kind(kind) {
             lifecycle::whole_seconds(&mut applied["status"]);
             merged = managed_fields::apply(&merged, &applied, &writer(state, req), req.flag("force"))?;
             applied = json!({"metadata": {"uid": applied["metadata"]["uid"],
@@ -236,7 +236,7 @@ fn commit_update(
     }
     let mut new = apply_update_strategy(kind, sub, old, written, req, state.minor())?;
     lifecycle::check(kind, sub, Some(old), &new, state.clock.wall())?;
-    if lifecycle::owns(kind) && req.is_apply() {
+    if lifecycle::is_lifecycle_kind(kind) && req.is_apply() {
         new["metadata"]["managedFields"] = merged_ownership;
     }
     if sub.is_none() && kind.group == "apps" {
@@ -291,7 +291,7 @@ fn apply_update_strategy(
         Some("status") => {
             let mut new = old.clone();
             new["status"] = written["status"].take();
-            if lifecycle::owns(kind) {
+            if lifecycle::is_lifecycle_kind(kind) {
                 lifecycle::whole_seconds(&mut new["status"]);
             }
             Ok(new)
@@ -425,7 +425,7 @@ fn writer(state: &SandboxState, req: &ApiRequest) -> FieldManagerWrite {
 /// Updates `managedFields`. Field ownership is only tracked for the lifecycle API.
 fn update_managed_fields(state: &SandboxState, req: &ApiRequest, old: Option<&Value>, object: &mut Value) {
     let writer = writer(state, req);
-    if lifecycle::owns(req.target.kind) {
+    if lifecycle::is_lifecycle_kind(req.target.kind) {
         // An apply to an existing object already recorded ownership during the merge.
         if old.is_none() || !req.is_apply() {
             managed_fields::record_update(old, object, &writer);

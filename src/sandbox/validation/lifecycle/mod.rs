@@ -6,7 +6,7 @@ mod status;
 use jiff::Timestamp;
 use serde_json::Value;
 
-pub(crate) use self::status::in_order;
+pub(crate) use self::status::in_activation_order;
 use crate::sandbox::apiserver::error::{Cause, StatusError};
 use crate::sandbox::apiserver::registry::{EVICTION_REQUESTS, EVICTIONS, Kind};
 
@@ -14,7 +14,7 @@ use crate::sandbox::apiserver::registry::{EVICTION_REQUESTS, EVICTIONS, Kind};
 pub(crate) const EVICTOR: (&str, i64) = ("imperative-eviction.k8s.io/evictor", 100);
 
 /// Whether a resource belongs to this API.
-pub(crate) fn owns(kind: &Kind) -> bool {
+pub(crate) fn is_lifecycle_kind(kind: &Kind) -> bool {
     kind.group == EVICTIONS.group
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn check(
     new: &Value,
     now: Timestamp,
 ) -> Result<(), StatusError> {
-    if !owns(kind) {
+    if !is_lifecycle_kind(kind) {
         return Ok(());
     }
     let causes = match (subresource, old) {

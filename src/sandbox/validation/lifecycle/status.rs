@@ -96,7 +96,7 @@ fn check_conditions(new: &Value) -> Vec<Cause> {
 }
 
 /// Responders in activation order: by priority, then by domain from the TLD, then by key.
-pub(crate) fn in_order(responders: &[Value]) -> Vec<&Value> {
+pub(crate) fn in_activation_order(responders: &[Value]) -> Vec<&Value> {
     let mut sorted: Vec<&Value> = responders.iter().collect();
     sorted.sort_by_key(|responder| {
         let name = responder["name"].as_str().unwrap_or_default();
@@ -157,7 +157,7 @@ fn check_target_responders(old: &Value, new: &Value, is_final: bool, now: Timest
             return vec![invalid(FIELD, &display(), "must preserve the same keys")];
         }
     }
-    let (sorted, before) = (in_order(after), in_order(before));
+    let (sorted, before) = (in_activation_order(after), in_activation_order(before));
     let active = before.iter().position(|r| r["state"] == "Active");
     let active_has_ended = active.is_some_and(|active| sorted.get(active).is_some_and(|r| r["state"] != "Active"));
     let transition = ResponderTransition { before, active, active_has_ended, is_final };

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 
 use crate::contract::cluster::{Cluster, TIMEOUT, burstable, pod};
 use crate::contract::lifecycle::{apply, named, path, report};
-use crate::support::crashing_lifecycle::{CrashingLifecycle, process_until};
+use crate::support::crashing_lifecycle::{CrashingLifecycle, run_evictions_until_stopped};
 
 /// A second requester.
 pub const SECOND: &str = "second.example.com/x";
@@ -47,7 +47,7 @@ pub fn with_responders(names: &[(&str, i32)]) -> Value {
 
 impl<'a> DriveFixture<'a> {
     pub async fn begin(cluster: &'a Cluster, pod: Value) -> Self {
-        let pod = cluster.pod_of(pod).await;
+        let pod = cluster.create_ready_pod(pod).await;
         let text = |value: &Value| value.as_str().expect("it has one").to_owned();
         let target = Target {
             name: text(&pod["metadata"]["name"]).as_str().into(),
@@ -71,7 +71,15 @@ impl<'a> DriveFixture<'a> {
         let (clock, namespace) = (Arc::clone(&self.cluster.clock), self.cluster.namespace.clone());
         let (targets, task_lifecycle) = ([self.target.clone()], Arc::clone(&lifecycle));
         let task = tokio::spawn(async move {
-            process_until(&*task_lifecycle, &*clock, &namespace, &targets, (Mode::Drive, stops), &mut |_, _| {}).await
+            run_evictions_until_stopped(
+                &*task_lifecycle,
+                &*clock,
+                &namespace,
+                &targets,
+                (Mode::Drive, stops),
+                &mut |_, _| {},
+            )
+            .await
         });
         Driver { stop, task, lifecycle }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::drive_mode::refused;
+use super::drive_mode::rejected_writes;
 use super::fixtures::{A, B, comparable, pod};
 use crate::e2e::Version::{self, V1_37};
 use crate::e2e::workloads::deployment;
@@ -64,7 +64,7 @@ fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value
     withdrawn.signal("INT");
     for (running, code) in [(no_responders, 0), (two_responders, 0), (withdrawn, 130)] {
         let output = running.wait().expect(code);
-        assert_eq!(refused(&output.stderr), Vec::<String>::new());
+        assert_eq!(rejected_writes(&output.stderr), Vec::<String>::new());
     }
     wait_for("the end without kapr's requests", || {
         let remaining = [ns.evictions(), ns.requests()].concat();
@@ -107,7 +107,7 @@ fn the_controllers_take_over(#[values(V1_37)] version: Version) {
     let output = running.wait().expect(0);
     assert_eq!(output.result()["mode"], "request", "{}", output.stdout);
     assert_eq!(output.of_kind("Mode").len(), 1);
-    assert_eq!(refused(&output.stderr), Vec::<String>::new());
+    assert_eq!(rejected_writes(&output.stderr), Vec::<String>::new());
 }
 
 /// The PDB that blocks the controllers' evictor is reported in request mode too.

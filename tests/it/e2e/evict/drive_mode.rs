@@ -11,7 +11,7 @@ use crate::e2e::{TestNamespace, wait_for};
 const DRIVE: [&str; 4] = ["--mode=drive", "--yes", "-o=json", "-v=6"];
 
 /// The writes that the API server rejected. Conflicts (409) are expected and retried, so they are excluded.
-pub fn refused(log: &str) -> Vec<String> {
+pub fn rejected_writes(log: &str) -> Vec<String> {
     let is_rejected = |line: &&str| line.split(' ').nth(2).is_some_and(|code| code.starts_with('4') && code != "409");
     let is_write = |line: &&str| line.contains("https://") && !line.starts_with("GET ");
     log.lines().filter(is_write).filter(is_rejected).map(str::to_owned).collect()
@@ -27,7 +27,7 @@ fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
     ns.complete(A);
     ns.complete(B);
     let output = running.wait().expect(0);
-    assert_eq!(refused(&output.stderr), Vec::<String>::new());
+    assert_eq!(rejected_writes(&output.stderr), Vec::<String>::new());
     let states = |event: &Value| {
         let all = event["responders"].as_array().unwrap().iter();
         all.map(|entry| entry["state"].as_str().unwrap().to_owned()).collect::<Vec<_>>().join(" ")
@@ -66,7 +66,7 @@ fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     running.signal("INT");
     let output = running.wait().expect(130);
-    assert_eq!(refused(&output.stderr), Vec::<String>::new());
+    assert_eq!(rejected_writes(&output.stderr), Vec::<String>::new());
     let last = output.of_kind("Pod").into_iter().rfind(|event| event["state"] == "Withdrawing").unwrap();
     assert_eq!(last["responders"][0]["state"], "Canceled");
     assert_eq!(output.result()["pods"][0]["outcome"], "Stays");
@@ -81,7 +81,7 @@ fn a_replacement_with_the_same_name_is_not_evicted(#[values(V1_37)] version: Ver
     let ns = TestNamespace::open(version, "successor");
     let before = ns.start(&workload("StatefulSet", "db", 2, vec![container("app")]), 2);
     let output = ns.kapr(&[&["evict", "statefulset/db"], &DRIVE[..]].concat()).expect(0);
-    assert_eq!(refused(&output.stderr), Vec::<String>::new());
+    assert_eq!(rejected_writes(&output.stderr), Vec::<String>::new());
     let after = ns.ready_pods("db", 2);
     assert!(before.iter().zip(&after).all(|(old, new)| old.name == new.name && old.uid != new.uid));
     let events = output.of_kind("Pod");

@@ -19,7 +19,7 @@ fn a_pod_that_another_client_resized_is_left_alone(#[values(V1_38)] version: Ver
     let selected = running.wait_event("step", |event| event["kind"] == "StepStarted")["pods"][0].clone();
     let selected = selected.as_str().unwrap();
     running.wait_at_target(0);
-    ns.resize_by_hand(selected, "app", &json!({"requests": {"cpu": "33m"}}));
+    ns.resize_with_kubectl(selected, "app", &json!({"requests": {"cpu": "33m"}}));
     let output = running.wait().expect(8);
 
     let result = output.result();

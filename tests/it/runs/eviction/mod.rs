@@ -212,7 +212,7 @@ async fn a_deleted_target_does_not_block_the_next() {
 }
 
 /// Tracks the minimum number of ready pods from now on.
-pub(super) fn fewest_ready(harness: &RunHarness) -> Arc<AtomicUsize> {
+pub(super) fn track_min_ready(harness: &RunHarness) -> Arc<AtomicUsize> {
     let min_ready = Arc::new(AtomicUsize::new(usize::MAX));
     let (sandbox, shared) = (harness.sandbox.clone(), Arc::clone(&min_ready));
     tokio::spawn(async move {
@@ -226,7 +226,7 @@ pub(super) fn fewest_ready(harness: &RunHarness) -> Arc<AtomicUsize> {
 }
 
 /// A Deployment whose pods request 500m each; see `shrink_and_fill`.
-pub(super) const CROWDED: &str = r"
+pub(super) const WEB_500M: &str = r"
 apiVersion: v1
 kind: Namespace
 metadata: {name: shop}
@@ -280,10 +280,10 @@ pub(super) async fn shrink_and_fill(harness: &RunHarness) {
 async fn a_run_evicts_pods_whose_node_lacks_capacity() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi"), NodeConfig::new("node-2", "2", "8Gi")];
     let behaviour = Behaviour { ready_delay: Duration::from_secs(10), ..Behaviour::default() };
-    let harness = RunHarness::with(SandboxConfig { nodes, behaviour, ..SandboxConfig::default() }, CROWDED, 3).await;
+    let harness = RunHarness::with(SandboxConfig { nodes, behaviour, ..SandboxConfig::default() }, WEB_500M, 3).await;
     shrink_and_fill(&harness).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
-    let min_ready = fewest_ready(&harness);
+    let min_ready = track_min_ready(&harness);
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
     assert_eq!(result.exit_code, 0, "{result:?}");
     assert_eq!(min_ready.load(Ordering::Relaxed), 2);
@@ -320,7 +320,7 @@ fn targets(harness: &RunHarness) -> Vec<Target> {
 async fn a_new_process_counts_missing_replicas() {
     for crash_point in [4, 8, 12].map(LifecycleCrashPoint::After) {
         let (harness, first) = four_pods(Duration::from_secs(20)).await;
-        let min_ready = fewest_ready(&harness);
+        let min_ready = track_min_ready(&harness);
         let crashing = CrashingLifecycle::new(lifecycle(&harness), crash_point);
         assert!(run_until_crash(&crashing, &harness.clock, NAMESPACE, &first).await.is_none(), "{crash_point:?}");
         let (client, targets) = (lifecycle(&harness), targets(&harness));
@@ -379,7 +379,7 @@ async fn an_unschedulable_replacement_blocks_further_evictions() {
 #[tokio::test(start_paused = true)]
 async fn one_pod_waits_for_another_that_is_not_ready() {
     let (harness, targets) = four_pods(Duration::from_secs(20)).await;
-    let min_ready = fewest_ready(&harness);
+    let min_ready = track_min_ready(&harness);
     let other = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", targets[1].name);
     harness.sandbox.request("DELETE", &other, "application/json", "{}".into()).await.unwrap();
     let unready = |view: &ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == 3;
@@ -400,7 +400,7 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
 #[tokio::test(start_paused = true)]
 async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     let nodes = vec![NodeConfig::new("node-1", "2", "8Gi")];
-    let manifest = CROWDED.replace("cpu: 500m", "cpu: 100m");
+    let manifest = WEB_500M.replace("cpu: 500m", "cpu: 100m");
     let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
     let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web");
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "3"}}});
@@ -409,7 +409,7 @@ async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     let change = json!({"spec": {"strategy": strategy, "template": {"spec": {"containers": [container]}}}});
     let kind = "application/strategic-merge-patch+json";
     harness.sandbox.request("PATCH", &path, kind, change.to_string().into()).await.unwrap();
-    let min_ready = fewest_ready(&harness);
+    let min_ready = track_min_ready(&harness);
     let policy = Policy { steps: "100%".parse().unwrap(), on_infeasible: OnInfeasible::Evict, ..policy() };
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=3", policy)).await.unwrap();
     assert_eq!((result.exit_code, min_ready.load(Ordering::Relaxed)), (4, 2), "{result:?}");
@@ -419,7 +419,7 @@ async fn an_unschedulable_template_costs_a_run_only_one_pod() {
 #[tokio::test(start_paused = true)]
 async fn a_run_does_not_pass_without_the_replacement_pod() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
-    let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, CROWDED, 3).await;
+    let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, WEB_500M, 3).await;
     shrink_and_fill(&harness).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();

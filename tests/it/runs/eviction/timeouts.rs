@@ -14,7 +14,7 @@ use rstest::rstest;
 use serde_json::json;
 
 use crate::runs::harness::{NAMESPACE, RunHarness, WEB};
-use crate::support::crashing_lifecycle::process_until;
+use crate::support::crashing_lifecycle::run_evictions_until_stopped;
 
 /// Evicts the first pod with a timeout of 15 s on the paused clock.
 async fn evict(harness: &RunHarness, mode: Mode) -> (EvictResult, Vec<PodEvent>) {
@@ -33,7 +33,8 @@ async fn evict(harness: &RunHarness, mode: Mode) -> (EvictResult, Vec<PodEvent>)
             events.push((**pod).clone());
         }
     };
-    let result = process_until(&lifecycle, &harness.clock, NAMESPACE, &targets, (mode, stops), &mut collect).await;
+    let result =
+        run_evictions_until_stopped(&lifecycle, &harness.clock, NAMESPACE, &targets, (mode, stops), &mut collect).await;
     (result, events)
 }
 

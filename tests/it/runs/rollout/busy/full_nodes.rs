@@ -11,7 +11,7 @@ use kapr::sandbox::{Fault, NodeConfig, Phase, SandboxConfig};
 use tokio::time::Instant;
 
 use super::{final_state, is_step_at_target, pod_with_cpu, policy, resize, run_to_end, scale, web_pods, with_change};
-use crate::runs::eviction::{CROWDED, shrink_and_fill};
+use crate::runs::eviction::{WEB_500M, shrink_and_fill};
 use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand};
 
 const SET_FLAG: &str = "app=requests.cpu=500m";
@@ -20,7 +20,7 @@ const SET_FLAG: &str = "app=requests.cpu=500m";
 async fn full_node(replicas: usize, second_node_cpu: Option<&str>) -> RunHarness {
     let mut nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
     nodes.extend(second_node_cpu.map(|cpu| NodeConfig::new("node-2", cpu, "8Gi")));
-    let manifest = CROWDED.replace("replicas: 3", &format!("replicas: {replicas}"));
+    let manifest = WEB_500M.replace("replicas: 3", &format!("replicas: {replicas}"));
     let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, replicas).await;
     shrink_and_fill(&harness).await;
     harness

@@ -9,7 +9,7 @@ use kapr::sandbox::{Behaviour, SandboxConfig};
 use serde_json::Value;
 
 use super::{all_resized, final_state, interrupted, pod_values, pod_with_cpu, policy, resize, run_to_end, web_pods};
-use crate::runs::eviction::fewest_ready;
+use crate::runs::eviction::track_min_ready;
 use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand, WEB};
 
 const BUDGET: &str = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: shop}, \
@@ -34,7 +34,7 @@ async fn a_pdb_limits_concurrent_restarts() {
     };
     let harness = restarting(6, slow).await;
     harness.sandbox.apply_yaml(BUDGET).await.unwrap();
-    let min_ready = fewest_ready(&harness);
+    let min_ready = track_min_ready(&harness);
     let policy = Policy { max_unavailable: 6, resize_timeout: Duration::from_mins(5), ..policy("100%") };
     let result = run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
     assert_eq!(min_ready.load(Ordering::Relaxed), 5, "ready pods at the worst moment");
@@ -45,7 +45,7 @@ async fn a_pdb_limits_concurrent_restarts() {
 async fn a_pod_that_stays_unready_blocks_further_restarts() {
     let harness = restarting(3, Behaviour::default()).await;
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
-    let min_ready = fewest_ready(&harness);
+    let min_ready = track_min_ready(&harness);
     let policy =
         Policy { min_ready: Duration::from_secs(30), resize_timeout: Duration::from_secs(12), ..policy("100%") };
     let result = run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
