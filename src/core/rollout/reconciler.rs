@@ -441,11 +441,7 @@ impl Rollout {
             }
         }
         let to_evict = evictions::next_evictions(&self.run, &self.pods, observation);
-        for target in &to_evict {
-            if let Some(pod) = self.pods.get_mut(&target.uid) {
-                pod.eviction_requested = Some(now);
-            }
-        }
+        evictions::mark_requested(&mut self.pods, &to_evict, now);
         if !batch.resizes.is_empty() || !to_evict.is_empty() {
             self.counts = PodCounts::of(&self.pods, &self.run);
         }

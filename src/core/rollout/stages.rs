@@ -231,13 +231,7 @@ impl Rollout {
         match evictions::eviction_progress(&self.run, &self.pods, observation, &mut out.deadlines) {
             evictions::EvictionProgress::None => {
                 // All are replaced. If a replacement disappears later, its timeout starts then.
-                if self.run.started.policy.evicts() {
-                    let evicted = self
-                        .pods
-                        .values_mut()
-                        .filter(|pod| pod.disposition == Some(PodDisposition::Evicted) && pod.is_gone());
-                    evicted.for_each(|pod| pod.since = observation.connected_now);
-                }
+                self.restart_replacement_timeouts(observation);
                 None
             }
             evictions::EvictionProgress::InProgress => Some(false),
@@ -245,6 +239,13 @@ impl Rollout {
                 self.roll_back(cause, observation, out);
                 Some(true)
             }
+        }
+    }
+
+    fn restart_replacement_timeouts(&mut self, observation: &Observation<'_>) {
+        if self.run.started.policy.evicts() {
+            let evicted = self.pods.values_mut().filter(|pod| pod.disposition == Some(PodDisposition::Evicted));
+            evicted.filter(|pod| pod.is_gone()).for_each(|pod| pod.since = observation.connected_now);
         }
     }
 
@@ -296,6 +297,8 @@ impl Rollout {
             out.entries.push(Entry::Denied { revision, cause: cause.clone() });
         }
         out.events.push(Event::RollbackStarted { cause, pods });
+        // A replacement may need capacity that only the rollback frees.
+        self.restart_replacement_timeouts(observation);
         self.reconcile_new_goal(observation, out);
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::state::{SpecMatches, TrackedRunPod};
+use super::state::{RequestedEviction, SpecMatches, TrackedRunPod};
 use crate::core::eviction::availability::UnavailablePods;
 use crate::core::eviction::objects::Target;
 use crate::core::journal::{PodDisposition, Run};
@@ -45,6 +45,21 @@ fn workload<'a>(observation: &Observation<'a>) -> Option<(&'a WorkloadView, usiz
     Some((workload, usize::try_from(workload.replicas).unwrap_or(usize::MAX)))
 }
 
+/// How many pods must be ready again after an eviction: as many as before it, unless the workload was scaled down. A
+/// resumed run knows only the number at its start.
+fn required_ready(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, desired: usize) -> usize {
+    let before_evictions = evicted(pods).filter_map(|(_, pod)| Some(pod.eviction?.ready_pods));
+    before_evictions.fold(run.started.eligible, usize::max).min(desired)
+}
+
+/// Notes on each of `targets` that its eviction is requested now.
+pub(crate) fn mark_requested(pods: &mut BTreeMap<PodUid, TrackedRunPod>, targets: &[Target], at: ConnectedInstant) {
+    for target in targets {
+        let eviction = RequestedEviction { at, ready_pods: ready(pods).count() };
+        pods.entry(target.uid.clone()).and_modify(|pod| pod.eviction = Some(eviction));
+    }
+}
+
 /// The number of unready replicas, if this run has evicted pods.
 pub(crate) fn missing_replicas(
     run: &Run,
@@ -52,7 +67,7 @@ pub(crate) fn missing_replicas(
     observation: &Observation<'_>,
 ) -> usize {
     let replicas = workload(observation).filter(|_| evicted(pods).next().is_some() && run.started.policy.evicts());
-    replicas.map_or(0, |(_, desired)| desired.min(run.started.eligible).saturating_sub(ready(pods).count()))
+    replicas.map_or(0, |(_, desired)| required_ready(run, pods, desired).saturating_sub(ready(pods).count()))
 }
 
 pub(crate) fn awaited_eviction<'a>(
@@ -63,11 +78,11 @@ pub(crate) fn awaited_eviction<'a>(
     if !run.started.policy.evicts() {
         return None;
     }
-    let last_change = |pod: &TrackedRunPod| pod.since.max(pod.eviction_requested.unwrap_or(pod.since));
+    let last_change = |pod: &TrackedRunPod| pod.eviction.map_or(pod.since, |eviction| eviction.at.max(pod.since));
     let terminating = || evicted(pods).filter(|(_, pod)| !pod.is_gone());
     if let Some((uid, _)) = terminating()
         .filter(|_| !run.is_rolling_back())
-        .min_by_key(|(_, pod)| (pod.eviction_requested.is_none(), pod.eviction_requested))
+        .min_by_key(|(_, pod)| (pod.eviction.is_none(), pod.eviction.map(|eviction| eviction.at)))
     {
         let since = evicted(pods).map(|(_, pod)| last_change(pod)).max()?;
         return Some(AwaitedEviction { uid, pending: terminating().count(), since });
@@ -78,7 +93,7 @@ pub(crate) fn awaited_eviction<'a>(
     let (_, desired) = workload(observation)?;
     let available = ready(pods).filter(|pod| pod.observed.spec == SpecMatches::Target).count();
     let is_missing =
-        ready(pods).count() < desired.min(run.started.eligible) || available < desired.min(deleted().count());
+        ready(pods).count() < required_ready(run, pods, desired) || available < desired.min(deleted().count());
     is_missing.then_some(AwaitedEviction { uid, pending: 0, since: last_change(last) })
 }
 
@@ -92,7 +107,7 @@ pub(crate) fn eviction_progress(
     if !deadlines.has_elapsed(awaited.since, run.started.policy.deferred_timeout) {
         return EvictionProgress::InProgress;
     }
-    let message = match pods[awaited.uid].eviction_requested {
+    let message = match pods[awaited.uid].eviction {
         _ if awaited.pending == 0 => "it was evicted, and no replacement with the values is ready",
         Some(_) => "its eviction did not complete",
         None => "its eviction is blocked by --max-unavailable",
@@ -116,8 +131,7 @@ pub(crate) fn next_evictions(
     if !workload.new_pods_have(&run.started.target) {
         return Vec::new();
     }
-    let view =
-        |(uid, pod): (&PodUid, &TrackedRunPod)| Some((observation.pods.get(uid)?, pod.eviction_requested.is_some()));
+    let view = |(uid, pod): (&PodUid, &TrackedRunPod)| Some((observation.pods.get(uid)?, pod.eviction.is_some()));
     let present = evicted(pods).filter(|(_, pod)| !pod.is_gone()).filter_map(view);
     let (requested, waiting): (Vec<_>, Vec<_>) = present.partition(|(_, is_requested)| *is_requested);
     let in_flight_ready = requested.iter().filter(|(view, _)| view.is_ready()).count();

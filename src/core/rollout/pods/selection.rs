@@ -60,6 +60,8 @@ pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, 
         (
             has_evicted && pod.observed.spec != SpecMatches::Target,
             pod.disposition != Some(PodDisposition::Superseded),
+            // A pod whose restart is already pending costs no further disruption.
+            !pod.observed.restart_pending,
             pod.observed.old_template,
         )
     });

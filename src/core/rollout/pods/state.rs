@@ -32,8 +32,8 @@ pub(crate) struct TrackedRunPod {
     pub attempt_started: Option<ConnectedInstant>,
     /// The time until which a patch whose response was lost may still be applied.
     pub lost_patch_until: Option<ConnectedInstant>,
-    /// When its eviction was requested.
-    pub eviction_requested: Option<ConnectedInstant>,
+    /// Set if this process requested its eviction.
+    pub eviction: Option<RequestedEviction>,
     /// This run's resize restarts one of its containers.
     pub restarts: bool,
     /// A restart caused by the resize makes the pod unavailable, or is about to.
@@ -48,6 +48,13 @@ pub(crate) struct TrackedRunPod {
     pub node: Option<Arc<str>>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct RequestedEviction {
+    pub at: ConnectedInstant,
+    /// The workload's ready pods at that time.
+    pub ready_pods: usize,
+}
+
 /// Facts from the last observation that are aggregated across pods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
@@ -55,8 +62,8 @@ pub(crate) struct PodFacts {
     pub ready: bool,
     /// The last spec change is unacknowledged, in progress or pending.
     pub resize_outstanding: bool,
-    /// The spec has resources that are not in effect. A spec change to another field leaves this unset.
-    pub has_unapplied_resources: bool,
+    /// An outstanding resize will restart a container when the kubelet applies it.
+    pub restart_pending: bool,
     /// Created from an older template, so it will be replaced anyway.
     pub old_template: bool,
     /// It restarted after it was selected, but before the kubelet started the resize.
@@ -158,7 +165,7 @@ impl TrackedRunPod {
             deadline: None,
             attempt_started: None,
             lost_patch_until: None,
-            eviction_requested: None,
+            eviction: None,
             restarts: false,
             unavailable: false,
             mutated: false,

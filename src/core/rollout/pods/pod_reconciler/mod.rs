@@ -140,10 +140,10 @@ impl PodReconciler<'_> {
                 } else {
                     PodProgress::NeedsPatch { tries: 0, retry_at: None }
                 };
-                let TrackedRunPod { lost_patch_until, eviction_requested, mutated, losses, .. } = *pod;
+                let TrackedRunPod { lost_patch_until, eviction, mutated, losses, .. } = *pod;
                 TrackedRunPod {
                     lost_patch_until,
-                    eviction_requested,
+                    eviction,
                     mutated,
                     losses,
                     ..TrackedRunPod::new(Some(recorded.disposition), goal, progress, self.now)
@@ -183,13 +183,10 @@ impl PodReconciler<'_> {
             }
             ObservedWorkload::Gone(_) => true,
         };
-        let has_unapplied_resources = has_resize_condition
-            || is_unobserved
-                && view.containers.values().any(|container| resize::applied_resources(container) != container.desired);
         PodFacts {
             ready: view.is_ready(),
             resize_outstanding,
-            has_unapplied_resources,
+            restart_pending: resize_outstanding && has_unapplied_restart(view),
             old_template,
             restarted: false,
             spec,
@@ -344,8 +341,7 @@ impl PodReconciler<'_> {
             PodProgress::PatchSent { .. } | PodProgress::Resizing(_) => true,
             // Its pending spec may still be applied.
             PodProgress::NeedsPatch { .. } => {
-                !pod.observed.ready
-                    || pod.observed.has_unapplied_resources && pod.observed.spec != SpecMatches::Baseline
+                !pod.observed.ready || pod.observed.restart_pending && pod.observed.spec != SpecMatches::Baseline
             }
             PodProgress::AtTarget { .. } | PodProgress::Failed(..) => !pod.observed.ready,
             PodProgress::Eligible
@@ -354,7 +350,7 @@ impl PodReconciler<'_> {
             | PodProgress::NotRestored(_)
             | PodProgress::Foreign(_) => {
                 // The kubelet may still apply the resize of a superseded run.
-                let is_about_to_restart = pod.progress == PodProgress::Eligible && pod.observed.has_unapplied_resources;
+                let is_about_to_restart = pod.progress == PodProgress::Eligible && pod.observed.restart_pending;
                 (!pod.observed.ready || is_about_to_restart)
                     && !deadlines.has_elapsed(pod.since, policy.resize_timeout.saturating_add(policy.min_ready))
             }
@@ -377,10 +373,15 @@ const fn is_temporary(reason: &IneligibleReason) -> bool {
 /// Whether a resize that is in flight, and neither deferred nor infeasible, will restart a container.
 fn awaits_restart(view: &PodView) -> bool {
     let is_unobserved = view.observed_generation.is_some_and(|observed| observed < view.generation);
+    (is_unobserved || view.resize_in_progress.is_some()) && has_unapplied_restart(view)
+}
+
+/// Whether applying the spec's resources would restart a container.
+fn has_unapplied_restart(view: &PodView) -> bool {
     let will_restart = |container: &ContainerView| {
         container.restarts_for(&container.desired.changes_from(&resize::applied_resources(container)))
     };
-    (is_unobserved || view.resize_in_progress.is_some()) && view.containers.values().any(will_restart)
+    view.containers.values().any(will_restart)
 }
 
 /// Whether the kubelet has not started the resize, so that restarts cannot be attributed to it.

@@ -66,16 +66,9 @@ impl PodReconciler<'_> {
                         PodProgress::NeedsPatch { tries: 0, retry_at: None },
                         self.now,
                     );
-                    let TrackedRunPod { restarts, mutated, observed, eviction_requested, node, .. } = pod;
-                    let mut pod = TrackedRunPod {
-                        lost_patch_until,
-                        eviction_requested,
-                        restarts,
-                        mutated,
-                        observed,
-                        node,
-                        ..next
-                    };
+                    let TrackedRunPod { restarts, mutated, observed, eviction, node, .. } = pod;
+                    let mut pod =
+                        TrackedRunPod { lost_patch_until, eviction, restarts, mutated, observed, node, ..next };
                     pod.progress = self.observed_progress(recorded, Some(view), &pod);
                     return self.with_availability(pod, deadlines);
                 }
