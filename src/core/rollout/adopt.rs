@@ -2,7 +2,7 @@
 //! removes them. One task is in flight at a time, and its plan is recorded before any write.
 
 use super::pods::selection;
-use super::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
+use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::{PendingOutput, ProcessState, Rollout, warning};
 use super::result::current_template;
 use super::types::event::{Event, Level, PodState};
@@ -104,8 +104,12 @@ impl Rollout {
     /// changed, or `None` once the adoption may begin.
     fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let resizing = self.adopting.resizing.clone();
-        let (since, uids) =
-            resizing.unwrap_or_else(|| (observation.connected_now, self.select_outdated_pods(observation, out)));
+        let (since, uids) = resizing.unwrap_or_else(|| {
+            self.select_outdated_pods(observation, out);
+            // This includes pods that a killed process selected.
+            let selected = self.pods.iter().filter(|(_, pod)| pod.goal == PodGoal::Target && is_resize_pending(pod));
+            (observation.connected_now, selected.map(|(uid, _)| uid.clone()).collect())
+        });
         if uids.is_empty() {
             return None;
         }
@@ -167,8 +171,8 @@ impl Rollout {
                 .any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_)))
     }
 
-    /// Adds the eligible pods that lack the values to the last step, and returns them.
-    fn select_outdated_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Vec<PodUid> {
+    /// Adds the eligible pods that lack the values to the last step.
+    fn select_outdated_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let outdated = self
             .pods
             .iter()
@@ -178,9 +182,8 @@ impl Rollout {
             let last = self.run.started.policy.steps.shares().len() - 1;
             let (entry, _) = selection::selection_entry(&self.run, last, uids.len(), &uids, observation.pods);
             self.record(out, entry, observation.now);
-            self.reconcile_pods(uids.iter().cloned().collect(), observation, out);
+            self.reconcile_pods(uids.into_iter().collect(), observation, out);
         }
-        uids
     }
 
     /// Reports how an adoption differs from a normal template change.
