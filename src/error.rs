@@ -183,6 +183,10 @@ impl From<RunError<Self>> for CommandError {
                 Self::from_message(Exit::LeaseHeld, "another kapr process just modified the record")
                     .hint(format!("to see the run's status: {}", command("status", &workload)))
             }
+            RunError::LeaseExpired { workload } => {
+                Self::from_message(Exit::LeaseHeld, "the lease expired while the run was starting")
+                    .hint(format!("to see the run's status: {}", command("status", &workload)))
+            }
             RunError::RelatedRunActive { workload, with, run, by } => {
                 let message = format!("{workload} shares its pods with {with}, whose run {run} by {by} is unfinished");
                 Self::from_message(Exit::LeaseHeld, message)
@@ -194,7 +198,7 @@ impl From<RunError<Self>> for CommandError {
                 "--timeout expired before the lease was acquired; nothing was changed",
             ),
             RunError::Interrupted { signal } => {
-                let exit = if signal == 2 { Exit::Interrupted } else { Exit::Terminated };
+                let exit = Exit::from_signal(signal);
                 Self::from_message(exit, "stopped before anything was changed")
             }
             RunError::NoRun => Self::refused("the record has no unfinished run"),

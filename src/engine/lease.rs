@@ -148,6 +148,16 @@ impl HeldLease {
         self.renewed.elapsed() < RENEW_DEADLINE
     }
 
+    /// Runs `work` for as long as the lease is valid, so that a process that wakes from a suspension sends no further
+    /// request. Returns `None` if the lease may have expired.
+    pub async fn while_valid<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = std::pin::pin!(work);
+        std::future::poll_fn(|context| {
+            if self.is_valid() { work.as_mut().poll(context).map(Some) } else { std::task::Poll::Ready(None) }
+        })
+        .await
+    }
+
     pub fn next_renewal(&self) -> Instant {
         self.renewed.instant + crate::core::lease::RENEW_INTERVAL
     }

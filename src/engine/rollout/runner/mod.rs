@@ -1,8 +1,9 @@
 //! The lifecycle of a run in one process: acquire the lease, read the record, write the first entries, reconcile,
 //! release.
 
+mod acquire;
+
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::mpsc;
@@ -13,7 +14,6 @@ use super::reconcile::{PodEvictor, run_reconcile_loop};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::core::journal::{Entry, Record, Run, Stage, StepRecord};
-use crate::core::lease::format_holder;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
@@ -24,10 +24,9 @@ use crate::core::rollout::types::event::{Event, IneligiblePod, Level, ResumedSte
 use crate::core::rollout::types::observation::Command;
 use crate::core::rollout::types::outcome::{Conclusion, RunResult};
 use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
-use crate::core::time::after;
 use crate::engine::adopt::DeployGate;
 use crate::engine::journal::{AppendResult, Journal};
-use crate::engine::lease::{AcquireWait, HeldLease, LeaseError, ProcessIdentity, acquire};
+use crate::engine::lease::{HeldLease, LeaseError, ProcessIdentity, acquire};
 use crate::engine::persist::{read_policies, remove_pending_policy};
 use crate::engine::{EngineError, RunEventSink, until};
 use crate::metrics::Metrics;
@@ -87,6 +86,8 @@ pub enum RunError<E> {
     RelatedRunActive { workload: WorkloadRef, with: WorkloadRef, run: u32, by: String },
     /// Another process wrote to the record while the run was starting.
     ConcurrentWrite { workload: WorkloadRef },
+    /// The lease was not renewed in time while the run was starting.
+    LeaseExpired { workload: WorkloadRef },
     /// There is no run to continue.
     NoRun,
     /// A signal arrived before the run started.
@@ -115,10 +116,6 @@ async fn cancelled<E>(commands: &mut mpsc::UnboundedReceiver<Command>, deadline:
         }
     }
 }
-
-/// How long a supersede request waits for the holder to stop. The holder polls the record every 5 s and then only
-/// drains its requests.
-const SUPERSEDE_TIMEOUT: Duration = Duration::from_mins(2);
 
 impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     /// Runs until the run ends or this process must stop. Always releases the lease.
@@ -160,10 +157,10 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             Some(stored) => Journal::from_stored(subject.clone(), stored, by),
             None => Journal::open(self.store, subject.clone(), by).await?,
         };
-        let opened = match self.begin(journal, &mut request, report).await? {
+        let opened = match self.begin(journal, &mut request, &lease, report).await? {
             None => {
                 let journal = Journal::open(self.store, subject.clone(), by).await?;
-                self.begin(journal, &mut request, report).await?
+                self.begin(journal, &mut request, &lease, report).await?
             }
             opened => opened,
         };
@@ -173,8 +170,13 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let Some(run) = journal.record.active().cloned() else { return Err(RunError::NoRun) };
         let is_rollback = matches!(run.stage, Stage::RollingBack { is_abort: false, .. })
             || matches!(initial_command, Some(Command::RollBack { .. }));
-        // Preflight loads conflicting controllers for a new run; a resumed run loads them here.
+        // Preflight has just read the workload of a new run. For a resumed one, the template may have changed during the
+        // wait for the lease, or through an admission policy that was only now removed.
         if resumed {
+            let current = self.cluster.workload(&workload.reference).await?;
+            if let Some(current) = current.filter(|current| current.uid == workload.uid) {
+                *workload = current;
+            }
             workload.conflicting_controllers.extend(self.cluster.conflicting_controllers(&workload.reference).await);
         }
         let listing = self.cluster.pods(workload).await?;
@@ -208,6 +210,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         &self,
         mut journal: Journal,
         request: &mut RunRequest<'_, E>,
+        lease: &HeldLease,
         report: RunEventSink<'_>,
     ) -> Result<Option<(Journal, bool)>, RunError<E>> {
         let RunRequest { workload, decide, initial_command, commands, deadline, .. } = request;
@@ -248,7 +251,9 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             }
         }
         if may_be_pending || journal.record.must_clear_policies(initial_command.is_some()) {
-            self.clear_pending_policies(&mut journal, report).await?;
+            // After a takeover, the pending policy may be a newer run's.
+            let cleared = lease.while_valid(self.clear_pending_policies(&mut journal, report)).await;
+            cleared.ok_or_else(|| RunError::LeaseExpired { workload: workload.reference.clone() })??;
         }
         if let Some(message) = journal.take_redaction_warning() {
             report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
@@ -374,87 +379,6 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 planned_baselines(run, plan)
             },
             template: workload.template.clone(),
-        }
-    }
-
-    async fn acquire_lease<E>(
-        &self,
-        subject: &RecordOwner,
-        mut expected_claim: Option<LeaseClaim<'static>>,
-        supersede: Option<&Revision>,
-        decide: &FirstEntriesFn<'_, E>,
-        report: RunEventSink<'_>,
-    ) -> Result<HeldLease, RunError<E>> {
-        let mut requested_at = Instant::now();
-        // Request the takeover before acquiring: a live holder stops sooner, and a dead one is unaffected.
-        if let Some(revision) = supersede {
-            self.request_supersede(subject, revision, decide, report).await?;
-        }
-        let mut reported = None::<WaitReason>;
-        loop {
-            let waiting = |on: AcquireWait<'_>| {
-                let now = self.clock.now();
-                let on = match on {
-                    AcquireWait::Server(error) => api_server_wait(error, now),
-                    AcquireWait::Holder(lease, left) => {
-                        let holder = format_holder(lease.holder.as_deref().unwrap_or_default());
-                        let reason = WaitReason::Lease { workload: subject.workload.to_string(), holder };
-                        WaitingOn { reason, since: now, until: Some(after(now, left)) }
-                    }
-                };
-                // Report each reason once; the reporter counts down by itself.
-                if reported.as_ref() != Some(&on.reason) {
-                    reported = Some(on.reason.clone());
-                    report(now, &Event::Waiting { on: Some(on) });
-                }
-            };
-            match acquire(self.store, subject, self.holder, expected_claim.take(), waiting).await {
-                Ok(acquired) => {
-                    if reported.is_some() {
-                        report(self.clock.now(), &Event::Waiting { on: None });
-                    }
-                    return Ok(acquired);
-                }
-                Err(error @ LeaseError::Held { .. }) => {
-                    let Some(revision) = supersede else { return Err(RunError::Lease(error)) };
-                    // Another requester won the lease and cleared all supersede requests, including ours.
-                    if self.store.read(subject).await?.record.supersede_request.is_none() {
-                        self.request_supersede(subject, revision, decide, report).await?;
-                        requested_at = Instant::now();
-                    } else if requested_at.elapsed() >= SUPERSEDE_TIMEOUT {
-                        return Err(RunError::Lease(error));
-                    }
-                }
-                Err(error @ LeaseError::Store(_)) => return Err(RunError::Lease(error)),
-            }
-        }
-    }
-
-    /// Records a supersede request if the lease is held. The holder polls the record for it.
-    async fn request_supersede<E>(
-        &self,
-        subject: &RecordOwner,
-        revision: &Revision,
-        decide: &FirstEntriesFn<'_, E>,
-        report: RunEventSink<'_>,
-    ) -> Result<(), RunError<E>> {
-        loop {
-            let mut journal = Journal::open(self.store, subject.clone(), &self.holder.operator).await?;
-            // Read the lease after the record: any later holder starts with a write that clears the request.
-            let Some(lease) = self.store.read_lease(subject).await? else { return Ok(()) };
-            let Some(holder) = &lease.holder else { return Ok(()) };
-            decide(&journal.record, Some(holder)).map_err(RunError::Declined)?;
-            let entry = Entry::SupersedeRequested { revision: revision.clone() };
-            let now = self.clock.now();
-            // The holder writes too, so retry on a conflict.
-            if journal.append(self.store, vec![entry], now, |_| {}).await? == AppendResult::Done {
-                let message = match lease.last_seen(now) {
-                    None => "requested a takeover; waiting for the lease holder to stop".to_owned(),
-                    Some(last_seen) => format!("{} was {last_seen}: it may have died", format_holder(holder)),
-                };
-                report(now, &Event::Notice { level: Level::Info, message });
-                return Ok(());
-            }
         }
     }
 }

@@ -1,0 +1,105 @@
+//! Acquires the lease for a run, after asking its holder to stop if the run supersedes another.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{FirstEntriesFn, RunError, Runner, api_server_wait};
+use crate::cluster::Cluster;
+use crate::core::journal::Entry;
+use crate::core::lease::format_holder;
+use crate::core::model::revision::Revision;
+use crate::core::rollout::types::event::{Event, Level};
+use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::time::after;
+use crate::engine::RunEventSink;
+use crate::engine::journal::{AppendResult, Journal};
+use crate::engine::lease::{AcquireWait, HeldLease, LeaseError, acquire};
+use crate::store::{LeaseClaim, RecordOwner, Store};
+
+/// How long a supersede request waits for the holder to stop. The holder polls the record every 5 s and then only
+/// drains its requests.
+const SUPERSEDE_TIMEOUT: Duration = Duration::from_mins(2);
+
+impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
+    pub(super) async fn acquire_lease<E>(
+        &self,
+        subject: &RecordOwner,
+        mut expected_claim: Option<LeaseClaim<'static>>,
+        supersede: Option<&Revision>,
+        decide: &FirstEntriesFn<'_, E>,
+        report: RunEventSink<'_>,
+    ) -> Result<HeldLease, RunError<E>> {
+        let mut requested_at = Instant::now();
+        // Request the takeover before acquiring: a live holder stops sooner, and a dead one is unaffected.
+        if let Some(revision) = supersede {
+            self.request_supersede(subject, revision, decide, report).await?;
+        }
+        let mut reported = None::<WaitReason>;
+        loop {
+            let waiting = |on: AcquireWait<'_>| {
+                let now = self.clock.now();
+                let on = match on {
+                    AcquireWait::Server(error) => api_server_wait(error, now),
+                    AcquireWait::Holder(lease, left) => {
+                        let holder = format_holder(lease.holder.as_deref().unwrap_or_default());
+                        let reason = WaitReason::Lease { workload: subject.workload.to_string(), holder };
+                        WaitingOn { reason, since: now, until: Some(after(now, left)) }
+                    }
+                };
+                // Report each reason once; the reporter counts down by itself.
+                if reported.as_ref() != Some(&on.reason) {
+                    reported = Some(on.reason.clone());
+                    report(now, &Event::Waiting { on: Some(on) });
+                }
+            };
+            match acquire(self.store, subject, self.holder, expected_claim.take(), waiting).await {
+                Ok(acquired) => {
+                    if reported.is_some() {
+                        report(self.clock.now(), &Event::Waiting { on: None });
+                    }
+                    return Ok(acquired);
+                }
+                Err(error @ LeaseError::Held { .. }) => {
+                    let Some(revision) = supersede else { return Err(RunError::Lease(error)) };
+                    // Another requester won the lease and cleared all supersede requests, including ours.
+                    if self.store.read(subject).await?.record.supersede_request.is_none() {
+                        self.request_supersede(subject, revision, decide, report).await?;
+                        requested_at = Instant::now();
+                    } else if requested_at.elapsed() >= SUPERSEDE_TIMEOUT {
+                        return Err(RunError::Lease(error));
+                    }
+                }
+                Err(error @ LeaseError::Store(_)) => return Err(RunError::Lease(error)),
+            }
+        }
+    }
+
+    /// Records a supersede request if the lease is held. The holder polls the record for it.
+    async fn request_supersede<E>(
+        &self,
+        subject: &RecordOwner,
+        revision: &Revision,
+        decide: &FirstEntriesFn<'_, E>,
+        report: RunEventSink<'_>,
+    ) -> Result<(), RunError<E>> {
+        loop {
+            let mut journal = Journal::open(self.store, subject.clone(), &self.holder.operator).await?;
+            // Read the lease after the record: any later holder starts with a write that clears the request.
+            let Some(lease) = self.store.read_lease(subject).await? else { return Ok(()) };
+            let Some(holder) = &lease.holder else { return Ok(()) };
+            decide(&journal.record, Some(holder)).map_err(RunError::Declined)?;
+            let entry = Entry::SupersedeRequested { revision: revision.clone() };
+            let now = self.clock.now();
+            // The holder writes too, so retry on a conflict.
+            if journal.append(self.store, vec![entry], now, |_| {}).await? == AppendResult::Done {
+                let message = match lease.last_seen(now) {
+                    None => "requested a takeover; waiting for the lease holder to stop".to_owned(),
+                    Some(last_seen) => format!("{} was {last_seen}: it may have died", format_holder(holder)),
+                };
+                report(now, &Event::Notice { level: Level::Info, message });
+                return Ok(());
+            }
+        }
+    }
+}
