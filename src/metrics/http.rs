@@ -58,13 +58,7 @@ impl HttpTransport {
                 self.client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(query.form)
             }
         };
-        request = request.headers(headers(&self.source)?);
-        if let Some(file) = &self.source.bearer_token_file {
-            request = request.bearer_auth(read_secret(file)?);
-        } else if let Some(user) = &self.source.basic_user {
-            let password = self.source.basic_password_file.as_deref().map(read_secret).transpose()?;
-            request = request.basic_auth(user, password);
-        }
+        request = request.headers(headers(&self.source)?).headers(authorization(&self.source)?);
         let response = request.send().await.map_err(|error| unreachable(&error))?;
         let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let (status, content_type) = (response.status().as_u16(), content_type.unwrap_or_default().to_owned());
@@ -106,6 +100,23 @@ pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, MetricsErr
         insert(name, &read_secret(file)?)?;
     }
     Ok(headers)
+}
+
+/// The `Authorization` header for a bearer token or basic authentication, if either is configured.
+pub(super) fn authorization(source: &PrometheusSource) -> Result<HeaderMap, MetricsErrorKind> {
+    let credentials = match (&source.bearer_token_file, &source.basic_user) {
+        (Some(file), _) => format!("Bearer {}", read_secret(file)?),
+        (None, Some(user)) => {
+            let password = source.basic_password_file.as_deref().map(read_secret).transpose()?.unwrap_or_default();
+            format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
+        }
+        (None, None) => return Ok(HeaderMap::new()),
+    };
+    let invalid =
+        |_| MetricsErrorKind::Settings("the token file has characters that a header cannot contain".to_owned());
+    let mut value = HeaderValue::from_str(&credentials).map_err(invalid)?;
+    value.set_sensitive(true);
+    Ok(HeaderMap::from_iter([(reqwest::header::AUTHORIZATION, value)]))
 }
 
 /// Every secret that is sent, including file contents, for redacting responses.

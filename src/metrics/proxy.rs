@@ -4,7 +4,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
 use super::error::{MetricsError, MetricsErrorKind};
-use super::http::{headers, secrets};
+use super::http::{authorization, headers, secrets};
 use super::prometheus::{Method, QueryRequest, QueryResponse, Transport};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
@@ -63,11 +63,21 @@ impl Transport for Proxy {
     }
 }
 
+/// Unlike the API server's proxy, a port-forward passes `Authorization` on to the server.
+fn port_forward_request(
+    query: &QueryRequest,
+    source: &PrometheusSource,
+) -> Result<http::Request<Vec<u8>>, MetricsErrorKind> {
+    let path = format!("{}{}", source.path_prefix.trim_end_matches('/'), query.path);
+    let mut request = http_request(query, &path, source)?;
+    request.headers_mut().extend(authorization(source)?);
+    Ok(request)
+}
+
 impl Transport for PortForward {
     fn send(&self, query: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         Box::pin(async move {
-            let path = format!("{}{}", self.source.path_prefix.trim_end_matches('/'), query.path);
-            let request = http_request(&query, &path, &self.source)?;
+            let request = port_forward_request(&query, &self.source)?;
             let ServiceRef { namespace, name, port, .. } = &self.service;
             self.client
                 .through_port_forward(namespace, name, port.as_deref(), request)
@@ -108,5 +118,24 @@ fn into_error_kind(error: ServiceError) -> MetricsErrorKind {
         ServiceError::Unreachable(message) => MetricsErrorKind::Unreachable(message),
         ServiceError::Forbidden(message) => MetricsErrorKind::Forbidden { status: 403, message },
         ServiceError::NotFound(message) => MetricsErrorKind::Settings(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_port_forward_sends_the_token() {
+        let token = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&token, "dummy\n").unwrap();
+        let source = PrometheusSource {
+            bearer_token_file: Some(token.path().display().to_string()),
+            ..PrometheusSource::default()
+        };
+        let query = QueryRequest { method: Method::Get, path: "/api/v1/query", form: String::new() };
+        assert_eq!(port_forward_request(&query, &source).unwrap().headers()["authorization"], "Bearer dummy");
+        // The API server would take the header for its own credentials.
+        assert!(http_request(&query, "/", &source).unwrap().headers().is_empty());
     }
 }
