@@ -204,7 +204,7 @@ pub fn component(exports: &[Export<'_>]) -> Json {
     let patches = exports.iter().map(|export| {
         let workload = &export.recommendation.workload;
         json!({
-            "target": {"group": workload.kind.group(), "version": "v1", "kind": workload.kind.name(), "name": workload.name},
+            "target": {"group": workload.kind.group(), "version": workload.kind.version(), "kind": workload.kind.name(), "name": workload.name},
             "patch": yaml(&export.object(UnchangedContainers::Named)),
         })
     });

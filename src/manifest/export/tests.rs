@@ -110,3 +110,12 @@ fn a_recommendation_round_trips() {
     let read = document::read("web.yaml", &yaml(&export.document()), "default").unwrap();
     assert_eq!(read.recommendations.iter().map(|loaded| &loaded.recommendation).collect::<Vec<_>>(), [&recommendation]);
 }
+
+#[test]
+fn a_component_targets_the_api_version_of_the_kind() {
+    let rollout = WorkloadRef { kind: WorkloadKind::Rollout, namespace: "shop".into(), name: "web".into() };
+    let recommendation =
+        Recommendation::new(rollout, set::parse_all(&["app=requests.cpu=2".to_owned()]).unwrap()).unwrap();
+    let export = Export { recommendation: &recommendation, template: None, header_lines: &[] };
+    assert_eq!(component(&[export])["patches"][0]["target"]["version"], "v1alpha1");
+}
