@@ -44,13 +44,25 @@ impl Exit {
         self as u8
     }
 
+    /// The exit with this code. An unknown code is `Unexpected`.
+    pub fn from_code(code: u8) -> Self {
+        Self::ALL.into_iter().find(|exit| exit.code() == code).unwrap_or(Self::Unexpected)
+    }
+
+    /// The exit after SIGINT, or after any other termination signal.
+    pub const fn from_signal(signal: i32) -> Self {
+        if signal == 2 { Self::Interrupted } else { Self::Terminated }
+    }
+
     pub const fn meaning(self) -> &'static str {
         match self {
             Self::Done => "done, or nothing to do",
             Self::Unexpected => "unexpected error",
             Self::Usage => "invalid usage, or confirmation is required (no terminal and no --yes)",
-            Self::RolledBack => "failed; the rollback of every pod was verified",
-            Self::RollbackIncomplete => "failed; the rollback is incomplete, and the listed pods need attention",
+            Self::RolledBack => "the run failed, and the rollback of every pod was verified",
+            Self::RollbackIncomplete => {
+                "the run failed, and its rollback is incomplete: the listed pods need attention"
+            }
             Self::TimedOut => "--timeout expired; the run can be resumed",
             Self::LeaseHeld => "another kapr process holds the workload's lease",
             Self::Refused => "refused before anything was changed",

@@ -14,6 +14,7 @@ mod kubelet;
 mod prometheus;
 mod quantity;
 mod resources;
+mod rng;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,7 @@ pub use self::apiserver::listener::{SandboxServer, kubeconfig};
 pub use self::apiserver::service::SandboxBody;
 pub use self::behavior::{ANNOTATION_PREFIX, Behaviour};
 pub use self::prometheus::{PROMETHEUS_SERVICE, PrometheusConfig, PrometheusMode};
+pub use self::rng::SeededRng;
 
 use self::apiserver::service::Shared;
 

@@ -12,14 +12,15 @@ use kapr::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle};
 use kapr::core::adopt::preflight;
 use kapr::core::adopt::request::AdoptOptions;
 use kapr::core::control::ControlAction;
+use kapr::core::exit::Exit;
+use kapr::core::model::workload::WorkloadRef;
 use kapr::core::preflight::{RunSpec, first_entries};
-
 use kapr::core::rollout::types::event::Event;
 use kapr::core::rollout::types::observation::Command;
 use kapr::core::rollout::types::outcome::RunResult;
 use kapr::engine::eviction::EvictionTasks;
 use kapr::engine::preflight::{PreflightDepth, PreflightFailure, PreflightRunner};
-use kapr::engine::{DeployGate, FirstEntriesFn, ProcessIdentity, RunError, RunRequest, Runner};
+use kapr::engine::{DeployGate, FirstEntriesFn, InFlightByNode, ProcessIdentity, RunError, RunRequest, Runner};
 use kapr::sandbox::Sandbox;
 use kapr::store::{KubeStore, RecordOwner, Store as _};
 use tokio::sync::mpsc;
@@ -27,30 +28,30 @@ use tokio::time::Instant;
 use tower::ServiceExt as _;
 
 use crate::checker::ACTOR_PREFIX;
-use crate::environment::{NAMESPACE, START, reference, values};
+use crate::environment::{NAMESPACE, START, recommendation, reference};
 use crate::persistence::HOLD_TIMEOUT;
 use crate::scenario::{AdoptFlags, Scenario};
 
 /// A wall clock that can jump.
 #[derive(Clone, Debug)]
 pub struct WallClock {
-    runs: TokioClock,
-    jumped: Arc<AtomicI64>,
+    base: TokioClock,
+    offset_seconds: Arc<AtomicI64>,
 }
 
 impl WallClock {
     pub fn new() -> Self {
-        Self { runs: TokioClock::starting_at(START.parse().unwrap()), jumped: Arc::default() }
+        Self { base: TokioClock::starting_at(START.parse().unwrap()), offset_seconds: Arc::default() }
     }
 
     pub fn jump(&self, seconds: i64) {
-        self.jumped.fetch_add(seconds, Ordering::Relaxed);
+        self.offset_seconds.fetch_add(seconds, Ordering::Relaxed);
     }
 }
 
 impl Clock for WallClock {
     fn now(&self) -> Timestamp {
-        self.runs.now() + SignedDuration::from_secs(self.jumped.load(Ordering::Relaxed))
+        self.base.now() + SignedDuration::from_secs(self.offset_seconds.load(Ordering::Relaxed))
     }
 }
 
@@ -79,8 +80,9 @@ pub struct Actor {
     pub clock: WallClock,
     pub commands: mpsc::UnboundedSender<Command>,
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
-    leavers: EvictionTasks<KubeLifecycle>,
-    door: DeployGate,
+    evictions: EvictionTasks<KubeLifecycle>,
+    deploy_gate: DeployGate,
+    in_flight: InFlightByNode,
     pub waits: CurrentWait,
 }
 
@@ -104,8 +106,9 @@ impl Actor {
             clock: clock.clone(),
             commands,
             receiver: Mutex::new(Some(receiver)),
-            door: DeployGate::default(),
-            leavers: EvictionTasks {
+            deploy_gate: DeployGate::default(),
+            in_flight: InFlightByNode::default(),
+            evictions: EvictionTasks {
                 lifecycle: KubeLifecycle::new(&connection, &name),
                 clock: Arc::new(clock.clone()),
                 namespace: NAMESPACE.to_owned(),
@@ -127,15 +130,38 @@ impl Actor {
 
     /// Aborts the background tasks of a killed process.
     pub fn kill(&self) {
-        for (_, task) in std::mem::take(&mut *self.leavers.tasks.lock().unwrap()) {
+        for (_, task) in std::mem::take(&mut *self.evictions.tasks.lock().unwrap()) {
             task.abort();
         }
     }
 
     /// Runs the command as with `--yes`, and with `--supersede` where it has that flag.
     pub async fn act(&self, invocation: Invocation, report: Reporter) -> Result<RunResult, RunError<String>> {
+        let commands = self.receiver.lock().unwrap().take().expect("an actor runs one command");
+        self.act_on(&reference(&self.scenario), invocation, commands, report).await
+    }
+
+    /// The exit code of a fleet's workload that needs no run: it is refused, or already has the values.
+    pub async fn survey(&self, reference: &WorkloadRef, change: &str) -> Option<Exit> {
+        let spec = self.run_spec(reference, change);
+        let facts = self.preflight().check(&spec, PreflightDepth::Run).await.map_err(preflight_failure).unwrap();
+        if facts.errors(&spec).is_empty() {
+            (!facts.has_work(&spec)).then_some(Exit::Done)
+        } else {
+            Some(Exit::Refused)
+        }
+    }
+
+    /// Runs the command on one workload. The workloads of a fleet run concurrently and share this process's caches.
+    pub async fn act_on(
+        &self,
+        reference: &WorkloadRef,
+        invocation: Invocation,
+        commands: mpsc::UnboundedReceiver<Command>,
+        report: Reporter,
+    ) -> Result<RunResult, RunError<String>> {
         let engine = |error: ClusterError| RunError::Engine(error.into());
-        let workload = self.cluster.workload(&reference(&self.scenario)).await.map_err(engine)?;
+        let workload = self.cluster.workload(reference).await.map_err(engine)?;
         let Some(workload) = workload else { return Err(RunError::Declined("there is no workload".to_owned())) };
         let stored =
             self.store.read(&RecordOwner::of(&workload)).await.map_err(|error| RunError::Engine(error.into()))?;
@@ -144,7 +170,7 @@ impl Actor {
         let decide: FirstEntriesFn<'_, String> = match invocation {
             Invocation::Rollout(text) => {
                 cached_record = Some(stored);
-                self.preflight_rollout(text).await?
+                self.preflight_rollout(reference, text).await?
             }
             Invocation::Adopt(flags) => {
                 supersede = None;
@@ -159,11 +185,11 @@ impl Actor {
             }
         };
         let metrics = crate::analysis::metrics_client(&self.connection, &self.scenario);
-        let operator = Runner {
+        let runner = Runner {
             metrics: metrics.as_deref(),
-            deploy_gate: &self.door,
-            in_flight: None,
-            evictor: Some(&self.leavers),
+            deploy_gate: &self.deploy_gate,
+            in_flight: Some(&self.in_flight),
+            evictor: Some(&self.evictions),
             cluster: &self.cluster,
             store: &self.store,
             clock: &self.clock,
@@ -171,8 +197,7 @@ impl Actor {
             server_minor: self.scenario.minor,
             context: None,
         };
-        let commands = self.receiver.lock().unwrap().take().expect("an actor runs one command");
-        let intention = RunRequest {
+        let request = RunRequest {
             workload,
             read_at: None,
             cached_record,
@@ -186,8 +211,8 @@ impl Actor {
             self.note_wait(at, event);
             report(event);
         };
-        let result = Box::pin(operator.run(intention, &mut on_event)).await;
-        self.leavers.finish().await;
+        let result = Box::pin(runner.run(request, &mut on_event)).await;
+        self.evictions.finish().await;
         result
     }
 
@@ -204,9 +229,17 @@ impl Actor {
         }
     }
 
-    async fn preflight_rollout(&self, text: &str) -> Result<FirstEntriesFn<'_, String>, RunError<String>> {
-        let recommendation = values(&self.scenario, text);
-        let spec = RunSpec { recommendation, policy: self.scenario.policy.clone(), origin: "--set".to_owned() };
+    fn run_spec(&self, reference: &WorkloadRef, change: &str) -> RunSpec {
+        let recommendation = recommendation(reference.clone(), change);
+        RunSpec { recommendation, policy: self.scenario.policy.clone(), origin: "--set".to_owned() }
+    }
+
+    async fn preflight_rollout(
+        &self,
+        reference: &WorkloadRef,
+        change: &str,
+    ) -> Result<FirstEntriesFn<'_, String>, RunError<String>> {
+        let spec = self.run_spec(reference, change);
         let facts = self.preflight().check(&spec, PreflightDepth::Run).await.map_err(preflight_failure)?;
         if let Some(error) = facts.errors(&spec).into_iter().next().filter(|_| self.scenario.enforces_preflight) {
             return Err(RunError::Declined(error.to_string()));
@@ -214,7 +247,7 @@ impl Actor {
         if self.scenario.has_persistence() && !facts.has_work(&spec) {
             return Err(RunError::Declined("nothing to do".to_owned()));
         }
-        let (start, reference) = (facts.start(&spec, None, "test"), reference(&self.scenario));
+        let (start, reference) = (facts.start(&spec, None, "test"), reference.clone());
         Ok(Box::new(move |record, _| first_entries(record, &reference, &start).map_err(|error| error.to_string())))
     }
 

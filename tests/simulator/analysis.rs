@@ -22,9 +22,9 @@ use kapr::store::{KubeStore, RecordOwner, Store as _};
 use tokio::time::{sleep, timeout};
 
 use crate::actor::{Actor, Invocation, WallClock};
-use crate::dice::SeededRng;
 use crate::environment::{NAMESPACE, reference, start_cluster};
 use crate::scenario::Scenario;
+use kapr::sandbox::SeededRng;
 
 const DEFAULT_SEEDS: u64 = 60;
 const LOOKBACK: Duration = Duration::from_mins(1);
@@ -85,17 +85,13 @@ pub fn metrics_client(connection: &Connection, scenario: &Scenario) -> Option<Bo
     scenario.policy.analysis.is_enabled().then(|| Box::new(connect(&source, connection, NAMESPACE).unwrap()) as _)
 }
 
-fn pick<T: Copy>(rng: &mut SeededRng, choices: &[T]) -> T {
-    choices[usize::try_from(rng.below(choices.len() as u64)).unwrap()]
-}
-
 impl AnalysisScenario {
     fn of(seed: u64) -> Self {
         let rng = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x00a1_a175);
-        let (change, is_harmful, detectors) = pick(rng, &CHANGES);
-        let detector = pick(rng, &detectors);
-        let aggregation = pick(rng, &[Aggregation::AnyPod, Aggregation::PercentageOfPods, Aggregation::Average]);
-        let evaluator = pick(rng, &["auto", detector]);
+        let (change, is_harmful, detectors) = rng.pick(&CHANGES);
+        let detector = rng.pick(&detectors);
+        let aggregation = rng.pick(&[Aggregation::AnyPod, Aggregation::PercentageOfPods, Aggregation::Average]);
+        let evaluator = rng.pick(&["auto", detector]);
         let analysis = AnalysisPolicy {
             evaluators: vec![evaluator.parse().unwrap()],
             lookback: LOOKBACK,
@@ -104,12 +100,12 @@ impl AnalysisScenario {
             aggregation,
             ..AnalysisPolicy::default()
         };
-        let steps = pick(rng, &["1,100%", "1,50%,100%"]).parse().unwrap();
+        let steps = rng.pick(&["1,100%", "1,50%,100%"]).parse().unwrap();
         let base = Scenario {
             minor: 37,
             kind: WorkloadKind::Deployment,
             // With at most four pods, one pod without data is more than any aggregation tolerates.
-            replicas: pick(rng, &[2, 3, 4]),
+            replicas: rng.pick(&[2, 3, 4]),
             node_cpu: 16_000,
             template_has_values: false,
             change,
@@ -140,9 +136,9 @@ fn fault_for(rng: &mut SeededRng, evaluator: &str, is_auto: bool) -> MetricsFaul
         0 => MetricsFault::ScrapingStops,
         1 => MetricsFault::PodUnscraped,
         2 => MetricsFault::PartialResponses,
-        3 => MetricsFault::ServerFails(pick(rng, &modes)),
+        3 => MetricsFault::ServerFails(rng.pick(&modes)),
         4 if matches!(evaluator, "latency" | "errors") => MetricsFault::TrafficStops,
-        _ => MetricsFault::MetricDropped(pick(rng, required)),
+        _ => MetricsFault::MetricDropped(rng.pick(required)),
     }
 }
 
@@ -240,17 +236,16 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
 
 #[test]
 fn missing_or_partial_data_never_passes() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let first = number("SEED").or_else(|| number("FIRST_SEED")).unwrap_or(1);
-    let count = number("SEED").map(|_| 1).or_else(|| number("ANALYSIS_SEEDS")).unwrap_or(DEFAULT_SEEDS);
+    let seeds = crate::seeds("ANALYSIS_SEEDS", DEFAULT_SEEDS);
+    let is_default = seeds == (1..1 + DEFAULT_SEEDS);
     let mut situations = BTreeSet::new();
-    for seed in first..first + count {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-        situations.extend(runtime.block_on(Box::pin(simulate(&AnalysisScenario::of(seed)))));
+    for seed in seeds {
+        situations
+            .extend(crate::simulation::paused_runtime().block_on(Box::pin(simulate(&AnalysisScenario::of(seed)))));
     }
     let faults = ["ScrapingStops", "PodUnscraped", "MetricDropped", "PartialResponses", "ServerFails", "TrafficStops"];
     let required =
         faults.map(|fault| format!("held: {fault}")).into_iter().chain(["denied".into(), "validated".into()]);
     let missing = required.filter(|situation| !situations.contains(situation)).collect::<Vec<_>>();
-    assert!(first != 1 || count < DEFAULT_SEEDS || missing.is_empty(), "no scenario reached {missing:?}");
+    assert!(!is_default || missing.is_empty(), "no scenario reached {missing:?}");
 }

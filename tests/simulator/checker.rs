@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::invariants::{Invariant, Violation, contains};
 use crate::persistence::Workload;
+use crate::pod::{Pod, difference, is_preempted, parse_pod};
 use crate::record::Run;
 use crate::scenario::{Action, Scenario};
 use crate::startup::{StartupState, is_trial_pod, memory_limit};
@@ -24,36 +25,6 @@ pub const OBSERVATION_LAG: Duration = Duration::from_secs(3);
 /// Time for kapr to detect a preemption.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
 
-#[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
-pub struct Pod {
-    pub name: String,
-    /// Belongs to the workload under test.
-    pub owned: bool,
-    /// Neither terminated nor terminating.
-    pub live: bool,
-    pub ready: bool,
-    /// Its container is not ready. An unreachable node alone does not cause this.
-    down: bool,
-    /// Its container was last OOM-killed, so a higher memory limit makes it eligible even while it is unready.
-    was_oom_killed: bool,
-    /// The container's resources in the pod's spec and status.
-    pub spec: Value,
-    pub status: Value,
-    /// The kubelet has not admitted the spec.
-    pub resize_pending: bool,
-    pub ready_since: Option<Instant>,
-    /// The last external resize.
-    pub resized_externally: Option<Instant>,
-    /// The last resize was kapr's.
-    pub resized_by_kapr: bool,
-    /// A resize by kapr is restarting it, or is about to.
-    restarting: bool,
-    /// It is unready because of that restart.
-    pub unavailable: bool,
-    pub changed: Instant,
-}
-
 pub struct Checker {
     pub scenario: Scenario,
     started: Instant,
@@ -63,6 +34,10 @@ pub struct Checker {
     pub read: BTreeSet<String>,
     /// The operator that last advanced the record.
     pub last_writer: String,
+    /// When each process first sent its pending record write.
+    pub pending_writes: BTreeMap<String, Instant>,
+    /// When the write that last advanced the record was first sent.
+    pub last_decision: Instant,
     /// How many writes kapr has made.
     pub writes: usize,
     /// That number at the first record entry of each kind.
@@ -86,16 +61,9 @@ pub struct Checker {
     /// A pod was OOM-killed at the new values.
     pub oom_killed_at_target: bool,
     /// When a resize preempted a pod of another workload.
-    preempted_at: Option<Instant>,
+    pub preempted_at: Option<Instant>,
     pub violations: Vec<Violation>,
     pub trace: Vec<(Duration, String)>,
-}
-
-impl Pod {
-    /// The resources in effect, or those that the container will start with.
-    pub fn effective(&self) -> Value {
-        if self.status.is_null() { self.spec.clone() } else { self.status.clone() }
-    }
 }
 
 impl Checker {
@@ -107,6 +75,8 @@ impl Checker {
             run: None,
             read: BTreeSet::new(),
             last_writer: String::new(),
+            pending_writes: BTreeMap::new(),
+            last_decision: Instant::now(),
             writes: 0,
             first_entries: BTreeMap::new(),
             workload: Workload::new(),
@@ -256,7 +226,8 @@ impl Checker {
             if pod.resized_by_kapr && pod.owned {
                 self.on_resize(&uid, &known, &mut pod);
             } else {
-                (pod.resized_externally, pod.restarting) = (Some(now), false);
+                // From now on, kapr is not the only possible cause of its state.
+                (pod.resized_externally, pod.restarting, pod.unavailable) = (Some(now), false, false);
             }
         }
         self.note_readiness(&uid, &mut pod);
@@ -281,8 +252,8 @@ impl Checker {
         if !run.before.contains_key(uid) {
             self.check_trial_comes_first(&pod.name);
         }
-        // Restarting an unready pod costs no availability.
-        if known.ready && self.restarts(known, pod) {
+        // Restarting an unready pod costs no availability, and a restart that was already due is not this patch's.
+        if known.ready && self.restarts(known, pod) && (known.restarting || !self.restarts(known, known)) {
             pod.restarting = true;
             self.check_pdb(uid, &pod.name);
         }
@@ -429,62 +400,4 @@ fn trim_history<T>(all: &mut VecDeque<(Instant, T)>, now: Instant, keep: Duratio
     while all.len() > 1 && all[1].0 + keep < now {
         all.pop_front();
     }
-}
-
-fn is_preempted(pod: &Value) -> bool {
-    let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.into_iter().any(|condition| condition["reason"] == "PreemptionByScheduler")
-}
-
-fn parse_pod(object: &Value, known: Option<&Pod>, now: Instant) -> Pod {
-    let (meta, status) = (&object["metadata"], &object["status"]);
-    let ended = matches!(status["phase"].as_str(), Some("Failed" | "Succeeded"));
-    let live = !ended && meta["deletionTimestamp"].is_null();
-    let has_condition = |kind: &str| {
-        let conditions = status["conditions"].as_array().into_iter().flatten();
-        conditions.into_iter().any(|c| c["type"] == kind && c["status"] == "True")
-    };
-    let ready = has_condition("Ready");
-    let is_observed = status["observedGeneration"].as_u64() >= meta["generation"].as_u64();
-    let seen = Pod {
-        name: meta["name"].as_str().unwrap_or_default().to_owned(),
-        owned: meta["labels"]["app"] == "web",
-        live,
-        ready: ready && live,
-        down: status["containerStatuses"][0]["ready"] == false,
-        was_oom_killed: status["containerStatuses"][0]["lastState"]["terminated"]["reason"] == "OOMKilled",
-        spec: object["spec"]["containers"][0]["resources"].clone(),
-        status: status["containerStatuses"][0]["resources"].clone(),
-        resize_pending: has_condition("PodResizePending") || !is_observed,
-        ready_since: (ready && live).then_some(now),
-        resized_externally: None,
-        resized_by_kapr: false,
-        restarting: false,
-        unavailable: false,
-        changed: now,
-    };
-    let Some(known) = known else { return seen };
-    Pod {
-        ready_since: seen.ready_since.map(|now| known.ready_since.unwrap_or(now)),
-        resized_externally: known.resized_externally,
-        resized_by_kapr: known.resized_by_kapr,
-        restarting: known.restarting,
-        unavailable: known.unavailable && live,
-        ..seen
-    }
-}
-
-/// The changed values, for the trace.
-pub fn difference(before: &Value, after: &Value) -> String {
-    let mut message = Vec::new();
-    for section in ["requests", "limits"] {
-        for resource in ["cpu", "memory"] {
-            let (was, is) = (&before[section][resource], &after[section][resource]);
-            if was != is {
-                let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
-                message.push(format!("{section}.{resource} {} -> {}", text(was), text(is)));
-            }
-        }
-    }
-    message.join(", ")
 }

@@ -18,8 +18,9 @@ pub fn reference(scenario: &Scenario) -> WorkloadRef {
     WorkloadRef { kind: scenario.kind, namespace: NAMESPACE.into(), name: "web".into() }
 }
 
-pub fn values(scenario: &Scenario, text: &str) -> Recommendation {
-    Recommendation::new(reference(scenario), set::parse_all(&[text.to_owned()]).unwrap()).unwrap()
+/// The recommendation of `--set CHANGE`.
+pub fn recommendation(workload: WorkloadRef, change: &str) -> Recommendation {
+    Recommendation::new(workload, set::parse_all(&[change.to_owned()]).unwrap()).unwrap()
 }
 
 /// A cluster with nodes and no workloads.
@@ -133,7 +134,8 @@ pub fn workload_path(scenario: &Scenario) -> String {
 pub fn workload_manifest(scenario: &Scenario) -> Value {
     let mut container = json!({"name": "app", "image": "x", "resources": initial_resources()});
     if scenario.template_has_values {
-        let desired = serde_json::to_value(values(scenario, scenario.change).containers()["app"]).unwrap();
+        let desired =
+            serde_json::to_value(recommendation(reference(scenario), scenario.change).containers()["app"]).unwrap();
         for (section, values) in desired.as_object().unwrap() {
             for (resource, value) in values.as_object().unwrap() {
                 container["resources"][section][resource] = value.clone();

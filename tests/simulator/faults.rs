@@ -8,8 +8,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::checker::Checker;
-use crate::dice::SeededRng;
 use crate::scenario::ApiFault;
+use kapr::sandbox::SeededRng;
 
 struct KillPoint {
     name: String,
@@ -83,6 +83,9 @@ impl FaultInjector {
                 Phase::After(_) => {}
             }
         }
+        if phase == Phase::Before && seen.is_write() && seen.path.contains("/configmaps") {
+            self.checker.lock().unwrap().pending_writes.entry(seen.user_agent.clone()).or_insert_with(Instant::now);
+        }
         if matches!(phase, Phase::After(_)) && seen.is_write() {
             self.checker.lock().unwrap().writes += 1;
             self.on_write.notify_one();
@@ -119,13 +122,13 @@ impl FaultInjector {
     /// Deterministic: the fault depends only on the seed and the request number.
     fn fault(&self, api_fault: ApiFault, phase: Phase, seen: &LoggedRequest) -> Fault {
         let before = phase == Phase::Before;
-        let mut dice = SeededRng(self.seed ^ (seen.number << 8) ^ u64::from(before));
-        dice.below(2);
+        let mut rng = SeededRng(self.seed ^ (seen.number << 8) ^ u64::from(before));
+        rng.below(2);
         match api_fault {
             ApiFault::Hang => Fault::Hang,
-            ApiFault::Latency if before => Fault::Delay(Duration::from_millis(dice.below(3000))),
-            ApiFault::DroppedResponses if dice.below(3) == 0 => Fault::Drop,
-            ApiFault::Errors if before => match dice.below(6) {
+            ApiFault::Latency if before => Fault::Delay(Duration::from_millis(rng.below(3000))),
+            ApiFault::DroppedResponses if rng.below(3) == 0 => Fault::Drop,
+            ApiFault::Errors if before => match rng.below(6) {
                 0 => Fault::Error(StatusError::new(500, "InternalError", "etcdserver: request timed out")),
                 1 => Fault::Error(StatusError::new(429, "TooManyRequests", "please try again later").retry_after(1)),
                 2 => Fault::Error(StatusError::new(503, "ServiceUnavailable", "apiserver is shutting down")),

@@ -7,10 +7,10 @@ use kapr::core::model::workload::WorkloadKind;
 use kapr::core::persist::Persist;
 use kapr::core::startup::StartupMode;
 
-use crate::dice::SeededRng;
 use crate::scenario::{
     Action, AdoptFlags, ApiFault, Behavior, PodSelector, Scenario, TimedAction, Trigger, UserCommand,
 };
+use kapr::sandbox::SeededRng;
 
 /// `--set` values: increases, decreases, and changes that can fail.
 const CHANGES: [&str; 7] = [
@@ -23,12 +23,8 @@ const CHANGES: [&str; 7] = [
     "app=limits.memory=96Mi",
 ];
 
-fn pick<T: Copy>(dice: &mut SeededRng, all: &[T]) -> T {
-    all[usize::try_from(dice.below(all.len() as u64)).unwrap()]
-}
-
-fn number(dice: &mut SeededRng, from: usize, to: usize) -> usize {
-    from + usize::try_from(dice.below((to - from + 1) as u64)).unwrap()
+fn number(rng: &mut SeededRng, from: usize, to: usize) -> usize {
+    from + usize::try_from(rng.below((to - from + 1) as u64)).unwrap()
 }
 
 const fn seconds(number: u64) -> Duration {
@@ -37,8 +33,8 @@ const fn seconds(number: u64) -> Duration {
 
 impl Scenario {
     pub fn of(seed: u64) -> Self {
-        let dice = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
-        dice.below(2);
+        let rng = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
+        rng.below(2);
         let kinds = [
             WorkloadKind::Deployment,
             WorkloadKind::Deployment,
@@ -46,73 +42,73 @@ impl Scenario {
             WorkloadKind::ReplicaSet,
             WorkloadKind::DaemonSet,
         ];
-        let kind = pick(dice, &kinds);
-        let nodes = number(dice, 1, 4);
-        let replicas = if kind == WorkloadKind::DaemonSet { nodes } else { number(dice, 1, 12) };
-        let has_spare_capacity = dice.below(2) == 0;
+        let kind = rng.pick(&kinds);
+        let nodes = number(rng, 1, 4);
+        let replicas = if kind == WorkloadKind::DaemonSet { nodes } else { number(rng, 1, 12) };
+        let has_spare_capacity = rng.below(2) == 0;
         let needed = 100 * replicas.div_ceil(nodes);
-        let node_cpu = if has_spare_capacity { 16_000 } else { needed + number(dice, 0, 6) * 50 };
-        let change = pick(dice, &CHANGES);
-        let evicts = kind != WorkloadKind::DaemonSet && dice.below(6) == 0;
+        let node_cpu = if has_spare_capacity { 16_000 } else { needed + number(rng, 0, 6) * 50 };
+        let change = rng.pick(&CHANGES);
+        let evicts = kind != WorkloadKind::DaemonSet && rng.below(6) == 0;
         let mut scenario = Self {
             seed,
-            minor: pick(dice, &[34, 37, 37, 38, 38]),
+            minor: rng.pick(&[34, 37, 37, 38, 38]),
             kind,
             replicas,
             nodes,
             node_cpu,
-            high_priority: dice.below(2) == 0,
+            high_priority: rng.below(2) == 0,
             template_has_values: evicts,
             change,
-            policy: policy(dice, evicts),
+            policy: policy(rng, evicts),
             in_fleet: seed.is_multiple_of(3),
             enforces_preflight: true,
             actions: Vec::new(),
         };
-        scenario.add_initial_conditions(dice);
+        scenario.add_initial_conditions(rng);
         // Only preflight can prevent the first preemption.
         scenario.enforces_preflight = scenario.minor == 38 || seed.is_multiple_of(2);
         // One scenario in four has only interruptions, for comparison with an uninterrupted run.
-        let only_interrupted = dice.below(4) == 0;
-        for _ in 0..number(dice, 0, 5) {
-            let action = if only_interrupted || dice.below(3) == 0 { interruption(dice) } else { cluster_event(dice) };
+        let only_interrupted = rng.below(4) == 0;
+        for _ in 0..number(rng, 0, 5) {
+            let action = if only_interrupted || rng.below(3) == 0 { interruption(rng) } else { cluster_event(rng) };
             if only_interrupted && !action.is_interruption() {
                 continue;
             }
-            let at = Some(Duration::from_millis(dice.below(60_000)));
+            let at = Some(Duration::from_millis(rng.below(60_000)));
             scenario.actions.push(TimedAction { at, after: None, action });
         }
-        if !evicts && dice.below(2) == 0 {
-            scenario.add_persistence(dice);
+        if !evicts && rng.below(2) == 0 {
+            scenario.add_persistence(rng);
         }
         scenario.actions.sort_by_key(|timed| (timed.after.is_some(), timed.at));
         scenario
     }
 
-    fn add_initial_conditions(&mut self, dice: &mut SeededRng) {
+    fn add_initial_conditions(&mut self, rng: &mut SeededRng) {
         let evicts = self.template_has_values;
         let mut add = |action| self.actions.push(TimedAction { at: None, after: None, action });
-        if dice.below(3) == 0 {
-            add(Action::Budget { max_unavailable: number(dice, 1, 2) });
+        if rng.below(3) == 0 {
+            add(Action::Budget { max_unavailable: number(rng, 1, 2) });
         }
-        if dice.below(3) == 0 {
-            add(Action::OtherWorkload { replicas: number(dice, 1, 4), cpu: number(dice, 1, 4) * 50 });
+        if rng.below(3) == 0 {
+            add(Action::OtherWorkload { replicas: number(rng, 1, 4), cpu: number(rng, 1, 4) * 50 });
         }
-        if dice.below(10) == 0 && !evicts {
+        if rng.below(10) == 0 && !evicts {
             add(Action::CpuFloor);
         }
-        let restarts = dice.below(3) == 0;
+        let restarts = rng.below(3) == 0;
         if restarts {
-            add(Action::RestartOnResize(pick(dice, &["cpu", "memory"])));
-            if dice.below(2) == 0 {
+            add(Action::RestartOnResize(rng.pick(&["cpu", "memory"])));
+            if rng.below(2) == 0 {
                 let slow = [Behavior::SlowRestart(3), Behavior::SlowRestart(15), Behavior::SlowKubelet(8)];
-                add(Action::PodBehavior(pick(dice, &slow)));
+                add(Action::PodBehavior(rng.pick(&slow)));
             }
         }
-        if dice.below(4) == 0 {
-            add(Action::MemoryUsage(pick(dice, &[90, 100, 110])));
+        if rng.below(4) == 0 {
+            add(Action::MemoryUsage(rng.pick(&[90, 100, 110])));
         }
-        if dice.below(3) == 0 {
+        if rng.below(3) == 0 {
             let behaviors = [
                 Behavior::SlowKubelet(5),
                 Behavior::SlowKubelet(25),
@@ -123,7 +119,7 @@ impl Scenario {
                 Behavior::SlowToBeReady(8),
                 Behavior::Diverges,
             ];
-            let behavior = pick(dice, &behaviors);
+            let behavior = rng.pick(&behaviors);
             // With diverging values, such a container would restart forever.
             if !(restarts && behavior == Behavior::Diverges) {
                 add(Action::PodBehavior(behavior));
@@ -132,12 +128,12 @@ impl Scenario {
     }
 
     /// Adds `--persist`, `adopt` or `--verify-startup`, with settings that usually get past the steps.
-    fn add_persistence(&mut self, dice: &mut SeededRng) {
+    fn add_persistence(&mut self, rng: &mut SeededRng) {
         use Persist::{AdmissionOnNextPodTemplateChange as OnNextChange, Adopt, Pods};
         let persist =
-            pick(dice, &[Adopt, Adopt, Adopt, Adopt, Persist::None, Persist::None, Persist::None, OnNextChange, Pods]);
-        let adopts_later = if persist == Persist::None { dice.below(6) > 0 } else { dice.below(5) == 0 };
-        let mode = pick(dice, &[None, Some(StartupMode::Pod), Some(StartupMode::Replace)]);
+            rng.pick(&[Adopt, Adopt, Adopt, Adopt, Persist::None, Persist::None, Persist::None, OnNextChange, Pods]);
+        let adopts_later = if persist == Persist::None { rng.below(6) > 0 } else { rng.below(5) == 0 };
+        let mode = rng.pick(&[None, Some(StartupMode::Pod), Some(StartupMode::Replace)]);
         let mode = mode.filter(|mode| *mode == StartupMode::Pod || persist == Adopt || adopts_later);
         if mode == Some(StartupMode::Pod) || self.kind == WorkloadKind::ReplicaSet {
             self.kind = WorkloadKind::Deployment;
@@ -148,31 +144,31 @@ impl Scenario {
         self.enforces_preflight = true;
         self.policy.persist = persist;
         self.policy.verify_startup = mode.filter(|_| !adopts_later);
-        self.policy.steps = pick(dice, &["100%", "1,100%"]).parse().unwrap();
+        self.policy.steps = rng.pick(&["100%", "1,100%"]).parse().unwrap();
         self.policy.pause = self.policy.pause.duration().min(seconds(5)).into();
-        if dice.below(4) > 0 {
+        if rng.below(4) > 0 {
             self.node_cpu = 16_000;
             self.actions.retain(|timed| {
                 !matches!(timed.action, Action::PodBehavior(_) | Action::CpuFloor | Action::MemoryUsage(_))
             });
         }
         // Two thirds of the events move into the phases after the steps.
-        self.actions.retain(|timed| timed.at.is_none() || dice.below(3) == 0);
+        self.actions.retain(|timed| timed.at.is_none() || rng.below(3) == 0);
         let mut add = |action| self.actions.push(TimedAction { at: None, after: None, action });
-        if dice.below(5) == 0 {
+        if rng.below(5) == 0 {
             add(Action::ImpliedMemoryRequest);
         }
-        let hold = adopts_later && persist == Persist::None && dice.below(3) == 0;
+        let hold = adopts_later && persist == Persist::None && rng.below(3) == 0;
         if adopts_later {
             add(Action::AdoptAfterRollout(AdoptFlags { verify_startup: mode, hold }));
         }
         if mode.is_some() {
-            self.add_startup_conditions(dice);
+            self.add_startup_conditions(rng);
         }
-        if hold && dice.below(4) > 0 {
+        if hold && rng.below(4) > 0 {
             let after = Some(Trigger { entry: "adopting", writes: 1 });
             self.actions.push(TimedAction {
-                at: Some(seconds(pick(dice, &[0, 3]))),
+                at: Some(seconds(rng.pick(&[0, 3]))),
                 after,
                 action: Action::DeliverManifest,
             });
@@ -182,88 +178,86 @@ impl Scenario {
         entries.extend(
             mode.iter().flat_map(|mode| [if *mode == StartupMode::Pod { "trialPodRequested" } else { "replacing" }; 3]),
         );
-        self.add_triggered_events(dice, &entries);
+        self.add_triggered_events(rng, &entries);
     }
 
-    fn add_startup_conditions(&mut self, dice: &mut SeededRng) {
-        let action = match dice.below(8) {
+    fn add_startup_conditions(&mut self, rng: &mut SeededRng) {
+        let action = match rng.below(8) {
             0..=2 => {
                 self.change = "app=limits.memory=96Mi";
                 self.actions.retain(|timed| timed.action != Action::ImpliedMemoryRequest);
                 Action::StartupMemory(110)
             }
-            3 => Action::StartupMemory(pick(dice, &[110, 200])),
+            3 => Action::StartupMemory(rng.pick(&[110, 200])),
             4 => Action::ImagePullFails,
             _ => return,
         };
         self.actions.push(TimedAction { at: None, after: None, action });
     }
 
-    fn add_triggered_events(&mut self, dice: &mut SeededRng, entries: &[&'static str]) {
-        for _ in 0..number(dice, 0, 3) {
-            let entry = pick(dice, entries);
-            let action = match dice.below(6) {
-                0 if entry == "ended" => {
-                    Action::RunCommand(pick(dice, &[UserCommand::RollBack, UserCommand::Supersede]))
-                }
-                0 => Action::KillAtWrite { write: number(dice, 1, 3), after: dice.below(2) == 0 },
-                1..=3 => interruption(dice),
-                _ => cluster_event(dice),
+    fn add_triggered_events(&mut self, rng: &mut SeededRng, entries: &[&'static str]) {
+        for _ in 0..number(rng, 0, 3) {
+            let entry = rng.pick(entries);
+            let action = match rng.below(6) {
+                0 if entry == "ended" => Action::RunCommand(rng.pick(&[UserCommand::RollBack, UserCommand::Supersede])),
+                0 => Action::KillAtWrite { write: number(rng, 1, 3), after: rng.below(2) == 0 },
+                1..=3 => interruption(rng),
+                _ => cluster_event(rng),
             };
-            let after = Some(Trigger { entry, writes: pick(dice, &[0, 0, 1, 2]) });
-            let at = Some(Duration::from_millis(pick(dice, &[0, 0, 0, 100, 1200, 4000])));
+            let after = Some(Trigger { entry, writes: rng.pick(&[0, 0, 1, 2]) });
+            let at = Some(Duration::from_millis(rng.pick(&[0, 0, 0, 100, 1200, 4000])));
             self.actions.push(TimedAction { at, after, action });
         }
     }
 }
 
-fn policy(dice: &mut SeededRng, evicts: bool) -> Policy {
+fn policy(rng: &mut SeededRng, evicts: bool) -> Policy {
     let steps =
-        pick(dice, &["1,100%", "1,50%,100%", "10%,25%,100%", "100%", "2,4,100%", "1,50%", "3", "25%,50%,75%,100%"]);
+        rng.pick(&["1,100%", "1,50%,100%", "10%,25%,100%", "100%", "2,4,100%", "1,50%", "3", "25%,50%,75%,100%"]);
     Policy {
         steps: steps.parse().unwrap(),
-        pause: seconds(pick(dice, &[0, 2, 5, 20])).into(),
-        min_ready: seconds(pick(dice, &[0, 1, 2, 10])),
-        max_in_flight: pick(dice, &[1, 2, 32]),
-        max_unavailable: pick(dice, &[1, 1, 2, 6]),
-        resize_timeout: seconds(pick(dice, &[20, 40, 60])),
-        deferred_timeout: seconds(pick(dice, &[15, 30, 60])),
-        on_deferred: match dice.below(3) {
+        pause: seconds(rng.pick(&[0, 2, 5, 20])).into(),
+        min_ready: seconds(rng.pick(&[0, 1, 2, 10])),
+        max_in_flight: rng.pick(&[1, 2, 32]),
+        max_unavailable: rng.pick(&[1, 1, 2, 6]),
+        resize_timeout: seconds(rng.pick(&[20, 40, 60])),
+        deferred_timeout: seconds(rng.pick(&[15, 30, 60])),
+        on_deferred: match rng.below(3) {
             0 => OnDeferred::Fail,
             1 if evicts => OnDeferred::Evict,
             _ => OnDeferred::Skip,
         },
-        on_infeasible: if evicts && dice.below(2) == 0 { OnInfeasible::Evict } else { OnInfeasible::Fail },
+        on_infeasible: if evicts && rng.below(2) == 0 { OnInfeasible::Evict } else { OnInfeasible::Fail },
         ..Policy::default()
     }
 }
 
-fn selector(dice: &mut SeededRng) -> PodSelector {
-    PodSelector { resized: dice.below(2) == 0, index: number(dice, 0, 11) }
+fn selector(rng: &mut SeededRng) -> PodSelector {
+    PodSelector { resized: rng.below(2) == 0, index: number(rng, 0, 11) }
 }
 
-fn cluster_event(dice: &mut SeededRng) -> Action {
-    match dice.below(12) {
-        0 | 1 => Action::DeletePod(selector(dice)),
-        2 => Action::EvictPod(selector(dice)),
-        3 => Action::OomKill(selector(dice)),
-        4 => Action::ResizePod(selector(dice), pick(dice, &["77m", "100m", "200m"])),
-        5 => Action::DebugPod(selector(dice)),
-        6 | 7 => Action::Scale(number(dice, 0, 14)),
+fn cluster_event(rng: &mut SeededRng) -> Action {
+    match rng.below(12) {
+        0 | 1 => Action::DeletePod(selector(rng)),
+        2 => Action::EvictPod(selector(rng)),
+        3 => Action::OomKill(selector(rng)),
+        4 => Action::ResizePod(selector(rng), rng.pick(&["77m", "100m", "200m"])),
+        5 => Action::DebugPod(selector(rng)),
+        6 | 7 => Action::Scale(number(rng, 0, 14)),
         8 => Action::ChangeTemplate,
-        9 => Action::StopKubelet { node: number(dice, 1, 4), seconds: pick(dice, &[10, 30, 90]) },
+        9 => Action::StopKubelet { node: number(rng, 1, 4), seconds: rng.pick(&[10, 30, 90]) },
         _ => {
             let api_faults = [ApiFault::Latency, ApiFault::Errors, ApiFault::DroppedResponses, ApiFault::Hang];
-            Action::ApiFault(pick(dice, &api_faults), pick(dice, &[5, 30]))
+            Action::ApiFault(rng.pick(&api_faults), rng.pick(&[5, 30]))
         }
     }
 }
 
-fn interruption(dice: &mut SeededRng) -> Action {
-    match dice.below(9) {
-        0 => Action::ClockJump(pick(dice, &[-300, -20, 20, 300, 3600])),
-        1 | 2 => Action::KillAtWrite { write: number(dice, 1, 5), after: dice.below(2) == 0 },
-        3 => Action::Suspend(pick(dice, &[3, 10, 50, 120])),
+fn interruption(rng: &mut SeededRng) -> Action {
+    match rng.below(9) {
+        0 => Action::ClockJump(rng.pick(&[-300, -20, 20, 300, 3600])),
+        1 | 2 => Action::KillAtWrite { write: number(rng, 1, 5), after: rng.below(2) == 0 },
+        3 => Action::Suspend(rng.pick(&[3, 10, 50, 120])),
         4 => Action::Signal,
         5 => Action::RunCommand(UserCommand::Resume),
         6 => Action::RunCommand(UserCommand::Supersede),

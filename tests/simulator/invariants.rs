@@ -1,6 +1,5 @@
 //! The invariants, and the checks that run when a run ends. `checker.rs`, `persistence.rs` and `startup.rs` check every
-//! object change, `probe.rs` checks the final state, and
-//! `simulation.rs` checks waits.
+//! object change, `probe.rs` checks the final state, and `simulation/` checks waits.
 
 use std::time::Duration;
 
@@ -10,7 +9,8 @@ use kapr::core::rollout::types::outcome::{Conclusion, PodResult, RunOutcome, Run
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::checker::{Checker, OBSERVATION_LAG, Pod, difference};
+use crate::checker::{Checker, OBSERVATION_LAG};
+use crate::pod::{Pod, difference};
 use crate::record::Run;
 use crate::scenario::{Action, ApiFault, Behavior, Scenario};
 use crate::startup::can_start;
@@ -160,6 +160,11 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
                 let is_external =
                     !run.intents.contains(uid) && pod.resized_externally.is_some() && !contains(&pod.spec, &run.target);
                 let Some(before) = run.before.get(uid).filter(|_| !is_from_template && !is_external) else { continue };
+                // A rollback keeps another client's CPU request if the run never changed that value.
+                let before = &mut before.clone();
+                if pod.resized_externally.is_some() && run.target["requests"]["cpu"].is_null() {
+                    before["requests"]["cpu"] = pod.spec["requests"]["cpu"].clone();
+                }
                 if (*before != pod.spec || *before != pod.status) && named(uid).is_none() {
                     let other = if *before == pod.spec { &pod.status } else { &pod.spec };
                     let message = format!("{}: before and now {}", pod.name, difference(before, other));
@@ -176,10 +181,9 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
             let gone =
                 |pod: &&Pod| pod.owned && !pod.live && pod.changed.elapsed() <= OBSERVATION_LAG + scenario.blackout();
             let gone = checker.pods.values().filter(gone).count();
-            let unrequired = outside_last_step(&run, &pods, scenario) + gone;
-            violations.extend(
-                check_validated(&run, &undisturbed, unrequired, result).map(|message| (Invariant::Validated, message)),
-            );
+            let unrequired = outside_last_step(&run, &pods, checker.last_decision, scenario) + gone;
+            let message = check_validated(&run, &undisturbed, unrequired, checker.last_decision, result);
+            violations.extend(message.map(|message| (Invariant::Validated, message)));
         }
         RunOutcome::Aborted { .. } | RunOutcome::Superseded { .. } => {}
     }
@@ -190,11 +194,11 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
 
 /// How many ready pods the last step does not cover. A partial step is a share of the eligible pods, and a new pod is
 /// eligible only after `--min-ready`. A step of 100% waits for it. A pod that another client resized keeps its place in the step.
-fn outside_last_step(run: &Run, pods: &[(String, Pod)], scenario: &Scenario) -> usize {
+fn outside_last_step(run: &Run, pods: &[(String, Pod)], decided: Instant, scenario: &Scenario) -> usize {
     let share = run.steps.last().copied().unwrap_or(Share::Percent(100));
     let ready = pods.iter().filter_map(|(uid, pod)| Some((uid, pod.ready_since?))).collect::<Vec<_>>();
     let is_eligible = |(uid, since): &&(&String, Instant)| {
-        share == Share::Percent(100) || run.resized.contains(*uid) || since.elapsed() >= scenario.policy.min_ready
+        share == Share::Percent(100) || run.resized.contains(*uid) || *since + scenario.policy.min_ready <= decided
     };
     let is_unready_foreign =
         |(uid, pod): &&(String, Pod)| !pod.ready && pod.resized_externally.is_some() && run.resized.contains(uid);
@@ -202,11 +206,18 @@ fn outside_last_step(run: &Run, pods: &[(String, Pod)], scenario: &Scenario) -> 
     ready.len() + foreign - share.of(ready.iter().filter(is_eligible).count() + foreign)
 }
 
-/// At most `unrequired` ready pods lack the values without being reported.
-fn check_validated(run: &Run, pods: &[&(String, Pod)], unrequired: usize, result: &RunResult) -> Option<String> {
+/// At most `unrequired` ready pods lack the values without being reported. The result describes the time at which kapr
+/// `decided` it; an outage can delay the write of that decision.
+fn check_validated(
+    run: &Run,
+    pods: &[&(String, Pod)],
+    unrequired: usize,
+    decided: Instant,
+    result: &RunResult,
+) -> Option<String> {
     let known = pods
         .iter()
-        .filter(|(_, pod)| pod.ready && pod.ready_since.is_some_and(|since| since.elapsed() > 2 * OBSERVATION_LAG));
+        .filter(|(_, pod)| pod.ready && pod.ready_since.is_some_and(|since| since + 2 * OBSERVATION_LAG < decided));
     let lacks = known.filter(|(_, pod)| !contains(&pod.status, &run.target)).collect::<Vec<_>>();
 
     let named =

@@ -8,18 +8,19 @@ mod analysis;
 #[cfg(test)]
 mod checker;
 #[cfg(test)]
-#[path = "../it/support/rng.rs"]
-mod dice;
-#[cfg(test)]
 mod environment;
 #[cfg(test)]
 mod faults;
+#[cfg(test)]
+mod fleet;
 #[cfg(test)]
 mod generator;
 #[cfg(test)]
 mod invariants;
 #[cfg(test)]
 mod persistence;
+#[cfg(test)]
+mod pod;
 #[cfg(test)]
 mod probe;
 #[cfg(test)]
@@ -36,12 +37,28 @@ mod startup;
 mod verdict;
 
 #[cfg(test)]
+fn env_number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
+}
+
+/// The seeds to run: `SEED` alone, or else as many as `count_variable` says, from `FIRST_SEED`.
+#[cfg(test)]
+fn seeds(count_variable: &str, default_count: u64) -> std::ops::Range<u64> {
+    let (first, count) = match env_number("SEED") {
+        Some(seed) => (seed, 1),
+        None => (env_number("FIRST_SEED").unwrap_or(1), env_number(count_variable).unwrap_or(default_count)),
+    };
+    first..first + count
+}
+
+#[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::path::Path;
     use std::sync::Mutex;
     use std::sync::atomic::{AtomicU64, Ordering};
 
+    use crate::env_number;
     use crate::invariants::Invariant;
     use crate::scenario::Scenario;
     use crate::shrink::{format_trace, shrink};
@@ -74,10 +91,6 @@ mod tests {
         "probe: old manifest",
     ];
     const REGRESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/regressions");
-
-    fn env_number(name: &str) -> Option<u64> {
-        std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
-    }
 
     fn load(file: &Path) -> Scenario {
         // A scenario borrows `'static` strings.

@@ -7,8 +7,9 @@ use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, Sto
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::checker::{Checker, Pod, difference};
+use crate::checker::Checker;
 use crate::invariants::{Invariant, contains};
+use crate::pod::{Pod, difference};
 use crate::scenario::Action;
 use crate::startup::can_start;
 

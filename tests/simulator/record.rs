@@ -127,7 +127,10 @@ impl Checker {
         let writes = writes.map(|(key, packed)| (key.clone(), unpack(packed))).collect::<Vec<_>>();
         for (key, append) in writes {
             self.read.insert(key);
+            let process = append["by"].as_str().and_then(|by| by.split('@').next()).unwrap_or_default();
+            let first_sent = self.pending_writes.remove(process).unwrap_or_else(Instant::now);
             if append["entries"][0]["entry"] != "wish" {
+                self.last_decision = first_sent;
                 append["by"].as_str().unwrap_or_default().clone_into(&mut self.last_writer);
             }
             for entry in append["entries"].as_array().into_iter().flatten() {
@@ -146,6 +149,7 @@ impl Checker {
         if kind == "runStarted" {
             let previous = self.run.take().unwrap_or_default();
             self.run = Some(Run::start(entry, previous, self));
+            self.preempted_at = None;
             // The eviction of an earlier run's startup check is limited by the PDB only.
             self.unreplaced *= usize::from(self.scenario.policy.evicts());
         }
@@ -171,7 +175,7 @@ impl Checker {
     }
 }
 
-fn unpack(packed: &Value) -> Value {
+pub fn unpack(packed: &Value) -> Value {
     let bytes = STANDARD.decode(packed.as_str().unwrap_or_default()).unwrap_or_default();
     let mut text = String::new();
     GzDecoder::new(&bytes[..]).read_to_string(&mut text).expect("the record is gzipped JSON");

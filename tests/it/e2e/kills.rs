@@ -12,7 +12,7 @@ use super::Version::{self, V1_38};
 use super::crash_proxy::{CrashProxy, WriteCrashPoint};
 use super::workloads::{container, workload};
 use super::{Pod, TestNamespace, wait_for};
-use crate::support::rng::SeededRng;
+use kapr::sandbox::SeededRng;
 
 const KILL_COUNT: u64 = 30;
 /// Pods per workload. Kept low because all workloads run concurrently, as each resume waits a minute for the lease.

@@ -7,6 +7,5 @@ pub mod eventually;
 #[cfg(test)]
 pub mod proxy;
 #[cfg(test)]
-pub mod rng;
 #[cfg(test)]
 pub mod tls;

@@ -44,10 +44,14 @@ pub struct Outcome {
     pub end: (String, Vec<(String, String)>),
 }
 
+/// A runtime whose clock advances only while every task waits.
+pub fn paused_runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap()
+}
+
 /// Runs a scenario on its own paused clock.
 pub fn simulate(scenario: &Scenario) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-    runtime.block_on(async {
+    paused_runtime().block_on(async {
         let mut simulation = Simulation::new(scenario).await;
         simulation.run().await;
         let end = simulation.final_state();

@@ -12,7 +12,7 @@ use crate::e2e::TestNamespace;
 use crate::e2e::Version::{self, V1_38};
 use crate::e2e::workloads::{CPU, deployment};
 use crate::support::proxy::{ProxiedRequest, Proxy, ProxyFault};
-use crate::support::rng::SeededRng;
+use kapr::sandbox::SeededRng;
 
 const SET: &str = "app=requests.cpu=25m";
 const FLAGS: [&str; 2] = ["--steps=1,50%,100%", "--pause=3s"];

@@ -12,7 +12,7 @@ use rstest::rstest;
 use tokio::time::Instant;
 
 use crate::runs::harness::{RunHarness, TestCommand, policy};
-use crate::support::rng::SeededRng;
+use kapr::sandbox::SeededRng;
 
 /// Injects faults into 10% of kapr's requests, and counts them.
 fn inject_faults(harness: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
