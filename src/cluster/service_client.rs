@@ -96,7 +96,7 @@ impl ServiceClient {
     pub async fn services(&self) -> Result<Vec<ServiceInfo>, ClusterError> {
         let api = Api::<Service>::all(self.client.clone());
         let listed = api.list(&ListParams::default()).await;
-        let listed = listed.map_err(|error| ClusterError::of("list services in all namespaces", &error))?;
+        let listed = listed.map_err(|error| ClusterError::of("cannot list services in all namespaces", &error))?;
         Ok(listed.items.into_iter().map(service_info).collect())
     }
 

@@ -55,7 +55,7 @@ const MAX_BYTES: u64 = 256 << 20;
 
 pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     if args.filename.iter().chain(&args.recommendation).filter(|file| *file == "-").count() > 1 {
-        return Err(CommandError::usage("standard input can be read once: pass - for only one file"));
+        return Err(CommandError::usage("standard input can be read only once: pass - for only one file"));
     }
     let scope = offline_source_scope(kube)?;
     let source = SourceArgs {

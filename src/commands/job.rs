@@ -68,7 +68,7 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let (mut specs, excluded) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
     warn(&excluded);
     if specs.is_empty() {
-        return Err(CommandError::refused("no workload needs a change, so there is nothing for a Job to do"));
+        return Err(CommandError::refused("no workload needs a change, so no Job is needed"));
     }
     // Prometheus is discovered now: the Job cannot list Services, and needs permissions in the server's namespace.
     let mut notices = Vec::new();

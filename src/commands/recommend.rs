@@ -13,6 +13,7 @@ use super::session::{Session, inform, print, stderr_columns, write_stderr_verbat
 use super::ui::printer::show;
 use super::ui::progress;
 use crate::clock::Clock as _;
+use crate::commands::session::CONCURRENT_READS;
 use crate::core::exit::Exit;
 use crate::core::model::policy::parse_duration;
 use crate::core::model::workload::WorkloadRef;
@@ -62,9 +63,6 @@ fn parse_percent(text: &str) -> Result<u32, &'static str> {
     percent.filter(|percent| *percent <= 1000).ok_or("expected a whole percentage from 0 to 1000, such as 15%")
 }
 
-/// The number of workloads that are read concurrently.
-const CONCURRENCY: usize = 16;
-
 pub async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::expect(&output.output, "recommend")?;
     let session = Session::open(kube, output, "recommend").await?;
@@ -111,7 +109,7 @@ pub async fn compute(args: &RecommendArgs, session: &Session) -> CommandResult<R
         }
     });
     let recommendations =
-        recommendations.buffered(CONCURRENCY).inspect(|_| progress::advance()).try_collect::<Vec<_>>();
+        recommendations.buffered(CONCURRENT_READS).inspect(|_| progress::advance()).try_collect::<Vec<_>>();
     let mut workloads = progress::during(mode, "checking recommendations", Some(usage.len()), recommendations).await?;
     let charts = if is_single { workloads[0].histories(&usage[0]) } else { Vec::new() };
     workloads.sort_by_key(WorkloadRecommendation::cost_delta);
@@ -133,7 +131,7 @@ async fn candidates(args: &RecommendArgs, session: &Session) -> CommandResult<Ve
             result => result.map(Some),
         }
     });
-    Ok(candidates.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+    Ok(candidates.buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
 }
 
 async fn list(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {

@@ -72,7 +72,7 @@ pub async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     }
     let is_page = matches!(format, OutputFormat::Table | OutputFormat::Html);
     if is_page && io::stdout().is_terminal() {
-        return Err(CommandError::usage("the report is a web page, which a terminal cannot show")
+        return Err(CommandError::usage("the report is HTML, but stdout is a terminal")
             .hint("write it to a file with `> report.html`, or read it here with `-o markdown`"));
     }
     let report = match args.workload.resolve(&session.connection.namespace)? {

@@ -109,7 +109,7 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     let report = |at: Timestamp, event: &Event| screen.event(at, event);
     let mut totals = Box::pin(responder.respond(shutdown, &report)).await;
     let signal = signals.await.unwrap_or(2);
-    let exit = if signal == 2 { Exit::Interrupted } else { Exit::Terminated };
+    let exit = Exit::from_signal(signal);
     totals.exit_code = exit.code();
     screen.report_now(&Event::Result(totals));
     screen.finish()?;

@@ -10,6 +10,7 @@ use clap::builder::{PossibleValue, TypedValueParser};
 
 use super::args::global::choice;
 use super::session::{print, write_stderr};
+use crate::commands::ui::signals::Signals;
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::shell_quote;
@@ -54,7 +55,10 @@ fn lifecycles() -> impl TypedValueParser<Value = Lifecycle> {
     let controllers = "The API and the eviction controllers";
     choice([
         (PossibleValue::new("absent").help("No lifecycle API"), Lifecycle::Absent),
-        (PossibleValue::new("api").help("The API alone, as in 1.37 with its feature gate on"), Lifecycle::Api),
+        (
+            PossibleValue::new("api").help("The lifecycle API without its controllers, as in Kubernetes 1.37"),
+            Lifecycle::Api,
+        ),
         (PossibleValue::new("controllers").help(controllers), Lifecycle::Controllers),
     ])
 }
@@ -85,7 +89,7 @@ pub async fn run(args: &SandboxArgs) -> CommandResult {
     if args.write_kubeconfig.is_none() && !std::io::stdout().is_terminal() {
         print(&server.kubeconfig())?;
     }
-    let _ = tokio::signal::ctrl_c().await;
+    Signals::listen()?.next().await;
     // A leftover file is harmless.
     let _ = std::fs::remove_file(temporary);
     Ok(Exit::Done)

@@ -55,6 +55,9 @@ const TRACE_VERBOSITY: u8 = 6;
 /// The minimum width for wrapping. A narrower terminal wraps the lines itself.
 const MIN_COLUMNS: usize = 40;
 
+/// The number of workloads that a command reads concurrently.
+pub const CONCURRENT_READS: usize = 16;
+
 /// With at least this many workloads, shared informers are cheaper than a watch for each.
 const INFORMER_THRESHOLD: usize = 20;
 
@@ -81,7 +84,8 @@ impl Session {
         };
         let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
         let version = server_version(&connection.read).await.map_err(|failure| {
-            CommandError::from(failure).hint("`kubectl cluster-info` tells whether kubectl reaches this server")
+            CommandError::from(failure)
+                .hint("run `kubectl cluster-info` to check whether kubectl can reach this server")
         })?;
         let clock = SystemClock { correction: connection.clock_skew().unwrap_or_default() };
         Ok(Self {

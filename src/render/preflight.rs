@@ -65,7 +65,7 @@ fn message(error: &PreflightError) -> String {
         E::NotAdoptable(inner) => message(inner),
         E::OperatorManaged { workload, reason } => format!("{workload} {reason}"),
         E::OperatorManagedType { kind, name, source: ResourceSource { by, field, of } } => format!(
-            "{kind} {name:?} cannot be resized in place: {by} writes the resources of its pods; change {field} of {of}"
+            "{kind} {name:?} cannot be resized in place: {by} sets the resources of its pods; change {field} of {of}"
         ),
         E::ArgoUpdateInProgress(workload) => {
             format!("{workload} is in the middle of an update: its stable pods have an older template")
@@ -318,7 +318,7 @@ fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) ->
 fn no_eligible_pods(workload: &WorkloadRef, reasons: &[(Box<str>, usize, IneligibleReason)]) -> String {
     let summary = match reasons.iter().map(|(_, pods, _)| pods).sum::<usize>() {
         0 => format!("{workload} has no pods: nothing to validate the recommendation on"),
-        1 => format!("the one pod of {workload} is not eligible"),
+        1 => format!("the only pod of {workload} is not eligible"),
         count => format!("none of the {count} pods of {workload} is eligible"),
     };
     // A single reason goes into the message, because some outputs omit hints.

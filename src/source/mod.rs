@@ -146,7 +146,7 @@ pub enum SourceError {
     OtherNamespaces { name: String, namespace: String, others: String },
     #[error("{name} contains no recommendation: expected kind Recommendation, apiVersion {}", document::API_VERSION)]
     Empty { name: String },
-    #[error("-f - is given twice: standard input can be read once")]
+    #[error("-f - is given twice: standard input can be read only once")]
     StdinTwice,
     #[error("{} in namespace {} has two recommendations: {} and {}", .0.workload, .0.workload.namespace, .0.first, .0.second)]
     Duplicate(Box<DuplicateRecommendation>),
@@ -237,7 +237,7 @@ fn select_in_scope(
     let other_namespaces =
         others.iter().map(|loaded| loaded.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
     let other_namespaces = other_namespaces.into_iter().collect::<Vec<_>>().join(", ");
-    if in_scope.is_empty() {
+    if in_scope.is_empty() && !others.is_empty() {
         return Err(SourceError::OtherNamespaces {
             name: name.to_owned(),
             namespace: namespace.clone(),

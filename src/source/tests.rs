@@ -85,7 +85,7 @@ async fn unreadable_sources_give_one_line_errors() {
     assert_snapshot!(show(load_with(&[&format!("{name}/empty")], false, b"").await).replace(&name, "DIR"), @"directory DIR/empty has no .yaml, .yml or .json file");
     assert_snapshot!(show(load_with(&["-"], false, b"# nothing\n").await), @"standard input contains no recommendation: expected kind Recommendation, apiVersion kapr.dev/v1alpha1");
     assert_snapshot!(show(load_with(&["-"], false, b"a: 1\nb: \xff\xfe\n").await), @"standard input is not a text file: line 2 is neither UTF-8 nor UTF-16; save it as UTF-8");
-    assert_snapshot!(show(load_with(&["-", "-"], false, recommendation_yaml("a").as_bytes()).await), @"-f - is given twice: standard input can be read once");
+    assert_snapshot!(show(load_with(&["-", "-"], false, recommendation_yaml("a").as_bytes()).await), @"-f - is given twice: standard input can be read only once");
     let twice = format!("{}---\n{}", recommendation_yaml("web"), recommendation_yaml("web"));
     assert_snapshot!(show(load_with(&["-"], false, twice.as_bytes()).await), @"deployment/web in namespace shop has two recommendations: standard input:1 and standard input:7");
 }

@@ -241,7 +241,7 @@ fn error_message(error: &Error) -> String {
         Error::AliasError { error, .. } => error_message(error),
         Error::Budget { breach: BudgetBreach::Depth { .. }, .. } => format!("nested more than {MAX_DEPTH} levels deep"),
         Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } | Error::AliasReplayStackDepthExceeded { .. } => {
-            "too much alias expansion: write the values out".to_owned()
+            "the YAML aliases expand to too much data: replace them with their values".to_owned()
         }
         Error::NullIntoString { .. } => "a value is missing here".to_owned(),
         Error::Unexpected { expected: "mapping start", .. } => "a mapping is expected here".to_owned(),

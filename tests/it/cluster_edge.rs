@@ -42,15 +42,8 @@ async fn the_server_authenticates_and_impersonates() {
 
 /// Polls, because a new binding can take seconds to reach the authorizer.
 async fn wait_missing(kubeconfig: &std::path::Path, namespace: &str, user: &str, expected: &[&str]) {
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    loop {
-        let actual = missing(kubeconfig, namespace, user).await;
-        if actual == expected {
-            return;
-        }
-        assert!(std::time::Instant::now() < deadline, "{user} lacks {actual:?} instead of {expected:?}");
-        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-    }
+    let matches = async || (missing(kubeconfig, namespace, user).await == expected).then_some(());
+    crate::support::eventually::eventually(&format!("{user} to lack exactly {expected:?}"), matches).await;
 }
 
 async fn missing(kubeconfig: &std::path::Path, namespace: &str, user: &str) -> Vec<String> {

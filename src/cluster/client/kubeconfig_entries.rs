@@ -57,8 +57,7 @@ impl KubeconfigEntries {
         serde_json::from_value(content).map_err(|error| {
             // The text before "expected" may quote a secret.
             let reason = error.to_string();
-            let reason = reason.rsplit_once("expected ").map_or("it cannot be read", |(_, expected)| expected);
-            let reason = format!("expected {reason}");
+            let reason = reason.rfind("expected ").map_or("it cannot be read", |at| &reason[at..]).to_owned();
             ConnectError::BadEntry { entry_kind, name: name.to_owned(), path: entry.file.clone(), reason }
         })
     }

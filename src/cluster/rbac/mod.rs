@@ -252,7 +252,7 @@ const ADOPT: &[PermissionRule] = &[
         &["patch"],
         "write the values to the template of a Rollout of Argo Rollouts",
     )),
-    optional(need((ARGO, "rollouts", "status"), &["patch"], "retire the old pod template hash of a Rollout")),
+    optional(need((ARGO, "rollouts", "status"), &["patch"], "clear the outdated pod template hash of a Rollout")),
     need(("apps", "controllerrevisions", ""), LIST, "find the new template of a DaemonSet"),
     need(("", "pods", ""), &["patch"], "keep the pods of a StatefulSet or DaemonSet while its template changes"),
 ];

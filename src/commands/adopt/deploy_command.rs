@@ -55,7 +55,7 @@ impl<'a> DeployCommand<'a> {
                 if *self.is_running.borrow() && !is_adopted {
                     let argv = &self.command_line;
                     warn(&[format!(
-                        "the workloads are released, but `{argv}` is still running: what it applies now replaces the pods"
+                        "the workloads are released, but `{argv}` is still running: any manifest that it applies now replaces the pods"
                     )]);
                 }
                 (results, deploy.await)
@@ -103,7 +103,7 @@ impl<'a> DeployCommand<'a> {
         };
         gates.iter().for_each(DeployGate::cancel);
         Err(CommandError::from_message(Exit::Unexpected, message)
-            .hint("check with `kubectl kapr status` what the command applied before it failed")
+            .hint("run `kubectl kapr status` to see what the command applied before it failed")
             .hint("fix the command and run adopt again"))
     }
 
@@ -112,7 +112,7 @@ impl<'a> DeployCommand<'a> {
     pub async fn result(&self, deployed: CommandResult<bool>, unchanged: &[Unchanged<'_>]) -> CommandResult {
         // A command that was interrupted together with kapr has not failed.
         if let Some(signal) = *self.stop.borrow() {
-            return Ok(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
+            return Ok(Exit::from_signal(signal));
         }
         let argv = &self.command_line;
         if !deployed? {
@@ -152,5 +152,5 @@ async fn handle_signals(stop: watch::Sender<Option<i32>>, mut is_running: watch:
         }
         Either::Right((second, _)) => second,
     };
-    exit_with_signal(second, "stopped at once; `kubectl kapr status` names the workloads that are held")
+    exit_with_signal(second, "stopped at once; `kubectl kapr status` lists the workloads that are still held")
 }

@@ -19,7 +19,7 @@ use super::args::recommendation::SourceArgs;
 use super::args::workload::{full_name, parse_all};
 use super::fleet::ContextsArg;
 use super::pipeline::Clusters;
-use super::pipeline::execute::{RunEnvironment, RunTask, execute_run_in, exit_of};
+use super::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
 use super::session::{Session, print_wrapped, stderr_columns, warn};
 use super::ui::confirm::confirm;
 use super::ui::screen::Screen;
@@ -70,7 +70,7 @@ pub struct AdoptArgs {
     pub clusters: ContextsArg,
     /// Change this many workloads at a time
     ///
-    /// With --hold or COMMAND, a workload no longer counts once it is held.
+    /// With --hold or COMMAND, a workload does not count against this limit once it is held.
     #[arg(long, value_name = "N|auto", default_value = "16")]
     pub parallel: Parallel,
     /// Hold the workloads until another tool applies their manifests
@@ -134,8 +134,10 @@ pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> Co
         Clusters::single(Session::open(kube, output, "adopt").await?)
     };
     if is_partial && args.waits_for_manifest() {
-        return Err(CommandError::refused("a context is unreachable, so the manifests would replace its pods")
-            .hint("retry, or remove it from --contexts"));
+        return Err(CommandError::refused(
+            "a context is unreachable: its workloads cannot be held, so the manifests would replace their pods",
+        )
+        .hint("retry, or remove it from --contexts"));
     }
     let (ready, unchanged) = preflight(args, &sessions).await?;
     // The command runs even if no workload has to be held.
@@ -250,8 +252,7 @@ async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<
         (_, None) => Ok(selected),
         (Some(selector), Some(session)) => {
             let namespace = &session.connection.namespace;
-            let message =
-                format!("no workload in namespace {namespace:?} has the labels {selector} and a validated run");
+            let message = format!("no workload in namespace {namespace:?} matches {selector} and has a validated run");
             Err(CommandError::refused(message).hint(format!("kubectl kapr status -n {namespace}")))
         }
         (None, Some(_)) => {
@@ -366,7 +367,7 @@ async fn adopt(
     };
     let exit =
         execute_run_in(session, task, RunEnvironment { screen, deploy_gate, in_flight: None, stop: Some(stop) }).await;
-    let exit = exit.map(|result| exit_of(result.exit_code));
+    let exit = exit.map(|result| Exit::from_code(result.exit_code));
     // A workload that has the values already needs no hold.
     let is_done = matches!(exit, Ok(Exit::Done));
     deploy_gate.set_ready(is_done);

@@ -74,7 +74,7 @@ pub struct PrometheusFlags {
     #[arg(long, value_name = "SERVICE", value_parser = SERVICE)]
     pub prometheus_service: Option<ServiceRef>,
     /// How to reach the Service [default: proxy]
-    #[arg(long, value_name = "WAY", value_parser = via(), requires = "prometheus_service")]
+    #[arg(long, value_name = "TRANSPORT", value_parser = via(), requires = "prometheus_service")]
     pub prometheus_via: Option<ServiceTransport>,
     /// Path prefix of /api/v1/query on the Service
     #[arg(long, value_name = "PATH", requires = "prometheus_service")]

@@ -181,7 +181,8 @@ async fn with_container_names(
 ) -> CommandResult<Vec<String>> {
     let Some(unnamed) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
     let Some(session) = session else {
-        let message = format!("--set {unnamed:?} names no container, and this command runs offline");
+        let message =
+            format!("--set {unnamed:?} requires a container name, because this command does not read the cluster");
         return Err(CommandError::usage(message).hint(format!("for example: --set app={unnamed}")));
     };
     // Fails with a helpful error if the workload does not exist.
@@ -233,11 +234,12 @@ async fn from_cluster(
         return Err(CommandError::usage(format!("invalid --from {from:?}: expected vpa/NAME")));
     };
     let Some(session) = session else {
-        return Err(CommandError::usage("--from requires a cluster, and this command runs offline")
+        return Err(CommandError::usage("--from cannot be used, because this command does not read the cluster")
             .hint(format!("save `kubectl get vpa {name} -o yaml` to a file and pass it with -f")));
     };
     let text = session.cluster.vpa(namespace, name).await.map_err(|error| {
-        CommandError::from(error).hint("without a VerticalPodAutoscaler: pass a file with -f, or values with --set")
+        CommandError::from(error)
+            .hint("if there is no VerticalPodAutoscaler, pass a file with -f, or values with --set")
     })?;
     let text = text.ok_or_else(|| {
         CommandError::refused(format!("VerticalPodAutoscaler {name:?} not found in namespace {namespace:?}"))

@@ -35,7 +35,7 @@ use crate::render::term::text::sanitize;
 #[derive(Args, Clone, Debug, Default)]
 pub struct CheckArgs {
     /// Print only the RBAC manifests that grant the permissions a feature is missing
-    #[arg(long, value_name = "FOR", value_parser = grant_parser(), num_args = 0..=1, require_equals = true, default_missing_value = "rollout")]
+    #[arg(long, value_name = "FEATURE", value_parser = grant_parser(), num_args = 0..=1, require_equals = true, default_missing_value = "rollout")]
     pub grant: Option<RbacFeature>,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,

@@ -50,7 +50,7 @@ pub(crate) async fn permissions_group(
             }
             Err(failure) => {
                 let id = format!("rights-{}", feature_name(feature));
-                let hint = "a missing permission will fail the first request that needs it";
+                let hint = "any missing permission is reported by the first request that needs it";
                 checks.push(Check::warn(id, failure.to_string(), hint));
             }
         }

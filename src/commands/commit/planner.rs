@@ -26,7 +26,7 @@ pub(crate) struct Planner {
 }
 
 pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
-    CommandError::from_message(if signal == 2 { Exit::Interrupted } else { Exit::Terminated }, message)
+    CommandError::from_message(Exit::from_signal(signal), message)
 }
 
 /// Runs read-only work until a signal arrives.

@@ -181,13 +181,13 @@ impl DemoCluster {
         sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
         sandbox.apply_yaml(manifest).await.map_err(|error| failed(&format!("refused its manifest: {error:?}")))?;
         let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == pods).await;
-        ready.map_err(|_| failed("did not get its pods ready"))?;
+        ready.map_err(|_| failed("has no ready pods after 30s"))?;
         let server = sandbox.serve(([127, 0, 0, 1], 0).into()).await?;
         let folder = std::env::temp_dir().join(format!("kapr-demo-{}", std::process::id()));
         std::fs::create_dir_all(&folder)?;
         server.write_kubeconfig(&folder.join("kubeconfig"))?;
         write_stderr(&format!(
-            "An embedded cluster is up at http://{}, with {pods} pods of {workloads} in namespace shop.\n",
+            "An embedded cluster is running at http://{}, with {pods} pods of {workloads} in namespace shop.\n",
             server.address()
         ));
         Ok(Self { sandbox, _server: server, folder })
@@ -250,7 +250,7 @@ impl DemoCluster {
             new == 11 && pods.len() == 11 && view.ready_pods("shop", "web") == 11
         });
         rolled.await.map_err(|_| failed("did not finish the deploy"))?;
-        write_stderr("Its 11 pods have been replaced, as with any deploy. They were created with these values:\n\n");
+        write_stderr("The deploy replaced all 11 pods. The new pods were created with these values:\n\n");
         Ok(())
     }
 

@@ -23,7 +23,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let manifest = format!("{SHOP}---{PROMETHEUS_SERVICE}");
     let cluster = DemoCluster::open(SandboxConfig::default(), &manifest, SHOP_PODS, "4 deployments").await?;
     write_stderr(
-        "\nIts Prometheus has two weeks of usage. What do the pods need?\n\n    kubectl kapr recommend -n shop\n\n",
+        "\nThe embedded Prometheus has two weeks of usage data. Ask for a recommendation:\n\n    kubectl kapr recommend -n shop\n\n",
     );
     let (session, margins) = (cluster.session(output).await?, Margins::default());
     let args = RecommendArgs {

@@ -157,7 +157,7 @@ impl Scenario {
         let defaults = Script { cpu_limit: "400m", annotations: METRICS_ANNOTATIONS, ..defaults };
         if self == Self::NoData {
             return Script {
-                intro: "The limit is raised, which does no harm. But Prometheus stops scraping the pods \
+                intro: "Raising the limit is harmless, but Prometheus stops scraping the pods \
                         during the rollout.",
                 values: "app=limits.cpu=500m",
                 expected: Exit::Inconclusive,
@@ -167,8 +167,7 @@ impl Scenario {
             };
         }
         Script {
-            intro: "The 11 pods use 200m of CPU each. A recommender claims that a limit of 120m is \
-                    enough for them. It is not.",
+            intro: "The 11 pods use 200m of CPU each. A recommender suggests a limit of 120m, which is too low.",
             values: "app=limits.cpu=120m",
             expected: Exit::RolledBack,
             epilogue: "The throttling was above the threshold, far above the pods that were not resized, \

@@ -15,7 +15,6 @@ use tokio::time::Instant;
 
 use self::selection::SelectedPods;
 use super::args::formats;
-use super::pipeline::execute::exit_of;
 use super::rollout::DryRun;
 use super::session::{ServerClock, Session, warn, write_stderr};
 use super::ui::confirm::confirm;
@@ -239,7 +238,7 @@ async fn execute(
     let result = screen.during(Box::pin(runner.evict(spec, &mut events))).await;
     signals.abort();
     screen.finish()?;
-    Ok(exit_of(result.exit_code))
+    Ok(Exit::from_code(result.exit_code))
 }
 
 /// A self-contained kubectl command that withdraws these requests.

@@ -126,7 +126,7 @@ async fn by_name(
     let mut warnings = owner_warnings(session, &pods, &targets).await;
     warnings.extend(replaced.iter().map(|pod| {
         let name = &pod.name;
-        format!("the pod {name} of the interrupted eviction is gone; a new pod has its name and is skipped: run the command again to evict it")
+        format!("pod {name} was replaced since the interrupted eviction, so the new pod is skipped: run the command again to evict it")
     }));
     Ok(SelectedPods::new(targets, pods, format!("{} named", names.len()), warnings))
 }
@@ -149,7 +149,7 @@ async fn by_workload(
     }
     let record = session.journal(&workload).await?.record;
     let run = replacements::effective_run(&record).ok_or_else(|| {
-        let message = format!("no run of {reference} is active or has succeeded: --off-target has no target");
+        let message = format!("--off-target requires an active or validated run, and {reference} has neither");
         CommandError::refused(message).hint(command("history", reference))
     })?;
     let views = session.cluster.pods(&workload).await?.pods;

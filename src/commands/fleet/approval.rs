@@ -2,9 +2,10 @@
 
 use futures::stream::{StreamExt as _, iter};
 
-use super::survey::{CONCURRENCY, Surveyed, failed};
+use super::survey::{Surveyed, failed};
 use crate::commands::args::recommendation::fit;
 use crate::commands::pipeline::{Operation, Target};
+use crate::commands::session::CONCURRENT_READS;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::WorkloadOutcome;
@@ -19,7 +20,7 @@ pub(super) async fn check(all: &mut [Surveyed<'_>]) -> bool {
         return false;
     }
     let assessments =
-        iter(&*all).map(|surveyed| assess(&surveyed.target)).buffered(CONCURRENCY).collect::<Vec<_>>().await;
+        iter(&*all).map(|surveyed| assess(&surveyed.target)).buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
     let mut is_rolling_back = false;
     for (surveyed, assessment) in all.iter_mut().zip(assessments).filter(|(surveyed, _)| surveyed.refusal().is_none()) {
         match assessment {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Options;
 use super::survey::{Surveyed, failed, nothing_to_do, unchanged};
 use crate::clock::Clock as _;
-use crate::commands::pipeline::execute::{RunEnvironment, RunTask, execute_run_in, exit_of};
+use crate::commands::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
 use crate::commands::pipeline::{Operation, Preflight, Prepared, Target};
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
@@ -68,7 +68,7 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
     }
     for (member, outcome) in outcomes.iter().enumerate() {
         if let Some(outcome) = outcome {
-            scheduler.ended(member, exit_of(outcome.exit_code));
+            scheduler.ended(member, Exit::from_code(outcome.exit_code));
             screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         }
     }
@@ -118,7 +118,7 @@ async fn schedule(
     let last_wave = waves.iter().max().copied().unwrap_or_default();
     loop {
         if let Some(signal) = *stopped.borrow() {
-            scheduler.stop(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
+            scheduler.stop(Exit::from_signal(signal));
         }
         while let Some(member) = scheduler.start_next() {
             let wave = waves[member];
@@ -142,7 +142,7 @@ async fn schedule(
             });
         }
         let Some((member, outcome)) = running.next().await else { break };
-        scheduler.ended(member, exit_of(outcome.exit_code));
+        scheduler.ended(member, Exit::from_code(outcome.exit_code));
         screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         outcomes[member] = Some(outcome);
         if scheduler.is_budget_exceeded() && !std::mem::replace(&mut is_budget_reported, true) {
@@ -163,7 +163,7 @@ fn promotion_blocker(
     let Some(Waves::Contexts(_)) = args.fleet.waves else { return None };
     (0..all.len()).filter(|other| waves[*other] < waves[member]).find_map(|other| {
         let Operation::Rollout(_, earlier) = &all[other].target.operation else { return None };
-        let exit = exit_of(outcomes[other].as_ref()?.exit_code);
+        let exit = Exit::from_code(outcomes[other].as_ref()?.exit_code);
         promotion::blocker(&later.recommendation, &earlier.recommendation, &all[other].member, exit)
     })
 }

@@ -6,6 +6,7 @@ use crate::commands::control::{ControlRequest, require_permissions};
 use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::plan::{self, HistoryResult};
 use crate::commands::rollout::RolloutArgs;
+use crate::commands::session::CONCURRENT_READS;
 use crate::commands::session::Session;
 use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
@@ -16,9 +17,6 @@ use crate::core::preflight::start_decision::StartDecision;
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::{control, plan as plan_view};
-
-/// The number of workloads that are read concurrently.
-pub(super) const CONCURRENCY: usize = 16;
 
 pub(super) struct Surveyed<'a> {
     pub target: Target<'a>,
@@ -70,8 +68,10 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
         };
         Some(Surveyed { target, member, outcome })
     };
-    let all =
-        iter(targets.into_iter().zip(histories)).map(inspect).buffered(CONCURRENCY).inspect(|_| progress::advance());
+    let all = iter(targets.into_iter().zip(histories))
+        .map(inspect)
+        .buffered(CONCURRENT_READS)
+        .inspect(|_| progress::advance());
     let mode = clusters.sessions[0].mode();
     progress::during(mode, "planning", Some(total), all.filter_map(std::future::ready).collect()).await
 }

@@ -90,7 +90,7 @@ pub async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult 
     let result =
         execute_run_in(session, task, RunEnvironment { screen, deploy_gate: &gate, in_flight: None, stop: None })
             .await?;
-    Ok(exit_of(result.exit_code))
+    Ok(Exit::from_code(result.exit_code))
 }
 
 pub async fn execute_run_in(
@@ -174,10 +174,6 @@ fn runner<'a>(
         server_minor: session.version.minor,
         context: session.connection.context.clone(),
     }
-}
-
-pub fn exit_of(code: u8) -> Exit {
-    Exit::ALL.into_iter().find(|exit| exit.code() == code).unwrap_or(Exit::Unexpected)
 }
 
 async fn forward_shared_signal(run: mpsc::UnboundedSender<Command>, mut stop: watch::Receiver<Option<i32>>) {

@@ -17,6 +17,7 @@ use super::session::{Session, write_stderr};
 use super::ui::printer::{columns, show};
 use crate::clock::Clock;
 use crate::cluster::Cluster as _;
+use crate::commands::session::CONCURRENT_READS;
 use crate::core::exit::Exit;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::{Status, next_verbs};
@@ -172,16 +173,13 @@ pub async fn list_records(session: &Session, all_namespaces: bool) -> CommandRes
     Ok(rows)
 }
 
-/// The number of workloads that are read concurrently.
-const CONCURRENCY: usize = 16;
-
 /// Sets `managed_by` in the rows that would suggest `adopt`, which is refused if another tool manages the manifest.
 pub async fn read_managers(session: &Session, rows: &mut [StatusRow]) {
     let suggests_adopt = |row: &&mut StatusRow| {
         let run = row.record.as_ref().ok().and_then(|record| record.run.as_ref());
         run.is_some_and(|run| next_verbs(&row.workload, None, run, &row.holder).contains(&"adopt"))
     };
-    let reads = iter(rows.iter_mut().filter(suggests_adopt)).for_each_concurrent(CONCURRENCY, |row| async move {
+    let reads = iter(rows.iter_mut().filter(suggests_adopt)).for_each_concurrent(CONCURRENT_READS, |row| async move {
         row.managed_by =
             session.cluster.get_cached(&row.workload).await.ok().flatten().and_then(|view| view.managed_by);
     });

@@ -22,8 +22,7 @@ pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce
 }
 
 /// The exit message for an embedded cluster, where a graceful stop has nothing to save.
-const EMBEDDED_EXIT_MESSAGE: &str =
-    "stopped; the embedded cluster was part of this process and is gone; no real cluster was changed";
+const EMBEDDED_EXIT_MESSAGE: &str = "stopped; the embedded cluster has shut down, and no real cluster was changed";
 
 /// Exits the demo on a signal, even between runs.
 pub async fn exit_demo_on_signal() {

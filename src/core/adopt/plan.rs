@@ -30,7 +30,9 @@ pub fn plan_adoption(
         return AdoptionPlan::Refused("has a template that cannot be read".into());
     };
     if snapshot.workload["spec"]["workloadRef"].is_object() {
-        return AdoptionPlan::Refused("takes its template from another workload (workloadRef): change that one".into());
+        return AdoptionPlan::Refused(
+            "takes its template from another workload (workloadRef): change that workload".into(),
+        );
     }
     let (mut desired, mut previous) = (BTreeMap::new(), BTreeMap::new());
     for (name, values) in values {
@@ -144,7 +146,7 @@ fn rollout_in_progress(snapshot: &WorkloadSnapshot, changed: &BTreeMap<String, R
                 snapshot.strategy()["type"].as_str(),
                 snapshot.strategy()["rollingUpdate"]["partition"].as_i64(),
             ) {
-                (Some("OnDelete"), _) => "its strategy OnDelete keeps them until they are deleted",
+                (Some("OnDelete"), _) => "with the OnDelete strategy, they stay until they are deleted",
                 (_, Some(1..)) => "its partition excludes them",
                 _ => "`kubectl rollout status` waits for the rollout",
             };

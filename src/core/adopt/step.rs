@@ -23,7 +23,7 @@ use crate::core::persist::{ResourceBlock, TemplateResources};
 /// The label that ties a pod of a StatefulSet or DaemonSet to its revision.
 const REVISION_HASH: &str = "controller-revision-hash";
 
-pub(super) const RELEASED_EARLY: &str = "it was released by a user or by its manifest";
+pub(super) const RELEASED_EARLY: &str = "a user or an applied manifest ended the hold";
 
 /// The next step of an adoption.
 #[derive(Clone, PartialEq, Debug)]

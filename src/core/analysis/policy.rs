@@ -65,7 +65,7 @@ pub enum EvaluatorSpecError {
     Threshold { name: String, source: super::decimal::DecimalError },
     #[error("invalid threshold for latency: expected a duration, such as latency:250ms")]
     Latency,
-    #[error("auto takes no threshold; name an evaluator next to it, such as auto,latency:250ms")]
+    #[error("auto takes no threshold; add an evaluator with one, such as auto,latency:250ms")]
     Auto,
 }
 

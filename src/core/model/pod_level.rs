@@ -120,22 +120,21 @@ mod tests {
     )]
     #[case::none("", "", "")]
     fn a_resize_updates_defaulted_values(#[case] template: &str, #[case] pod_level: &str, #[case] want: &str) {
-        let parse_resources = testing::block;
         let mut pod =
             testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m,limits.cpu=50m")]);
-        pod.pod_level = parse_resources(pod_level);
+        pod.pod_level = testing::parse_resources(pod_level);
         let unchanged = |_: &str, view: &ContainerView| view.desired;
         let large = |name: &str, view: &ContainerView| {
-            if name == "app" { parse_resources("requests.cpu=40m,limits.cpu=150m") } else { view.desired }
+            if name == "app" { testing::parse_resources("requests.cpu=40m,limits.cpu=150m") } else { view.desired }
         };
-        let grown = after(&pod, &parse_resources(template), large);
-        assert_eq!(grown, parse_resources(want));
+        let grown = after(&pod, &testing::parse_resources(template), large);
+        assert_eq!(grown, testing::parse_resources(want));
         // The rollback needs only the pod's current state.
         let mut pod = PodView { pod_level: grown, ..pod };
         let before = pod.containers["app"].desired;
-        pod.containers.get_mut("app").unwrap().desired = parse_resources("requests.cpu=40m,limits.cpu=150m");
+        pod.containers.get_mut("app").unwrap().desired = testing::parse_resources("requests.cpu=40m,limits.cpu=150m");
         let restored = |name: &str, view: &ContainerView| if name == "app" { before } else { unchanged(name, view) };
-        assert_eq!(after(&pod, &parse_resources(template), restored), parse_resources(pod_level));
+        assert_eq!(after(&pod, &testing::parse_resources(template), restored), testing::parse_resources(pod_level));
     }
 
     #[test]

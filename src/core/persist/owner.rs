@@ -119,9 +119,7 @@ impl OperatorOwner {
     pub fn managed_reason(&self) -> Option<String> {
         let ResourceSource { by, field, of } = self.writes.as_ref()?;
         let (kind, name) = (&self.kind, &self.name);
-        Some(format!(
-            "belongs to {kind} {name}, from which {by} writes the resources of its pods: change {field} of {of}"
-        ))
+        Some(format!("belongs to {kind} {name}, and {by} sets the resources of its pods: change {field} of {of}"))
     }
 
     pub fn operator_managed_error(&self, workload: &WorkloadRef) -> Option<PreflightError> {

@@ -128,7 +128,7 @@ impl PolicyRole {
             Self::Serving => "sets the values on new pods until the template changes",
             Self::Served => "does nothing: the template was updated, and new pods get its values",
             Self::Warning => "warns kubectl users about what the template policy does",
-            Self::Pointless => "does nothing: there is no active policy to warn about",
+            Self::Pointless => "does nothing: its template policy is missing or inactive",
         }
     }
 }

@@ -68,7 +68,9 @@ impl fmt::Display for Hpa {
 impl fmt::Display for TargetShift {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.pods {
-            Some((now, projected)) if now == projected => write!(f, "at the current load this metric keeps {now} pods"),
+            Some((now, projected)) if now == projected => {
+                write!(f, "at the current load this metric keeps the workload at {now} pods")
+            }
             Some((now, projected)) => {
                 write!(f, "at the current load this metric scales to about {projected} pods instead of {now}")
             }

@@ -209,8 +209,8 @@ impl fmt::Display for IneligibleReason {
             Self::NotReady => f.write_str("is not ready, so it cannot validate the change"),
             Self::OlderTemplate => f.write_str("belongs to an older template (excluded by --only-current)"),
             Self::TemplateUnknown => f.write_str(TEMPLATE_UNKNOWN),
-            Self::MirrorPod => f.write_str("is a static pod: its node's manifest decides its resources"),
-            Self::Windows => f.write_str("runs Windows, where in-place resize does not exist"),
+            Self::MirrorPod => f.write_str("is a static pod: its resources come from a manifest on its node"),
+            Self::Windows => f.write_str("runs Windows, which does not support in-place resize"),
             Self::PodLevelResources => f.write_str(POD_LEVEL_UNSUPPORTED),
             Self::ContainerMissing { container, nearest: None, known } => {
                 write!(f, "has no container {container:?}; it has {}", known.join(", "))

@@ -33,7 +33,7 @@ impl fmt::Display for IrreversibleChange {
         match self {
             Self::AddsKey { container, key, value } => write!(
                 f,
-                "container {container:?}: adding {key}={} cannot be undone in place: a request or limit cannot be removed from a running pod",
+                "container {container:?}: adding {key}={} cannot be undone in place, because a request or limit cannot be removed from a running pod",
                 key.exact(*value)
             ),
             Self::ServerAddsRequest { container, key, value } => write!(
@@ -43,7 +43,7 @@ impl fmt::Display for IrreversibleChange {
             ),
             Self::RaisesMemoryLimit { container, from, to } => write!(
                 f,
-                "container {container:?}: raising limits.memory from {} to {} cannot be undone in place on Kubernetes 1.33: a memory limit only comes down with resizePolicy RestartContainer",
+                "container {container:?}: raising limits.memory from {} to {} cannot be undone in place on Kubernetes 1.33: lowering a memory limit requires resizePolicy RestartContainer",
                 ResourceKey::LimitsMemory.exact(*from),
                 ResourceKey::LimitsMemory.exact(*to)
             ),
@@ -111,16 +111,16 @@ mod tests {
     #[rstest]
     #[case(37, "app", "requests.cpu=100m", "requests.cpu=200m", &[])]
     #[case(37, "app", "requests.cpu=100m", "limits.cpu=200m",
-        &["container \"app\": adding limits.cpu=200m cannot be undone in place: a request or limit cannot be removed from a running pod"])]
+        &["container \"app\": adding limits.cpu=200m cannot be undone in place, because a request or limit cannot be removed from a running pod"])]
     #[case(37, "app", "requests.cpu=100m", "limits.memory=64Mi", &[
         "container \"app\": with the new limit the API server adds requests.memory=64Mi, which cannot be removed from a running pod",
-        "container \"app\": adding limits.memory=64Mi cannot be undone in place: a request or limit cannot be removed from a running pod",
+        "container \"app\": adding limits.memory=64Mi cannot be undone in place, because a request or limit cannot be removed from a running pod",
     ])]
     #[case::a_limit_of_0_is_none(37, "app", "requests.cpu=0,limits.cpu=0", "requests.cpu=35m,limits.cpu=100m",
-        &["container \"app\": adding limits.cpu=100m cannot be undone in place: a request or limit cannot be removed from a running pod"])]
+        &["container \"app\": adding limits.cpu=100m cannot be undone in place, because a request or limit cannot be removed from a running pod"])]
     #[case(34, "app", "requests.memory=1,limits.memory=64Mi", "limits.memory=128Mi", &[])]
     #[case(33, "app", "requests.memory=1,limits.memory=64Mi", "limits.memory=128Mi",
-        &["container \"app\": raising limits.memory from 64Mi to 128Mi cannot be undone in place on Kubernetes 1.33: a memory limit only comes down with resizePolicy RestartContainer"])]
+        &["container \"app\": raising limits.memory from 64Mi to 128Mi cannot be undone in place on Kubernetes 1.33: lowering a memory limit requires resizePolicy RestartContainer"])]
     #[case(33, "patient", "requests.memory=1,limits.memory=64Mi", "limits.memory=128Mi", &[])]
     #[case(33, "app", "requests.memory=1,limits.memory=64Mi", "limits.memory=32Mi", &[])]
     fn messages(

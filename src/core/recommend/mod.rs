@@ -198,7 +198,7 @@ impl Candidate {
         for (name, current) in self.current() {
             match summaries.get(&name) {
                 None => {
-                    draft.notes.push(format!("container {name} is injected, so its values are left to its injector"));
+                    draft.notes.push(format!("container {name} is injected, so its injector sets its values"));
                 }
                 Some(usage) if usage.covered < MIN_HISTORY => {
                     let reason = usage.memory_peak.map_or(SkipReason::NoHistory(span), |_| SkipReason::ShortHistory);
@@ -259,7 +259,7 @@ impl Candidate {
             for (key, _) in excluded.values.values().flat_map(Resources::present) {
                 reasons.insert(key, format!("{hpa} scales on this resource"));
                 notes.extend(
-                    (!key.is_limit()).then(|| format!("{key} of container {name} is left alone: {hpa} scales on it")),
+                    (!key.is_limit()).then(|| format!("{key} of container {name} is not changed: {hpa} scales on it")),
                 );
             }
         }

@@ -145,7 +145,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                 Some(AdoptionPlan::Adoption(adoption)) => return self.dry_run(request, *adoption, &snapshot).await,
                 Some(AdoptionPlan::NotObserved) if Instant::now() < until => tokio::time::sleep(POLL_INTERVAL).await,
                 Some(AdoptionPlan::NotObserved) => {
-                    let why = format!("the controller of {} has not observed its current generation", request.workload);
+                    let why = format!("the controller of {} has not observed the latest generation", request.workload);
                     return AdoptionOutcome::Refused(why);
                 }
             }

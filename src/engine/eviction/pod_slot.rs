@@ -129,7 +129,7 @@ impl PodSlot {
                     Mode::Request | Mode::Drive => format!(": kubectl delete evictionrequest {request} -n {namespace}"),
                 };
                 PodEvictionOutcome::NotEvicted {
-                    message: format!("the withdrawal was not confirmed, the pod may still be evicted{withdraw}"),
+                    message: format!("the withdrawal was not confirmed, so the pod may still be evicted{withdraw}"),
                 }
             }
         };

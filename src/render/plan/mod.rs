@@ -106,7 +106,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
         let next_step = if denial.cause.is_static_policy() {
             "such pods cannot be resized in place: put the values into the template".to_owned()
         } else {
-            format!("a rollout is refused until: kubectl kapr allow {workload} {revision} -n {namespace}")
+            format!("a rollout is refused until you run: kubectl kapr allow {workload} {revision} -n {namespace}")
         };
         let message = format!("run {} by {} failed: {}; {next_step}", denial.run, denial.by, denial.cause);
         page.field("denied", &text::sanitize(&message));

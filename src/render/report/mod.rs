@@ -124,7 +124,7 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
         notes.push("Only the last run of each workload is counted. Earlier runs are in its details.".to_owned());
     }
     if report.scope != ReportScope::Workload && totals.unknown > 0 {
-        notes.push(format!("{} not in the totals; see the table for the reason.", workloads_are(totals.unknown)));
+        notes.push(format!("{} left out of the totals; the table gives the reason.", workloads_are(totals.unknown)));
     }
     notes.extend(report.prices.as_ref().map(prices_note));
     notes

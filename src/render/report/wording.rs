@@ -273,7 +273,7 @@ pub fn undo(undo: &RollbackOption) -> Advice {
             ("To restore every pod's values from before this run:".to_owned(), Some(plain(command)))
         }
         RollbackOption::Nothing => ("There is nothing to undo: the old values are back.".to_owned(), None),
-        RollbackOption::LaterRun(later) => (format!("Only the last run can be undone, which is run {later}."), None),
+        RollbackOption::LaterRun(later) => (format!("Only the last run (run {later}) can be undone."), None),
         RollbackOption::InTemplate => {
             ("The template has the values now. To undo them, deploy a manifest with the old ones.".to_owned(), None)
         }

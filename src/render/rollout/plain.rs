@@ -226,7 +226,7 @@ fn wait_sentence(waiting: &WaitingOn, now: Timestamp) -> String {
     }
     let (since, reason) = (text::age_at(waiting.since, now), wording::waiting_for(waiting));
     let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!(" ({left})"));
-    format!("{since} {reason}, {}{left}", wording::waiting_until(waiting))
+    format!("{reason} ({since} so far), {}{left}", wording::waiting_until(waiting))
 }
 
 impl Reporter for Plain {

@@ -276,7 +276,7 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
             ))
         }
         Conclusion::Ended(RunOutcome::Aborted { by }) => {
-            warning(format!("aborted by {}: the pods stay as they are", text::sanitize(by)))
+            warning(format!("aborted by {}: the pods keep their current values", text::sanitize(by)))
         }
         Conclusion::Ended(RunOutcome::Superseded { by_run }) => warning(format!("superseded by run {by_run}")),
         Conclusion::Stopped(stop) => warning(stopped(stop)),
@@ -300,7 +300,7 @@ pub fn uncovered_suffix(result: &RunResult, steps: &[Share], eligible: usize) ->
 }
 
 fn stopped(stop: &StopReason) -> String {
-    let unfinished = "the run is not finished, the pods stay as they are";
+    let unfinished = "the run is not finished; the pods keep their current values";
     match stop {
         StopReason::Interrupted { signal } => format!("interrupted by {}: {unfinished}", signal_name(*signal)),
         StopReason::TimedOut => format!("stopped by --timeout: {unfinished}"),
@@ -365,7 +365,7 @@ pub fn command_label(command: &str) -> &'static str {
         "plan" => "to try again",
         "persist" => "to check it",
         "rollout" if command.ends_with("--persist=adopt") => "to adopt it",
-        "rollout" => "to change it",
+        "rollout" => "to resize",
         _ => "next",
     }
 }

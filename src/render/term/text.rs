@@ -123,7 +123,7 @@ pub fn wrap_paragraphs(text: &str, columns: usize) -> String {
 }
 
 /// The maximum column at which a field's value starts.
-const MAX_VALUE_COLUMN: usize = 13;
+const MAX_VALUE_COLUMN: usize = 16;
 
 /// Word-wraps one line, which may be colored, with a hanging indent at its value. Commands and long words are never
 /// broken, since a terminal's own wrapping keeps them copyable.

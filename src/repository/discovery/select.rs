@@ -158,7 +158,7 @@ impl<'a> Lookup<'a> {
             return Some(format!("the installed release also has values from {other}, so {file} may be shared"));
         }
         (!installed.matches(&values) || named.is_none() && installed.is_weak_match(&values))
-            .then(|| format!("the installed release has other values than {file}"))
+            .then(|| format!("the values of the installed release differ from {file}"))
     }
 
     /// Names a base that matches the live workload better than the selected overlay. The base may have been applied

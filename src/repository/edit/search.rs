@@ -120,7 +120,8 @@ fn reject_plugin_mismatch(
     if !manifests.has_plugin || lookup.choice.file.is_some() || current.iter().all(agrees) {
         return Ok(());
     }
-    let reason = format!("{}, and its files have other resources than the cluster", plugin_reason(&manifests.path));
+    let reason =
+        format!("{}, and the resources in its files differ from those in the cluster", plugin_reason(&manifests.path));
     Err(PlacementError::Unrenderable { workload: lookup.workload.clone(), reason })
 }
 
@@ -385,7 +386,7 @@ impl Search<'_> {
             _ if unset.is_empty() && replaced.is_empty() => return Ok(None),
             Some(other) => format!("the installed release has the resources from {other}"),
             None if lookup.choice.values_file.is_some() => {
-                return Ok(Some(format!("the installed release has other resources than {file}")));
+                return Ok(Some(format!("the resources of the installed release differ from {file}")));
             }
             None => "the installed release has other resources".to_owned(),
         };

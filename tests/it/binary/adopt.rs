@@ -4,6 +4,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use super::process::{Cluster, CommandOutput, TestDir};
+use crate::support::eventually::eventually;
 
 /// The deploy command: creates the file `runs`, then waits for the file `go`.
 const DEPLOY: &str = "touch runs; while [ ! -e go ]; do sleep 0.05; done";
@@ -21,12 +22,7 @@ impl<'a> AdoptProcess<'a> {
     async fn start(workdir: &'a TestDir, cluster: &'a Cluster) -> Self {
         let args = ["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
         let child = workdir.command(&args).spawn().unwrap();
-        let has_started = async {
-            while !workdir.dir.path().join("runs").exists() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        assert!(tokio::time::timeout(Duration::from_secs(30), has_started).await.is_ok(), "the command runs");
+        eventually("the command to run", async || workdir.dir.path().join("runs").exists().then_some(())).await;
         Self { workdir, cluster, child }
     }
 

@@ -33,7 +33,7 @@ async fn a_plan_reports_a_denied_revision() {
     let planned = workdir.run(&plan);
     assert_eq!(planned.code, Some(7), "{planned:?}");
     for phrase in
-        ["denied     run 1 by ", "Infeasible", "a rollout is refused until: kubectl kapr allow deployment/web "]
+        ["denied     run 1 by ", "Infeasible", "a rollout is refused until you run: kubectl kapr allow deployment/web "]
     {
         assert!(planned.stdout.contains(phrase), "no {phrase:?} in {}", planned.stdout);
     }

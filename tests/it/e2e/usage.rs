@@ -138,12 +138,8 @@ async fn start_prometheus(folder: &Path, week_start: i64) -> (Server, String) {
         .spawn()
         .unwrap();
     let (server, url) = (Server(server), format!("http://127.0.0.1:{port}"));
-    let ready = async {
-        while by_url(&url, |_| {}).time().await.is_err() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    assert!(tokio::time::timeout(Duration::from_mins(1), ready).await.is_ok(), "Prometheus is ready");
+    crate::support::eventually::eventually("Prometheus to be ready", async || by_url(&url, |_| {}).time().await.ok())
+        .await;
     (server, url)
 }
 

@@ -52,7 +52,7 @@ fn a_paused_or_updating_deployment_is_refused() {
 }
 
 #[rstest]
-#[case(json!({"type": "OnDelete"}), "its strategy OnDelete keeps them until they are deleted")]
+#[case(json!({"type": "OnDelete"}), "with the OnDelete strategy, they stay until they are deleted")]
 #[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}), "its partition excludes them")]
 #[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}), "`kubectl rollout status` waits for the rollout")]
 fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] reason: &str) {

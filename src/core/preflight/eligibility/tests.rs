@@ -71,8 +71,8 @@ fn a_pod_with_the_target_in_its_spec(#[case] actual: &str, #[case] is_pending: b
 #[test]
 fn a_pod_that_cannot_be_resized_says_why() {
     let of = |reason| with_pod(|pod| pod.unresizable = Some(reason));
-    assert_snapshot!(of(UnresizablePod::Mirror), @"mirror-pod: is a static pod: its node's manifest decides its resources");
-    assert_snapshot!(of(UnresizablePod::Windows), @"windows: runs Windows, where in-place resize does not exist");
+    assert_snapshot!(of(UnresizablePod::Mirror), @"mirror-pod: is a static pod: its resources come from a manifest on its node");
+    assert_snapshot!(of(UnresizablePod::Windows), @"windows: runs Windows, which does not support in-place resize");
     assert_snapshot!(with_pod(|pod| pod.ready_since = None), @"not-ready: is not ready, so it cannot validate the change");
     assert_snapshot!(with_pod(|pod| pod.terminating = true), @"terminating: is being deleted");
 }

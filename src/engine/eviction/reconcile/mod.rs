@@ -166,7 +166,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let now = self.runner.clock.now();
         let reason = match &stop {
             EvictStopReason::Interrupted { .. } => "the eviction was withdrawn",
-            EvictStopReason::TimedOut => "--timeout passed, and the eviction was withdrawn",
+            EvictStopReason::TimedOut => "--timeout expired, and the eviction was withdrawn",
             EvictStopReason::Refused { message } => message,
         };
         for slot in self.pods.values_mut() {
