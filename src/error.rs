@@ -30,7 +30,7 @@ pub struct CommandError {
     pub block: Option<String>,
 }
 
-pub type CommandResult<T = Exit> = Result<T, CommandError>;
+pub(crate) type CommandResult<T = Exit> = Result<T, CommandError>;
 
 impl CommandError {
     pub fn new(exit: Exit, error: impl Into<anyhow::Error>) -> Self {
@@ -38,7 +38,7 @@ impl CommandError {
     }
 
     /// Creates an error from a message.
-    pub fn from_message(exit: Exit, message: impl Into<String>) -> Self {
+    pub(crate) fn from_message(exit: Exit, message: impl Into<String>) -> Self {
         Self::new(exit, anyhow::anyhow!("{}", message.into()))
     }
 

@@ -1,14 +1,16 @@
 //! `kubectl kapr` resizes the running pods of a workload in place as a canary, then keeps the values or rolls back.
 //!
-//! Only [`main`] is a supported interface. The modules are public for this project's tests and benchmarks, and may
-//! change in any release. docs/architecture.md describes them.
+//! Only [`main`] is a supported interface. Other items are public only for this project's tests and benchmarks,
+//! and may change in any release. docs/architecture.md describes them.
+
+#![warn(unreachable_pub)]
 
 pub mod clock;
 pub mod cluster;
 pub mod commands;
 pub mod core;
 pub mod engine;
-pub mod error;
+mod error;
 pub mod hook;
 pub mod manifest;
 pub mod metrics;

@@ -33,7 +33,7 @@ impl ServerVersion {
     }
 
     /// Whether the version is at least `1.minor`.
-    pub fn is_at_least(&self, minor: u32) -> bool {
+    pub(crate) fn is_at_least(&self, minor: u32) -> bool {
         (self.major, self.minor) >= (1, minor)
     }
 
@@ -68,7 +68,7 @@ pub async fn serves_resize(client: &kube::Client) -> Result<bool, OperationError
 }
 
 /// The served versions of an API group, preferred version first. Empty if the group is not served.
-pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<String>, OperationError> {
+pub(crate) async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<String>, OperationError> {
     let list = client.list_api_groups().await;
     let list = list.map_err(|error| OperationError::new("discover API groups", &error))?;
     let Some(served_group) = list.groups.into_iter().find(|served| served.name == group) else { return Ok(Vec::new()) };
@@ -79,7 +79,7 @@ pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<S
 }
 
 /// Whether the namespace exists. `None` if the user cannot read it.
-pub async fn namespace_exists(client: &kube::Client, name: &str) -> Result<Option<bool>, OperationError> {
+pub(crate) async fn namespace_exists(client: &kube::Client, name: &str) -> Result<Option<bool>, OperationError> {
     match Api::<Namespace>::all(client.clone()).get_metadata_opt(name).await {
         Ok(namespace) => Ok(Some(namespace.is_some())),
         Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),

@@ -18,7 +18,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_NAME_PREFIX: usize = 200;
 
 /// Creates Events in the background. Best effort: every error is ignored, including a missing permission.
-pub struct EventRecorder {
+pub(crate) struct EventRecorder {
     api: Api<Event>,
     params: PostParams,
     workload: ObjectReference,
@@ -26,7 +26,7 @@ pub struct EventRecorder {
 }
 
 impl EventRecorder {
-    pub fn new(cluster: &KubeCluster, workload: &WorkloadView) -> Self {
+    pub(crate) fn new(cluster: &KubeCluster, workload: &WorkloadView) -> Self {
         let reference = &workload.reference;
         Self {
             api: Api::namespaced(cluster.write.clone(), &reference.namespace),
@@ -43,7 +43,7 @@ impl EventRecorder {
         }
     }
 
-    pub fn record(&mut self, at: Timestamp, is_warning: bool, reason: &str, message: String) {
+    pub(crate) fn record(&mut self, at: Timestamp, is_warning: bool, reason: &str, message: String) {
         let prefix = self.workload.name.iter().flat_map(|name| name.chars()).take(MAX_NAME_PREFIX).collect::<String>();
         let name = format!("{}.{:x}", prefix.trim_end_matches(['.', '-']), at.as_nanosecond());
         let event = Event {
@@ -63,7 +63,7 @@ impl EventRecorder {
         self.in_flight.spawn(async move { drop(api.create(&params, &event).await) });
     }
 
-    pub async fn flush(self) {
+    pub(crate) async fn flush(self) {
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.in_flight.join_all()).await;
     }
 }

@@ -115,7 +115,7 @@ impl KubeCluster {
 
     /// Lists a workload's pods from the informer cache, if there is one. A run must list from the server instead,
     /// because that list is its rollback baseline.
-    pub async fn cached_pods(&self, workload: &WorkloadView) -> Result<Vec<PodView>, ClusterError> {
+    pub(crate) async fn cached_pods(&self, workload: &WorkloadView) -> Result<Vec<PodView>, ClusterError> {
         if let Some(informers) = self.informers(&workload.reference.namespace)
             && let Some(pods) = informers.pods.pods(&workload.selector).await
         {
@@ -135,7 +135,7 @@ impl KubeCluster {
     }
 
     /// The workloads that match a label selector, in one namespace or in all.
-    pub async fn list_workloads(
+    pub(crate) async fn list_workloads(
         &self,
         namespace: Option<&str>,
         selector: &str,
@@ -145,12 +145,12 @@ impl KubeCluster {
     }
 
     /// The Argo Rollouts that match a label selector. Empty if the CRD is not installed or they cannot be listed.
-    pub async fn list_rollouts(&self, namespace: Option<&str>, selector: &str) -> Vec<WorkloadRef> {
+    pub(crate) async fn list_rollouts(&self, namespace: Option<&str>, selector: &str) -> Vec<WorkloadRef> {
         workloads::list(&self.read, WorkloadKind::Rollout, namespace, selector).await.unwrap_or_default()
     }
 
     /// The combined `LimitRange`s of a namespace.
-    pub async fn limit_ranges(&self, namespace: &str) -> Result<LimitRanges, ClusterError> {
+    pub(crate) async fn limit_ranges(&self, namespace: &str) -> Result<LimitRanges, ClusterError> {
         limit_ranges::read(&self.read, namespace).await
     }
 }

@@ -13,33 +13,33 @@ use crate::core::model::workload::{ConflictingController, WorkloadRef, WorkloadV
 use crate::core::rollout::types::effect::Resize;
 use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
 
-pub mod adopt;
-pub mod cache;
+pub(crate) mod adopt;
+pub(crate) mod cache;
 pub mod client;
-pub mod error_class;
+pub(crate) mod error_class;
 mod resize_mutation;
-pub mod resources;
+pub(crate) mod resources;
 pub mod wire;
 
 pub mod discovery;
 pub mod errors;
-pub mod events;
+pub(crate) mod events;
 pub mod eviction;
-pub mod kube_cluster;
-pub mod owners;
-pub mod persist;
+pub(crate) mod kube_cluster;
+pub(crate) mod owners;
+pub(crate) mod persist;
 pub mod rbac;
-pub mod service_client;
-pub mod startup;
+pub(crate) mod service_client;
+pub(crate) mod startup;
 
 pub use self::eviction::client::KubeLifecycle;
 pub use kube_cluster::KubeCluster;
 
 /// The default of `--field-manager`.
-pub const FIELD_MANAGER: &str = "kubectl-kapr";
+pub(crate) const FIELD_MANAGER: &str = "kubectl-kapr";
 
 /// The default field manager for workloads. Flux reverts fields owned by managers whose name starts with `kubectl`.
-pub const WORKLOAD_MANAGER: &str = "kapr";
+pub(crate) const WORKLOAD_MANAGER: &str = "kapr";
 
 /// The engine's interface to a cluster. A rejected write is a value; an error means that the state is unknown.
 pub trait Cluster: persist::PolicyClient + adopt::AdoptionApi + startup::StartupApi {

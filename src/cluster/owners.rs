@@ -17,7 +17,7 @@ use super::client::connection::Connection;
 const MAX_RELEASE_BYTES: u64 = 64 << 20;
 
 /// A custom resource as JSON. Without a namespace it is looked up in `argocd`, then in all namespaces.
-pub async fn object(
+pub(crate) async fn object(
     connection: &Connection,
     [group, version, kind]: [&str; 3],
     namespace: Option<&str>,
@@ -40,7 +40,7 @@ pub async fn object(
 }
 
 /// The chart and values of a deployed Helm release. They may contain secrets: never show or store them.
-pub async fn helm_release(connection: &Connection, namespace: &str, name: &str) -> Option<Value> {
+pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name: &str) -> Option<Value> {
     let deployed = ListParams::default().labels(&format!("owner=helm,name={name},status=deployed"));
     let secrets = Api::<Secret>::namespaced(connection.read.clone(), namespace).list(&deployed).await.ok()?;
     let revision = |secret: &Secret| secret.metadata.labels.as_ref()?.get("version")?.parse::<u64>().ok();
@@ -52,6 +52,6 @@ pub async fn helm_release(connection: &Connection, namespace: &str, name: &str) 
 }
 
 /// The UID of the `kube-system` namespace, which is the conventional ID of a cluster.
-pub async fn cluster_id(connection: &Connection) -> Option<String> {
+pub(crate) async fn cluster_id(connection: &Connection) -> Option<String> {
     Api::<Namespace>::all(connection.read.clone()).get_opt("kube-system").await.ok()??.metadata.uid
 }

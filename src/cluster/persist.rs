@@ -21,7 +21,7 @@ use crate::core::persist::{InstalledPolicy, PolicyManifest, PolicyType, Probe, T
 pub struct AdmissionRejection(pub String);
 
 /// The inner error is a rejection. The outer one is an unknown outcome or a missing permission.
-pub type AdmissionFuture<'a, T> = BoxFuture<'a, Result<Result<T, AdmissionRejection>, ClusterError>>;
+pub(crate) type AdmissionFuture<'a, T> = BoxFuture<'a, Result<Result<T, AdmissionRejection>, ClusterError>>;
 
 /// The cluster operations that persistence needs.
 pub trait PolicyClient: Send + Sync {

@@ -16,7 +16,7 @@ use super::client::connection::Connection;
 use super::errors::explain;
 
 /// A response with a streaming body.
-pub struct ServiceResponse {
+pub(crate) struct ServiceResponse {
     pub status: u16,
     pub content_type: String,
     /// An error describes a connection that broke mid-body.
@@ -24,7 +24,7 @@ pub struct ServiceResponse {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ServiceError {
+pub(crate) enum ServiceError {
     Unreachable(String),
     Forbidden(String),
     /// The Service, its port or a backing pod does not exist.
@@ -43,26 +43,26 @@ pub struct ServiceInfo {
 
 /// A client for in-cluster Services.
 #[derive(Clone)]
-pub struct ServiceClient {
+pub(crate) struct ServiceClient {
     client: kube::Client,
     /// For port-forwards, which are long-lived: no deadline or retries.
     streaming: kube::Client,
 }
 
 impl ServiceClient {
-    pub fn new(connection: &Connection) -> Self {
+    pub(crate) fn new(connection: &Connection) -> Self {
         Self { client: connection.write.clone(), streaming: connection.watch.clone() }
     }
 
     /// Sends a request whose path already targets the service proxy. The API server strips `Authorization`.
-    pub async fn through_proxy(&self, request: http::Request<Vec<u8>>) -> Result<ServiceResponse, ServiceError> {
+    pub(crate) async fn through_proxy(&self, request: http::Request<Vec<u8>>) -> Result<ServiceResponse, ServiceError> {
         let request = request.map(kube::client::Body::from);
         let response = self.client.send(request).await.map_err(|error| service_error(&error))?;
         Ok(service_response(response))
     }
 
     /// Sends a request through a port-forward to one of the Service's running pods.
-    pub async fn through_port_forward(
+    pub(crate) async fn through_port_forward(
         &self,
         namespace: &str,
         service: &str,
@@ -93,7 +93,7 @@ impl ServiceClient {
     }
 
     /// Every Service of the cluster.
-    pub async fn services(&self) -> Result<Vec<ServiceInfo>, ClusterError> {
+    pub(crate) async fn services(&self) -> Result<Vec<ServiceInfo>, ClusterError> {
         let api = Api::<Service>::all(self.client.clone());
         let listed = api.list(&ListParams::default()).await;
         let listed = listed.map_err(|error| ClusterError::of("cannot list services in all namespaces", &error))?;

@@ -36,7 +36,7 @@ fn core_api(workload: &WorkloadRef, resource: &str) -> RequestBuilder {
 }
 
 impl KubeCluster {
-    pub async fn trial_context(&self, workload: &WorkloadRef) -> Result<TrialContext, ClusterError> {
+    pub(crate) async fn trial_context(&self, workload: &WorkloadRef) -> Result<TrialContext, ClusterError> {
         let context = self.read_trial_context(workload).await;
         context
             .map_err(|error| ClusterError::of(format!("cannot check whether {workload} may run a trial pod"), &error))

@@ -35,7 +35,7 @@ pub struct AllowArgs {
     pub words: Vec<String>,
 }
 
-pub async fn denied(args: &DeniedArgs, session: &Session) -> CommandResult {
+pub(crate) async fn denied(args: &DeniedArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "denied")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
     let WorkloadRecord { record, .. } = read_workload_record(session, &reference).await?;
@@ -49,7 +49,7 @@ pub async fn denied(args: &DeniedArgs, session: &Session) -> CommandResult {
     show(session, || history::denied_json(&reference, &record), table)
 }
 
-pub async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
+pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "allow")?;
     if let Ok(reference) = parse(&args.words, &session.connection.namespace) {
         return list_denied(session, &reference).await;

@@ -168,7 +168,7 @@ impl<'a> ControlRequest<'a> {
         }
     }
 
-    pub const fn consent(self) -> ConsentFlags {
+    pub(crate) const fn consent(self) -> ConsentFlags {
         ConsentFlags { yes: self.args.yes, supersede: self.args.supersede }
     }
 
@@ -239,7 +239,7 @@ impl<'a> ControlRequest<'a> {
 }
 
 /// Reports all missing permissions at once, instead of failing on the first forbidden request.
-pub async fn require_permissions(session: &Session, workload: &WorkloadRef) -> CommandResult<()> {
+pub(crate) async fn require_permissions(session: &Session, workload: &WorkloadRef) -> CommandResult<()> {
     Ok(session.preflight().require_permissions(&workload.namespace, &run_permissions(), PermissionPurpose::Run).await?)
 }
 

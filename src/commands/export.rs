@@ -67,7 +67,7 @@ struct ExportItem {
     template: Option<TemplateLayout>,
 }
 
-pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     let paths = values_paths(&args.values_path)?;
     let needs_cluster = args.source.is_empty()
         || args.source.from.is_some()
@@ -164,11 +164,11 @@ async fn layout_from_cluster(session: &Session, recommendation: &Recommendation)
     })
 }
 
-pub fn diagnostic(error: InputError, name: &str, text: &str) -> CommandError {
+pub(crate) fn diagnostic(error: InputError, name: &str, text: &str) -> CommandError {
     crate::source::SourceError::from(Box::new(error.in_source(name, text))).into()
 }
 
-pub fn values_paths(args: &[String]) -> CommandResult<BTreeMap<String, String>> {
+pub(crate) fn values_paths(args: &[String]) -> CommandResult<BTreeMap<String, String>> {
     let read = |text: &String| match text.split_once('=') {
         Some((name, path)) if !name.is_empty() && path.split('.').all(|key| !key.is_empty()) => {
             Ok((name.to_owned(), path.to_owned()))

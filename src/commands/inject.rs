@@ -53,7 +53,7 @@ pub struct InjectArgs {
 /// The input size limit, well above any realistic render.
 const MAX_BYTES: u64 = 256 << 20;
 
-pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     if args.filename.iter().chain(&args.recommendation).filter(|file| *file == "-").count() > 1 {
         return Err(CommandError::usage("standard input can be read only once: pass - for only one file"));
     }
@@ -172,7 +172,7 @@ fn from_function_config(name: &str, text: &str, namespace: &str) -> CommandResul
 }
 
 /// The text of a file, or of standard input.
-pub fn read(file: &str) -> CommandResult<String> {
+pub(crate) fn read(file: &str) -> CommandResult<String> {
     let mut bytes = Vec::new();
     let failed = |error: io::Error| {
         CommandError::new(Exit::Usage, anyhow::Error::new(error).context(format!("cannot read {file}")))

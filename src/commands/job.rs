@@ -56,7 +56,7 @@ pub struct JobArgs {
     pub reason: Option<String>,
 }
 
-pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
+pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let clusters = Clusters::single(session);
     let session = &clusters.sessions[0];
     formats::expect(&session.output.output, "job")?;

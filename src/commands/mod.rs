@@ -97,7 +97,7 @@ pub enum Command {
 
 impl Cli {
     /// Whether the command prints a JSON event stream, which must end with an event even on error.
-    pub fn streams_events(&self) -> bool {
+    pub(crate) fn streams_events(&self) -> bool {
         let is_streaming = matches!(
             self.command,
             Command::Rollout(_)
@@ -201,7 +201,7 @@ pub async fn run(cli: Cli) -> CommandResult {
 
 /// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. An unreadable
 /// kubeconfig is an error, because the namespace is part of the revision.
-pub fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScope> {
+pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScope> {
     use crate::cluster::client::environment::Environment;
     use crate::cluster::client::kubeconfig::{choose, load};
     let options = kube.connect_options();

@@ -98,7 +98,7 @@ pub struct PruneArgs {
     pub yes: bool,
 }
 
-pub async fn run(args: &PersistArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &PersistArgs, session: &Session) -> CommandResult {
     match &args.verb {
         PersistVerb::Status(args) => status(args, session).await,
         PersistVerb::Policy(args) => policy(args, session).await,

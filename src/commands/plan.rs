@@ -44,12 +44,12 @@ pub struct PlanArgs {
 
 /// What `--exit-code` reports.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct PlanSummary {
+pub(crate) struct PlanSummary {
     pub is_refused: bool,
     pub has_changes: bool,
 }
 
-pub async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     let PlanArgs { recommendation, exit_code, history, fleet } = args;
     // A fleet's plan is a stream of events, like a rollout.
     formats::expect(&output.output, if fleet.is_set() { "rollout" } else { "plan" })?;
@@ -69,10 +69,10 @@ pub async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> Comm
 }
 
 /// The usage history of a target's containers. Empty if none was requested.
-pub type HistoryResult = Result<Vec<UsageHistory>, PreflightError>;
+pub(crate) type HistoryResult = Result<Vec<UsageHistory>, PreflightError>;
 
 /// Reads the usage history of each target of a plan. Targets with the same cluster, Prometheus and period share queries.
-pub async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult> {
+pub(crate) async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult> {
     let mut histories = vec![Ok(Vec::new()); targets.len()];
     let requests = targets.iter().enumerate().filter_map(|(index, Target { session, operation })| {
         let Operation::Rollout(args, spec) = operation else { return None };
@@ -106,7 +106,7 @@ fn shares_prometheus(first: &RunSpec, other: &RunSpec) -> bool {
 }
 
 /// The read-only part of preflight. A real run does the rest, including its server dry run, when it starts.
-pub async fn inspect(
+pub(crate) async fn inspect(
     session: &Session,
     args: &RolloutArgs,
     spec: &RunSpec,
@@ -129,7 +129,7 @@ pub async fn inspect(
 }
 
 /// Prints the full plan of each rollout.
-pub async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
+pub(crate) async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
     for (index, (Target { session, operation }, history)) in
         targets.iter().zip(read_histories(targets).await).enumerate()

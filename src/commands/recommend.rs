@@ -63,14 +63,14 @@ fn parse_percent(text: &str) -> Result<u32, &'static str> {
     percent.filter(|percent| *percent <= 1000).ok_or("expected a whole percentage from 0 to 1000, such as 15%")
 }
 
-pub async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::expect(&output.output, "recommend")?;
     let session = Session::open(kube, output, "recommend").await?;
     session.require_resize_support()?;
     print_view(&session, &compute(args, &session).await?)
 }
 
-pub fn print_view(session: &Session, view: &RecommendView) -> CommandResult {
+pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResult {
     if session.output.output == OutputFormat::Yaml {
         // The YAML has only the recommendations, so the other findings go to stderr.
         write_stderr_verbatim(&recommend::findings(view, stderr_columns()));
@@ -88,7 +88,7 @@ pub fn print_view(session: &Session, view: &RecommendView) -> CommandResult {
     show(session, || recommend::json(view), text)
 }
 
-pub async fn compute(args: &RecommendArgs, session: &Session) -> CommandResult<RecommendView> {
+pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandResult<RecommendView> {
     let (preflight, mode) = (session.preflight(), session.mode());
     let candidates = progress::during(mode, "reading workloads", None, candidates(args, session)).await?;
     let is_single = candidates.len() == 1;
@@ -157,7 +157,7 @@ async fn list(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<Work
 }
 
 /// A Recommendation document for each workload that is to change, with its reasons as comments.
-pub fn documents(view: &RecommendView) -> String {
+pub(crate) fn documents(view: &RecommendView) -> String {
     let documents = view.workloads.iter().filter_map(|workload| {
         let header_lines = recommend::comments(view, workload);
         let export =

@@ -65,7 +65,7 @@ fn currency(text: &str) -> Result<String, String> {
 /// Maximum workloads read concurrently.
 const READ_CONCURRENCY: usize = 8;
 
-pub async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     let format = &session.output.output;
     if *format != OutputFormat::Table {
         formats::expect(format, "report")?;

@@ -75,7 +75,7 @@ fn is_within(domain: &str, parent: &str) -> bool {
     domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
-pub async fn run(args: &RespondArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &RespondArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "respond")?;
     if let Some(url) = &args.http {
         let endpoint = Endpoint::new(url).map_err(|error| CommandError::new(Exit::Usage, error))?;

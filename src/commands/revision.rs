@@ -21,7 +21,7 @@ pub struct RevisionArgs {
     pub canonical: bool,
 }
 
-pub async fn run(args: &RevisionArgs, scope: &SourceScope) -> CommandResult {
+pub(crate) async fn run(args: &RevisionArgs, scope: &SourceScope) -> CommandResult {
     for spec in args.recommendation.read(scope, None).await? {
         if args.canonical {
             print(&canonical(&spec.recommendation))?;

@@ -63,7 +63,7 @@ fn lifecycles() -> impl TypedValueParser<Value = Lifecycle> {
     ])
 }
 
-pub async fn run(args: &SandboxArgs) -> CommandResult {
+pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
     if !args.listen.ip().is_loopback() {
         let message = format!("{} is not a loopback address: the sandbox has no authentication", args.listen);
         return Err(CommandError::usage(message).hint("use 127.0.0.1:PORT"));

@@ -56,7 +56,7 @@ const TRACE_VERBOSITY: u8 = 6;
 const MIN_COLUMNS: usize = 40;
 
 /// The number of workloads that a command reads concurrently.
-pub const CONCURRENT_READS: usize = 16;
+pub(crate) const CONCURRENT_READS: usize = 16;
 
 /// With at least this many workloads, shared informers are cheaper than a watch for each.
 const INFORMER_THRESHOLD: usize = 20;
@@ -106,7 +106,7 @@ impl Session {
     }
 
     /// The default namespace and context for loading recommendations.
-    pub fn source_scope(&self) -> SourceScope {
+    pub(crate) fn source_scope(&self) -> SourceScope {
         let Connection { namespace, context, .. } = &self.connection;
         SourceScope { namespace: namespace.clone(), is_explicit: self.is_namespace_given, context: context.clone() }
     }
@@ -160,7 +160,7 @@ impl Session {
 
     /// Appends an entry that needs no lease. `entry` is called again after each conflict, and returns `None` to write
     /// nothing.
-    pub async fn append_entry(
+    pub(crate) async fn append_entry(
         &self,
         workload: &WorkloadView,
         mut entry: impl FnMut(&Record) -> CommandResult<Option<Entry>>,
@@ -178,7 +178,7 @@ impl Session {
     }
 
     /// Refuses a server that has no in-place resize.
-    pub fn require_resize_support(&self) -> CommandResult<()> {
+    pub(crate) fn require_resize_support(&self) -> CommandResult<()> {
         if self.version.supports_resize() {
             return Ok(());
         }
@@ -191,7 +191,7 @@ impl Session {
         Self::mode_of(&self.output)
     }
 
-    pub fn mode_of(output: &OutputFlags) -> Mode {
+    pub(crate) fn mode_of(output: &OutputFlags) -> Mode {
         let term = std::env::var("TERM").ok();
         let environment = TerminalEnv {
             stdout_is_tty: io::stdout().is_terminal(),
@@ -210,7 +210,7 @@ impl Session {
         Screen::new(reporter(self.mode(), self.streams()), self.clock).embedded(self.is_embedded)
     }
 
-    pub fn streams(&self) -> Streams {
+    pub(crate) fn streams(&self) -> Streams {
         Streams {
             stdout: summary_out(&self.output.output),
             stderr: match self.mode().progress {
@@ -223,7 +223,7 @@ impl Session {
     }
 }
 
-pub fn is_env_set(name: &str) -> bool {
+pub(crate) fn is_env_set(name: &str) -> bool {
     std::env::var_os(name).is_some_and(|value| !value.is_empty() && value != "false")
 }
 
@@ -247,7 +247,7 @@ const SKEW_PRECISION: SignedDuration = SignedDuration::from_secs(3);
 
 /// The API server's time, for timestamps that it validates. Tracks clock changes in a long-running process.
 #[derive(Clone)]
-pub struct ServerClock(pub Connection);
+pub(crate) struct ServerClock(pub Connection);
 
 impl Clock for ServerClock {
     fn now(&self) -> Timestamp {
@@ -258,40 +258,40 @@ impl Clock for ServerClock {
 }
 
 /// Writes preformatted text to stderr, ignoring errors.
-pub fn write_stderr_verbatim(text: &str) {
+pub(crate) fn write_stderr_verbatim(text: &str) {
     progress::suspend(|| drop(io::stderr().write_all(text.as_bytes())));
 }
 
-pub fn warn(warnings: &[String]) {
+pub(crate) fn warn(warnings: &[String]) {
     for warning in warnings {
         write_stderr(&format!("Warning: {}\n", crate::render::term::text::sanitize(warning)));
     }
 }
 
 /// Tells the user what kapr chose on their behalf.
-pub fn inform(notices: &[String]) {
+pub(crate) fn inform(notices: &[String]) {
     for notice in notices {
         write_stderr(&format!("{}\n", crate::render::term::text::sanitize(notice)));
     }
 }
 
 /// Writes to stderr, word-wrapped if it is a terminal.
-pub fn write_stderr(text: &str) {
+pub(crate) fn write_stderr(text: &str) {
     write_stderr_verbatim(&crate::render::term::text::wrap_paragraphs(text, stderr_columns()));
 }
 
 /// The width of the terminal on stderr, or `usize::MAX`.
-pub fn stderr_columns() -> usize {
+pub(crate) fn stderr_columns() -> usize {
     crate::render::term::live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
 }
 
 /// Writes a message to stdout, word-wrapped if it is a terminal.
-pub fn print_wrapped(text: &str) -> CommandResult<()> {
+pub(crate) fn print_wrapped(text: &str) -> CommandResult<()> {
     print(&crate::render::term::text::wrap_paragraphs(text, super::ui::printer::columns()))
 }
 
 /// Writes to stdout. A closed pipe is not an error.
-pub fn print(text: &str) -> CommandResult<()> {
+pub(crate) fn print(text: &str) -> CommandResult<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),

@@ -14,7 +14,7 @@ use crate::core::status::command;
 use crate::error::{CommandError, CommandResult};
 
 /// The values as a recommendation, and the run that validated them.
-pub fn validated_values<'a>(
+pub(crate) fn validated_values<'a>(
     workload: &WorkloadRef,
     record: &'a Record,
 ) -> CommandResult<(Recommendation, Validated<'a>)> {
@@ -35,7 +35,7 @@ pub fn validated_values<'a>(
 }
 
 /// Drops injected sidecars, which are not in the workload's manifest. Returns the workload if it exists.
-pub async fn drop_injected_sidecars(
+pub(crate) async fn drop_injected_sidecars(
     session: &Session,
     recommendation: &mut Recommendation,
 ) -> CommandResult<Option<WorkloadView>> {
@@ -64,7 +64,7 @@ pub async fn drop_injected_sidecars(
 }
 
 /// Adds the requests that the API server would otherwise default to the new limits, as `adopt` does.
-pub async fn add_defaulted_requests(
+pub(crate) async fn add_defaulted_requests(
     session: &Session,
     workload: &WorkloadView,
     recommendation: &mut Recommendation,
@@ -81,7 +81,7 @@ pub async fn add_defaulted_requests(
 }
 
 /// Reads the pods again and returns those that have crashed at the validated values.
-pub async fn recheck_pods(
+pub(crate) async fn recheck_pods(
     session: &Session,
     workload: &WorkloadRef,
     record: &Record,
@@ -92,7 +92,7 @@ pub async fn recheck_pods(
 }
 
 /// The health recheck for commands that only print the values.
-pub async fn warn_if_unhealthy(session: &Session, workload: &WorkloadRef, record: &Record) {
+pub(crate) async fn warn_if_unhealthy(session: &Session, workload: &WorkloadRef, record: &Record) {
     let warning = match recheck_pods(session, workload, record).await {
         Ok(pods) => recheck::describe(&pods),
         Err(error) => Some(format!("pod health was not rechecked: {:#}", error.error)),

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Backoff {
+pub(crate) struct Backoff {
     pub initial: Duration,
     pub max: Duration,
 }
 
 impl Backoff {
     /// The delay after `retries` earlier retries: `initial`, doubled each time, up to `max`.
-    pub fn delay(self, retries: u32) -> Duration {
+    pub(crate) fn delay(self, retries: u32) -> Duration {
         self.initial.saturating_mul(2_u32.saturating_pow(retries)).min(self.max)
     }
 }

@@ -115,11 +115,11 @@ impl ControlAction {
     }
 
     /// Whether the run still has steps to analyze after this action.
-    pub fn needs_metrics(self, run: &Run) -> bool {
+    pub(crate) fn needs_metrics(self, run: &Run) -> bool {
         self == Self::Resume && !matches!(run.stage, Stage::RollingBack { .. } | Stage::Persisting { .. })
     }
 
-    pub fn affected_pods(self, run: &Run) -> usize {
+    pub(crate) fn affected_pods(self, run: &Run) -> usize {
         if self == Self::Resume && !self.restores(run) { run.started.eligible } else { resized_pods(run) }
     }
 }
@@ -152,18 +152,22 @@ impl ControlIntent {
 
 impl ControlError {
     /// Whether there is nothing to do, which counts as success in a fleet.
-    pub const fn is_noop(&self) -> bool {
+    pub(crate) const fn is_noop(&self) -> bool {
         matches!(self, Self::NoRun | Self::Ended { .. } | Self::RolledBack { .. })
     }
 }
 
 /// Pods that the run has patched and no other client has changed since.
-pub fn resized_pods(run: &Run) -> usize {
+pub(crate) fn resized_pods(run: &Run) -> usize {
     run.pods.values().filter(|pod| pod.disposition != PodDisposition::Foreign).count()
 }
 
 /// Refuses a rollback that would preempt other pods, unless the command or the run allows that.
-pub fn check_preemption(capacity: &RollbackCapacity, run: &Run, allow_preemption: bool) -> Result<(), ControlError> {
+pub(crate) fn check_preemption(
+    capacity: &RollbackCapacity,
+    run: &Run,
+    allow_preemption: bool,
+) -> Result<(), ControlError> {
     match &capacity.preemption {
         Some(message) if !allow_preemption && !run.started.policy.allow_preemption => {
             Err(ControlError::WouldPreempt { message: message.clone() })

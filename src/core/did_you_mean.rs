@@ -5,7 +5,7 @@ const MAX_WORD_LEN: usize = 64;
 
 /// The closest of `known` to `input`, ignoring case, within an edit distance of a third of its length (at least 1). The
 /// first wins a tie.
-pub fn nearest<'a>(input: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(input: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     if input.is_empty() || input.chars().count() > MAX_WORD_LEN {
         return None;
     }

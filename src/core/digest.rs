@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use sha2::{Digest as _, Sha256};
 
 /// The maximum length of a Kubernetes object name.
-pub const MAX_NAME_LEN: usize = 253;
+pub(crate) const MAX_NAME_LEN: usize = 253;
 
 /// The first `digits` of the digest's 64 hex digits.
-pub fn hex_digest(data: impl AsRef<[u8]>, digits: usize) -> String {
+pub(crate) fn hex_digest(data: impl AsRef<[u8]>, digits: usize) -> String {
     let mut hex = String::new();
     for byte in Sha256::digest(data) {
         let _ = write!(hex, "{byte:02x}");
@@ -18,7 +18,7 @@ pub fn hex_digest(data: impl AsRef<[u8]>, digits: usize) -> String {
 }
 
 /// Truncates a name that is too long for a Kubernetes object, and appends a hash to keep it unique.
-pub fn fit_object_name(name: String) -> String {
+pub(crate) fn fit_object_name(name: String) -> String {
     if name.len() <= MAX_NAME_LEN {
         return name;
     }

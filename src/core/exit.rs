@@ -23,7 +23,7 @@ pub enum Exit {
 }
 
 impl Exit {
-    pub const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Done,
         Self::Unexpected,
         Self::Usage,
@@ -50,11 +50,11 @@ impl Exit {
     }
 
     /// The exit after SIGINT, or after any other termination signal.
-    pub const fn from_signal(signal: i32) -> Self {
+    pub(crate) const fn from_signal(signal: i32) -> Self {
         if signal == 2 { Self::Interrupted } else { Self::Terminated }
     }
 
-    pub const fn meaning(self) -> &'static str {
+    pub(crate) const fn meaning(self) -> &'static str {
         match self {
             Self::Done => "done, or nothing to do",
             Self::Unexpected => "unexpected error",
@@ -78,7 +78,7 @@ impl Exit {
     }
 
     /// The state of the cluster after this exit.
-    pub const fn cluster_state(self) -> &'static str {
+    pub(crate) const fn cluster_state(self) -> &'static str {
         match self {
             Self::Done => "the pods have the new values",
             Self::Unexpected => "see the error message",

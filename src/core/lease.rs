@@ -11,15 +11,15 @@ use jiff::Timestamp;
 use super::time::elapsed;
 
 /// How long a lease may go unrenewed before another process may acquire it.
-pub const LEASE_DURATION: Duration = Duration::from_mins(1);
+pub(crate) const LEASE_DURATION: Duration = Duration::from_mins(1);
 
 /// Cap on the duration that a lease may claim. kapr itself never writes more than a minute.
-pub const MAX_LEASE_DURATION: Duration = Duration::from_mins(5);
+pub(crate) const MAX_LEASE_DURATION: Duration = Duration::from_mins(5);
 
-pub const RENEW_INTERVAL: Duration = Duration::from_secs(15);
+pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A holder starts no new work after this long without a renewal: two thirds of the duration.
-pub const RENEW_DEADLINE: Duration = Duration::from_secs(40);
+pub(crate) const RENEW_DEADLINE: Duration = Duration::from_secs(40);
 
 /// A lease as it was last read.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,12 +43,12 @@ impl LeaseView {
 
     /// The time since the last renewal, if it exceeds the lease duration. It compares clocks, so it is for display
     /// only.
-    pub fn expired_age(&self, now: Timestamp) -> Option<Duration> {
+    pub(crate) fn expired_age(&self, now: Timestamp) -> Option<Duration> {
         self.renewed_at.map(|at| elapsed(at, now)).filter(|age| *age > self.duration)
     }
 
     /// `last seen 3h 5m ago`, for a holder that may have died.
-    pub fn last_seen(&self, now: Timestamp) -> Option<String> {
+    pub(crate) fn last_seen(&self, now: Timestamp) -> Option<String> {
         let round_up_to_minute = |age: Duration| Duration::from_secs(age.as_secs().next_multiple_of(60));
         self.expired_age(now)
             .map(|age| format!("last seen {} ago", humantime::format_duration(round_up_to_minute(age))))
@@ -57,7 +57,7 @@ impl LeaseView {
 
 /// The observed liveness of a lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum LeaseLiveness {
+pub(crate) enum LeaseLiveness {
     /// Not held: acquire it.
     Free,
     /// Held, with no renewal observed yet. It is stale after `left` without one.
@@ -70,14 +70,14 @@ pub enum LeaseLiveness {
 
 /// Determines liveness by comparing each read of a lease with the first one.
 #[derive(Clone, Debug, Default)]
-pub struct LeaseWatch {
+pub(crate) struct LeaseWatch {
     /// The resourceVersion and the time of the first read.
     first: Option<(String, Duration)>,
 }
 
 impl LeaseWatch {
     /// `at` is the time of the read on a local monotonic clock.
-    pub fn observe(&mut self, lease: Option<&LeaseView>, at: Duration) -> LeaseLiveness {
+    pub(crate) fn observe(&mut self, lease: Option<&LeaseView>, at: Duration) -> LeaseLiveness {
         let Some(lease) = lease.filter(|lease| lease.holder.is_some()) else { return LeaseLiveness::Free };
         let duration = lease.duration.min(MAX_LEASE_DURATION);
         match &self.first {
@@ -99,12 +99,12 @@ impl LeaseWatch {
 }
 
 /// Formats `user@host:pid:uuid` as `user@host (pid 4711)`.
-pub fn format_holder(holder: &str) -> String {
+pub(crate) fn format_holder(holder: &str) -> String {
     split_identity(holder).map_or_else(|| holder.to_owned(), |(operator, pid)| format!("{operator} (pid {pid})"))
 }
 
 /// The holder's `user@host`, which is the operator name in the record.
-pub fn operator_of(holder: &str) -> &str {
+pub(crate) fn operator_of(holder: &str) -> &str {
     split_identity(holder).map_or(holder, |(operator, _)| operator)
 }
 

@@ -14,26 +14,26 @@
 
 pub mod adopt;
 pub mod analysis;
-pub mod backoff;
+pub(crate) mod backoff;
 pub mod control;
-pub mod did_you_mean;
-pub mod digest;
+pub(crate) mod did_you_mean;
+pub(crate) mod digest;
 pub mod eviction;
 pub mod evidence;
 pub mod exit;
 pub mod fleet;
 pub mod journal;
-pub mod lease;
+pub(crate) mod lease;
 pub mod model;
 pub mod persist;
 pub mod preflight;
-pub mod recommend;
-pub mod report;
+pub(crate) mod recommend;
+pub(crate) mod report;
 pub mod respond;
 pub mod rollout;
 pub mod startup;
 pub mod status;
 #[cfg(test)]
-pub mod testing;
-pub mod time;
+pub(crate) mod testing;
+pub(crate) mod time;
 pub mod usage;

@@ -18,7 +18,7 @@ use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
 
 /// Parses `requests.cpu=250m,limits.memory=1Gi`.
-pub fn parse_resources(text: &str) -> Resources {
+pub(crate) fn parse_resources(text: &str) -> Resources {
     let mut out = Resources::default();
     for part in text.split(',').filter(|part| !part.is_empty()) {
         let (path, value) = part.split_once('=').unwrap();
@@ -31,12 +31,12 @@ pub fn parse_resources(text: &str) -> Resources {
 }
 
 /// Containers by name, each in the form of [`block`].
-pub fn containers(list: &[(&str, &str)]) -> ContainerResources {
+pub(crate) fn containers(list: &[(&str, &str)]) -> ContainerResources {
     list.iter().map(|(name, text)| ((*name).to_owned(), parse_resources(text))).collect()
 }
 
 /// Arbitrary small requests and limits, each of which may be absent.
-pub fn any_resources() -> impl Strategy<Value = Resources> {
+pub(crate) fn any_resources() -> impl Strategy<Value = Resources> {
     proptest::array::uniform4(proptest::option::of(0u64..4)).prop_map(|values| {
         let mut out = Resources::default();
         for (key, value) in ResourceKey::ALL.into_iter().zip(values) {
@@ -47,7 +47,7 @@ pub fn any_resources() -> impl Strategy<Value = Resources> {
 }
 
 /// A running, ready regular container with these values, never restarted.
-pub fn container(desired: Resources) -> ContainerView {
+pub(crate) fn container(desired: Resources) -> ContainerView {
     ContainerView {
         role: ContainerRole::Regular,
         position: 0,
@@ -64,7 +64,7 @@ pub fn container(desired: Resources) -> ContainerView {
 }
 
 /// The first run of a workload, with no values. Tests override what they need.
-pub fn run_started() -> RunStarted {
+pub(crate) fn run_started() -> RunStarted {
     RunStarted {
         run: 1,
         revision: Revision::try_from("a".repeat(64)).unwrap(),
@@ -83,7 +83,7 @@ pub fn run_started() -> RunStarted {
 }
 
 /// The Deployment `api` in the namespace `shop`, with a template whose container `app` has these values.
-pub fn workload(template: &str) -> WorkloadView {
+pub(crate) fn workload(template: &str) -> WorkloadView {
     WorkloadView {
         reference: WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "api".into() },
         uid: "w".into(),
@@ -105,7 +105,7 @@ pub fn workload(template: &str) -> WorkloadView {
 }
 
 /// A running, ready pod `web-0` with these containers and the resulting `QosClass`.
-pub fn pod(list: &[(&str, &str)]) -> PodView {
+pub(crate) fn pod(list: &[(&str, &str)]) -> PodView {
     let containers = list.iter().map(|(name, text)| ((*name).into(), container(parse_resources(text)))).collect();
     let mut pod = PodView {
         name: "web-0".into(),
@@ -134,7 +134,7 @@ pub fn pod(list: &[(&str, &str)]) -> PodView {
 }
 
 /// A recommendation with default settings. Names are not validated.
-pub fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> RunSpec {
+pub(crate) fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> RunSpec {
     let recommendation = serde_json::json!({"workload": workload, "containers": target});
     RunSpec {
         recommendation: serde_json::from_value(recommendation).unwrap(),
@@ -144,7 +144,7 @@ pub fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> RunSpec 
 }
 
 /// A preflight report with only the pod plan, on 1.37.
-pub fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &RunSpec) -> PreflightReport {
+pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &RunSpec) -> PreflightReport {
     PreflightReport {
         plan: plan(&workload, pods, spec.recommendation.containers(), &spec.policy, 37),
         workload,
@@ -169,7 +169,7 @@ pub fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &RunSpec
 }
 
 /// An HPA that targets 80% utilization of these requests.
-pub fn hpa_on(name: &str, keys: &[ResourceKey]) -> ConflictingController {
+pub(crate) fn hpa_on(name: &str, keys: &[ResourceKey]) -> ConflictingController {
     let target =
         |key: &ResourceKey| UtilizationTarget { key: *key, container: None, percent: 80, current_percent: None };
     ConflictingController::Hpa(Hpa {

@@ -6,12 +6,12 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 /// How long ago `since` was; zero when it lies in the future.
-pub fn elapsed(since: Timestamp, now: Timestamp) -> Duration {
+pub(crate) fn elapsed(since: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(since)).unwrap_or_default()
 }
 
 /// `at` plus a duration, saturating at the maximum timestamp.
-pub fn after(at: Timestamp, wait: Duration) -> Timestamp {
+pub(crate) fn after(at: Timestamp, wait: Duration) -> Timestamp {
     SignedDuration::try_from(wait).ok().and_then(|wait| at.checked_add(wait).ok()).unwrap_or(Timestamp::MAX)
 }
 
@@ -29,7 +29,7 @@ fn nanoseconds(duration: Duration) -> i64 {
 
 impl ConnectedInstant {
     /// The instant after this much connected time.
-    pub fn after_start(connected_time: Duration) -> Self {
+    pub(crate) fn after_start(connected_time: Duration) -> Self {
         Self(nanoseconds(connected_time))
     }
 
@@ -44,7 +44,7 @@ impl ConnectedInstant {
     }
 
     /// Converts to wall-clock time, given that `now` corresponds to `wall`.
-    pub fn to_wall_time(self, now: Self, wall: Timestamp) -> Timestamp {
+    pub(crate) fn to_wall_time(self, now: Self, wall: Timestamp) -> Timestamp {
         let remaining = SignedDuration::from_nanos(self.0.saturating_sub(now.0));
         wall.checked_add(remaining).unwrap_or(Timestamp::MAX)
     }
@@ -60,23 +60,23 @@ impl Add<Duration> for ConnectedInstant {
 
 /// Checks deadlines and remembers the earliest pending one, so that no separate timer list is needed.
 #[derive(Clone, Copy, Debug)]
-pub struct Deadlines {
+pub(crate) struct Deadlines {
     now: ConnectedInstant,
     next: Option<ConnectedInstant>,
 }
 
 impl Deadlines {
-    pub const fn at(now: ConnectedInstant) -> Self {
+    pub(crate) const fn at(now: ConnectedInstant) -> Self {
         Self { now, next: None }
     }
 
     /// Whether `timeout` has elapsed since `since`.
-    pub fn has_elapsed(&mut self, since: ConnectedInstant, timeout: Duration) -> bool {
+    pub(crate) fn has_elapsed(&mut self, since: ConnectedInstant, timeout: Duration) -> bool {
         self.reached(since + timeout)
     }
 
     /// Whether the deadline has been reached.
-    pub fn reached(&mut self, at: ConnectedInstant) -> bool {
+    pub(crate) fn reached(&mut self, at: ConnectedInstant) -> bool {
         let reached = at <= self.now;
         if !reached {
             self.next = Some(self.next.map_or(at, |next| next.min(at)));
@@ -85,7 +85,7 @@ impl Deadlines {
     }
 
     /// The earliest checked deadline that has not been reached.
-    pub const fn next(&self) -> Option<ConnectedInstant> {
+    pub(crate) const fn next(&self) -> Option<ConnectedInstant> {
         self.next
     }
 }

@@ -8,7 +8,7 @@ use crate::core::rollout::types::observation::{CompletedQuery, QueryFailure};
 use crate::metrics::Metrics;
 
 /// Runs the queries concurrently and returns the results in the same order.
-pub async fn measure(metrics: Option<&dyn Metrics>, query_sets: Vec<QuerySet>) -> Vec<CompletedQuery> {
+pub(crate) async fn measure(metrics: Option<&dyn Metrics>, query_sets: Vec<QuerySet>) -> Vec<CompletedQuery> {
     join_all(query_sets.into_iter().map(|query_set| run_query_set(metrics, query_set))).await
 }
 

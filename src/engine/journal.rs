@@ -41,7 +41,7 @@ impl Journal {
     }
 
     /// Uses an earlier read. If that is stale, the next write detects it.
-    pub fn from_stored(subject: RecordOwner, StoredRecord { record, version }: StoredRecord, by: &str) -> Self {
+    pub(crate) fn from_stored(subject: RecordOwner, StoredRecord { record, version }: StoredRecord, by: &str) -> Self {
         Self { subject, record, version, by: by.to_owned(), redaction_warning: None }
     }
 
@@ -116,7 +116,7 @@ impl Journal {
     }
 
     /// Takes the pending warning about removed secrets.
-    pub fn take_redaction_warning(&mut self) -> Option<String> {
+    pub(crate) fn take_redaction_warning(&mut self) -> Option<String> {
         self.redaction_warning.take()
     }
 
@@ -133,7 +133,7 @@ impl Journal {
     }
 
     /// Rewrites the record from memory after it was deleted while the workload and the lease still exist.
-    pub async fn recreate(
+    pub(crate) async fn recreate(
         &mut self,
         store: &impl Store,
         entries: Vec<Entry>,
@@ -165,7 +165,7 @@ impl Journal {
     }
 
     /// Merges a polled record. Changes that need no lease are accepted; any other change means a takeover.
-    pub fn merge_read(&mut self, stored: StoredRecord) -> AppendResult {
+    pub(crate) fn merge_read(&mut self, stored: StoredRecord) -> AppendResult {
         if stored.version == self.version {
             AppendResult::Done
         } else if self.was_deleted(&stored) {

@@ -30,7 +30,7 @@ impl ProcessIdentity {
 
 /// A lease held by this process. To renew it in the background, renew a clone and replace the original with it.
 #[derive(Clone, Debug)]
-pub struct HeldLease {
+pub(crate) struct HeldLease {
     subject: RecordOwner,
     identity: String,
     version: String,
@@ -56,7 +56,7 @@ const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(500);
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What acquisition is waiting for.
-pub enum AcquireWait<'a> {
+pub(crate) enum AcquireWait<'a> {
     /// The current lease, and the time until it is stale.
     Holder(&'a LeaseView, Duration),
     /// The API server is unreachable.
@@ -65,7 +65,7 @@ pub enum AcquireWait<'a> {
 
 /// Acquires the lease. Waits for a held lease to go stale, and fails as soon as its holder renews it. `on_wait` reports
 /// progress. `expected_claim` is the lease's likely state, which saves the first read.
-pub async fn acquire(
+pub(crate) async fn acquire(
     store: &impl Store,
     subject: &RecordOwner,
     holder: &ProcessIdentity,
@@ -120,7 +120,7 @@ pub async fn acquire(
 
 /// The result of a renewal.
 #[derive(Debug, PartialEq, Eq)]
-pub enum RenewResult {
+pub(crate) enum RenewResult {
     Renewed,
     /// Another process holds the lease.
     Lost(String),
@@ -144,13 +144,13 @@ impl RenewResult {
 
 impl HeldLease {
     /// Whether new work may start: the last renewal is recent enough to rule out a takeover.
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.renewed.elapsed() < RENEW_DEADLINE
     }
 
     /// Runs `work` for as long as the lease is valid, so that a process that wakes from a suspension sends no further
     /// request. Returns `None` if the lease may have expired.
-    pub async fn while_valid<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn while_valid<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = std::pin::pin!(work);
         std::future::poll_fn(|context| {
             if self.is_valid() { work.as_mut().poll(context).map(Some) } else { std::task::Poll::Ready(None) }
@@ -158,12 +158,12 @@ impl HeldLease {
         .await
     }
 
-    pub fn next_renewal(&self) -> Instant {
+    pub(crate) fn next_renewal(&self) -> Instant {
         self.renewed.instant + crate::core::lease::RENEW_INTERVAL
     }
 
     /// Renews the lease. Validity counts from before the request, so a slow response does not extend it.
-    pub async fn renew(&mut self, store: &impl Store) -> RenewResult {
+    pub(crate) async fn renew(&mut self, store: &impl Store) -> RenewResult {
         let sent_at = DualInstant::now();
         let version = match store.acquire_lease(&self.subject, LeaseClaim::Renew(&self.version), &self.identity).await {
             Err(StoreError::Conflict { .. }) => self.resolve_conflict(store).await,
@@ -195,7 +195,7 @@ impl HeldLease {
     }
 
     /// Releases the lease, best effort. Otherwise it expires.
-    pub async fn release(self, store: &impl Store) {
+    pub(crate) async fn release(self, store: &impl Store) {
         let _ = tokio::time::timeout(LEASE_DURATION / 10, self.release_with_retry(store)).await;
     }
 

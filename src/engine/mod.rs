@@ -1,7 +1,7 @@
 //! The engine connects the core to the cluster, the store and Prometheus: it observes, reconciles, records and performs
 //! effects.
 
-pub mod adopt;
+pub(crate) mod adopt;
 mod analysis;
 pub mod eviction;
 mod journal;
@@ -11,20 +11,20 @@ mod pod_cache;
 pub mod preflight;
 mod recommend;
 pub mod respond;
-pub mod rollout;
+pub(crate) mod rollout;
 mod status;
 mod usage;
 
-pub use self::adopt::preflight::Adoptable;
-pub use self::lease::{AcquireWait, HeldLease, LeaseError, ProcessIdentity, acquire};
-pub use self::persist::{install_policies, pending_revision, remove_pending_policy, remove_policies};
+pub(crate) use self::adopt::preflight::Adoptable;
+pub use self::lease::{LeaseError, ProcessIdentity};
+pub(crate) use self::persist::{pending_revision, remove_policies};
 pub use self::rollout::in_flight::InFlightByNode;
-pub use self::rollout::reconcile::PodEvictor;
 pub use self::rollout::runner::{FirstEntriesFn, RunError, RunRequest, Runner};
-pub use self::status::{StatusCallback, StatusReader, lease_holder};
+pub use self::status::StatusReader;
+pub(crate) use self::status::lease_holder;
 pub use self::usage::read_usage;
 pub use adopt::DeployGate;
-pub use journal::{AppendResult, Journal};
+pub(crate) use journal::{AppendResult, Journal};
 
 use jiff::Timestamp;
 use tokio::time::Instant;

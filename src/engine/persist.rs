@@ -27,7 +27,7 @@ const REQUIRED_MATCHES: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Installs the policies for a persistence request.
-pub async fn install_policies(policies: &dyn PolicyClient, request: &PersistRequest) -> PersistOutcome {
+pub(crate) async fn install_policies(policies: &dyn PolicyClient, request: &PersistRequest) -> PersistOutcome {
     let until = Instant::now() + ACTIVATION_TIMEOUT;
     loop {
         match try_install(policies, request).await {
@@ -141,7 +141,7 @@ async fn probe_until<'a>(
 }
 
 /// A workload's policies. Without read permission, assumes there are none unless a dry run shows one.
-pub async fn read_policies(
+pub(crate) async fn read_policies(
     policies: &dyn PolicyClient,
     workload: &WorkloadRef,
     recorded: Option<&str>,
@@ -156,7 +156,7 @@ pub async fn read_policies(
 
 /// Removes the policy of a pending revision and returns that revision. Values that are already in the template stay
 /// enforced. `recorded` is the pending revision according to the record.
-pub async fn remove_pending_policy(
+pub(crate) async fn remove_pending_policy(
     policies: &dyn PolicyClient,
     workload: &WorkloadRef,
     recorded: Option<&str>,
@@ -225,7 +225,7 @@ async fn ensure_none_pending(
 
 /// The revision that a template update would write now, according to a dry run. `None` if there is none or the dry run
 /// failed.
-pub async fn pending_revision(
+pub(crate) async fn pending_revision(
     policies: &dyn PolicyClient,
     workload: &WorkloadRef,
     template: &TemplateResources,
@@ -235,7 +235,7 @@ pub async fn pending_revision(
 }
 
 /// Removes all of a workload's policies, verifies with a dry run that none is active, and returns them.
-pub async fn remove_policies(
+pub(crate) async fn remove_policies(
     policies: &dyn PolicyClient,
     workload: &WorkloadRef,
 ) -> Result<Vec<InstalledPolicy>, ClusterError> {

@@ -49,7 +49,8 @@ struct RecordAndLease {
 }
 
 /// The watch callback: the snapshot, its time, and the workload if it still exists.
-pub type StatusCallback<'a> = &'a mut (dyn FnMut(&Status, Timestamp, Option<&WorkloadView>) -> ControlFlow<()> + Send);
+pub(crate) type StatusCallback<'a> =
+    &'a mut (dyn FnMut(&Status, Timestamp, Option<&WorkloadView>) -> ControlFlow<()> + Send);
 
 impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
     /// The status of an existing workload.
@@ -70,7 +71,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
     }
 
     /// The status of a deleted workload whose record has not been garbage-collected yet.
-    pub async fn get_deleted(&self, reference: &WorkloadRef) -> Result<Option<Status>, EngineError> {
+    pub(crate) async fn get_deleted(&self, reference: &WorkloadRef) -> Result<Option<Status>, EngineError> {
         let records = self.store.list(Some(&reference.namespace)).await?;
         let Some((_, stored)) = records.into_iter().find(|(subject, _)| subject.workload == *reference) else {
             return Ok(None);
@@ -175,6 +176,6 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
 }
 
 /// The lease holder. A reader may lack permission to read leases, which does not fail the status.
-pub fn lease_holder(lease: Result<Option<LeaseView>, StoreError>, now: Timestamp) -> LeaseHolder {
+pub(crate) fn lease_holder(lease: Result<Option<LeaseView>, StoreError>, now: Timestamp) -> LeaseHolder {
     lease.map_or_else(|error| LeaseHolder::Unknown(error.to_string()), |lease| LeaseHolder::of(lease, now))
 }

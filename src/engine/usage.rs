@@ -23,11 +23,11 @@ const CONCURRENCY: usize = 4;
 static QUERY_PERMITS: Semaphore = Semaphore::const_new(CONCURRENCY);
 
 /// Receives the number of finished queries and the current total.
-pub type QueryProgress<'a> = &'a (dyn Fn(usize, usize) + Sync);
+pub(crate) type QueryProgress<'a> = &'a (dyn Fn(usize, usize) + Sync);
 
 impl PreflightRunner<'_> {
     /// The usage history of each spec's containers. All specs must have the same Prometheus settings.
-    pub async fn usage_histories(
+    pub(crate) async fn usage_histories(
         &self,
         specs: &[&RunSpec],
         span: Duration,

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::command::Command;
-pub use self::http::{Endpoint, EndpointError};
+pub use self::http::Endpoint;
 use crate::core::eviction::objects::{EvictionView, TargetPod};
 use crate::core::respond::task::HookOutcome;
 

@@ -27,12 +27,12 @@ fn block_ranges(text: &str) -> Vec<Range<usize>> {
 }
 
 /// Each block as a map with the key `resources`, indexed like [`Segment::Document`].
-pub fn blocks(text: &str) -> Vec<Value> {
+pub(crate) fn blocks(text: &str) -> Vec<Value> {
     block_ranges(text).into_iter().map(|range| json_documents(&text[range]).pop().unwrap_or_default()).collect()
 }
 
 /// Like [`path::set`], for a path that starts with the index of a block.
-pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
+pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
     let missing = || InputError { place: None, text: format!("{} does not exist", dotted(path)) };
     let [Segment::Document(index), rest @ ..] = path else { return Err(missing()) };
     let range = block_ranges(text).into_iter().nth(*index).ok_or_else(missing)?;

@@ -11,7 +11,7 @@ use crate::source::diagnostic::InputError;
 
 /// A byte range and its replacement.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Edit {
+pub(crate) struct Edit {
     pub bytes: Range<usize>,
     pub text: String,
 }
@@ -26,12 +26,12 @@ const SECTIONS: [(&str, [ResourceKey; 2]); 2] = [
 const INDENT: usize = 2;
 
 /// The container's resources. An invalid quantity counts as absent and is replaced.
-pub fn read(container: &Node) -> Result<Resources, InputError> {
+pub(crate) fn read(container: &Node) -> Result<Resources, InputError> {
     field(container, "resources")?.map_or(Ok(Resources::default()), read_block)
 }
 
 /// Reads a map of `requests` and `limits`.
-pub fn read_block(block: &Node) -> Result<Resources, InputError> {
+pub(crate) fn read_block(block: &Node) -> Result<Resources, InputError> {
     let mut current = Resources::default();
     for (section, keys) in SECTIONS {
         let Some(amounts) = field(block, section)? else { continue };
@@ -56,14 +56,14 @@ const fn resource_name(key: ResourceKey) -> &'static str {
 }
 
 /// Builds edits for one document.
-pub struct Writer<'a> {
+pub(crate) struct Writer<'a> {
     pub text: &'a str,
     pub document: &'a Document,
 }
 
 impl Writer<'_> {
     /// The edits that set `changes` on a container. Edits at the same offset apply in the order returned.
-    pub fn edits(&self, container: &Node, changes: &Resources) -> Result<Vec<Edit>, InputError> {
+    pub(crate) fn edits(&self, container: &Node, changes: &Resources) -> Result<Vec<Edit>, InputError> {
         self.reject_if_aliased(container)?;
         match container.entry("resources") {
             None => Ok(vec![self.insert_resources(container, changes)?]),
@@ -72,7 +72,7 @@ impl Writer<'_> {
     }
 
     /// Like `edits`, for the block at `path` below a map. Missing keys are created.
-    pub fn edits_below(&self, map: &Node, path: &[&str], changes: &Resources) -> Result<Vec<Edit>, InputError> {
+    pub(crate) fn edits_below(&self, map: &Node, path: &[&str], changes: &Resources) -> Result<Vec<Edit>, InputError> {
         self.reject_if_aliased(map)?;
         let Some((first, rest)) = path.split_first() else { return Ok(Vec::new()) };
         let json = uses_json_style(map);
@@ -236,11 +236,11 @@ impl Writer<'_> {
 }
 
 /// The line ending that a text uses.
-pub fn newline(text: &str) -> &'static str {
+pub(crate) fn newline(text: &str) -> &'static str {
     if text.find('\n').is_some_and(|at| text[..at].ends_with('\r')) { "\r\n" } else { "\n" }
 }
 
-pub fn uses_json_style(map: &Node) -> bool {
+pub(crate) fn uses_json_style(map: &Node) -> bool {
     map.entries().first().is_some_and(|entry| is_json(map, entry))
 }
 
@@ -256,7 +256,7 @@ pub(super) fn column(map: &Node) -> usize {
     map.entries().iter().map(|entry| entry.key.place.column - 1).min().unwrap_or(0)
 }
 
-pub fn quote_if_json(text: &str, json: bool) -> String {
+pub(crate) fn quote_if_json(text: &str, json: bool) -> String {
     if json { format!("\"{text}\"") } else { text.to_owned() }
 }
 
@@ -277,7 +277,7 @@ fn flow_amounts(values: &[(ResourceKey, u64)], json: bool) -> String {
 }
 
 /// A resources block nested under `path`, at `indent`. The caller indents the first line.
-pub fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &str) -> String {
+pub(crate) fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &str) -> String {
     let mut text = String::new();
     for (depth, key) in path.iter().enumerate() {
         let gap = if depth == 0 { String::new() } else { format!("{newline}{}", " ".repeat(indent + depth * INDENT)) };

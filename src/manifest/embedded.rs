@@ -4,7 +4,7 @@ use super::edit::Edit;
 use super::tree::{Node, Quotes, Value};
 
 /// The lines of a block scalar without their indentation.
-pub struct EmbeddedYaml {
+pub(crate) struct EmbeddedYaml {
     pub text: String,
     /// The start offset of each line, in the inner and the outer text.
     lines: Vec<(usize, usize)>,
@@ -13,7 +13,7 @@ pub struct EmbeddedYaml {
 
 impl EmbeddedYaml {
     /// `None` unless the node is a block scalar.
-    pub fn of(text: &str, node: &Node) -> Option<Self> {
+    pub(crate) fn of(text: &str, node: &Node) -> Option<Self> {
         let Value::Scalar { style: Quotes::Block, .. } = node.value else { return None };
         let indent = node.place.column - 1;
         let (mut inner, mut lines, mut at) = (String::new(), Vec::new(), node.bytes.start);
@@ -29,7 +29,7 @@ impl EmbeddedYaml {
     }
 
     /// Maps an edit of the inner text to the outer text.
-    pub fn to_outer(&self, edit: &Edit) -> Edit {
+    pub(crate) fn to_outer(&self, edit: &Edit) -> Edit {
         let outer_offset = |byte: usize| {
             let line = self.lines.partition_point(|(inner_start, _)| *inner_start <= byte).saturating_sub(1);
             self.lines.get(line).map_or(byte, |(inner_start, outer_start)| outer_start + byte - inner_start)

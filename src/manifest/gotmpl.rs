@@ -9,7 +9,7 @@ use crate::core::model::resources::Resources;
 use crate::source::diagnostic::InputError;
 
 /// The start of the text that replaces an inline action.
-pub const PLACEHOLDER: &str = "zzzz";
+pub(crate) const PLACEHOLDER: &str = "zzzz";
 
 /// The text without its template actions, and the byte ranges that depend on them.
 fn mask(text: &str) -> (String, Vec<Range<usize>>) {
@@ -31,12 +31,12 @@ fn mask(text: &str) -> (String, Vec<Range<usize>>) {
     (masked, templated)
 }
 
-pub fn masked(text: &str) -> String {
+pub(crate) fn masked(text: &str) -> String {
     mask(text).0
 }
 
 /// Like [`path::set`], but fails if the edit touches an action or lies in a conditional or a loop.
-pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
+pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
     let (masked, templated) = mask(text);
     let edits = path::edits(&masked, path, shape, values)?;
     let overlaps =

@@ -13,7 +13,7 @@ use crate::source::diagnostic::{InputError, quote};
 
 /// A recommendation to inject.
 #[derive(Clone, Copy, Debug)]
-pub struct Injection<'a> {
+pub(crate) struct Injection<'a> {
     pub recommendation: &'a Recommendation,
     /// No namespace was specified, so workloads match by name.
     pub any_namespace: bool,
@@ -23,7 +23,7 @@ pub struct Injection<'a> {
 
 /// The result of an injection.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Injected {
+pub(crate) struct Injected {
     pub text: String,
     pub changes: Vec<InjectedChange>,
     /// For each recommendation, whether its workload was found.
@@ -35,7 +35,7 @@ pub struct Injected {
 
 /// A skipped container. The others are still updated.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SkippedContainer {
+pub(crate) struct SkippedContainer {
     pub workload: String,
     pub container: String,
     pub reason: InputError,
@@ -64,7 +64,7 @@ impl InjectedChange {
 }
 
 /// The workloads in a text. `namespace` applies to those without one.
-pub fn workload_refs(text: &str, namespace: &str) -> Result<Vec<WorkloadRef>, InputError> {
+pub(crate) fn workload_refs(text: &str, namespace: &str) -> Result<Vec<WorkloadRef>, InputError> {
     let reference = |workload: WorkloadNode<'_>| WorkloadRef {
         kind: workload.kind,
         namespace: workload.namespace.unwrap_or(namespace).to_owned(),
@@ -74,12 +74,12 @@ pub fn workload_refs(text: &str, namespace: &str) -> Result<Vec<WorkloadRef>, In
 }
 
 /// Whether the text is the input of a KRM function.
-pub fn is_function_input(text: &str) -> bool {
+pub(crate) fn is_function_input(text: &str) -> bool {
     parse(text).is_ok_and(|documents| documents.first().is_some_and(|document| is_resource_list(&document.root)))
 }
 
 /// Writes each recommendation into the manifests of its workload.
-pub fn inject(text: &str, injections: &[Injection<'_>]) -> Result<Injected, InputError> {
+pub(crate) fn inject(text: &str, injections: &[Injection<'_>]) -> Result<Injected, InputError> {
     let documents = parse(text)?;
     let mut matched = vec![false; injections.len()];
     let mut state = InjectionState::default();
@@ -186,7 +186,7 @@ fn applicable_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -
 }
 
 /// A recommender's output restricted to what applies to the manifest; `None` if the workload is not in the text.
-pub fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<Option<Recommendation>, InputError> {
+pub(crate) fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<Option<Recommendation>, InputError> {
     let workload = &injection.recommendation.workload;
     for document in parse(text)? {
         let mut candidates = workloads(&document).into_iter();
@@ -208,7 +208,7 @@ pub(super) fn checked_resources(container: &ContainerNode<'_>, values: &Resource
 }
 
 /// The error message if applying `values` would put a request above its limit.
-pub fn above_limit(container: &str, before: &Resources, values: &Resources) -> Option<String> {
+pub(crate) fn above_limit(container: &str, before: &Resources, values: &Resources) -> Option<String> {
     let after = before.overlaid(values);
     let (request, limit) = after.request_above_limit()?;
     let show = |key: ResourceKey| after.get(key).map(|value| key.exact(value)).unwrap_or_default();

@@ -6,7 +6,7 @@ use super::export::yaml;
 use crate::core::exit::Exit;
 
 #[derive(Clone, Debug)]
-pub struct FleetJob<'a> {
+pub(crate) struct FleetJob<'a> {
     pub name: &'a str,
     pub namespace: &'a str,
     pub image: &'a str,
@@ -37,7 +37,7 @@ const NON_RETRYABLE_EXITS: [Exit; 7] = [
 
 impl FleetJob<'_> {
     /// The objects, without the RBAC rules of their `ServiceAccount`.
-    pub fn yaml(&self) -> String {
+    pub(crate) fn yaml(&self) -> String {
         let maps = self.config_maps();
         let names = maps.iter().map(|map| map["metadata"]["name"].clone()).collect::<Vec<_>>();
         let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": self.metadata(self.name)});

@@ -8,10 +8,10 @@ use super::tree::{Entry, Node, Value, parse};
 use crate::source::diagnostic::InputError;
 
 /// The file names that kustomize looks for in a directory.
-pub const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
+pub(crate) const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Kustomization {
+pub(crate) struct Kustomization {
     /// Files, directories and URLs, as written.
     pub resources: Vec<String>,
     pub components: Vec<String>,
@@ -25,20 +25,20 @@ pub struct Kustomization {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PatchEntry {
+pub(crate) struct PatchEntry {
     pub target: Option<PatchTarget>,
     pub source: PatchSource,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum PatchSource {
+pub(crate) enum PatchSource {
     File(String),
     Inline(String),
 }
 
 /// The `target` of a patch. The fields are regular expressions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct PatchTarget {
+pub(crate) struct PatchTarget {
     pub kind: Option<String>,
     pub name: Option<String>,
     pub namespace: Option<String>,
@@ -49,7 +49,7 @@ pub struct PatchTarget {
 /// The fields that hold patches, in the order in which kustomize applies them.
 const PATCH_FIELDS: [&str; 3] = ["patchesStrategicMerge", "patches", "patchesJson6902"];
 
-pub fn read(text: &str) -> Result<Kustomization, InputError> {
+pub(crate) fn read(text: &str) -> Result<Kustomization, InputError> {
     let documents = parse(text)?;
     let Some(root) = documents.first().map(|document| &document.root) else { return Ok(Kustomization::default()) };
     let field = |name| root.get(name).and_then(Node::text).map(str::to_owned);
@@ -98,7 +98,7 @@ fn patch(node: &Node) -> Option<PatchEntry> {
 }
 
 /// Appends a file to `patches`.
-pub fn with_patch(text: &str, file: &str) -> Result<String, InputError> {
+pub(crate) fn with_patch(text: &str, file: &str) -> Result<String, InputError> {
     let documents = parse(text)?;
     let Some(document) = documents.first() else { return Ok(format!("{text}patches:\n- path: {file}\n")) };
     let (writer, root, line) = (Writer { text, document }, &document.root, format!("- path: {file}"));

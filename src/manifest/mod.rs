@@ -2,14 +2,14 @@
 //!
 //! Pure: text in, text out, with no cluster access. Unchanged text is preserved byte for byte.
 
-pub mod chart_template;
+pub(crate) mod chart_template;
 mod edit;
 mod embedded;
 pub mod export;
-pub mod gotmpl;
-pub mod inject;
-pub mod job;
-pub mod kustomization;
-pub mod path;
+pub(crate) mod gotmpl;
+pub(crate) mod inject;
+pub(crate) mod job;
+pub(crate) mod kustomization;
+pub(crate) mod path;
 mod tree;
 mod workloads;

@@ -15,7 +15,7 @@ use crate::source::diagnostic::{InputError, quote};
 use crate::source::text::documents;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Segment {
+pub(crate) enum Segment {
     /// A document of the file or, after the first segment, of a block scalar.
     Document(usize),
     Key(String),
@@ -24,7 +24,7 @@ pub enum Segment {
 
 /// The kind of node at the end of a path.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Shape {
+pub(crate) enum Shape {
     /// A container, which has or gets a `resources` field.
     Container,
     /// A map of `requests` and `limits`.
@@ -34,7 +34,7 @@ pub enum Shape {
 }
 
 /// Parses `web.resources` or `services[1].resources`.
-pub fn segments(path: &str) -> Vec<Segment> {
+pub(crate) fn segments(path: &str) -> Vec<Segment> {
     let segment = |part: &str| match part.strip_suffix(']').and_then(|index| index.parse().ok()) {
         Some(index) => Segment::Index(index),
         None => Segment::Key(part.to_owned()),
@@ -43,7 +43,7 @@ pub fn segments(path: &str) -> Vec<Segment> {
 }
 
 /// The inverse of [`segments`]. Documents are omitted.
-pub fn dotted(path: &[Segment]) -> String {
+pub(crate) fn dotted(path: &[Segment]) -> String {
     path.iter().fold(String::new(), |mut text, segment| {
         let _ = match segment {
             Segment::Document(_) => Ok(()),
@@ -55,7 +55,7 @@ pub fn dotted(path: &[Segment]) -> String {
 }
 
 /// Each document as JSON, indexed like [`Segment::Document`], with aliases resolved. An invalid document is `null`.
-pub fn json_documents(text: &str) -> Vec<Json> {
+pub(crate) fn json_documents(text: &str) -> Vec<Json> {
     let read = |text| {
         let max = usize::MAX;
         let budget = serde_saphyr::budget! {
@@ -107,7 +107,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
 }
 
 /// The text with `values` written at `path`.
-pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
+pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
     Ok(apply(text, edits(text, path, shape, values)?))
 }
 

@@ -16,13 +16,13 @@ const MAX_DEPTH: usize = 200;
 
 /// A document and the anchors that its aliases refer to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Document {
+pub(crate) struct Document {
     pub root: Node,
     pub aliased_anchors: BTreeSet<usize>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Node {
+pub(crate) struct Node {
     pub place: SourceSpan,
     /// Exact for scalars and flow collections. For a block collection, only the start is exact.
     pub bytes: Range<usize>,
@@ -32,7 +32,7 @@ pub struct Node {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Value {
+pub(crate) enum Value {
     Null,
     Scalar { text: String, style: Quotes },
     List { items: Vec<Node>, flow: bool },
@@ -42,7 +42,7 @@ pub enum Value {
 
 /// The style of a scalar.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Quotes {
+pub(crate) enum Quotes {
     None,
     Single,
     Double,
@@ -51,20 +51,20 @@ pub enum Quotes {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// A scalar in every map that kapr reads.
     pub key: Node,
     pub value: Node,
 }
 
 impl Entry {
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.key.text().unwrap_or_default()
     }
 }
 
 impl Node {
-    pub fn text(&self) -> Option<&str> {
+    pub(crate) fn text(&self) -> Option<&str> {
         match &self.value {
             Value::Scalar { text, .. } => Some(text),
             Value::Null | Value::List { .. } | Value::Map { .. } | Value::Alias => None,
@@ -72,34 +72,34 @@ impl Node {
     }
 
     /// The value of a field; `None` if it is missing or the node is not a map.
-    pub fn get(&self, name: &str) -> Option<&Self> {
+    pub(crate) fn get(&self, name: &str) -> Option<&Self> {
         self.entry(name).map(|entry| &entry.value)
     }
 
-    pub fn entry(&self, name: &str) -> Option<&Entry> {
+    pub(crate) fn entry(&self, name: &str) -> Option<&Entry> {
         self.entries().iter().find(|entry| entry.name() == name)
     }
 
-    pub fn entries(&self) -> &[Entry] {
+    pub(crate) fn entries(&self) -> &[Entry] {
         match &self.value {
             Value::Map { entries, .. } => entries,
             Value::Null | Value::Scalar { .. } | Value::List { .. } | Value::Alias => &[],
         }
     }
 
-    pub fn items(&self) -> &[Self] {
+    pub(crate) fn items(&self) -> &[Self] {
         match &self.value {
             Value::List { items, .. } => items,
             Value::Null | Value::Scalar { .. } | Value::Map { .. } | Value::Alias => &[],
         }
     }
 
-    pub fn is_empty_map(&self) -> bool {
+    pub(crate) fn is_empty_map(&self) -> bool {
         matches!(&self.value, Value::Map { entries, .. } if entries.is_empty())
     }
 
     /// The offset after the node's last character; `None` for an empty value, as in `key:`.
-    pub fn end(&self) -> Option<usize> {
+    pub(crate) fn end(&self) -> Option<usize> {
         match &self.value {
             Value::Null if self.bytes.is_empty() => None,
             Value::Map { entries, flow: false } => {
@@ -114,7 +114,7 @@ impl Node {
 }
 
 /// The non-empty documents of a text.
-pub fn parse(text: &str) -> Result<Vec<Document>, InputError> {
+pub(crate) fn parse(text: &str) -> Result<Vec<Document>, InputError> {
     let mut all = Vec::new();
     for document in documents(text) {
         let mut builder = Builder { start: document.start, ..Builder::default() };

@@ -7,7 +7,7 @@ use crate::source::diagnostic::{InputError, quote};
 
 /// A workload in a document.
 #[derive(Clone, Copy, Debug)]
-pub struct WorkloadNode<'a> {
+pub(crate) struct WorkloadNode<'a> {
     pub kind: WorkloadKind,
     pub name: &'a str,
     /// Often omitted and set at apply time.
@@ -17,7 +17,7 @@ pub struct WorkloadNode<'a> {
 
 /// A resizable container of a pod template.
 #[derive(Clone, Copy, Debug)]
-pub struct ContainerNode<'a> {
+pub(crate) struct ContainerNode<'a> {
     pub name: &'a str,
     /// `containers`, or `initContainers` for a sidecar.
     pub list: &'static str,
@@ -28,7 +28,7 @@ pub struct ContainerNode<'a> {
 
 impl WorkloadNode<'_> {
     /// Whether this is the manifest of `workload`. A manifest without a namespace matches any namespace.
-    pub fn is(&self, workload: &WorkloadRef, any_namespace: bool) -> bool {
+    pub(crate) fn is(&self, workload: &WorkloadRef, any_namespace: bool) -> bool {
         self.kind == workload.kind
             && self.name == workload.name
             && (any_namespace || self.namespace.is_none_or(|namespace| namespace == workload.namespace))
@@ -36,7 +36,7 @@ impl WorkloadNode<'_> {
 }
 
 /// The workloads of a document, in text order.
-pub fn workloads(document: &Document) -> Vec<WorkloadNode<'_>> {
+pub(crate) fn workloads(document: &Document) -> Vec<WorkloadNode<'_>> {
     let mut workloads = Vec::new();
     collect(&document.root, &mut workloads);
     workloads
@@ -60,13 +60,13 @@ fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {
 }
 
 /// Whether the node is the input of a KRM function.
-pub fn is_resource_list(node: &Node) -> bool {
+pub(crate) fn is_resource_list(node: &Node) -> bool {
     let field = |name| node.get(name).and_then(Node::text).unwrap_or_default();
     field("kind") == "ResourceList" && field("apiVersion").starts_with("config.kubernetes.io/")
 }
 
 /// The containers and sidecars of a workload's template.
-pub fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
+pub(crate) fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
     let mut all = all_containers(workload)?;
     let is_sidecar = |node: &Node| node.get("restartPolicy").and_then(Node::text) == Some("Always");
     all.retain(|container| container.list == "containers" || is_sidecar(container.node));
@@ -92,7 +92,7 @@ fn all_containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'
 }
 
 /// The container with that name, or an error that lists the others.
-pub fn container_named<'a, 'b>(
+pub(crate) fn container_named<'a, 'b>(
     workload: &WorkloadNode<'_>,
     present: &'b [ContainerNode<'a>],
     name: &str,
@@ -109,7 +109,7 @@ pub fn container_named<'a, 'b>(
 }
 
 /// Strict field lookup: fails on merge keys, duplicate keys and aliases.
-pub fn field<'a>(node: &'a Node, name: &str) -> Result<Option<&'a Node>, InputError> {
+pub(crate) fn field<'a>(node: &'a Node, name: &str) -> Result<Option<&'a Node>, InputError> {
     if let Some(merge) = node.entries().iter().find(|entry| entry.name() == "<<") {
         return Err(InputError::at(
             merge.key.place,

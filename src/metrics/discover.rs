@@ -86,7 +86,7 @@ struct PrometheusCandidate {
 
 /// Why discovery chose no server.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DiscoveryFailure {
+pub(crate) struct DiscoveryFailure {
     pub reason: String,
     /// The flags that name each candidate, with the result of its probe.
     pub candidates: Vec<String>,
@@ -143,7 +143,7 @@ fn candidates(services: &[ServiceInfo]) -> Vec<PrometheusCandidate> {
 }
 
 /// The settings of the only server that has series for the selector's pods.
-pub async fn discover(
+pub(crate) async fn discover(
     connection: &Connection,
     services: &[ServiceInfo],
     selector: &SeriesSelector<'_>,

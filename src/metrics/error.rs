@@ -92,7 +92,7 @@ impl MetricsError {
     }
 
     /// Whether a smaller query may succeed: this one hit a sample limit, a size limit or a timeout.
-    pub fn is_too_expensive(&self) -> bool {
+    pub(crate) fn is_too_expensive(&self) -> bool {
         const KEYWORDS: [&str; 5] = ["too many", "exceed", "limit", "timed out", "timeout"];
         match &self.kind {
             MetricsErrorKind::Timeout(_)

@@ -6,7 +6,7 @@ mod http;
 mod parse;
 mod prometheus;
 mod proxy;
-pub mod trust;
+pub(crate) mod trust;
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use jiff::Timestamp;
 
-pub use self::discover::{DiscoveryFailure, discover};
+pub(crate) use self::discover::{DiscoveryFailure, discover};
 pub use self::error::{MetricsError, MetricsErrorKind};
 pub use self::http::HttpTransport;
 pub use self::prometheus::{Method, Prometheus, QueryRequest, QueryResponse, Transport};

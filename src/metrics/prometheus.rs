@@ -98,7 +98,7 @@ impl Prometheus {
 
     /// Returns every point of a range result, for queries that the server has already reduced.
     #[must_use]
-    pub const fn keeping_points(mut self) -> Self {
+    pub(crate) const fn keeping_points(mut self) -> Self {
         self.parse_options.keeps_points = true;
         self
     }

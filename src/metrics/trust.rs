@@ -16,7 +16,7 @@ use crate::core::digest::hex_digest;
 
 /// A local file or secret, and the server that it would be sent to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CredentialUse {
+pub(crate) struct CredentialUse {
     /// The absolute path of the file, or a description of the secret.
     pub credential: String,
     pub destination: String,
@@ -25,7 +25,7 @@ pub struct CredentialUse {
 
 /// The uses of local credentials that `source` implies. `cluster` is the API server, which Service names are relative
 /// to. `inline` has the secrets that this user passed inline; any other inline secrets did not come from this machine.
-pub fn credential_uses(
+pub(crate) fn credential_uses(
     source: &PrometheusSource,
     inline: Option<&PrometheusSource>,
     cluster: &str,
@@ -76,7 +76,7 @@ fn files(source: &PrometheusSource) -> impl Iterator<Item = (String, &String)> {
 }
 
 /// The flags that name the same server and files, without secrets.
-pub fn flags(source: &PrometheusSource) -> Vec<String> {
+pub(crate) fn flags(source: &PrometheusSource) -> Vec<String> {
     let url = source.url.as_deref().and_then(|url| Url::parse(url).ok()).map(|mut url| {
         // Otherwise redaction takes the real host for a user name.
         url.set_path(&url.path().replace('@', "%40"));
@@ -107,13 +107,13 @@ pub fn flags(source: &PrometheusSource) -> Vec<String> {
 }
 
 /// The approved uses, on disk and for the life of this process.
-pub struct TrustStore {
+pub(crate) struct TrustStore {
     directory: Option<PathBuf>,
     in_memory: Mutex<BTreeSet<String>>,
 }
 
 impl TrustStore {
-    pub fn new(home: Option<PathBuf>) -> Self {
+    pub(crate) fn new(home: Option<PathBuf>) -> Self {
         Self { directory: home.map(|home| home.join(".kube/kapr/trusted")), in_memory: Mutex::default() }
     }
 
@@ -121,13 +121,13 @@ impl TrustStore {
         self.in_memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn contains(&self, credential_use: &CredentialUse) -> bool {
+    pub(crate) fn contains(&self, credential_use: &CredentialUse) -> bool {
         self.in_memory().contains(&credential_use.digest)
             || self.directory.as_ref().is_some_and(|directory| directory.join(&credential_use.digest).exists())
     }
 
     /// After an error, the use is still approved for this process.
-    pub fn insert(&self, credential_use: &CredentialUse) -> io::Result<()> {
+    pub(crate) fn insert(&self, credential_use: &CredentialUse) -> io::Result<()> {
         if self.contains(credential_use) {
             return Ok(());
         }

@@ -14,7 +14,7 @@ use crate::core::rollout::types::wait_reason::WaitReason;
 use crate::core::status::command;
 
 /// The reporter of one workload. Results go to stdout, everything else to stderr.
-pub struct AdoptReporter {
+pub(crate) struct AdoptReporter {
     workload: String,
     stdout: Sink,
     stderr: Sink,
@@ -25,7 +25,7 @@ pub struct AdoptReporter {
 }
 
 impl AdoptReporter {
-    pub fn new(workload: String, streams: Streams, columns: usize) -> Self {
+    pub(crate) fn new(workload: String, streams: Streams, columns: usize) -> Self {
         let (stdout, stderr) = (Sink::new(streams.stdout), Sink::new(streams.stderr));
         Self { workload, stdout, stderr, columns, has_reported_hold: false }
     }

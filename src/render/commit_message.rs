@@ -15,7 +15,7 @@ const COLUMNS: usize = 72;
 
 /// The evidence for new values of a workload.
 #[derive(Clone, Debug)]
-pub struct CommitEvidence {
+pub(crate) struct CommitEvidence {
     pub workload: WorkloadRef,
     pub run: u32,
     pub revision: String,
@@ -27,7 +27,12 @@ pub struct CommitEvidence {
 }
 
 impl CommitEvidence {
-    pub fn new(workload: &WorkloadRef, run: &Validated<'_>, record: &Record, unhealthy: &[UnhealthyPod]) -> Self {
+    pub(crate) fn new(
+        workload: &WorkloadRef,
+        run: &Validated<'_>,
+        record: &Record,
+        unhealthy: &[UnhealthyPod],
+    ) -> Self {
         let number = run.started.run;
         let summary = record.summaries(run.at).into_iter().find(|run| run.started.run == number);
         let shares = run.started.policy.steps.shares();
@@ -44,7 +49,7 @@ impl CommitEvidence {
         }
     }
 
-    pub fn subject(&self) -> String {
+    pub(crate) fn subject(&self) -> String {
         let short = format!("Set resources of {}", self.workload);
         let with_namespace = format!("{short} in {}", self.workload.namespace);
         let subject = if text::width(&with_namespace) <= COLUMNS { with_namespace } else { short };
@@ -53,7 +58,7 @@ impl CommitEvidence {
 
     /// The whole message. `changes` has one line per container, and `unverified` is the reason why the edit was not
     /// verified by rendering.
-    pub fn message(&self, changes: &[String], context: Option<&str>, unverified: Option<&str>) -> String {
+    pub(crate) fn message(&self, changes: &[String], context: Option<&str>, unverified: Option<&str>) -> String {
         let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::sanitize(context)));
         let evidence_heading =
             format!("Validated on the running pods by run {} ({}){cluster}:", self.run, self.revision);

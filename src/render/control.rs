@@ -18,7 +18,7 @@ const fn title(action: ControlAction) -> &'static str {
 }
 
 /// The resource changes that the action makes, one per container.
-pub fn resource_changes(action: ControlAction, run: &Run) -> Vec<String> {
+pub(crate) fn resource_changes(action: ControlAction, run: &Run) -> Vec<String> {
     match action {
         ControlAction::Abort => Vec::new(),
         _ if action.restores(run) => rollback_changes(&run.started.target, &run.distinct_baselines(), "→"),
@@ -27,7 +27,7 @@ pub fn resource_changes(action: ControlAction, run: &Run) -> Vec<String> {
 }
 
 /// What confirming the action does to the pods.
-pub fn prompt(action: ControlAction, run: &Run, workload: &WorkloadRef, context: Option<&str>) -> Prompt {
+pub(crate) fn prompt(action: ControlAction, run: &Run, workload: &WorkloadRef, context: Option<&str>) -> Prompt {
     let (resized, all) = (resized_pods(run), plural(run.started.eligible, "pod"));
     let pods = match action {
         ControlAction::Abort => format!("{resized} of {all} keep their current values, and no other pod is resized"),
@@ -62,7 +62,7 @@ fn next_step(run: &Run, step: usize) -> Option<String> {
 }
 
 /// What the rollback of an adopted run does to the pod template.
-pub fn template_note(workload: &WorkloadView) -> String {
+pub(crate) fn template_note(workload: &WorkloadView) -> String {
     match workload.managed_by {
         Some(tool) => format!(
             "the template stays as {} has it; revert the change there and deploy it with `kubectl kapr adopt` to keep the pods",
@@ -75,7 +75,7 @@ pub fn template_note(workload: &WorkloadView) -> String {
 }
 
 /// The outcome label and the reason for a workload whose rollout `resume` cannot complete.
-pub fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
+pub(crate) fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
     let (label, reason) = match incomplete {
         Incomplete::NotStarted => {
             ("not started", "it lacks the file's values and has no run for them; run `rollout -f`")
@@ -93,7 +93,7 @@ pub fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
 }
 
 /// The message and its hints.
-pub fn error(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> (String, Vec<String>) {
+pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> (String, Vec<String>) {
     let verb = title(action).to_lowercase();
     let history = || vec![command("history", workload)];
     let retry = || vec![command("status", workload), "to continue anyway, run the command again".to_owned()];

@@ -19,7 +19,7 @@ use crate::core::rollout::types::outcome::{Conclusion, PodResult, RunOutcome, Ru
 use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 
 /// Builds a sequence of timestamped events.
-pub struct EventScript {
+pub(crate) struct EventScript {
     pub events: Vec<(Timestamp, Event)>,
     now: Timestamp,
     pods: usize,
@@ -28,7 +28,7 @@ pub struct EventScript {
 }
 
 /// The first event when the lease is held by a process that may have died.
-pub fn held_by(holder: &str, now: Timestamp) -> Event {
+pub(crate) fn held_by(holder: &str, now: Timestamp) -> Event {
     let reason = WaitReason::Lease { workload: workload().to_string(), holder: holder.to_owned() };
     Event::Waiting { on: Some(WaitingOn { reason, since: now, until: Some(now + SignedDuration::from_secs(60)) }) }
 }
@@ -36,7 +36,7 @@ pub fn held_by(holder: &str, now: Timestamp) -> Event {
 const DEFERRED_MESSAGE: &str = "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
 
 impl EventScript {
-    pub fn begin(pods: usize, steps: &str) -> Self {
+    pub(crate) fn begin(pods: usize, steps: &str) -> Self {
         let now: Timestamp = "2026-03-01T10:00:00Z".parse().unwrap();
         let steps = steps.parse::<Steps>().unwrap().shares().to_vec();
         let mut script =
@@ -66,20 +66,20 @@ impl EventScript {
         script
     }
 
-    pub fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         self.now
     }
 
-    pub fn advance(&mut self, seconds: i64) {
+    pub(crate) fn advance(&mut self, seconds: i64) {
         self.now += SignedDuration::from_secs(seconds);
     }
 
-    pub fn emit(&mut self, event: Event) {
+    pub(crate) fn emit(&mut self, event: Event) {
         self.events.push((self.now, event));
     }
 
     /// `payments-7d4b9c6f5-` and five letters, as a ReplicaSet names its pods.
-    pub fn name(pod: usize) -> Box<str> {
+    pub(crate) fn name(pod: usize) -> Box<str> {
         const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz";
         let mut rest = pod.wrapping_mul(7_919) + 31_337;
         let mut out = String::from("payments-7d4b9c6f5-");
@@ -90,7 +90,7 @@ impl EventScript {
         out.into()
     }
 
-    pub fn pod(&mut self, pod: usize, state: PodState, message: &str) {
+    pub(crate) fn pod(&mut self, pod: usize, state: PodState, message: &str) {
         self.states[pod] = (state, message.to_owned());
         let event = PodEvent {
             name: Self::name(pod),
@@ -103,14 +103,14 @@ impl EventScript {
         self.emit(Event::Pod(event));
     }
 
-    pub fn restoring(&mut self, pod: usize, state: PodState) {
+    pub(crate) fn restoring(&mut self, pod: usize, state: PodState) {
         self.pod(pod, state, "");
         if let Some((_, Event::Pod(event))) = self.events.last_mut() {
             event.restoring = true;
         }
     }
 
-    pub fn step(&mut self, step: usize) -> std::ops::Range<usize> {
+    pub(crate) fn step(&mut self, step: usize) -> std::ops::Range<usize> {
         let first = if step == 0 { 0 } else { self.steps[step - 1].of(self.pods) };
         let desired = self.steps[step].of(self.pods);
         let pods = (first..desired).map(Self::name).collect();
@@ -118,14 +118,14 @@ impl EventScript {
         first..desired
     }
 
-    pub fn wait(&mut self, reason: Option<WaitReason>, until: Option<i64>) {
+    pub(crate) fn wait(&mut self, reason: Option<WaitReason>, until: Option<i64>) {
         let until = until.map(|seconds| self.now + SignedDuration::from_secs(seconds));
         let on = reason.map(|reason| WaitingOn { reason, since: self.now, until });
         self.emit(Event::Waiting { on });
     }
 
     /// A successful step, up to its pause.
-    pub fn good_step(&mut self, step: usize) {
+    pub(crate) fn good_step(&mut self, step: usize) {
         let pods = self.step(step);
         let first = Self::name(pods.start);
         for pod in pods.clone() {
@@ -149,13 +149,13 @@ impl EventScript {
         self.wait(Some(WaitReason::Pause), Some(60));
     }
 
-    pub fn pass_step(&mut self, step: usize) {
+    pub(crate) fn pass_step(&mut self, step: usize) {
         self.advance(60);
         self.wait(None, None);
         self.emit(Event::StepPassed { step, share: self.steps[step], pods: self.steps[step].of(self.pods) });
     }
 
-    pub fn result(&mut self, conclusion: Conclusion, exit_code: u8, next: &[&str]) {
+    pub(crate) fn result(&mut self, conclusion: Conclusion, exit_code: u8, next: &[&str]) {
         let affected = self.states.iter().enumerate().filter(|(_, (state, _))| *state != PodState::Chosen);
         let pods = affected.map(|(pod, (state, message))| PodResult {
             name: Self::name(pod),
@@ -187,7 +187,7 @@ impl EventScript {
 }
 
 /// 11 pods, four steps, nothing goes wrong.
-pub fn healthy() -> EventScript {
+pub(crate) fn healthy() -> EventScript {
     let mut script = EventScript::begin(11, "10%,25%,50%,100%");
     for step in 0..4 {
         script.good_step(step);
@@ -199,7 +199,7 @@ pub fn healthy() -> EventScript {
 }
 
 /// The second step is Deferred, and then the user presses Ctrl-C.
-pub fn deferred() -> EventScript {
+pub(crate) fn deferred() -> EventScript {
     let mut script = EventScript::begin(11, "10%,25%,50%,100%");
     script.good_step(0);
     script.pass_step(0);
@@ -220,7 +220,7 @@ pub fn deferred() -> EventScript {
 }
 
 /// The third step is Infeasible and the run rolls back. The message contains terminal escapes.
-pub fn rolled_back() -> EventScript {
+pub(crate) fn rolled_back() -> EventScript {
     let mut script = EventScript::begin(11, "10%,25%,50%,100%");
     for step in 0..2 {
         script.good_step(step);
@@ -253,7 +253,7 @@ pub fn rolled_back() -> EventScript {
 }
 
 /// Many pods, at most 32 in flight. Ends halfway through the last step, with one pod failed and two deferred.
-pub fn many(pods: usize) -> EventScript {
+pub(crate) fn many(pods: usize) -> EventScript {
     let mut script = EventScript::begin(pods, "10%,100%");
     script.good_step(0);
     script.pass_step(0);
@@ -281,7 +281,7 @@ pub fn many(pods: usize) -> EventScript {
 }
 
 /// Many pods, ending successfully.
-pub fn many_ended(pods: usize) -> EventScript {
+pub(crate) fn many_ended(pods: usize) -> EventScript {
     let mut script = EventScript::begin(pods, "10%,100%");
     for step in 0..2 {
         script.good_step(step);
@@ -321,10 +321,10 @@ fn revision() -> Revision {
 
 /// A shared in-memory writer.
 #[derive(Clone, Default)]
-pub struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
 impl SharedBuffer {
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 }
@@ -340,7 +340,7 @@ impl Write for SharedBuffer {
 }
 
 /// Replays the events into a reporter, with a tick every second.
-pub fn replay_events(script: &EventScript, reporter: &mut dyn Reporter) {
+pub(crate) fn replay_events(script: &EventScript, reporter: &mut dyn Reporter) {
     let mut now = script.events[0].0;
     for (at, event) in &script.events {
         while now + SignedDuration::from_secs(1) <= *at {

@@ -3,23 +3,23 @@
 //! Nothing here reads the cluster, the environment or the clock, or makes decisions about a run. Text from the cluster
 //! must pass through `term::text::sanitize` before it reaches a terminal.
 
-pub mod adopt;
-pub mod analysis;
-pub mod commit_message;
-pub mod control;
-pub mod eviction;
-pub mod fleet;
-pub mod format;
-pub mod persist;
-pub mod plan;
-pub mod preflight;
-pub mod prompt;
-pub mod recommend;
-pub mod report;
-pub mod respond;
+pub(crate) mod adopt;
+pub(crate) mod analysis;
+pub(crate) mod commit_message;
+pub(crate) mod control;
+pub(crate) mod eviction;
+pub(crate) mod fleet;
+pub(crate) mod format;
+pub(crate) mod persist;
+pub(crate) mod plan;
+pub(crate) mod preflight;
+pub(crate) mod prompt;
+pub(crate) mod recommend;
+pub(crate) mod report;
+pub(crate) mod respond;
 pub mod rollout;
-pub mod status;
-pub mod term;
+pub(crate) mod status;
+pub(crate) mod term;
 mod usage;
 
 #[cfg(test)]
@@ -70,7 +70,7 @@ pub struct Streams {
 }
 
 /// The reporter for a mode.
-pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter> {
+pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter> {
     let stdout = Sink::new(streams.stdout);
     let output: Box<dyn Reporter> = match mode.output {
         OutputFlag::Text => Box::new(Summary::new(stdout, mode.color_stdout)),

@@ -14,21 +14,21 @@ use crate::core::persist::{InstalledPolicy, PolicyRole, PolicyType, TemplateReso
 use crate::core::status::outcome_name;
 
 /// An installed policy and its role.
-pub struct PolicyWithRole {
+pub(crate) struct PolicyWithRole {
     pub installed: InstalledPolicy,
     pub role: PolicyRole,
 }
 
 impl PolicyWithRole {
     /// Pairs each policy of one workload with its role.
-    pub fn explain(installed: Vec<InstalledPolicy>, template: Option<&TemplateResources>) -> Vec<Self> {
+    pub(crate) fn explain(installed: Vec<InstalledPolicy>, template: Option<&TemplateResources>) -> Vec<Self> {
         let roles = PolicyRole::of_all(&installed, template);
         installed.into_iter().zip(roles).map(|(installed, role)| Self { installed, role }).collect()
     }
 }
 
 /// The persistence status of one workload.
-pub struct PersistView<'a> {
+pub(crate) struct PersistView<'a> {
     pub workload: &'a WorkloadRef,
     pub record: &'a Record,
     pub template: &'a TemplateResources,
@@ -41,7 +41,7 @@ pub struct PersistView<'a> {
 }
 
 /// The detail page, wrapped to `columns`.
-pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
+pub(crate) fn detail(view: &PersistView<'_>, columns: usize) -> String {
     let mut page = Page::new(columns);
     page.field("namespace", &text::sanitize(&view.workload.namespace));
     page.field("workload", &text::sanitize(&view.workload.to_string()));
@@ -112,7 +112,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// A row for each policy.
-pub fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timestamp) -> String {
     let mut table = Table::new(COLUMNS, wide);
     for PolicyWithRole { installed, role } in policies {
         table.row([
@@ -132,7 +132,7 @@ pub fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timest
     table.to_string()
 }
 
-pub fn list_json(policies: &[PolicyWithRole]) -> Value {
+pub(crate) fn list_json(policies: &[PolicyWithRole]) -> Value {
     json!({"kind": "PersistList", "items": policies.iter().map(policy_json).collect::<Vec<_>>()})
 }
 
@@ -154,7 +154,7 @@ fn policy_json(policy: &PolicyWithRole) -> Value {
     })
 }
 
-pub fn json(view: &PersistView<'_>) -> Value {
+pub(crate) fn json(view: &PersistView<'_>) -> Value {
     let target = view.record.validated().map(|run| &run.started.target);
     let is_in_template = |target: &ContainerResources| view.template.has(target);
     json!({

@@ -89,7 +89,7 @@ const USE_REPLACE: &str =
     "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
 
 /// The suggested next steps for an error.
-pub fn hints(error: &PreflightError) -> Vec<String> {
+pub(crate) fn hints(error: &PreflightError) -> Vec<String> {
     use PreflightError as E;
     let single = |hint: &str| vec![hint.to_owned()];
     match error {
@@ -270,7 +270,7 @@ fn rollout_and_adopt(workload: &WorkloadRef, values: &ContainerResources) -> Str
 }
 
 /// A manifest to print verbatim after the hints.
-pub fn manifest(error: &PreflightError) -> Option<String> {
+pub(crate) fn manifest(error: &PreflightError) -> Option<String> {
     if let PreflightError::MissingPermissions(missing) = error { Some(missing.rbac_manifest.clone()) } else { None }
 }
 

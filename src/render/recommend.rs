@@ -16,7 +16,7 @@ use crate::core::recommend::{ContainerRecommendation, SkipReason, WorkloadRecomm
 use crate::core::usage::{UsageHistory, is_fully_covered, short_duration};
 
 #[derive(Debug)]
-pub struct RecommendView {
+pub(crate) struct RecommendView {
     pub span: Duration,
     pub until: Timestamp,
     /// Largest saving first.
@@ -76,7 +76,7 @@ impl RecommendView {
     }
 }
 
-pub fn json(view: &RecommendView) -> Value {
+pub(crate) fn json(view: &RecommendView) -> Value {
     let workload = |workload: &WorkloadRecommendation| {
         json!({
             "workload": workload.workload,
@@ -95,7 +95,7 @@ pub fn json(view: &RecommendView) -> Value {
     })
 }
 
-pub fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
+pub(crate) fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
     let mut page = Page::new(columns);
     if let [workload] = &view.workloads[..] {
         details(view, workload, &mut page);
@@ -131,13 +131,13 @@ fn next_steps(view: &RecommendView) -> Vec<String> {
 }
 
 /// Everything but the values: totals, risks, skipped workloads and notes.
-pub fn findings(view: &RecommendView, columns: usize) -> String {
+pub(crate) fn findings(view: &RecommendView, columns: usize) -> String {
     let mut page = Page::new(columns);
     add_findings(view, false, &mut page);
     page.into_text()
 }
 
-pub fn table(view: &RecommendView, wide: bool, columns: usize) -> Table {
+pub(crate) fn table(view: &RecommendView, wide: bool, columns: usize) -> Table {
     let mut table = Table::new(COLUMNS, wide);
     let shown_if = |is_shown: bool, text: &str| if is_shown { text.to_owned() } else { "-".to_owned() };
     let has_containers = wide || view.workloads.iter().any(|workload| workload.containers.len() > 1);
@@ -233,7 +233,7 @@ fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
 }
 
 /// The comment lines above a workload's document.
-pub fn comments(view: &RecommendView, workload: &WorkloadRecommendation) -> Vec<String> {
+pub(crate) fn comments(view: &RecommendView, workload: &WorkloadRecommendation) -> Vec<String> {
     let mut lines =
         vec![format!("{}: from usage in the {} until {}", workload.workload, short_duration(view.span), view.until)];
     for container in workload.containers.iter().filter(|container| !container.recommended.is_empty()) {

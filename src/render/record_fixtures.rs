@@ -19,21 +19,22 @@ use crate::core::status::{LeaseHolder, Status, status};
 use crate::core::testing;
 use crate::core::time::after;
 
-pub const DEFERRED_MESSAGE: &str = "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
+pub(crate) const DEFERRED_MESSAGE: &str =
+    "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
 
 /// Targets that change one value or two.
-pub const ONE: &[(&str, &str)] = &[("app", "requests.cpu=25m")];
-pub const TWO: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.memory=128Mi")];
+pub(crate) const ONE: &[(&str, &str)] = &[("app", "requests.cpu=25m")];
+pub(crate) const TWO: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.memory=128Mi")];
 
-pub fn at(seconds: u64) -> Timestamp {
+pub(crate) fn at(seconds: u64) -> Timestamp {
     after("2026-03-01T10:00:00Z".parse().unwrap(), Duration::from_secs(seconds))
 }
 
-pub fn reference() -> WorkloadRef {
+pub(crate) fn reference() -> WorkloadRef {
     WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "payments".into() }
 }
 
-pub fn workload() -> WorkloadView {
+pub(crate) fn workload() -> WorkloadView {
     WorkloadView {
         reference: reference(),
         uid: "w".into(),
@@ -55,7 +56,7 @@ pub fn workload() -> WorkloadView {
 }
 
 /// Pods with the template's values, named as a ReplicaSet names them.
-pub fn pods(count: usize) -> Vec<PodView> {
+pub(crate) fn pods(count: usize) -> Vec<PodView> {
     let build_pod = |n: usize| {
         let mut pod = testing::pod(&[("app", "requests.cpu=20m,requests.memory=64Mi,limits.memory=64Mi")]);
         (pod.name, pod.uid) = (EventScript::name(n), PodUid::new(&format!("uid-{n:04}")));
@@ -67,7 +68,7 @@ pub fn pods(count: usize) -> Vec<PodView> {
 }
 
 /// Sets the target in the pod's spec and status.
-pub fn bring_to_target(pod: &mut PodView, target: &[(&str, &str)]) {
+pub(crate) fn bring_to_target(pod: &mut PodView, target: &[(&str, &str)]) {
     for (name, resources) in testing::containers(target) {
         let container = pod.containers.get_mut(name.as_str()).unwrap();
         container.desired = container.desired.overlaid(&resources);
@@ -76,12 +77,12 @@ pub fn bring_to_target(pod: &mut PodView, target: &[(&str, &str)]) {
     }
 }
 
-pub fn revision(digit: char) -> Revision {
+pub(crate) fn revision(digit: char) -> Revision {
     Revision::try_from(format!("{digit}f9a2c01de").chars().cycle().take(64).collect::<String>()).unwrap()
 }
 
 /// Builds a record on a simulated clock.
-pub struct RecordBuilder {
+pub(crate) struct RecordBuilder {
     pub record: Record,
     pub now: u64,
     /// Everything that was written.
@@ -89,25 +90,25 @@ pub struct RecordBuilder {
 }
 
 impl RecordBuilder {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { record: Record::replay(CompactedHistory::default(), []).unwrap(), now: 0, written: Vec::new() }
     }
 
-    pub fn write(&mut self, entries: Vec<Entry>) {
+    pub(crate) fn write(&mut self, entries: Vec<Entry>) {
         self.write_as("ana@laptop", entries);
     }
 
-    pub fn write_as(&mut self, by: &str, entries: Vec<Entry>) {
+    pub(crate) fn write_as(&mut self, by: &str, entries: Vec<Entry>) {
         let append = Append { schema: SCHEMA, at: at(self.now), by: by.into(), entries };
         self.written.push(append.clone());
         self.record = std::mem::take(&mut self.record).append(append).unwrap();
     }
 
-    pub fn advance(&mut self, seconds: u64) {
+    pub(crate) fn advance(&mut self, seconds: u64) {
         self.now += seconds;
     }
 
-    pub fn start(&mut self, digit: char, target: &[(&str, &str)], eligible: usize, reason: Option<&str>) {
+    pub(crate) fn start(&mut self, digit: char, target: &[(&str, &str)], eligible: usize, reason: Option<&str>) {
         self.write(vec![Entry::RunStarted(Box::new(RunStarted {
             run: self.record.next_run_number(),
             revision: revision(digit),
@@ -125,7 +126,7 @@ impl RecordBuilder {
         }))]);
     }
 
-    pub fn select(&mut self, step: usize, pods: &[PodView]) {
+    pub(crate) fn select(&mut self, step: usize, pods: &[PodView]) {
         let target = self.record.run.as_ref().unwrap().started.target.clone();
         let baselines = vec![pods[0].desired_of(target.keys())];
         let selected = pods.iter().map(|pod| SelectedPod {
@@ -139,7 +140,7 @@ impl RecordBuilder {
     }
 
     /// Records a successful step.
-    pub fn step(&mut self, step: usize, pods: &[PodView], at_target: usize) {
+    pub(crate) fn step(&mut self, step: usize, pods: &[PodView], at_target: usize) {
         self.select(step, pods);
         self.advance(12);
         self.write(vec![Entry::AtTarget { step, pods: at_target, generations: Generations::default() }]);
@@ -147,14 +148,14 @@ impl RecordBuilder {
         self.write(vec![Entry::Passed { step }]);
     }
 
-    pub fn end(&mut self, outcome: RunOutcome, not_restored: &[&str]) {
+    pub(crate) fn end(&mut self, outcome: RunOutcome, not_restored: &[&str]) {
         let not_restored = not_restored.iter().map(|name| (*name).into()).collect();
         self.write(vec![Entry::Ended { ending: outcome, not_restored, preempted: Vec::new() }]);
     }
 }
 
 /// A failed run, followed by a run whose second step waits for a Deferred pod.
-pub fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder, Vec<PodView>) {
+pub(crate) fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder, Vec<PodView>) {
     let (mut builder, mut pods) = (RecordBuilder::new(), pods(count));
     failed(&mut builder, &pods[..2]);
     builder.advance(600);
@@ -180,7 +181,7 @@ pub fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder, Vec<Po
 }
 
 /// A run that failed, with its denial.
-pub fn failed(builder: &mut RecordBuilder, pods: &[PodView]) {
+pub(crate) fn failed(builder: &mut RecordBuilder, pods: &[PodView]) {
     builder.start('b', TWO, 11, None);
     builder.select(0, pods);
     builder.advance(3);
@@ -197,24 +198,24 @@ pub fn failed(builder: &mut RecordBuilder, pods: &[PodView]) {
     ]);
 }
 
-pub fn held() -> LeaseHolder {
+pub(crate) fn held() -> LeaseHolder {
     let identity = "ana@laptop:4711:0123".to_owned();
     LeaseHolder::Held { identity, since: Some(at(600)), renewed: None, expired_age: None }
 }
 
-pub fn build_status(record: Record, pods: Vec<PodView>, holder: LeaseHolder, now: Timestamp) -> Status {
+pub(crate) fn build_status(record: Record, pods: Vec<PodView>, holder: LeaseHolder, now: Timestamp) -> Status {
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
     let workload = ObservedWorkload::Present(Box::new(workload()));
     let observation = Observation::new(now, &pods, &workload);
     status(reference(), record.into(), holder, 37, &observation, &BTreeMap::new())
 }
 
-pub fn containers(list: &[(&str, &str)]) -> ContainerResources {
+pub(crate) fn containers(list: &[(&str, &str)]) -> ContainerResources {
     testing::containers(list)
 }
 
 /// Asserts that every line fits the terminal.
-pub fn assert_fits(text: &str, columns: usize) {
+pub(crate) fn assert_fits(text: &str, columns: usize) {
     for line in text.lines() {
         assert!(super::term::text::width(line) <= columns, "{} columns: {line}", super::term::text::width(line));
     }

@@ -13,7 +13,7 @@ use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState,
 use crate::core::rollout::types::event::Level;
 
 /// The reporter for a mode. A responder is a long-running daemon, so it has no live view.
-pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
+pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     let output: Option<Box<dyn Reporter<Event>>> = match mode.output {
         OutputFlag::Text => None,
         OutputFlag::Json => Some(Box::new(Json::new(Sink::new(streams.stdout)))),

@@ -12,7 +12,7 @@ const LEVELS_PER_ROW: usize = 8;
 const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// Adds each container's findings and charts. With several containers, only those at risk get charts, unless `wide`.
-pub fn show(histories: &[UsageHistory], wide: bool, page: &mut Page) {
+pub(crate) fn show(histories: &[UsageHistory], wide: bool, page: &mut Page) {
     for history in histories {
         let message = |(is_warning, message): (bool, String)| {
             let mark = if is_warning { format!("{} ", state_style::WARNING) } else { String::new() };
@@ -31,7 +31,7 @@ pub fn show(histories: &[UsageHistory], wide: bool, page: &mut Page) {
 }
 
 /// Memory and CPU charts, each only if that resource gets a new value.
-pub fn charts(history: &UsageHistory) -> Vec<String> {
+pub(crate) fn charts(history: &UsageHistory) -> Vec<String> {
     let titled_chart = |series: &PeakSeries, name: &str, [limit, request]: [ResourceKey; 2]| {
         let (key, value) = [limit, request].into_iter().find_map(|key| Some((key, history.new_value(key)?)))?;
         let title =

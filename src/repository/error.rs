@@ -51,7 +51,7 @@ pub enum PlacementError {
 
 impl PlacementError {
     /// Omits the source line: any line of a manifest or values file may contain a secret.
-    pub fn uneditable(error: InputError, file: &str) -> Self {
+    pub(crate) fn uneditable(error: InputError, file: &str) -> Self {
         Self::Uneditable(Box::new(error.in_source(file, "")))
     }
 

@@ -66,7 +66,7 @@ impl Files {
 
     /// Adds the files whose deletion is not committed. They are still inputs of whatever is deployed from git.
     #[must_use]
-    pub fn with_deleted(mut self, deleted: BTreeMap<String, String>) -> Self {
+    pub(crate) fn with_deleted(mut self, deleted: BTreeMap<String, String>) -> Self {
         self.names.extend(deleted.keys().cloned());
         self.texts.extend(deleted.clone().into_iter().filter(|(name, _)| is_yaml(name)));
         Self { deleted, ..self }
@@ -105,12 +105,12 @@ impl Files {
     }
 
     /// The other paths that resolve to a file.
-    pub fn links_to(&self, file: &str) -> Vec<&str> {
+    pub(crate) fn links_to(&self, file: &str) -> Vec<&str> {
         self.links.iter().filter(|(_, target)| *target == file).map(|(link, _)| link.as_str()).collect()
     }
 
     /// The kustomization files that are symbolic links, with their contents. Their paths are relative to the link.
-    pub fn linked_kustomizations(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn linked_kustomizations(&self) -> impl Iterator<Item = (&str, &str)> {
         let links = self.links.keys().filter(|link| is_kustomization(link) && self.names.contains(*link));
         links.filter_map(|link| Some((link.as_str(), self.text(link)?)))
     }
@@ -120,7 +120,7 @@ impl Files {
     }
 
     /// The file that `name` is or links to.
-    pub fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
+    pub(crate) fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
         self.link(name).unwrap_or(name)
     }
 
@@ -152,22 +152,22 @@ impl Files {
     }
 
     /// Whether a file is the `values.yaml` of a chart.
-    pub fn is_default_values(&self, file: &str) -> bool {
+    pub(crate) fn is_default_values(&self, file: &str) -> bool {
         self.is_chart(folder(file)) && file == default_values(folder(file))
     }
 
     /// Whether a file is in the `templates/` directory of a chart.
-    pub fn is_chart_template(&self, file: &str) -> bool {
+    pub(crate) fn is_chart_template(&self, file: &str) -> bool {
         self.chart_of(file).is_some_and(|chart| file.starts_with(&child(chart, "templates/")))
     }
 
     /// Whether a file is a link in a chart's `ci/` directory: an input of chart-testing, and not of any environment.
-    pub fn is_chart_testing_link(&self, file: &str) -> bool {
+    pub(crate) fn is_chart_testing_link(&self, file: &str) -> bool {
         self.link(file).is_some() && self.chart_of(file).is_some_and(|chart| folder(file) == child(chart, "ci"))
     }
 
     /// The directory of the innermost chart that contains a file.
-    pub fn chart_of<'a>(&self, file: &'a str) -> Option<&'a str> {
+    pub(crate) fn chart_of<'a>(&self, file: &'a str) -> Option<&'a str> {
         ancestors(file).chain([""]).find(|directory| self.is_chart(directory))
     }
 }
@@ -206,24 +206,24 @@ fn extension(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or_default()
 }
 
-pub fn is_yaml(name: &str) -> bool {
+pub(crate) fn is_yaml(name: &str) -> bool {
     ["yaml", "yml", "json"].contains(&extension(name)) || is_template(name) || is_kustomization(name)
 }
 
-pub fn is_template(name: &str) -> bool {
+pub(crate) fn is_template(name: &str) -> bool {
     extension(name) == "gotmpl"
 }
 
-pub fn is_kustomization(name: &str) -> bool {
+pub(crate) fn is_kustomization(name: &str) -> bool {
     NAMES.contains(&base_name(name))
 }
 
 /// The file with a chart's default values.
-pub fn default_values(chart: &str) -> String {
+pub(crate) fn default_values(chart: &str) -> String {
     child(chart, "values.yaml")
 }
 
-pub fn base_name(name: &str) -> &str {
+pub(crate) fn base_name(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or_default()
 }
 
@@ -233,7 +233,7 @@ pub fn folder(name: &str) -> &str {
 }
 
 /// The directories that contain a path, innermost first, without the root.
-pub fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     path.rmatch_indices('/').map(|(end, _)| &path[..end])
 }
 

@@ -10,13 +10,13 @@ use tokio::process::Command;
 
 /// A work tree.
 #[derive(Clone, Debug)]
-pub struct Git {
+pub(crate) struct Git {
     pub root: PathBuf,
 }
 
 /// A file that a commit modifies or creates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Write<'a> {
+pub(crate) struct Write<'a> {
     pub file: &'a str,
     /// The expected current contents; `None` for a new file.
     pub before: Option<&'a str>,
@@ -38,19 +38,19 @@ pub enum GitError {
 
 impl Git {
     /// Opens the work tree that contains a directory.
-    pub async fn open(folder: &Path) -> Result<Self, GitError> {
+    pub(crate) async fn open(folder: &Path) -> Result<Self, GitError> {
         let here = Self { root: folder.to_owned() };
         let root = here.query("rev-parse", &["--show-toplevel"]).await?;
         Ok(Self { root: root.trim_end_matches(['\r', '\n']).into() })
     }
 
     /// The tracked files, relative to the root.
-    pub async fn files(&self) -> Result<BTreeSet<String>, GitError> {
+    pub(crate) async fn files(&self) -> Result<BTreeSet<String>, GitError> {
         Ok(split_nul(&self.query("ls-files", &["-z"]).await?).map(str::to_owned).collect())
     }
 
     /// The files of `HEAD` that were deleted from the work tree or the index, with their committed contents.
-    pub async fn deleted(&self) -> BTreeMap<String, String> {
+    pub(crate) async fn deleted(&self) -> BTreeMap<String, String> {
         // This fails in a repository without commits.
         let listed = self.query("diff-index", &["--name-only", "-z", "--diff-filter=D", "HEAD", "--"]).await;
         let mut deleted = BTreeMap::new();
@@ -62,25 +62,25 @@ impl Git {
     }
 
     /// The current branch; `None` for a detached HEAD.
-    pub async fn branch(&self) -> Option<String> {
+    pub(crate) async fn branch(&self) -> Option<String> {
         let name = self.query("symbolic-ref", &["--quiet", "--short", "HEAD"]).await.ok()?;
         Some(name.trim().to_owned())
     }
 
     /// The default branch of `origin`, if the clone knows it.
-    pub async fn default_branch(&self) -> Option<String> {
+    pub(crate) async fn default_branch(&self) -> Option<String> {
         let name = self.query("symbolic-ref", &["--quiet", "--short", "refs/remotes/origin/HEAD"]).await.ok()?;
         Some(name.trim().strip_prefix("origin/")?.to_owned())
     }
 
     /// The URLs of the remotes. They may contain credentials.
-    pub async fn remotes(&self) -> Vec<String> {
+    pub(crate) async fn remotes(&self) -> Vec<String> {
         let listed = self.query("config", &["--get-regexp", r"^remote\..*\.url$"]).await.unwrap_or_default();
         listed.lines().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect()
     }
 
     /// The files that are modified or untracked.
-    pub async fn dirty(&self) -> Result<Vec<String>, GitError> {
+    pub(crate) async fn dirty(&self) -> Result<Vec<String>, GitError> {
         let options = ["--porcelain", "-z", "--no-renames", "--untracked-files=all"];
         // Each entry is a two-letter status, a space and the name.
         let changed = self.query("status", &options).await?;
@@ -88,14 +88,14 @@ impl Git {
     }
 
     /// The contents of a file; `None` if it is missing, a symbolic link or not UTF-8.
-    pub fn read(&self, file: &str) -> Option<String> {
+    pub(crate) fn read(&self, file: &str) -> Option<String> {
         let path = self.root.join(file);
         let is_file = std::fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_file());
         is_file.then(|| std::fs::read_to_string(&path).ok()).flatten()
     }
 
     /// Commits only these files and returns the commit ID. Restores them on failure.
-    pub async fn commit(&self, writes: &[Write<'_>], message: &str) -> Result<String, GitError> {
+    pub(crate) async fn commit(&self, writes: &[Write<'_>], message: &str) -> Result<String, GitError> {
         let (parent, mut written) = (self.head().await?, 0);
         if let Err(error) = self.try_commit(writes, message, &mut written).await {
             // An interrupt can kill git after it has made the commit, and even before it has updated the index.

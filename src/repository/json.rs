@@ -8,31 +8,31 @@ use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::Segment;
 
-pub type JsonPath = Vec<Segment>;
+pub(crate) type JsonPath = Vec<Segment>;
 
 /// A string, or `""` for anything else.
-pub fn string(value: &Value) -> &str {
+pub(crate) fn string(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-pub fn items(value: &Value) -> &[Value] {
+pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-pub fn name(object: &Value) -> &str {
+pub(crate) fn name(object: &Value) -> &str {
     string(&object["metadata"]["name"])
 }
 
-pub fn namespace(object: &Value) -> Option<&str> {
+pub(crate) fn namespace(object: &Value) -> Option<&str> {
     object["metadata"]["namespace"].as_str().filter(|namespace| !namespace.is_empty())
 }
 
-pub fn key(name: &str) -> Segment {
+pub(crate) fn key(name: &str) -> Segment {
     Segment::Key(name.to_owned())
 }
 
 /// The last segment of a path if it is a key, else `""`.
-pub fn last_key(path: &[Segment]) -> &str {
+pub(crate) fn last_key(path: &[Segment]) -> &str {
     match path.last() {
         Some(Segment::Key(key)) => key,
         _ => "",
@@ -40,7 +40,7 @@ pub fn last_key(path: &[Segment]) -> &str {
 }
 
 /// The node at a path, or `null`.
-pub fn get<'a>(value: &'a Value, path: &[Segment]) -> &'a Value {
+pub(crate) fn get<'a>(value: &'a Value, path: &[Segment]) -> &'a Value {
     path.iter().fold(value, |value, segment| match segment {
         Segment::Key(key) => &value[key],
         Segment::Index(index) => &value[index],
@@ -49,7 +49,7 @@ pub fn get<'a>(value: &'a Value, path: &[Segment]) -> &'a Value {
 }
 
 /// Sets the node at a path, creating maps and lists as needed.
-pub fn set(value: &mut Value, path: &[Segment], new: Value) {
+pub(crate) fn set(value: &mut Value, path: &[Segment], new: Value) {
     match path.split_first() {
         None => *value = new,
         Some((Segment::Document(_), rest)) => set(value, rest, new),
@@ -69,7 +69,7 @@ pub fn set(value: &mut Value, path: &[Segment], new: Value) {
 }
 
 /// Merges like Helm: maps recursively, while anything else replaces.
-pub fn merge(into: &mut Value, from: &Value) {
+pub(crate) fn merge(into: &mut Value, from: &Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {
             for (key, value) in from {
@@ -81,7 +81,7 @@ pub fn merge(into: &mut Value, from: &Value) {
 }
 
 /// Replaces the placeholders between `delimiters` in every string. Those that `resolve` does not know stay.
-pub fn substitute<'a>(value: &mut Value, delimiters: [&str; 2], resolve: &impl Fn(&str) -> Option<&'a String>) {
+pub(crate) fn substitute<'a>(value: &mut Value, delimiters: [&str; 2], resolve: &impl Fn(&str) -> Option<&'a String>) {
     let [open, close] = delimiters;
     match value {
         Value::String(text) if text.contains(open) => {
@@ -100,7 +100,7 @@ pub fn substitute<'a>(value: &mut Value, delimiters: [&str; 2], resolve: &impl F
 }
 
 /// Visits every node, parents first.
-pub fn walk<'a>(value: &'a Value, path: &mut JsonPath, visit: &mut impl FnMut(&[Segment], &'a Value)) {
+pub(crate) fn walk<'a>(value: &'a Value, path: &mut JsonPath, visit: &mut impl FnMut(&[Segment], &'a Value)) {
     visit(path, value);
     let fields = value.as_object().into_iter().flatten().map(|(name, value)| (key(name), value));
     let elements = items(value).iter().enumerate().map(|(index, value)| (Segment::Index(index), value));
@@ -112,7 +112,7 @@ pub fn walk<'a>(value: &'a Value, path: &mut JsonPath, visit: &mut impl FnMut(&[
 }
 
 /// The scalars other than `null`, by path.
-pub fn leaves(value: &Value) -> BTreeMap<JsonPath, &Value> {
+pub(crate) fn leaves(value: &Value) -> BTreeMap<JsonPath, &Value> {
     let mut leaves = BTreeMap::new();
     walk(value, &mut Vec::new(), &mut |path, value| {
         if !matches!(value, Value::Object(_) | Value::Array(_) | Value::Null) {
@@ -123,7 +123,7 @@ pub fn leaves(value: &Value) -> BTreeMap<JsonPath, &Value> {
 }
 
 /// The paths of the scalars that differ or exist on one side only.
-pub fn differences(left: &Value, right: &Value) -> BTreeSet<JsonPath> {
+pub(crate) fn differences(left: &Value, right: &Value) -> BTreeSet<JsonPath> {
     if left == right {
         return BTreeSet::new();
     }
@@ -131,7 +131,7 @@ pub fn differences(left: &Value, right: &Value) -> BTreeSet<JsonPath> {
     left.keys().chain(right.keys()).filter(|path| left.get(*path) != right.get(*path)).cloned().collect()
 }
 
-pub fn quantity(key: ResourceKey, value: &Value) -> Option<u64> {
+pub(crate) fn quantity(key: ResourceKey, value: &Value) -> Option<u64> {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     if key.is_cpu() {
         Millicores::parse(&text).ok().map(Millicores::get)
@@ -141,12 +141,12 @@ pub fn quantity(key: ResourceKey, value: &Value) -> Option<u64> {
 }
 
 /// `requests.cpu` as a path.
-pub fn key_path(key: ResourceKey) -> JsonPath {
+pub(crate) fn key_path(key: ResourceKey) -> JsonPath {
     key.path().split('.').map(self::key).collect()
 }
 
 /// Reads a map of `requests` and `limits`.
-pub fn resources(block: &Value) -> Resources {
+pub(crate) fn resources(block: &Value) -> Resources {
     let mut resources = Resources::default();
     for key in ResourceKey::ALL {
         resources.set(key, quantity(key, get(block, &key_path(key))));
@@ -155,7 +155,7 @@ pub fn resources(block: &Value) -> Resources {
 }
 
 /// The containers and init containers of a workload, with their paths.
-pub fn containers(workload: &Value) -> impl Iterator<Item = (JsonPath, &Value)> {
+pub(crate) fn containers(workload: &Value) -> impl Iterator<Item = (JsonPath, &Value)> {
     ["containers", "initContainers"].into_iter().flat_map(move |list| {
         let path = ["spec", "template", "spec", list].map(key);
         let containers = items(get(workload, &path)).iter().enumerate();
@@ -164,11 +164,11 @@ pub fn containers(workload: &Value) -> impl Iterator<Item = (JsonPath, &Value)> 
 }
 
 /// The path of a container's resources; `None` if the workload has no such container.
-pub fn resources_path(workload: &Value, name: &str) -> Option<JsonPath> {
+pub(crate) fn resources_path(workload: &Value, name: &str) -> Option<JsonPath> {
     let (path, _) = containers(workload).find(|(_, container)| container["name"] == name)?;
     Some([path, vec![key("resources")]].concat())
 }
 
-pub fn container_resources(workload: &Value, name: &str) -> Option<Resources> {
+pub(crate) fn container_resources(workload: &Value, name: &str) -> Option<Resources> {
     Some(resources(get(workload, &resources_path(workload, name)?)))
 }

@@ -124,12 +124,12 @@ impl LiveSource {
     }
 
     /// The name of the Helm release that installed the workload. `helm template` output has none.
-    pub fn release_name(&self) -> Option<&str> {
+    pub(crate) fn release_name(&self) -> Option<&str> {
         self.workload["metadata"]["annotations"]["meta.helm.sh/release-name"].as_str()
     }
 
     /// The branch that Argo CD or Flux syncs from.
-    pub fn synced_branch(&self) -> Option<&str> {
+    pub(crate) fn synced_branch(&self) -> Option<&str> {
         self.owners.iter().find_map(|owner| {
             let argo = owner["spec"]["source"]["targetRevision"].as_str().filter(|revision| *revision != "HEAD");
             let revision =

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 mod discovery;
 mod edit;
-pub mod error;
+pub(crate) mod error;
 pub mod files;
-pub mod git;
+pub(crate) mod git;
 mod json;
 pub mod live;
 mod remembered;
@@ -17,7 +17,7 @@ mod render;
 
 use self::discovery::catalog::Catalog;
 use self::discovery::select::Lookup;
-pub use self::edit::search::Placement;
+pub(crate) use self::edit::search::Placement;
 use self::edit::search::{Generators, place};
 use self::error::PlacementError;
 use self::files::{Edits, Files, Snapshot};

@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use crate::source::diagnostic::InputError;
 use crate::source::text::{Document, documents};
 
-pub const FILE: &str = ".kapr.yaml";
+pub(crate) const FILE: &str = ".kapr.yaml";
 
 const HEADER: &str = "# The Helm values that `kubectl kapr commit` edits, by workload and environment.\n";
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct RepositoryConfig {
+pub(crate) struct RepositoryConfig {
     /// Sorted by namespace, workload and environment.
     #[serde(default)]
     pub charts: Vec<Chart>,
@@ -21,7 +21,7 @@ pub struct RepositoryConfig {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Chart {
+pub(crate) struct Chart {
     pub namespace: String,
     /// The workload, such as `deployment/web`.
     pub workload: String,
@@ -39,18 +39,18 @@ pub struct Chart {
 }
 
 impl RepositoryConfig {
-    pub fn read(text: &str) -> Result<Self, InputError> {
+    pub(crate) fn read(text: &str) -> Result<Self, InputError> {
         documents(text).first().map_or_else(|| Ok(Self::default()), Document::read)
     }
 
     /// The entry for the workload and environment of `key`, or else one for the workload without an environment.
-    pub fn chart(&self, key: &Chart) -> Option<&Chart> {
+    pub(crate) fn chart(&self, key: &Chart) -> Option<&Chart> {
         let exact = self.charts.iter().find(|chart| chart.id() == key.id());
         exact.or_else(|| self.charts.iter().find(|chart| chart.is_unscoped_entry_for(key)))
     }
 
     /// The text of the file with this entry added or replaced.
-    pub fn with(mut self, chart: Chart) -> String {
+    pub(crate) fn with(mut self, chart: Chart) -> String {
         let is_upgraded = |known: &Chart| known.is_unscoped_entry_for(&chart) && known.values_file == chart.values_file;
         self.charts.retain(|known| known.id() != chart.id() && !is_upgraded(known));
         self.charts.push(chart);

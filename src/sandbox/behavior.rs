@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::quantity;
 
 /// The prefix of the behavior annotations.
-pub const ANNOTATION_PREFIX: &str = "sandbox.kapr.dev/";
+pub(crate) const ANNOTATION_PREFIX: &str = "sandbox.kapr.dev/";
 
 /// The behavior of a pod, its kubelet and its runtime. Annotation names are in parentheses.
 #[derive(Clone, Debug, PartialEq)]

@@ -33,10 +33,11 @@ use serde_json::{Value, json};
 
 pub use self::apiserver::authorization::DenyRule;
 pub use self::apiserver::error::StatusError;
-pub use self::apiserver::interceptor::{ConnectionLost, Fault, Interceptor, LoggedRequest, Phase, WatchEnd};
+pub(crate) use self::apiserver::interceptor::{ConnectionLost, Interceptor};
+pub use self::apiserver::interceptor::{Fault, LoggedRequest, Phase, WatchEnd};
 pub use self::apiserver::listener::{SandboxServer, kubeconfig};
-pub use self::apiserver::service::SandboxBody;
-pub use self::behavior::{ANNOTATION_PREFIX, Behaviour};
+pub(crate) use self::apiserver::service::SandboxBody;
+pub use self::behavior::Behaviour;
 pub use self::prometheus::{PROMETHEUS_SERVICE, PrometheusConfig, PrometheusMode};
 pub use self::rng::SeededRng;
 

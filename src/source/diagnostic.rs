@@ -26,7 +26,7 @@ impl InputError {
     }
 
     /// Attaches the file's name and a snippet of its `content`.
-    pub fn in_source(self, source: &str, content: &str) -> Diagnostic {
+    pub(crate) fn in_source(self, source: &str, content: &str) -> Diagnostic {
         let snippet = self.place.and_then(|place| snippet(content, place));
         Diagnostic { name: clean(source), place: self.place, text: self.text, snippet }
     }
@@ -110,7 +110,7 @@ fn is_unprintable(c: char) -> bool {
 }
 
 /// Escapes unsafe characters, as in `\u{1b}`.
-pub fn clean(text: &str) -> String {
+pub(crate) fn clean(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         if is_unprintable(c) { out.extend(c.escape_debug()) } else { out.push(c) }
@@ -123,7 +123,7 @@ pub fn clean(text: &str) -> String {
 const MAX_QUOTED_LEN: usize = 60;
 
 /// Quotes, escapes and truncates input for an error message.
-pub fn quote(text: &str) -> String {
+pub(crate) fn quote(text: &str) -> String {
     let short = text.chars().take(MAX_QUOTED_LEN).collect::<String>();
     let ellipsis = if short.len() < text.len() { "..." } else { "" };
     format!("\"{}{ellipsis}\"", clean(&short))

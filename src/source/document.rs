@@ -18,7 +18,7 @@ use crate::core::model::recommendation::{MAX_CONTAINERS, Recommendation, Recomme
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
-pub const API_VERSION: &str = "kapr.dev/v1alpha1";
+pub(crate) const API_VERSION: &str = "kapr.dev/v1alpha1";
 pub const KIND: &str = "Recommendation";
 
 /// The fields that identify an object's kind.
@@ -109,7 +109,7 @@ pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<Sour
 }
 
 /// Reads the recommendation in the `functionConfig` of a KRM `ResourceList`.
-pub fn read_function_config(
+pub(crate) fn read_function_config(
     source: &str,
     content: &str,
     default_namespace: &str,

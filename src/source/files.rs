@@ -12,7 +12,7 @@ use super::{SourceError, text};
 
 /// Maximum input size. It fits a KRR report of 50,000 annotated workloads, and keeps an endless pipe or a wrong file
 /// from exhausting memory.
-pub const MAX_BYTES: u64 = 256 << 20;
+pub(crate) const MAX_BYTES: u64 = 256 << 20;
 
 /// The file extensions read from a directory, as in kubectl.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
@@ -21,7 +21,7 @@ const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 const MAX_DIRECTORY_DEPTH: usize = 32;
 
 /// Expands a `-f` argument to a sorted list of files.
-pub fn expand(argument: &str, recursive: bool) -> Result<Vec<PathBuf>, SourceError> {
+pub(crate) fn expand(argument: &str, recursive: bool) -> Result<Vec<PathBuf>, SourceError> {
     let path = Path::new(argument);
     let metadata = fs::metadata(path).map_err(|source| unreadable(argument, source))?;
     if !metadata.is_dir() {
@@ -53,7 +53,7 @@ fn collect(directory: &Path, remaining_depth: usize, files: &mut Vec<PathBuf>) -
 }
 
 /// Reads a file as text.
-pub fn read(path: &Path, notice: Notice) -> Result<String, SourceError> {
+pub(crate) fn read(path: &Path, notice: Notice) -> Result<String, SourceError> {
     let name = path.to_string_lossy();
     let failed = |source| unreadable(&name, source);
     let metadata = fs::metadata(path).map_err(failed)?;
@@ -74,7 +74,7 @@ pub type Notice = fn(&str);
 const NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs `read`, and prints a notice if it blocks for long.
-pub fn with_wait_notice<T>(name: &str, notice: Notice, read: impl FnOnce() -> T) -> T {
+pub(crate) fn with_wait_notice<T>(name: &str, notice: Notice, read: impl FnOnce() -> T) -> T {
     let (done_sender, done_receiver) = mpsc::channel::<()>();
     let name = clean(&masked(name));
     // The thread exits when the channel closes.
@@ -89,14 +89,14 @@ pub fn with_wait_notice<T>(name: &str, notice: Notice, read: impl FnOnce() -> T)
 }
 
 /// Reads a stream as text, up to the size limit.
-pub fn read_stream(name: &str, stream: impl Read) -> Result<String, SourceError> {
+pub(crate) fn read_stream(name: &str, stream: impl Read) -> Result<String, SourceError> {
     let mut bytes = Vec::new();
     stream.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(|source| unreadable(name, source))?;
     decode(name, bytes)
 }
 
 /// Checks the size limit and decodes the bytes.
-pub fn decode(name: &str, bytes: Vec<u8>) -> Result<String, SourceError> {
+pub(crate) fn decode(name: &str, bytes: Vec<u8>) -> Result<String, SourceError> {
     if bytes.len() as u64 > MAX_BYTES {
         return Err(SourceError::TooLarge { name: clean(name), size: "more than 256.0 MiB".to_owned() });
     }

@@ -3,13 +3,13 @@
 //! Each yields a [`LoadedRecommendation`]: a validated [`Recommendation`] with its policy and origin. Each third-party
 //! format (`VerticalPodAutoscaler`, KRR) has its own module. Nothing here accesses a cluster.
 
-pub mod diagnostic;
+pub(crate) mod diagnostic;
 pub mod document;
 mod files;
-pub mod krr;
-pub mod quantity;
+pub(crate) mod krr;
+pub(crate) mod quantity;
 pub mod set;
-pub mod text;
+pub(crate) mod text;
 mod url;
 mod vpa;
 
@@ -21,7 +21,7 @@ use serde::Serialize;
 
 use self::diagnostic::{Diagnostic, InputError, SourceSpan, clean};
 pub use self::files::Notice;
-pub use self::url::{UrlError, is_url};
+pub(crate) use self::url::{UrlError, is_url};
 use crate::core::model::policy::PolicyPatch;
 use crate::core::model::recommendation::{Recommendation, RecommendationError};
 use crate::core::model::workload::WorkloadRef;
@@ -194,7 +194,7 @@ pub async fn load(
 }
 
 /// Builds a recommendation from `--set` values.
-pub fn from_set(texts: &[String], workload: WorkloadRef) -> Result<LoadedRecommendation, SourceError> {
+pub(crate) fn from_set(texts: &[String], workload: WorkloadRef) -> Result<LoadedRecommendation, SourceError> {
     let recommendation = Recommendation::new(workload, set::parse_all(texts)?).map_err(SourceError::Invalid)?;
     let origin = Origin { source: "--set".to_owned(), document: None, line: None };
     Ok(LoadedRecommendation { recommendation, policy: PolicyPatch::default(), origin, namespaced: false, advice: None })

@@ -11,7 +11,7 @@ const MAX_QUANTITY_LEN: usize = 48;
 const MEMORY_PAGE_BYTES: u64 = 4096;
 
 /// Parses a quantity into millicores or bytes.
-pub fn parse(key: ResourceKey, text: &str) -> Result<u64, String> {
+pub(crate) fn parse(key: ResourceKey, text: &str) -> Result<u64, String> {
     if text.len() > MAX_QUANTITY_LEN {
         return Err(format!("{} is not a quantity: it is too long", quote(text)));
     }

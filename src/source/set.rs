@@ -56,7 +56,7 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
 }
 
 /// Whether the value starts with a key instead of a container name.
-pub fn names_no_container(text: &str) -> bool {
+pub(crate) fn names_no_container(text: &str) -> bool {
     text.split_once('=').is_some_and(|(prefix, _)| find_key(prefix).is_ok())
 }
 

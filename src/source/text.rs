@@ -27,7 +27,7 @@ const MISPLACED_FIELDS: [(&str, &str, &str); 2] = [
 ];
 
 /// Decodes UTF-8 or UTF-16, with or without a byte order mark. The error is the first invalid line.
-pub fn decode(bytes: Vec<u8>) -> Result<String, usize> {
+pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, usize> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units = bytes.chunks(2).map(|pair| unit([pair[0], pair.get(1).copied().unwrap_or(0)]));
         let mut line = 1;
@@ -57,7 +57,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, usize> {
 }
 
 /// Whether the text has a table as terminals show it: with borders, or with kubectl's upper-case headers.
-pub fn is_text_table(text: &str) -> bool {
+pub(crate) fn is_text_table(text: &str) -> bool {
     const BORDERS: [char; 3] = ['|', '│', '┃'];
     let is_row = |line: &str| line.trim_start().starts_with(BORDERS) && line.matches(BORDERS).count() > 2;
     let is_header = |line: &str| {
@@ -68,7 +68,7 @@ pub fn is_text_table(text: &str) -> bool {
 
 /// One YAML document or top-level JSON value.
 #[derive(Clone, Copy, Debug)]
-pub struct Document<'a> {
+pub(crate) struct Document<'a> {
     /// Starts at 1 and counts empty documents.
     pub number: usize,
     pub text: &'a str,
@@ -79,26 +79,26 @@ pub struct Document<'a> {
 }
 
 /// Converts increasing byte offsets to line numbers in one pass.
-pub struct Lines<'a> {
+pub(crate) struct Lines<'a> {
     text: &'a str,
     at: usize,
     before: usize,
 }
 
 impl<'a> Lines<'a> {
-    pub const fn of(text: &'a str) -> Self {
+    pub(crate) const fn of(text: &'a str) -> Self {
         Self { text, at: 0, before: 0 }
     }
 
     /// The number of lines before offset `at`, which must not decrease between calls.
-    pub fn before(&mut self, at: usize) -> usize {
+    pub(crate) fn before(&mut self, at: usize) -> usize {
         self.before += self.text[self.at..at].matches('\n').count();
         self.at = at;
         self.before
     }
 }
 
-pub fn documents(text: &str) -> Vec<Document<'_>> {
+pub(crate) fn documents(text: &str) -> Vec<Document<'_>> {
     let (mut documents, mut lines) = (Vec::new(), Lines::of(text));
     for range in split_json(text).unwrap_or_else(|| split_yaml(text)) {
         let (at, line) = (range.start, lines.before(range.start));
@@ -109,7 +109,7 @@ pub fn documents(text: &str) -> Vec<Document<'_>> {
 }
 
 /// Treats the rest of the text, from offset `start`, as one document.
-pub fn document_from(text: &str, start: usize) -> Document<'_> {
+pub(crate) fn document_from(text: &str, start: usize) -> Document<'_> {
     Document { number: 1, text: &text[start..], start, before: (text[..start].matches('\n').count(), 0) }
 }
 
@@ -162,7 +162,7 @@ fn split_yaml(text: &str) -> Vec<Range<usize>> {
 
 impl Document<'_> {
     /// Like [`Self::read`], but also reports YAML syntax errors as such. Use it for the first parse.
-    pub fn read_first<T: DeserializeOwned>(&self) -> Result<T, InputError> {
+    pub(crate) fn read_first<T: DeserializeOwned>(&self) -> Result<T, InputError> {
         from_str_with_options(self.text, options()).map_err(|error| {
             let input_error = self.input_error(&error);
             let is_syntax =
@@ -177,24 +177,24 @@ impl Document<'_> {
         })
     }
 
-    pub fn read<T: DeserializeOwned>(&self) -> Result<T, InputError> {
+    pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, InputError> {
         self.read_with(PhantomData::<T>)
     }
 
-    pub fn read_with<'de, S: DeserializeSeed<'de>>(&'de self, seed: S) -> Result<S::Value, InputError> {
+    pub(crate) fn read_with<'de, S: DeserializeSeed<'de>>(&'de self, seed: S) -> Result<S::Value, InputError> {
         let read = |deserializer: Deserializer<'de, '_>| seed.deserialize(deserializer);
         with_deserializer_from_str_with_options(self.text, options(), read).map_err(|error| self.input_error(&error))
     }
 
     /// Converts a parser location to a position in the whole text.
-    pub fn place(&self, location: Location) -> SourceSpan {
+    pub(crate) fn place(&self, location: Location) -> SourceSpan {
         let number = |number: u64| usize::try_from(number).unwrap_or(1).max(1);
         let (line, column) = (number(location.line()), number(location.column()));
         self.to_absolute(SourceSpan { line, column, width: number(location.span().len()) })
     }
 
     /// Converts a position in the document to one in the whole text.
-    pub fn to_absolute(&self, place: SourceSpan) -> SourceSpan {
+    pub(crate) fn to_absolute(self, place: SourceSpan) -> SourceSpan {
         let column = if place.line == 1 { self.before.1 + place.column } else { place.column };
         SourceSpan { line: self.before.0 + place.line, column, ..place }
     }

@@ -35,14 +35,14 @@ pub enum UrlError {
 }
 
 /// Whether a `-f` argument is a URL rather than a path.
-pub fn is_url(argument: &str) -> bool {
+pub(crate) fn is_url(argument: &str) -> bool {
     argument.split_once("://").is_some_and(|(scheme, _)| {
         !scheme.is_empty() && scheme.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'-' | b'.'))
     })
 }
 
 /// Formats a URL without its user, password, query or fragment.
-pub fn redacted(url: &Url) -> String {
+pub(crate) fn redacted(url: &Url) -> String {
     let mut url = url.clone();
     let _ = url.set_username("");
     let _ = url.set_password(None);
@@ -54,7 +54,7 @@ pub fn redacted(url: &Url) -> String {
 }
 
 /// Redacts the credentials and query of a URL that may not parse.
-pub fn masked(text: &str) -> Cow<'_, str> {
+pub(crate) fn masked(text: &str) -> Cow<'_, str> {
     let Some((scheme, rest)) = text.split_once("//").filter(|(_, rest)| rest.contains(['@', '?'])) else {
         return Cow::Borrowed(text);
     };
@@ -63,7 +63,7 @@ pub fn masked(text: &str) -> Cow<'_, str> {
 }
 
 /// Downloads a URL. Returns its redacted form and the body.
-pub async fn read(argument: &str) -> Result<(String, String), SourceError> {
+pub(crate) async fn read(argument: &str) -> Result<(String, String), SourceError> {
     let malformed = |why: String| UrlError::Malformed { url: clean(&masked(argument)), why };
     let url = Url::parse(argument).map_err(|error| malformed(error.to_string()))?;
     let name = redacted(&url);

@@ -15,12 +15,12 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
 
-pub const GROUP: &str = "autoscaling.k8s.io/";
-pub const KIND: &str = "VerticalPodAutoscaler";
+pub(crate) const GROUP: &str = "autoscaling.k8s.io/";
+pub(crate) const KIND: &str = "VerticalPodAutoscaler";
 
 /// The fields that kapr reads. Unknown fields are allowed.
 #[derive(Deserialize)]
-pub struct VpaObject {
+pub(crate) struct VpaObject {
     metadata: Option<Metadata>,
     spec: Spec,
     status: Option<Status>,
@@ -86,7 +86,7 @@ struct Amounts {
 }
 
 impl VpaObject {
-    pub fn into_recommendation(
+    pub(crate) fn into_recommendation(
         self,
         document: &Document<'_>,
         default_namespace: &str,

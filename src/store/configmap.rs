@@ -70,7 +70,7 @@ impl KubeStore {
     }
 
     /// Reads the record from the cache if there is one. A stale read is safe, because a write based on it conflicts.
-    pub async fn get_cached(&self, owner: &RecordOwner) -> Result<StoredRecord, StoreError> {
+    pub(crate) async fn get_cached(&self, owner: &RecordOwner) -> Result<StoredRecord, StoreError> {
         match self.cached(owner).await {
             Some(mut maps) => decode_or_empty(owner, maps.pop()),
             None => self.read(owner).await,

@@ -12,22 +12,22 @@ use serde::{Deserialize, Serialize};
 use crate::core::journal::{Append, CompactedHistory, JournalError, Record, SCHEMA};
 
 /// The key for the compacted history and the deny-list.
-pub const FOLDED: &str = "folded";
+pub(crate) const FOLDED: &str = "folded";
 
 /// Limit on the decompressed size of a whole record. 10,000 pods take about 2 MB, so a larger record is not kapr's.
 const MAX_DECOMPRESSED: u64 = 32 << 20;
 
 /// The key of the `n`th write. Keys sort in write order.
-pub fn key(n: u64) -> String {
+pub(crate) fn key(n: u64) -> String {
     format!("e{n:08}")
 }
 
 /// The sequence number of an entry key. `None` for other keys.
-pub fn sequence_number(key: &str) -> Option<u64> {
+pub(crate) fn sequence_number(key: &str) -> Option<u64> {
     key.strip_prefix('e').filter(|digits| digits.len() == 8)?.parse().ok()
 }
 
-pub fn pack<T: Serialize>(value: &T) -> Vec<u8> {
+pub(crate) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
     let json = serde_json::to_vec(value).expect("entries have string keys only");
     encoder.write_all(&json).and_then(|()| encoder.finish()).expect("writing to memory does not fail")
@@ -53,7 +53,7 @@ fn newer_format_error(bytes: &[u8]) -> Option<String> {
 }
 
 /// Decodes a ConfigMap's data into the record and its entry keys, in order. Unknown keys are ignored.
-pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>), String> {
+pub(crate) fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>), String> {
     let mut budget = MAX_DECOMPRESSED;
     let compacted = match data.get(FOLDED) {
         Some(bytes) => unpack::<CompactedHistory>(bytes, &mut budget).map_err(|error| {

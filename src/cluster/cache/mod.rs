@@ -1,9 +1,9 @@
 //! Watches, informers and caches.
 
-pub mod list_watch;
-pub mod node_informer;
-pub mod pod_informer;
-pub mod pod_watch;
-pub mod reflector;
-pub mod ttl_cache;
-pub mod workload_informer;
+pub(crate) mod list_watch;
+pub(crate) mod node_informer;
+pub(crate) mod pod_informer;
+pub(crate) mod pod_watch;
+pub(crate) mod reflector;
+pub(crate) mod ttl_cache;
+pub(crate) mod workload_informer;

@@ -22,14 +22,14 @@ use crate::cluster::WatchEvent;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The contents of a cache.
-pub trait Store: Default + Send + Sync + 'static {
+pub(crate) trait Store: Default + Send + Sync + 'static {
     type Object: Send;
 
     fn apply(&mut self, event: WatchEvent<Self::Object>);
 }
 
 /// A store that one watch keeps current.
-pub struct WatchCache<S> {
+pub(crate) struct WatchCache<S> {
     state: watch::Sender<CacheState<S>>,
     started_at: Instant,
     /// Aborted on drop.
@@ -80,10 +80,10 @@ impl<S: Store> WatchCache<S> {
 }
 
 /// A cache of objects by UID.
-pub type Reflector<V> = WatchCache<BTreeMap<Arc<str>, V>>;
+pub(crate) type Reflector<V> = WatchCache<BTreeMap<Arc<str>, V>>;
 
 impl<V: Clone + Send + Sync + 'static> Reflector<V> {
-    pub fn of<K>(api: Api<K>, config: watcher::Config, view: fn(&K) -> Option<V>) -> Self
+    pub(crate) fn of<K>(api: Api<K>, config: watcher::Config, view: fn(&K) -> Option<V>) -> Self
     where
         K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
     {
@@ -91,7 +91,7 @@ impl<V: Clone + Send + Sync + 'static> Reflector<V> {
     }
 
     /// The objects that match `filter`. `None` if the cache may be stale.
-    pub async fn list(&self, filter: impl Fn(&V) -> bool) -> Option<Vec<V>> {
+    pub(crate) async fn list(&self, filter: impl Fn(&V) -> bool) -> Option<Vec<V>> {
         let _ = timeout_at(self.started_at + SYNC_TIMEOUT, self.wait_for_list()).await;
         self.if_synced(|objects| objects.values().filter(|object| filter(object)).cloned().collect())
     }

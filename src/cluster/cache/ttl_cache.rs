@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// The TTL of most entries.
-pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
+pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(10);
 
 /// Maximum wait for another caller's load of the same key.
 const COALESCE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -15,7 +15,7 @@ const COALESCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A value and its expiry time. Locked while the value is loading.
 type CacheSlot<V> = Arc<tokio::sync::Mutex<Option<(Instant, V)>>>;
 
-pub struct TtlCache<K, V>(Mutex<BTreeMap<K, CacheSlot<V>>>);
+pub(crate) struct TtlCache<K, V>(Mutex<BTreeMap<K, CacheSlot<V>>>);
 
 impl<K, V> Default for TtlCache<K, V> {
     fn default() -> Self {
@@ -25,7 +25,7 @@ impl<K, V> Default for TtlCache<K, V> {
 
 impl<K: Ord, V> TtlCache<K, V> {
     /// Returns the cached value, or loads it. `copy` returns `None` for a value that must not be cached.
-    pub async fn get_or_load<E>(
+    pub(crate) async fn get_or_load<E>(
         &self,
         key: K,
         ttl: Duration,

@@ -17,7 +17,7 @@ use crate::cluster::errors;
 
 /// The resolved server and user.
 #[derive(Debug)]
-pub struct ResolvedConfig {
+pub(crate) struct ResolvedConfig {
     pub config: kube::Config,
     pub context: Option<String>,
     pub cluster_name: Option<String>,
@@ -33,7 +33,7 @@ pub struct ResolvedConfig {
 
 /// Resolves the configuration. The in-cluster service account is used only if there is no kubeconfig and no flag
 /// selects a cluster.
-pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
+pub(crate) fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
     let loaded = kubeconfig::load(options, environment)?;
     let has_no_cluster_flag = options.server.is_none() && options.cluster.is_none() && options.context.is_none();
     if loaded.files.is_empty() && has_no_cluster_flag && environment.in_cluster {

@@ -123,7 +123,7 @@ impl Connection {
     }
 
     /// Enables the cache for responses that are the same for every workload of a fleet.
-    pub fn enable_response_cache(&self) {
+    pub(crate) fn enable_response_cache(&self) {
         self.middleware.enable_response_cache();
     }
 

@@ -11,7 +11,7 @@ use super::options::{ConnectOptions, Impersonation};
 
 /// Applies flag overrides. Each flag replaces only its own field: with `--token`, the kubeconfig's client certificate
 /// is still sent, and the server authenticates by the certificate.
-pub fn override_user(user: &mut AuthInfo, options: &ConnectOptions) {
+pub(crate) fn override_user(user: &mut AuthInfo, options: &ConnectOptions) {
     let text = |path: &PathBuf| path.display().to_string();
     if let Some(token) = &options.token {
         user.token = Some(token.clone().into());
@@ -43,7 +43,7 @@ fn impersonate(user: &mut AuthInfo, impersonation: &Impersonation) {
 }
 
 /// Rejects conflicting credentials and incomplete impersonation.
-pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
+pub(crate) fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
     let has_basic_auth = user.username.is_some() || user.password.is_some();
     let has_certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
     let conflicts = [
@@ -73,7 +73,7 @@ pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
 }
 
 /// Strips credentials and plugins, for a server without TLS. Impersonation is kept.
-pub fn without_credentials(user: AuthInfo) -> AuthInfo {
+pub(crate) fn without_credentials(user: AuthInfo) -> AuthInfo {
     AuthInfo {
         impersonate: user.impersonate,
         impersonate_uid: user.impersonate_uid,
@@ -87,7 +87,7 @@ pub fn without_credentials(user: AuthInfo) -> AuthInfo {
 /// runs only if there are no other credentials.
 ///
 /// The token file is read here, and again on each refresh, because kube would send its trailing newline.
-pub fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError> {
+pub(crate) fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError> {
     if let Some(path) = user.token_file.take().map(PathBuf::from) {
         match std::fs::read_to_string(&path) {
             Ok(token) if !token.trim().is_empty() => user.token = Some(token.trim().into()),

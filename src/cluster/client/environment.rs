@@ -33,7 +33,7 @@ pub enum PluginTerminal {
 
 impl Environment {
     /// Reads the environment of this process.
-    pub fn from_process() -> Self {
+    pub(crate) fn from_process() -> Self {
         use std::io::IsTerminal as _;
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
         let kubeconfig = std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty());

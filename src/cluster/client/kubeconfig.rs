@@ -14,7 +14,7 @@ use super::options::ConnectOptions;
 
 /// The merged kubeconfig files.
 #[derive(Debug, Default)]
-pub struct MergedKubeconfig {
+pub(crate) struct MergedKubeconfig {
     pub contexts: KubeconfigEntries,
     pub clusters: KubeconfigEntries,
     pub users: KubeconfigEntries,
@@ -25,7 +25,7 @@ pub struct MergedKubeconfig {
 
 /// The context, cluster and user selected by the kubeconfig and the flags.
 #[derive(Debug)]
-pub struct SelectedContext {
+pub(crate) struct SelectedContext {
     pub context: Option<String>,
     pub cluster_name: Option<String>,
     pub cluster: Cluster,
@@ -38,7 +38,7 @@ pub struct SelectedContext {
 /// Reads `--kubeconfig`, else the files of `$KUBECONFIG` that exist, else `~/.kube/config` if it exists.
 ///
 /// Fails if the `--kubeconfig` file is missing, or if any file is unreadable or invalid.
-pub fn load(options: &ConnectOptions, environment: &Environment) -> Result<MergedKubeconfig, ConnectError> {
+pub(crate) fn load(options: &ConnectOptions, environment: &Environment) -> Result<MergedKubeconfig, ConnectError> {
     let mut loaded = MergedKubeconfig::default();
     if let Some(path) = &options.kubeconfig {
         loaded.add(path)?;
@@ -90,7 +90,7 @@ struct Context {
 
 /// Selects the context, cluster and user. Entries must exist, except that `--server` makes the context's cluster
 /// optional, and a plain HTTP server makes its user optional.
-pub fn choose(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
+pub(crate) fn choose(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
     let context_name = options.context.clone().or_else(|| loaded.current_context.clone());
     let context: Context = match &context_name {
         Some(name) => loaded.contexts.find("context", name, true)?,

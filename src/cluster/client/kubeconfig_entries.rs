@@ -11,7 +11,7 @@ use super::error::ConnectError;
 use crate::core::did_you_mean::nearest;
 
 #[derive(Deserialize)]
-pub struct NamedEntry {
+pub(crate) struct NamedEntry {
     pub name: String,
     #[serde(alias = "context", alias = "cluster", alias = "user")]
     pub entry: Option<Value>,
@@ -19,7 +19,7 @@ pub struct NamedEntry {
 
 /// Unparsed entries of one kind, by name.
 #[derive(Debug, Default)]
-pub struct KubeconfigEntries(BTreeMap<String, Entry>);
+pub(crate) struct KubeconfigEntries(BTreeMap<String, Entry>);
 
 #[derive(Debug)]
 struct Entry {
@@ -31,19 +31,19 @@ struct Entry {
 const MAX_LISTED_NAMES: usize = 12;
 
 impl KubeconfigEntries {
-    pub fn add(&mut self, entries: Option<Vec<NamedEntry>>, file: &Path) {
+    pub(crate) fn add(&mut self, entries: Option<Vec<NamedEntry>>, file: &Path) {
         for NamedEntry { name, entry } in entries.into_iter().flatten() {
             self.0.entry(name).or_insert(Entry { content: entry.unwrap_or_default(), file: file.to_owned() });
         }
     }
 
     /// The names, sorted.
-    pub fn names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
 
     /// Parses an entry. A missing entry yields the default unless it is `required`.
-    pub fn find<T: DeserializeOwned + Default>(
+    pub(crate) fn find<T: DeserializeOwned + Default>(
         &self,
         entry_kind: &'static str,
         name: &str,
@@ -63,7 +63,7 @@ impl KubeconfigEntries {
     }
 
     /// The names for an error message. A long list is truncated and starts with the closest match to `requested`.
-    pub fn known_names(&self, requested: &str) -> String {
+    pub(crate) fn known_names(&self, requested: &str) -> String {
         let mut names: Vec<&str> = self.names().collect();
         let omitted = names.len().saturating_sub(MAX_LISTED_NAMES);
         match omitted {

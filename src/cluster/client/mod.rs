@@ -1,19 +1,19 @@
 //! Connection setup and HTTP middleware, following kubectl and client-go.
 
-pub mod auth_grace;
-pub mod config;
+pub(crate) mod auth_grace;
+pub(crate) mod config;
 pub mod connection;
-pub mod credentials;
+pub(crate) mod credentials;
 pub mod environment;
 mod error;
-pub mod exec_plugin;
-pub mod kubeconfig;
-pub mod kubeconfig_entries;
-pub mod limiter;
+pub(crate) mod exec_plugin;
+pub(crate) mod kubeconfig;
+pub(crate) mod kubeconfig_entries;
+pub(crate) mod limiter;
 pub mod middleware;
 mod options;
-pub mod proxy;
-pub mod response_cache;
-pub mod tls;
-pub mod transport;
-pub mod warnings;
+pub(crate) mod proxy;
+pub(crate) mod response_cache;
+pub(crate) mod tls;
+pub(crate) mod transport;
+pub(crate) mod warnings;

@@ -28,7 +28,7 @@ pub struct ConnectOptions {
 impl ConnectOptions {
     /// kubectl has no default timeout and hangs on a dead VPN. 30 s exceeds every response time seen from a loaded API
     /// server.
-    pub const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+    pub(crate) const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 }
 
 impl Default for ConnectOptions {

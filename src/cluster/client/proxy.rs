@@ -14,7 +14,7 @@ use super::error::ConnectError;
 ///
 /// `proxy-url` of the kubeconfig wins and ignores `NO_PROXY`, as in client-go. Otherwise `HTTPS_PROXY` is used,
 /// unless the server is local, plain http, or matched by `NO_PROXY`.
-pub fn choose(
+pub(crate) fn choose(
     server: &Uri,
     kubeconfig_proxy: Option<&str>,
     environment: &Environment,

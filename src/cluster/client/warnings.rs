@@ -1,7 +1,7 @@
 //! Parsing of HTTP `Warning` headers, which kube drops. The API server uses them for deprecations and unknown fields.
 
 /// Parses a comma-separated list of `299 - "text"` entries. Malformed entries are skipped.
-pub fn parse_warnings(header: &str) -> Vec<String> {
+pub(crate) fn parse_warnings(header: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut rest = header;
     while let Some(start) = rest.find('"') {

@@ -58,7 +58,7 @@ impl Assignments for KubeAssignments {
 }
 
 /// The permissions every responder needs, excluding those of its handler.
-pub fn responder_permissions() -> Vec<Permission> {
+pub(crate) fn responder_permissions() -> Vec<Permission> {
     let is_read = |permission: &Permission| ["get", "list", "watch"].contains(&permission.verb);
     let is_needed = |permission: &Permission| match (permission.resource, permission.subresource) {
         ("pods" | "evictions", "") => is_read(permission),

@@ -1,10 +1,10 @@
 //! The interface to `lifecycle.k8s.io` and the eviction subresource. Decisions belong in `core::eviction`.
 
 pub mod assignments;
-pub mod client;
-pub mod convert;
-pub mod partial_pod;
-pub mod permissions;
+pub(crate) mod client;
+pub(crate) mod convert;
+pub(crate) mod partial_pod;
+pub(crate) mod permissions;
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -4,7 +4,7 @@ use crate::cluster::rbac::{Permission, RbacFeature, permissions_for};
 use crate::core::eviction::mode::Mode;
 
 /// The permissions that `mode` requires. Drive mode includes those of request mode.
-pub fn permissions_to_evict(mode: Mode) -> Vec<Permission> {
+pub(crate) fn permissions_to_evict(mode: Mode) -> Vec<Permission> {
     let is_for_requester = |permission: &Permission| {
         let is_read = ["get", "list", "watch"].contains(&permission.verb);
         permission.subresource.is_empty()

@@ -347,7 +347,7 @@ pub async fn user_name(client: &kube::Client) -> Result<String, OperationError> 
 /// binding for cluster-wide permissions.
 ///
 /// Names are content hashes, so applying a second grant does not replace the first.
-pub fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str) -> String {
+pub(crate) fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str) -> String {
     let (namespaced, cluster_scoped): (Vec<Permission>, Vec<Permission>) =
         permissions.iter().copied().partition(|permission| permission.namespaced);
     let mut documents = Vec::new();
@@ -365,7 +365,7 @@ pub fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str) -> St
 }
 
 /// Generates `docs/rbac.yaml`, with one role per feature.
-pub fn reference_yaml() -> String {
+pub(crate) fn reference_yaml() -> String {
     let rollout = permissions_for(RbacFeature::Rollout);
     let (namespaced, cluster_scoped): (Vec<Permission>, Vec<Permission>) =
         rollout.into_iter().partition(|permission| permission.namespaced);

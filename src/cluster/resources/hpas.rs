@@ -11,7 +11,7 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::hpa::{Hpa, UtilizationTarget};
 
-pub async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
+pub(crate) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
     let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), &reference.namespace);
     let list = api.list(&ListParams::default()).await;
     let list = list.map_err(|error| ClusterError::of("cannot list HorizontalPodAutoscalers".to_owned(), &error))?;

@@ -27,7 +27,7 @@ struct Status {
 const DEFAULT_BACKOFF_LIMIT: i32 = 6;
 
 /// Returns `None` if the Job does not exist.
-pub async fn read(client: &Client, namespace: &str, name: &str) -> Result<Option<JobView>, ClusterError> {
+pub(crate) async fn read(client: &Client, namespace: &str, name: &str) -> Result<Option<JobView>, ClusterError> {
     let api = Api::<Object<Spec, Status>>::namespaced_with(client.clone(), namespace, &resource(WorkloadKind::Job));
     let job = api.get_opt(name).await;
     let job = job.map_err(|error| ClusterError::of(format!("cannot read job {name}"), &error))?;

@@ -9,7 +9,7 @@ use crate::cluster::wire::convert::amounts;
 use crate::core::model::quantity::Millicores;
 use crate::core::preflight::limit_range::{LimitRange, LimitRanges};
 
-pub async fn read(client: &Client, namespace: &str) -> Result<LimitRanges, ClusterError> {
+pub(crate) async fn read(client: &Client, namespace: &str) -> Result<LimitRanges, ClusterError> {
     let list = Api::<api::LimitRange>::namespaced(client.clone(), namespace).list(&ListParams::default()).await;
     let list =
         list.map_err(|error| ClusterError::of(format!("cannot list limitranges in namespace {namespace}"), &error))?;

@@ -1,15 +1,15 @@
 //! Reads of individual Kubernetes resource kinds.
 
-pub mod argo;
-pub mod hpas;
-pub mod jobs;
-pub mod limit_ranges;
-pub mod mutators;
-pub mod names;
-pub mod node_autoscalers;
-pub mod nodes;
-pub mod pdbs;
-pub mod pod_config;
-pub mod preemptions;
-pub mod quotas;
-pub mod workloads;
+pub(crate) mod argo;
+pub(crate) mod hpas;
+pub(crate) mod jobs;
+pub(crate) mod limit_ranges;
+pub(crate) mod mutators;
+pub(crate) mod names;
+pub(crate) mod node_autoscalers;
+pub(crate) mod nodes;
+pub(crate) mod pdbs;
+pub(crate) mod pod_config;
+pub(crate) mod preemptions;
+pub(crate) mod quotas;
+pub(crate) mod workloads;

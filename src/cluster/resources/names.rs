@@ -15,12 +15,12 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 /// Maximum number of completion candidates per kind.
 const MAX_NAMES: u32 = 500;
 
-pub async fn namespaces(connection: Connection) -> Vec<String> {
+pub(crate) async fn namespaces(connection: Connection) -> Vec<String> {
     names(&Api::<Namespace>::all(connection.read), "").await
 }
 
 /// Names such as `deployment/web`, in the connection's namespace.
-pub async fn workloads(connection: Connection) -> Vec<String> {
+pub(crate) async fn workloads(connection: Connection) -> Vec<String> {
     use WorkloadKind::{DaemonSet, Deployment, Job, Rollout, StatefulSet};
     let names = [Deployment, StatefulSet, DaemonSet, Job, Rollout].map(|kind| {
         let api = api::<Status>(&connection.read, kind, &connection.namespace);
@@ -30,12 +30,12 @@ pub async fn workloads(connection: Connection) -> Vec<String> {
 }
 
 /// Names such as `pod/web-0`, in the connection's namespace.
-pub async fn pods(connection: Connection) -> Vec<String> {
+pub(crate) async fn pods(connection: Connection) -> Vec<String> {
     names(&Api::<Pod>::namespaced(connection.read, &connection.namespace), "pod/").await
 }
 
 /// The containers of a workload's template, excluding init containers and injected sidecars.
-pub async fn containers(connection: &Connection, workload: &WorkloadRef) -> Result<Vec<String>, ClusterError> {
+pub(crate) async fn containers(connection: &Connection, workload: &WorkloadRef) -> Result<Vec<String>, ClusterError> {
     let text = manifest(&connection.read, workload).await?.unwrap_or_default();
     let manifest = serde_json::from_str::<Value>(&text).unwrap_or_default();
     let containers = manifest["spec"]["template"]["spec"]["containers"].as_array().cloned().unwrap_or_default();

@@ -35,7 +35,7 @@ pub(crate) fn of_node(node: &Value) -> Option<NodeAutoscaler> {
 }
 
 /// Detects the cluster autoscaler from its status `ConfigMap`. `None` if that is unreadable.
-pub async fn of_cluster(client: &Client, now: Timestamp) -> Option<NodeAutoscaler> {
+pub(crate) async fn of_cluster(client: &Client, now: Timestamp) -> Option<NodeAutoscaler> {
     let status =
         Api::<ConfigMap>::namespaced(client.clone(), "kube-system").get_opt(STATUS_CONFIG_MAP).await.ok()??;
     let last_updated = status.metadata.annotations?.remove(LAST_UPDATED)?;

@@ -14,21 +14,21 @@ use crate::cluster::{ClusterError, errors};
 use crate::core::eviction::budget::BudgetView;
 
 /// The PDBs of a namespace, with their selectors.
-pub struct PdbList(Vec<(LabelSelector, BudgetView)>);
+pub(crate) struct PdbList(Vec<(LabelSelector, BudgetView)>);
 
 impl PdbList {
-    pub async fn list(client: &Client, namespace: &str) -> Result<Self, ClusterError> {
+    pub(crate) async fn list(client: &Client, namespace: &str) -> Result<Self, ClusterError> {
         let api = Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace);
         list(&api, ListParams::default().limit(500), "PodDisruptionBudgets", view).await.map(Self)
     }
 
     /// Whether the PDBs might block an eviction right now.
-    pub fn may_block(&self) -> bool {
+    pub(crate) fn may_block(&self) -> bool {
         self.0.len() > 1 || self.0.iter().any(|(_, budget)| budget.allowed <= 0)
     }
 
     /// The PDBs that select a pod with these labels.
-    pub fn covering(&self, labels: &BTreeMap<String, String>) -> Vec<BudgetView> {
+    pub(crate) fn covering(&self, labels: &BTreeMap<String, String>) -> Vec<BudgetView> {
         let covers = |selector: &LabelSelector| workloads::selects(selector, labels);
         self.0.iter().filter(|(selector, _)| covers(selector)).map(|(_, budget)| budget.clone()).collect()
     }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::cluster::ClusterError;
 
 /// The pod as JSON. `None` if it does not exist.
-pub async fn pod(client: &Client, namespace: &str, name: &str) -> Result<Option<Value>, ClusterError> {
+pub(crate) async fn pod(client: &Client, namespace: &str, name: &str) -> Result<Option<Value>, ClusterError> {
     // Untyped, because a deserialization error could quote environment variables.
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
     let object =
@@ -19,7 +19,11 @@ pub async fn pod(client: &Client, namespace: &str, name: &str) -> Result<Option<
 }
 
 /// A `ConfigMap`'s data. `None` if it does not exist; `Some(None)` if it is unreadable.
-pub async fn config_map(client: &Client, namespace: &str, name: &str) -> Option<Option<BTreeMap<String, String>>> {
+pub(crate) async fn config_map(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+) -> Option<Option<BTreeMap<String, String>>> {
     match Api::<ConfigMap>::namespaced(client.clone(), namespace).get_opt(name).await {
         Ok(object) => object.map(|object| Some(object.data.unwrap_or_default())),
         Err(_) => Some(None),

@@ -13,7 +13,7 @@ use crate::core::preflight::capacity::QuotaUsage;
 
 /// The quotas that apply to all long-running pods with requests; empty if unreadable. Quotas with other scopes are left
 /// to the server dry run.
-pub async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> {
+pub(crate) async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> {
     let api = Api::<ResourceQuota>::namespaced(client.clone(), namespace);
     let Ok(quotas) = api.list(&ListParams::default()).await else { return Vec::new() };
     let quotas = quotas.items.into_iter().filter_map(|quota| {

@@ -26,7 +26,7 @@ pub(crate) const PAGE_SIZE: u32 = 100;
 const REVISION_HASH: &str = "controller-revision-hash";
 
 /// Reads a workload. `None` if it does not exist.
-pub async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
     if reference.kind == WorkloadKind::Rollout {
         return argo::rollout(client, reference).await;
     }
@@ -73,7 +73,7 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
 }
 
 /// The workload as JSON. `None` if it does not exist.
-pub async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
+pub(crate) async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
     let resource = resource(reference.kind);
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), &reference.namespace, &resource);
     let object = api.get_opt(&reference.name).await.map_err(|error| read_error(reference, &error))?;
@@ -85,7 +85,7 @@ pub(crate) fn read_error(reference: &WorkloadRef, error: &kube::Error) -> Cluste
 }
 
 /// A `VerticalPodAutoscaler` as JSON. `None` if it does not exist. Uses `list`, the only verb that kapr's role grants.
-pub async fn read_vpa(client: &Client, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
+pub(crate) async fn read_vpa(client: &Client, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
     let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
     let list = vpa_api(client, namespace).list(&by_name).await;
     let list = list.map_err(|error| match error {
@@ -113,7 +113,7 @@ fn vpa_api(client: &Client, namespace: &str) -> Api<DynamicObject> {
 }
 
 /// The workloads of one kind that match a label selector, in one namespace or in all.
-pub async fn list(
+pub(crate) async fn list(
     client: &Client,
     kind: WorkloadKind,
     namespace: Option<&str>,
@@ -268,7 +268,7 @@ fn selector_text(selector: &LabelSelector) -> String {
 }
 
 /// Whether a selector matches these labels. An invalid selector matches nothing; an empty one matches everything.
-pub fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
+pub(crate) fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
     parse_selector(selector).is_some_and(|selector| selector.matches(labels))
 }
 
@@ -290,7 +290,7 @@ fn parse_selector(selector: &LabelSelector) -> Option<Selector> {
 }
 
 /// Other controllers that act on the same resources. Kinds that are unreadable or not installed are skipped.
-pub async fn conflicting_controllers(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
+pub(crate) async fn conflicting_controllers(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
     let mut conflicts = list_hpas(client, reference)
         .await
         .unwrap_or_default()

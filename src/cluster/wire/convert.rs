@@ -187,7 +187,7 @@ pub(crate) fn template_resources(spec: &Spec) -> ContainerResources {
 
 /// The strategic merge patch for a resize, with only the changed keys. The UID guards against a recreated pod of the
 /// same name (422 `field is immutable`).
-pub fn resize_patch(resize: &Resize) -> Value {
+pub(crate) fn resize_patch(resize: &Resize) -> Value {
     let list = |names: &[String]| {
         let container_patch = |name: &String| {
             let changes = resize.changes.get(name)?;
@@ -205,7 +205,7 @@ pub fn resize_patch(resize: &Resize) -> Value {
 }
 
 /// Formats resources as a manifest's `resources` field.
-pub fn resources_json(resources: &Resources) -> Value {
+pub(crate) fn resources_json(resources: &Resources) -> Value {
     let mut sections = serde_json::Map::new();
     for (key, value) in resources.present() {
         let (section, resource) = key.path().split_once('.').expect("every path has two parts");

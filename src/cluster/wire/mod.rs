@@ -1,10 +1,10 @@
 //! Decoding of API objects from JSON and protobuf, and their conversion to core types.
 
-pub mod annotations;
+pub(crate) mod annotations;
 pub mod convert;
 pub mod partial_pod;
-pub mod partial_workload;
-pub mod pod_schema;
-pub mod pods_api;
-pub mod protobuf;
-pub mod watch_events;
+pub(crate) mod partial_workload;
+pub(crate) mod pod_schema;
+pub(crate) mod pods_api;
+pub(crate) mod protobuf;
+pub(crate) mod watch_events;

@@ -19,9 +19,9 @@ use crate::render::rollout::wording::changes;
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
 /// A workload that did not have to be held, with the values of its pods.
-pub type Unchanged<'a> = (&'a Session, WorkloadRef, ContainerResources);
+pub(crate) type Unchanged<'a> = (&'a Session, WorkloadRef, ContainerResources);
 
-pub struct DeployCommand<'a> {
+pub(crate) struct DeployCommand<'a> {
     /// Empty with `--hold`, and when kapr patches the template itself.
     command: &'a [String],
     command_line: String,
@@ -31,18 +31,18 @@ pub struct DeployCommand<'a> {
 }
 
 impl<'a> DeployCommand<'a> {
-    pub fn new(command: &'a [String]) -> Self {
+    pub(crate) fn new(command: &'a [String]) -> Self {
         let command_line = command.join(" ");
         Self { command, command_line, is_running: watch::Sender::new(false), stop: watch::Sender::new(None) }
     }
 
-    pub fn stopped(&self) -> watch::Receiver<Option<i32>> {
+    pub(crate) fn stopped(&self) -> watch::Receiver<Option<i32>> {
         self.stop.subscribe()
     }
 
     /// Drives `work` and runs the command once all workloads are held. Returns each workload's result, and whether the
     /// command ran.
-    pub async fn run_alongside(
+    pub(crate) async fn run_alongside(
         &self,
         work: impl Future<Output = Vec<CommandResult>> + Unpin,
         gates: &[DeployGate],
@@ -109,7 +109,7 @@ impl<'a> DeployCommand<'a> {
 
     /// The exit code that the deploy command contributes. Warns if it changed the resources of an `unchanged` workload,
     /// which was not held.
-    pub async fn result(&self, deployed: CommandResult<bool>, unchanged: &[Unchanged<'_>]) -> CommandResult {
+    pub(crate) async fn result(&self, deployed: CommandResult<bool>, unchanged: &[Unchanged<'_>]) -> CommandResult {
         // A command that was interrupted together with kapr has not failed.
         if let Some(signal) = *self.stop.borrow() {
             return Ok(Exit::from_signal(signal));

@@ -1,6 +1,6 @@
 //! `kubectl kapr adopt`: writes validated values into pod templates without replacing pods.
 
-pub mod deploy_command;
+pub(crate) mod deploy_command;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -122,7 +122,7 @@ impl AdoptArgs {
     }
 }
 
-pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::expect(&output.output, "adopt")?;
     if args.command.is_empty() && std::env::args_os().next_back().is_some_and(|last| last == "--") {
         return Err(CommandError::usage("expected the command that applies the manifests after --"));

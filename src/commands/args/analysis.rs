@@ -66,6 +66,7 @@ pub struct AnalysisFlags {
 /// Prometheus connection flags.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Prometheus options")]
+#[expect(clippy::struct_field_names, reason = "clap derives the flag names from the fields")]
 pub struct PrometheusFlags {
     /// URL of Prometheus or a compatible server [default: discovered in the cluster]
     #[arg(long, value_name = "URL", conflicts_with = "prometheus_service")]

@@ -35,11 +35,11 @@ const FORMATS: &[(&str, &[&str])] = &[
 ];
 
 /// The formats of a command, such as `persist status`.
-pub fn of(command: &str) -> &'static [&'static str] {
+pub(crate) fn of(command: &str) -> &'static [&'static str] {
     FORMATS.iter().find(|(name, _)| *name == command).map_or(&[], |(_, formats)| formats)
 }
 
 /// Rejects a format that the command does not support.
-pub fn expect(output: &OutputFormat, command: &str) -> CommandResult<()> {
+pub(crate) fn expect(output: &OutputFormat, command: &str) -> CommandResult<()> {
     output.expect_one_of(of(command)).map_err(CommandError::usage)
 }

@@ -15,7 +15,7 @@ use crate::commands::completion::candidates;
 use crate::render::term::mode::{ColorFlag, ProgressFlag};
 
 /// Resets the help heading, which clap otherwise carries over, so that common flags appear under "Options".
-pub const DEFAULT_HEADING: Resettable<Str> = Resettable::Reset;
+pub(crate) const DEFAULT_HEADING: Resettable<Str> = Resettable::Reset;
 /// Sorts global flags after a command's own.
 const GLOBAL_DISPLAY_ORDER: usize = 100;
 
@@ -169,7 +169,7 @@ fn one_of<T: Copy + Send + Sync + 'static>(all: &'static [(&'static str, T)]) ->
 }
 
 /// A parser that maps each possible value to a `T`.
-pub fn choice<T: Copy + Send + Sync + 'static>(
+pub(crate) fn choice<T: Copy + Send + Sync + 'static>(
     choices: impl IntoIterator<Item = (PossibleValue, T)>,
 ) -> impl TypedValueParser<Value = T> {
     let choices = choices.into_iter().collect::<Vec<_>>();
@@ -180,7 +180,7 @@ pub fn choice<T: Copy + Send + Sync + 'static>(
 }
 
 /// The `jsonpath` format as shown in help and errors.
-pub const JSONPATH: &str = "jsonpath=TEMPLATE";
+pub(crate) const JSONPATH: &str = "jsonpath=TEMPLATE";
 
 /// The value of `-o`. Each command rejects unsupported formats with [`OutputFormat::expect_one_of`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -217,7 +217,7 @@ impl OutputFormat {
     }
 
     /// Rejects the formats that only `report` supports.
-    pub fn expect_common(&self) -> Result<(), String> {
+    pub(crate) fn expect_common(&self) -> Result<(), String> {
         match self {
             Self::Html | Self::Markdown => Err(unknown_format(self.name(), &COMMON_FORMATS)),
             Self::Table | Self::Wide | Self::Json | Self::Yaml | Self::Name | Self::JsonPath(_) => Ok(()),
@@ -225,7 +225,7 @@ impl OutputFormat {
     }
 
     /// Rejects an unsupported format with kubectl's error message.
-    pub fn expect_one_of(&self, allowed: &[&str]) -> Result<(), String> {
+    pub(crate) fn expect_one_of(&self, allowed: &[&str]) -> Result<(), String> {
         if allowed.contains(&self.name()) { Ok(()) } else { Err(unknown_format(self.name(), allowed)) }
     }
 }

@@ -1,9 +1,9 @@
 //! Flags and arguments that several commands share.
 
-pub mod analysis;
-pub mod formats;
+pub(crate) mod analysis;
+pub(crate) mod formats;
 pub mod global;
-pub mod policy;
-pub mod recommendation;
-pub mod resources;
-pub mod workload;
+pub(crate) mod policy;
+pub(crate) mod recommendation;
+pub(crate) mod resources;
+pub(crate) mod workload;

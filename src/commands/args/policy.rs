@@ -97,7 +97,7 @@ fn on_infeasible() -> impl TypedValueParser<Value = OnInfeasible> {
     ])
 }
 
-pub fn persist() -> impl TypedValueParser<Value = Persist> {
+pub(crate) fn persist() -> impl TypedValueParser<Value = Persist> {
     let next_change = PossibleValue::new("AdmissionOnNextPodTemplateChange").alias("template");
     choice([
         (PossibleValue::new("none"), Persist::None),
@@ -107,7 +107,7 @@ pub fn persist() -> impl TypedValueParser<Value = Persist> {
     ])
 }
 
-pub fn startup_mode() -> impl TypedValueParser<Value = StartupMode> {
+pub(crate) fn startup_mode() -> impl TypedValueParser<Value = StartupMode> {
     choice([
         (PossibleValue::new("pod").help("First start a trial pod that receives no Service traffic"), StartupMode::Pod),
         (PossibleValue::new("replace").help("Evict one pod after the template is adopted"), StartupMode::Replace),

@@ -256,7 +256,7 @@ async fn from_cluster(
 }
 
 /// Fits a recommender's output to the workload's containers and the namespace's `LimitRange`s.
-pub async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&str)) -> CommandResult<()> {
+pub(crate) async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&str)) -> CommandResult<()> {
     let Some(advice) = loaded.advice.take() else { return Ok(()) };
     let workload = session.workload(&loaded.recommendation.workload).await?;
     let (origin, reference) = (&loaded.origin, &workload.reference);
@@ -327,7 +327,7 @@ async fn skip_hpa_requests(
 }
 
 /// The resources of injected containers, which are in the pods but not in the template.
-pub async fn injected(session: &Session, workload: &WorkloadView) -> CommandResult<ContainerResources> {
+pub(crate) async fn injected(session: &Session, workload: &WorkloadView) -> CommandResult<ContainerResources> {
     let pods = session.cluster.pods(workload).await?.pods;
     Ok(recommender::injected(&workload.template, pods.iter().filter(|pod| workload.owns(pod))))
 }

@@ -24,12 +24,12 @@ pub struct ResourceFlags {
 }
 
 impl ResourceFlags {
-    pub const fn is_set(&self) -> bool {
+    pub(crate) const fn is_set(&self) -> bool {
         !self.requests.is_empty() || !self.limits.is_empty() || !self.containers.is_empty()
     }
 
     /// The equivalent values of `--set`. Wildcards are matched against the containers of the pod template.
-    pub async fn to_set(&self, workload: &WorkloadRef, session: Option<&Session>) -> CommandResult<Vec<String>> {
+    pub(crate) async fn to_set(&self, workload: &WorkloadRef, session: Option<&Session>) -> CommandResult<Vec<String>> {
         let resources = self.resources().map_err(CommandError::usage)?;
         let has_wildcard = self.containers.is_empty() || self.containers.iter().any(|name| name.contains('*'));
         let containers = match session {

@@ -25,24 +25,24 @@ pub struct OptionalWorkloadArg {
 }
 
 impl WorkloadArg {
-    pub fn resolve(&self, namespace: &str) -> Result<WorkloadRef, CommandError> {
+    pub(crate) fn resolve(&self, namespace: &str) -> Result<WorkloadRef, CommandError> {
         parse(&self.workload, namespace)
     }
 }
 
 impl OptionalWorkloadArg {
-    pub fn resolve(&self, namespace: &str) -> Result<Option<WorkloadRef>, CommandError> {
+    pub(crate) fn resolve(&self, namespace: &str) -> Result<Option<WorkloadRef>, CommandError> {
         if self.workload.is_empty() { Ok(None) } else { parse(&self.workload, namespace).map(Some) }
     }
 }
 
 /// The workload as kubectl prints it: `deployment.apps/web`.
-pub fn full_name(workload: &WorkloadRef) -> String {
+pub(crate) fn full_name(workload: &WorkloadRef) -> String {
     format!("{}.{}/{}", workload.kind.singular(), workload.kind.group(), workload.name)
 }
 
 /// Parses `TYPE/NAME…` or `TYPE NAME…`, dropping duplicates.
-pub fn parse_all(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, CommandError> {
+pub(crate) fn parse_all(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, CommandError> {
     let (kind, names) = match words {
         [kind, names @ ..] if !names.is_empty() && !kind.contains('/') => (Some(kind), names),
         _ => (None, words),
@@ -58,7 +58,7 @@ pub fn parse_all(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, 
 }
 
 /// Parses one workload.
-pub fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandError> {
+pub(crate) fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandError> {
     if words.first().is_some_and(|word| word == "undo") {
         return Err(CommandError::usage(UNDO));
     }

@@ -22,7 +22,7 @@ use crate::render::term::text::sanitize;
 const TOLERATED_SKEW: Duration = Duration::from_secs(5);
 
 /// Checks the configured Prometheus, or tries to discover one.
-pub async fn metrics_group(connection: &Connection, flags: &PrometheusFlags) -> Group {
+pub(crate) async fn metrics_group(connection: &Connection, flags: &PrometheusFlags) -> Group {
     let source = flags.source().unwrap_or_default();
     let checks = if source.is_configured() {
         server_checks(connection, &source).await

@@ -1,7 +1,7 @@
 //! `kubectl kapr check`: read-only checks of a rollout's prerequisites.
 
-pub mod metrics;
-pub mod permissions;
+pub(crate) mod metrics;
+pub(crate) mod permissions;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -55,7 +55,7 @@ fn grant_parser() -> impl TypedValueParser<Value = RbacFeature> {
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Status {
+pub(crate) enum Status {
     Pass,
     /// A rollout works, with limitations.
     Warn,
@@ -75,7 +75,7 @@ impl Status {
 
 /// One line of the report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Check {
+pub(crate) struct Check {
     /// A stable ID for scripts and documentation.
     pub id: String,
     pub status: Status,
@@ -86,22 +86,22 @@ pub struct Check {
 }
 
 impl Check {
-    pub fn pass(id: impl Into<String>, text: impl Into<String>) -> Self {
+    pub(crate) fn pass(id: impl Into<String>, text: impl Into<String>) -> Self {
         Self { id: id.into(), status: Status::Pass, text: text.into(), hint: None }
     }
 
-    pub fn warn(id: impl Into<String>, text: impl Into<String>, hint: impl Into<String>) -> Self {
+    pub(crate) fn warn(id: impl Into<String>, text: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { id: id.into(), status: Status::Warn, text: text.into(), hint: Some(hint.into()) }
     }
 
-    pub fn fail(id: impl Into<String>, text: impl Into<String>, hint: impl Into<String>) -> Self {
+    pub(crate) fn fail(id: impl Into<String>, text: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { id: id.into(), status: Status::Fail, text: text.into(), hint: Some(hint.into()) }
     }
 }
 
 /// A section of the report.
 #[derive(Clone, Debug, Serialize)]
-pub struct Group {
+pub(crate) struct Group {
     pub name: &'static str,
     pub checks: Vec<Check>,
 }
@@ -109,7 +109,7 @@ pub struct Group {
 /// The results of all checks.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Report {
+pub(crate) struct Report {
     pub kind: &'static str,
     pub success: bool,
     /// The exit code of the command.
@@ -132,7 +132,12 @@ fn exit(success: bool) -> Exit {
 }
 
 /// Runs the checks and prints the report.
-pub async fn run(args: &CheckArgs, kube: &KubeFlags, output: &OutputFlags, out: &mut dyn Write) -> CommandResult {
+pub(crate) async fn run(
+    args: &CheckArgs,
+    kube: &KubeFlags,
+    output: &OutputFlags,
+    out: &mut dyn Write,
+) -> CommandResult {
     let invocation = Invocation { command: "kubectl kapr check".to_owned(), ..Invocation::default() };
     let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
     let metrics = metrics_group(&connection, &args.prometheus).await;

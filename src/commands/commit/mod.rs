@@ -1,7 +1,7 @@
 //! `kubectl kapr commit`: writes validated values to the manifests in a git work tree, one commit per workload.
 
-pub mod output;
-pub mod planner;
+pub(crate) mod output;
+pub(crate) mod planner;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -81,7 +81,7 @@ pub struct CommitArgs {
     pub yes: bool,
 }
 
-pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "commit")?;
     if args.values_file.is_some() && parse_all(&args.workloads, "")?.len() != 1 {
         return Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME"));

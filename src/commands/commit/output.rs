@@ -35,7 +35,7 @@ pub(crate) struct CommitItem {
 
 impl CommitItem {
     /// The files and changes; empty if git already has the values.
-    pub fn plan(&self) -> String {
+    pub(crate) fn plan(&self) -> String {
         let workload = &self.recommendation.workload;
         let mut text = String::new();
         if !self.placement.changes.is_empty() {

@@ -58,7 +58,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 impl Planner {
-    pub async fn open(
+    pub(crate) async fn open(
         session: &Session,
         git: &Git,
         choice: PlacementOptions,
@@ -75,12 +75,12 @@ impl Planner {
         Ok(Self { repository: Arc::new(Mutex::new(repository)), choice, tools, cluster })
     }
 
-    pub fn update(&self, change: impl FnOnce(&mut Repository)) {
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Repository)) {
         change(&mut self.repository.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Finds the edit for a workload. The outer error ends the command; the inner one concerns only this workload.
-    pub async fn place(
+    pub(crate) async fn place(
         &self,
         session: &Session,
         item: &mut CommitItem,

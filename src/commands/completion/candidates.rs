@@ -18,32 +18,32 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// The names for `--context`.
-pub fn contexts() -> Vec<CompletionCandidate> {
+pub(crate) fn contexts() -> Vec<CompletionCandidate> {
     from_kubeconfig(|loaded| loaded.contexts)
 }
 
 /// The names for `--cluster`.
-pub fn clusters() -> Vec<CompletionCandidate> {
+pub(crate) fn clusters() -> Vec<CompletionCandidate> {
     from_kubeconfig(|loaded| loaded.clusters)
 }
 
 /// The names for `--user`.
-pub fn users() -> Vec<CompletionCandidate> {
+pub(crate) fn users() -> Vec<CompletionCandidate> {
     from_kubeconfig(|loaded| loaded.users)
 }
 
 /// The names for `--namespace`.
-pub fn namespaces() -> Vec<CompletionCandidate> {
+pub(crate) fn namespaces() -> Vec<CompletionCandidate> {
     candidates(from_cluster(names::namespaces))
 }
 
 /// `deployment/web` and the like, for `TYPE/NAME`.
-pub fn workloads(prefix: &OsStr) -> Vec<CompletionCandidate> {
+pub(crate) fn workloads(prefix: &OsStr) -> Vec<CompletionCandidate> {
     matching_prefix(from_cluster(names::workloads), &prefix.to_string_lossy())
 }
 
 /// Pods and workloads, for `evict`.
-pub fn pods(prefix: &OsStr) -> Vec<CompletionCandidate> {
+pub(crate) fn pods(prefix: &OsStr) -> Vec<CompletionCandidate> {
     let pods_and_workloads = async |connection: Connection| {
         let (mut pods, workloads) = tokio::join!(names::pods(connection.clone()), names::workloads(connection));
         pods.extend(workloads);
@@ -53,7 +53,7 @@ pub fn pods(prefix: &OsStr) -> Vec<CompletionCandidate> {
 }
 
 /// `app=`, then `app=requests.cpu=`, for `--set`.
-pub fn values(prefix: &OsStr) -> Vec<CompletionCandidate> {
+pub(crate) fn values(prefix: &OsStr) -> Vec<CompletionCandidate> {
     let prefix = prefix.to_string_lossy();
     let containers = async |connection: Connection| {
         let args = std::env::args().skip_while(|arg| arg != "--").skip(2).collect::<Vec<_>>();

@@ -3,8 +3,8 @@
 //! kubectl gets plugin completions from an executable named `kubectl_complete-kapr`. krew installs only one executable,
 //! so this command writes the shim next to `kubectl-kapr`.
 
-pub mod candidates;
-pub mod shells;
+pub(crate) mod candidates;
+pub(crate) mod shells;
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -15,13 +15,13 @@ use clap_complete::CompleteEnv;
 use self::shells::SHELLS;
 
 /// The plugin's executable name.
-pub const BINARY: &str = "kubectl-kapr";
+pub(crate) const BINARY: &str = "kubectl-kapr";
 /// What kubectl runs to complete the arguments of `kubectl kapr`.
-pub const SHIM: &str = "kubectl_complete-kapr";
+pub(crate) const SHIM: &str = "kubectl_complete-kapr";
 /// The environment variable that puts the binary in completion mode.
 const COMPLETE_VARIABLE: &str = "COMPLETE";
 /// The contents of the shim. It discards errors, which would garble the command line; `:4` disables file completion.
-pub const SHIM_SCRIPT: &str = "#!/bin/sh\n\
+pub(crate) const SHIM_SCRIPT: &str = "#!/bin/sh\n\
     # Written by `kubectl kapr completion install`; `kubectl kapr completion install --uninstall` removes it.\n\
     COMPLETE=kubectl kubectl-kapr -- kubectl-kapr \"$@\" 2>/dev/null || echo :4\n";
 
@@ -53,7 +53,7 @@ pub enum CompletionAction {
 
 /// Why completion could not be set up.
 #[derive(Debug, thiserror::Error)]
-pub enum CompletionError {
+pub(crate) enum CompletionError {
     #[error("kubectl-kapr is not on PATH, so kubectl would not find kubectl_complete-kapr next to it")]
     NotOnPath,
     #[error("{} was not written by kapr; refusing to change it", path.display())]
@@ -67,7 +67,7 @@ pub enum CompletionError {
 }
 
 /// Prints a script or sets completion up.
-pub fn run(args: &CompletionArgs, out: &mut dyn Write) -> Result<(), CompletionError> {
+pub(crate) fn run(args: &CompletionArgs, out: &mut dyn Write) -> Result<(), CompletionError> {
     match args.action {
         CompletionAction::Bash => script("bash", out),
         CompletionAction::Zsh => script("zsh", out),
@@ -86,7 +86,7 @@ pub fn run(args: &CompletionArgs, out: &mut dyn Write) -> Result<(), CompletionE
 }
 
 /// Handles a shell's completion request, if any, and exits. Call it first in `main`, before starting threads.
-pub fn complete_if_requested(command: impl Fn() -> clap::Command) {
+pub(crate) fn complete_if_requested(command: impl Fn() -> clap::Command) {
     CompleteEnv::with_factory(command).bin(BINARY).completer(BINARY).shells(SHELLS).complete();
 }
 
@@ -96,7 +96,7 @@ fn script(shell: &str, out: &mut dyn Write) -> Result<(), CompletionError> {
 }
 
 /// The registration script for bash, zsh, fish or powershell. It calls the binary for each completion.
-pub fn registration(shell: &str) -> io::Result<String> {
+pub(crate) fn registration(shell: &str) -> io::Result<String> {
     let mut text = Vec::new();
     let shell = SHELLS.completer(shell).expect("the shell is supported");
     shell.write_registration(COMPLETE_VARIABLE, BINARY, BINARY, BINARY, &mut text)?;
@@ -134,7 +134,7 @@ fn remove_shim(folder: &Path) -> Result<String, CompletionError> {
 
 /// Makes a file executable for all users.
 #[cfg(unix)]
-pub fn make_executable(path: &Path) -> io::Result<()> {
+pub(crate) fn make_executable(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755))
 }

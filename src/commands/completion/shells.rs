@@ -8,7 +8,7 @@ use clap::Command;
 use clap_complete::env::{Bash, EnvCompleter, Fish, Powershell, Shells, Zsh};
 
 /// The supported completion clients.
-pub const SHELLS: Shells<'static> =
+pub(crate) const SHELLS: Shells<'static> =
     Shells(&[&NamesFirst(Bash), &NamesFirst(Zsh), &NamesFirst(Fish), &NamesFirst(Powershell), &Kubectl]);
 
 /// Wraps a clap completer so that flags do not crowd out names.

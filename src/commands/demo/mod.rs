@@ -1,9 +1,9 @@
 //! `kubectl kapr demo`: a rollout on the embedded cluster, offline and in under a minute.
 
-pub mod evict;
-pub mod fleet;
+pub(crate) mod evict;
+pub(crate) mod fleet;
 mod recommend;
-pub mod scenarios;
+pub(crate) mod scenarios;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -46,7 +46,7 @@ const LOOKBACK: Duration = Duration::from_secs(12);
 const COLLECTION_LAG: Duration = Duration::from_secs(2);
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 
-pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
     tokio::spawn(signals::exit_demo_on_signal());
     if args.scenario == Scenario::Fleet {
         return fleet::run(output).await;

@@ -1,10 +1,10 @@
 //! `kubectl kapr evict`: graceful pod eviction that respects responders and PDBs.
 
-pub mod budget_warnings;
-pub mod cleanup;
-pub mod dry_run;
-pub mod loss_warnings;
-pub mod selection;
+pub(crate) mod budget_warnings;
+pub(crate) mod cleanup;
+pub(crate) mod dry_run;
+pub(crate) mod loss_warnings;
+pub(crate) mod selection;
 
 use std::time::Duration;
 
@@ -105,7 +105,7 @@ pub enum ModeFlag {
     Api,
 }
 
-pub async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "evict")?;
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
     let resolved = resolve_mode(args.mode, session, &lifecycle).await?;

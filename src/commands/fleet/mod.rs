@@ -53,13 +53,13 @@ pub struct ContextsArg {
 }
 
 impl ContextsArg {
-    pub const fn is_set(&self) -> bool {
+    pub(crate) const fn is_set(&self) -> bool {
         !self.contexts.is_empty()
     }
 }
 
 impl FleetArgs {
-    pub const fn is_set(&self) -> bool {
+    pub(crate) const fn is_set(&self) -> bool {
         self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.clusters.is_set()
     }
 
@@ -75,7 +75,7 @@ impl FleetArgs {
 
 /// The fleet flags with the defaults of the command.
 #[derive(Clone, Copy)]
-pub struct Options<'a> {
+pub(crate) struct Options<'a> {
     parallel: Parallel,
     max_failed: MaxFailed,
     waves: Option<&'a Waves>,
@@ -90,7 +90,7 @@ pub struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    pub fn rollout(args: &'a RolloutArgs, is_partial: bool) -> Self {
+    pub(crate) fn rollout(args: &'a RolloutArgs, is_partial: bool) -> Self {
         Self {
             parallel: args.fleet.parallel.unwrap_or(Parallel::Count(1)),
             max_failed: args.fleet.max_failed.unwrap_or_default(),
@@ -104,7 +104,7 @@ impl<'a> Options<'a> {
     }
 
     /// By default, one failure does not stop the other workloads.
-    pub fn control(fleet: &'a FleetArgs, request: ControlRequest<'_>) -> Self {
+    pub(crate) fn control(fleet: &'a FleetArgs, request: ControlRequest<'_>) -> Self {
         Self {
             parallel: fleet.parallel.unwrap_or(Parallel::Auto),
             max_failed: fleet.max_failed.unwrap_or(MaxFailed::Percent(100)),
@@ -131,7 +131,7 @@ impl<'a> Options<'a> {
     }
 }
 
-pub async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
+pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
     let mut all = survey(targets, clusters).await;
     let is_partial = approval::check(&mut all).await || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut all);
@@ -148,7 +148,11 @@ pub async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options
 }
 
 /// Prints the plans as one table, highest risk first.
-pub async fn plan(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult<PlanSummary> {
+pub(crate) async fn plan(
+    targets: Vec<Target<'_>>,
+    clusters: &Clusters,
+    options: Options<'_>,
+) -> CommandResult<PlanSummary> {
     let mut all = survey(targets, clusters).await;
     all.sort_by_key(|surveyed| Reverse(surveyed.member.risk()));
     let summary = PlanSummary {
@@ -160,7 +164,7 @@ pub async fn plan(targets: Vec<Target<'_>>, clusters: &Clusters, options: Option
 }
 
 /// The recommendations that change something, in execution order, and a warning for each refused one.
-pub async fn pending(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
+pub(crate) async fn pending(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
     let mut all = survey(targets, clusters).await;
     sort_for_execution(&mut all);
     let warnings = all.iter().filter_map(|surveyed| {

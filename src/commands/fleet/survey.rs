@@ -26,11 +26,11 @@ pub(super) struct Surveyed<'a> {
 }
 
 impl Surveyed<'_> {
-    pub const fn is_pending(&self) -> bool {
+    pub(crate) const fn is_pending(&self) -> bool {
         self.outcome.is_none()
     }
 
-    pub fn refusal(&self) -> Option<&str> {
+    pub(crate) fn refusal(&self) -> Option<&str> {
         self.outcome.as_ref().filter(|outcome| outcome.exit_code != 0).map(|outcome| outcome.reason.as_str())
     }
 }

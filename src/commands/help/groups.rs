@@ -27,7 +27,7 @@ Use \"kubectl kapr --version\" to print the version.
 ";
 
 /// The help template of the root command. clap has no headings for subcommands.
-pub fn template(root: &Command) -> String {
+pub(crate) fn template(root: &Command) -> String {
     let (heading, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
     let mut text = String::from("{about-with-newline}\n");
     for (title, names) in GROUPS {

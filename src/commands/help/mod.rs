@@ -1,9 +1,9 @@
 //! The layout of `-h` and `--help`: description, examples, then flags. `-h` fits on one screen.
 
-pub mod examples;
+pub(crate) mod examples;
 mod groups;
 pub mod reference;
-pub mod suggestions;
+pub(crate) mod suggestions;
 
 use clap::builder::Resettable;
 use clap::{Arg, Command};
@@ -37,7 +37,7 @@ const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
 const OUTPUT: &str = "output";
 
 /// Applies the help layout to the root command and every subcommand.
-pub fn with_help_layout(command: Command) -> Command {
+pub(crate) fn with_help_layout(command: Command) -> Command {
     let output = command.get_arguments().find(|arg| arg.get_id() == OUTPUT).cloned();
     let template = groups::template(&command);
     command.help_template(template).mut_subcommands(|subcommand| {

@@ -101,7 +101,7 @@ fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
 }
 
 /// The Markdown reference: one section per command, then the global flags.
-pub fn cli_reference(command: Command) -> String {
+pub(crate) fn cli_reference(command: Command) -> String {
     let mut command = command.disable_help_subcommand(true);
     command.build();
     let mut text = String::from(

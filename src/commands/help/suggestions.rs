@@ -35,7 +35,7 @@ const VERBS: &[(&str, &str)] = &[
 const ROLLOUT_ALIASES: [&str; 2] = ["status", "history"];
 
 /// Rewrites `rollout status …` to `status …`, and likewise for `history`. `None` if that does not apply.
-pub fn without_rollout(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
+pub(crate) fn without_rollout(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
     let is_alias = match parsed.map(|cli| &cli.command) {
         Ok(Command::Rollout(args)) => {
             args.recommendation.source.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
@@ -49,7 +49,7 @@ pub fn without_rollout(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -
 }
 
 /// Accepts `--verify-startup MODE`, `-v N` and `-vN`. These values are optional, so clap would read them as a workload.
-pub fn with_joined_values(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
+pub(crate) fn with_joined_values(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let mut joined = Vec::<OsString>::new();
     for word in words {
@@ -72,7 +72,7 @@ pub fn with_joined_values(words: impl Iterator<Item = OsString>) -> Vec<OsString
 }
 
 /// Replaces clap's suggestion if the unknown subcommand is another tool's verb.
-pub fn with_tip(mut error: clap::Error) -> clap::Error {
+pub(crate) fn with_tip(mut error: clap::Error) -> clap::Error {
     if error.kind() != ErrorKind::InvalidSubcommand {
         return error;
     }

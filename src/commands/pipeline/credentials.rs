@@ -17,7 +17,7 @@ static TRUSTED: LazyLock<TrustStore> = LazyLock::new(|| TrustStore::new(std::env
 
 /// Checks Prometheus destinations against the settings given on this command line.
 #[derive(Clone, Copy)]
-pub struct CredentialGuard<'a> {
+pub(crate) struct CredentialGuard<'a> {
     pub session: &'a Session,
     /// The settings from flags or from a local file.
     pub named: Option<&'a PrometheusSource>,
@@ -28,7 +28,11 @@ pub struct CredentialGuard<'a> {
 
 impl CredentialGuard<'_> {
     /// The Prometheus client for the analysis of a run, if it needs one.
-    pub fn metrics(self, analysis: &AnalysisPolicy, workload: &WorkloadRef) -> CommandResult<Option<Box<dyn Metrics>>> {
+    pub(crate) fn metrics(
+        self,
+        analysis: &AnalysisPolicy,
+        workload: &WorkloadRef,
+    ) -> CommandResult<Option<Box<dyn Metrics>>> {
         (self.warn)(analysis.prometheus.inline_secret_warning().as_slice());
         let metrics = self.session.preflight().metrics(analysis, &workload.namespace);
         let metrics = metrics.map_err(|error| CommandError::refused(error.to_string()))?;
@@ -39,7 +43,7 @@ impl CredentialGuard<'_> {
     }
 
     /// Passes if the user has named or confirmed each credential together with its destination, now or earlier.
-    pub fn authorize(self, source: &PrometheusSource, origin: &str) -> CommandResult<()> {
+    pub(crate) fn authorize(self, source: &PrometheusSource, origin: &str) -> CommandResult<()> {
         let uses = |source| credential_uses(source, self.named, &self.session.connection.server_url);
         let (all, explicit) = (uses(source), self.named.map(uses).unwrap_or_default());
         let untrusted = all.iter().filter(|usage| !explicit.contains(usage) && !TRUSTED.contains(usage));

@@ -33,7 +33,7 @@ use crate::render::{eviction, reporter};
 use crate::store::{KubeStore, StoredRecord};
 
 /// Returns the first entries to record, or refuses, given the record as read under the lease.
-pub type Decide<'a> = Box<dyn Fn(&Record) -> CommandResult<Vec<Entry>> + Send + Sync + 'a>;
+pub(crate) type Decide<'a> = Box<dyn Fn(&Record) -> CommandResult<Vec<Entry>> + Send + Sync + 'a>;
 
 /// A run to execute.
 pub struct RunTask<'a> {
@@ -54,7 +54,7 @@ pub struct RunTask<'a> {
 }
 
 /// A background task that is cancelled when the run ends.
-pub type BackgroundTask<'a> = Box<dyn FnOnce(RunHandle) -> BoxFuture<'a, ()> + Send + 'a>;
+pub(crate) type BackgroundTask<'a> = Box<dyn FnOnce(RunHandle) -> BoxFuture<'a, ()> + Send + 'a>;
 
 /// A background task's handle to its run.
 pub struct RunHandle {
@@ -75,7 +75,7 @@ impl RunHandle {
 }
 
 /// The parts of a run's environment that differ between a single run, a fleet and `adopt`.
-pub struct RunEnvironment<'a> {
+pub(crate) struct RunEnvironment<'a> {
     pub screen: Screen,
     pub deploy_gate: &'a DeployGate,
     /// Resizes in flight across all runs of this process.
@@ -85,7 +85,7 @@ pub struct RunEnvironment<'a> {
 }
 
 /// Executes a single run and returns its exit code.
-pub async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult {
+pub(crate) async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult {
     let (screen, gate) = (session.screen(reporter), DeployGate::default());
     let result =
         execute_run_in(session, task, RunEnvironment { screen, deploy_gate: &gate, in_flight: None, stop: None })
@@ -93,7 +93,7 @@ pub async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult 
     Ok(Exit::from_code(result.exit_code))
 }
 
-pub async fn execute_run_in(
+pub(crate) async fn execute_run_in(
     session: &Session,
     task: RunTask<'_>,
     environment: RunEnvironment<'_>,

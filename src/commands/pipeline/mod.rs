@@ -3,8 +3,8 @@
 //! A command resolves its arguments to targets. They run one after another, or `fleet` schedules them; either way, each
 //! passes through [`Target::preflight`] just before it starts.
 
-pub mod credentials;
-pub mod execute;
+pub(crate) mod credentials;
+pub(crate) mod execute;
 
 use futures::future::join_all;
 
@@ -28,7 +28,7 @@ use crate::render::prompt::Prompt;
 use crate::render::term::mode::OutputFlag;
 
 /// The clusters that a command works on.
-pub struct Clusters {
+pub(crate) struct Clusters {
     pub sessions: Vec<Session>,
     /// A requested cluster was skipped.
     pub is_partial: bool,
@@ -36,7 +36,7 @@ pub struct Clusters {
 
 impl Clusters {
     /// Connects to the contexts of a fleet, or else to the current context. Skips clusters without in-place resize.
-    pub async fn connect(
+    pub(crate) async fn connect(
         fleet: Option<&FleetArgs>,
         kube: &KubeFlags,
         output: &OutputFlags,
@@ -69,12 +69,12 @@ impl Clusters {
         Ok(clusters)
     }
 
-    pub fn single(session: Session) -> Self {
+    pub(crate) fn single(session: Session) -> Self {
         Self { sessions: vec![session], is_partial: false }
     }
 
     /// Connects to all contexts concurrently and skips the unreachable ones. `None` is the current context.
-    pub async fn open(
+    pub(crate) async fn open(
         contexts: &[Option<String>],
         kube: &KubeFlags,
         output: &OutputFlags,
@@ -106,7 +106,7 @@ impl Clusters {
     }
 }
 
-pub fn warn_skipped(context: Option<&str>, error: &CommandError) {
+pub(crate) fn warn_skipped(context: Option<&str>, error: &CommandError) {
     warn(&[format!("skipped context {}: {:#}", context.unwrap_or("none"), error.error)]);
 }
 
@@ -122,7 +122,7 @@ pub enum Operation<'a> {
 }
 
 /// Receives warnings: stderr, or the fleet's event stream.
-pub type Warn<'a> = &'a (dyn Fn(&[String]) + Sync);
+pub(crate) type Warn<'a> = &'a (dyn Fn(&[String]) + Sync);
 
 /// The result of preflight checks that did not refuse the operation.
 pub enum Preflight {
@@ -149,7 +149,7 @@ impl Target<'_> {
         }
     }
 
-    pub const fn consent(&self) -> ConsentFlags {
+    pub(crate) const fn consent(&self) -> ConsentFlags {
         match &self.operation {
             Operation::Rollout(args, _) => ConsentFlags { yes: args.yes, supersede: args.supersede },
             Operation::Control(request, _) => request.consent(),
@@ -214,7 +214,7 @@ impl Target<'_> {
 
 /// Runs the targets one after another, and stops at the first that does not succeed. If approval cannot be prompted
 /// for, a paused target does not block the others, so that one `resume -f` approves a step of each.
-pub async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
+pub(crate) async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
     let mut worst = Exit::Done;
     for target in targets {
         match Box::pin(target.run(None)).await? {

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 type NewerRecommendation = Mutex<Option<RunSpec>>;
 
 /// Rejects sources that cannot change or cannot be read twice.
-pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
+pub(crate) fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
     let source = &args.recommendation.source;
     if !source.set.is_empty() || source.resources.is_set() || source.filename.iter().any(|file| file == "-") {
         return Err(CommandError::usage("--follow requires a source that can change: a file, a URL, or --from"));
@@ -76,7 +76,7 @@ async fn poll_source(args: &RolloutArgs, session: &Session, current: &RunSpec) -
 }
 
 /// Starts a new run whenever the source changes during the current one. The first confirmation covers all of them.
-pub async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec) -> CommandResult {
+pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec) -> CommandResult {
     if spec.policy.pause == Pause::Manual {
         return Err(CommandError::usage("--follow cannot be used with --pause manual")
             .hint("omit --follow: a rollout of a newer recommendation supersedes the paused run"));

@@ -1,6 +1,6 @@
 //! `kubectl kapr rollout`: its arguments, preflight and confirmation prompt. `pipeline` executes the run.
 
-pub mod follow;
+pub(crate) mod follow;
 
 use std::time::Duration;
 
@@ -83,7 +83,7 @@ impl RolloutArgs {
     }
 
     /// Loads the recommendations for each cluster. Also returns whether a cluster was skipped.
-    pub async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, bool)> {
+    pub(crate) async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, bool)> {
         let (mut targets, mut is_partial) = (Vec::new(), clusters.is_partial);
         for session in &clusters.sessions {
             match self.load(session).await {
@@ -110,7 +110,7 @@ impl RolloutArgs {
         Ok(specs)
     }
 
-    pub fn guard<'a>(&self, session: &'a Session, spec: &'a RunSpec, warn: Warn<'a>) -> CredentialGuard<'a> {
+    pub(crate) fn guard<'a>(&self, session: &'a Session, spec: &'a RunSpec, warn: Warn<'a>) -> CredentialGuard<'a> {
         // Any Prometheus flag replaces all Prometheus settings of the recommendation.
         let is_named = !is_url(&spec.origin) || self.recommendation.policy.analysis.prometheus.source().is_some();
         CredentialGuard { session, named: is_named.then_some(&spec.policy.analysis.prometheus), yes: self.yes, warn }
@@ -121,7 +121,7 @@ impl RolloutArgs {
     }
 }
 
-pub async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::expect(&output.output, "rollout")?;
     if args.follow && args.fleet.is_set() {
         return Err(CommandError::usage("--follow takes one workload and no fleet flags"));
@@ -129,7 +129,7 @@ pub async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> 
     run_in(args, &Clusters::connect(args.fleet(), kube, output, "rollout").await?).await
 }
 
-pub async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
+pub(crate) async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
     let (targets, is_partial) = args.resolve(clusters).await?;
     if args.follow {
         follow::expect_followable(args, targets.len())?;
@@ -146,7 +146,7 @@ pub async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
     }
 }
 
-pub async fn preflight(
+pub(crate) async fn preflight(
     session: &Session,
     args: &RolloutArgs,
     spec: &RunSpec,

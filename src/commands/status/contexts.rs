@@ -9,7 +9,7 @@ use crate::commands::session::{Session, print, warn};
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 
-pub async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     if args.watch {
         return Err(CommandError::usage("-w follows one cluster at a time: use --context"));
     }
@@ -21,7 +21,7 @@ pub async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputFlags) -
     show_each(&sessions, is_partial, async |session| super::run(args, session).await).await
 }
 
-pub async fn history(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn history(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     let Clusters { sessions, is_partial } = open(&args.clusters, kube, output, "history").await?;
     let show = async |session: &Session| {
         if let "table" | "wide" = session.output.output.name() {
@@ -54,13 +54,13 @@ async fn show_each(
     Ok(combined_exit(failed, sessions)?.max(if is_partial { Exit::PartiallyDone } else { Exit::Done }))
 }
 
-pub fn warn_failed(session: &Session, error: &CommandError) {
+pub(crate) fn warn_failed(session: &Session, error: &CommandError) {
     let context = session.connection.context.as_deref().unwrap_or_default();
     warn(&[format!("context {context}: {:#}", error.error)]);
 }
 
 /// Fails only if every cluster failed.
-pub fn combined_exit(mut failed: Vec<CommandError>, sessions: &[Session]) -> CommandResult {
+pub(crate) fn combined_exit(mut failed: Vec<CommandError>, sessions: &[Session]) -> CommandResult {
     match failed.pop() {
         None => Ok(Exit::Done),
         Some(last) if failed.len() + 1 == sessions.len() => Err(last),

@@ -37,7 +37,7 @@ pub struct HistoryArgs {
     pub clusters: ContextsArg,
 }
 
-pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "history")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
         return if args.run.is_none() {
@@ -101,13 +101,13 @@ async fn list_all_runs(session: &Session) -> CommandResult {
 }
 
 /// The record and lease holder of a workload, which may have been deleted.
-pub struct WorkloadRecord {
+pub(crate) struct WorkloadRecord {
     pub record: Record,
     pub holder: LeaseHolder,
 }
 
 /// Reads the record, with a notice if its workload was deleted. Fails if neither exists.
-pub async fn read_workload_record(session: &Session, reference: &WorkloadRef) -> CommandResult<WorkloadRecord> {
+pub(crate) async fn read_workload_record(session: &Session, reference: &WorkloadRef) -> CommandResult<WorkloadRecord> {
     let Some(workload) = session.find(reference).await? else {
         let records = session.store.list(Some(&reference.namespace)).await?;
         let orphaned = records.into_iter().find(|(owner, _)| owner.workload == *reference);

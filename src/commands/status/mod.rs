@@ -1,8 +1,8 @@
 //! `kubectl kapr status`: the lease holder, run and pod resources of a workload, or a list of all records.
 
-pub mod contexts;
-pub mod history;
-pub mod watch;
+pub(crate) mod contexts;
+pub(crate) mod history;
+pub(crate) mod watch;
 
 use clap::Args;
 use futures::future::join_all;
@@ -47,7 +47,7 @@ pub struct StatusArgs {
     pub clusters: ContextsArg,
 }
 
-pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "status")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
         return if args.watch {
@@ -73,7 +73,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
 }
 
 /// The read-only status client.
-pub fn reader(session: &Session) -> StatusReader<'_, crate::cluster::KubeCluster, KubeStore> {
+pub(crate) fn reader(session: &Session) -> StatusReader<'_, crate::cluster::KubeCluster, KubeStore> {
     StatusReader {
         cluster: &session.cluster,
         store: &session.store,
@@ -83,7 +83,7 @@ pub fn reader(session: &Session) -> StatusReader<'_, crate::cluster::KubeCluster
 }
 
 /// The not-found error for the workload.
-pub async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandError {
+pub(crate) async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandError {
     match session.workload(reference).await {
         Err(error) => error,
         Ok(_) => CommandError::from_message(Exit::Unexpected, format!("{reference} was just recreated; try again")),
@@ -105,7 +105,7 @@ fn name_line(workload: &WorkloadRef) -> String {
 }
 
 /// Lists the records of one or more clusters in one table.
-pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
+pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
     let first = &sessions[0];
     formats::expect(&first.output.output, "status")?;
     let (mut records, mut failed) = (Vec::new(), Vec::new());
@@ -142,19 +142,19 @@ pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
 }
 
 /// The message for an empty list.
-pub fn none_recorded(session: &Session, all_namespaces: bool) -> String {
+pub(crate) fn none_recorded(session: &Session, all_namespaces: bool) -> String {
     let scope =
         if all_namespaces { String::new() } else { format!(" in namespace {:?}", session.connection.namespace) };
     format!("no runs are recorded{scope}")
 }
 
-pub fn table(session: &Session, records: &[StatusRow], all_namespaces: bool) -> String {
+pub(crate) fn table(session: &Session, records: &[StatusRow], all_namespaces: bool) -> String {
     let wide = session.output.output.name() == "wide";
     session.output.list(list::table(records, all_namespaces, wide, columns(), session.clock.now()))
 }
 
 /// Every record, with the lease of those that have an unfinished run.
-pub async fn list_records(session: &Session, all_namespaces: bool) -> CommandResult<Vec<StatusRow>> {
+pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> CommandResult<Vec<StatusRow>> {
     let namespace = (!all_namespaces).then_some(session.connection.namespace.as_str());
     let records = session.store.list(namespace).await?;
     let rows = records.into_iter().map(|(owner, stored)| async move {
@@ -174,7 +174,7 @@ pub async fn list_records(session: &Session, all_namespaces: bool) -> CommandRes
 }
 
 /// Sets `managed_by` in the rows that would suggest `adopt`, which is refused if another tool manages the manifest.
-pub async fn read_managers(session: &Session, rows: &mut [StatusRow]) {
+pub(crate) async fn read_managers(session: &Session, rows: &mut [StatusRow]) {
     let suggests_adopt = |row: &&mut StatusRow| {
         let run = row.record.as_ref().ok().and_then(|record| record.run.as_ref());
         run.is_some_and(|run| next_verbs(&row.workload, None, run, &row.holder).contains(&"adopt"))

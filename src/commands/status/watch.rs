@@ -31,7 +31,11 @@ const LIST_INTERVAL: Duration = Duration::from_secs(2);
 type KubeReader<'a> = StatusReader<'a, crate::cluster::KubeCluster, KubeStore>;
 
 /// Watches one workload until its run ends.
-pub async fn watch_workload(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
+pub(crate) async fn watch_workload(
+    session: &Session,
+    reader: &KubeReader<'_>,
+    workload: WorkloadView,
+) -> CommandResult {
     match session.output.output {
         OutputFormat::Json | OutputFormat::Yaml => watch_as_documents(session, reader, workload).await,
         OutputFormat::Table | OutputFormat::Wide => watch_as_events(session, reader, workload).await,
@@ -121,7 +125,7 @@ async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine
 }
 
 /// Lists the records of one or all namespaces, then prints each one that changes.
-pub async fn watch_records(session: &Session, all_namespaces: bool) -> CommandResult {
+pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> CommandResult {
     let mut printed = std::collections::BTreeMap::new();
     let (mut needs_header, mut is_waiting) = (true, false);
     loop {

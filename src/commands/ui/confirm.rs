@@ -18,7 +18,7 @@ use crate::store::{RecordOwner, Store as _};
 
 /// Prompts for confirmation unless `--yes` was given, and fails without a terminal. Returns `false` after telling the
 /// user that nothing was changed.
-pub fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<bool> {
+pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<bool> {
     if yes {
         return Ok(true);
     }
@@ -39,7 +39,7 @@ pub fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<bool> {
 }
 
 /// Prompts for confirmation, naming the workload's lease holder if there is one.
-pub async fn confirm_takeover(
+pub(crate) async fn confirm_takeover(
     session: &Session,
     workload: &WorkloadView,
     prompt: Prompt,
@@ -62,7 +62,7 @@ async fn confirm_interruptibly(prompt: Prompt) -> CommandResult<bool> {
 }
 
 /// Fails if the current `holder` is not the one that the user agreed to take over from.
-pub fn expect_confirmed_holder(
+pub(crate) fn expect_confirmed_holder(
     agreed: &ConsentDecision,
     holder: Option<&str>,
     workload: &WorkloadRef,
@@ -89,7 +89,7 @@ fn describe_holder(lease: &LeaseView, now: Timestamp) -> Option<String> {
     })
 }
 
-pub fn can_prompt() -> bool {
+pub(crate) fn can_prompt() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 

@@ -1,8 +1,8 @@
 //! Terminal interaction: output, prompts, progress and signals.
 
-pub mod confirm;
-pub mod printer;
-pub mod progress;
-pub mod screen;
-pub mod signals;
-pub mod terminal;
+pub(crate) mod confirm;
+pub(crate) mod printer;
+pub(crate) mod progress;
+pub(crate) mod screen;
+pub(crate) mod signals;
+pub(crate) mod terminal;

@@ -13,7 +13,7 @@ use crate::render::term::text::{sanitize, sanitize_json, wrap_hanging_lines};
 
 /// Prints `value` in the selected format, or `text` for table formats. `text` receives whether `-o wide` is set and the
 /// terminal width. If there is nothing to show, `text` must say so on stderr and return an empty string.
-pub fn show<'a, D: Into<Document<'a>>>(
+pub(crate) fn show<'a, D: Into<Document<'a>>>(
     session: &Session,
     value: impl FnOnce() -> D,
     text: impl FnOnce(bool, usize) -> String,
@@ -25,7 +25,7 @@ pub fn show<'a, D: Into<Document<'a>>>(
 }
 
 /// Serializes the value. `None` for human-readable formats.
-pub fn document<'a, D: Into<Document<'a>>>(
+pub(crate) fn document<'a, D: Into<Document<'a>>>(
     format: &OutputFormat,
     value: impl FnOnce() -> D,
 ) -> CommandResult<Option<String>> {
@@ -55,7 +55,7 @@ fn escaped_json(value: &Document<'_>) -> String {
     if let Cow::Owned(escaped) = sanitize_json(&text) { escaped } else { text }
 }
 
-pub fn yaml(value: &Document<'_>) -> CommandResult<String> {
+pub(crate) fn yaml(value: &Document<'_>) -> CommandResult<String> {
     let text = serde_saphyr::to_string(value).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     // If the YAML contains control characters, print escaped JSON, which is also valid YAML.
     let plain = text.lines().all(|line| sanitize(line) == line);
@@ -63,7 +63,7 @@ pub fn yaml(value: &Document<'_>) -> CommandResult<String> {
 }
 
 /// The writer for a run's summary. Lines are wrapped only on a terminal.
-pub fn summary_out(format: &OutputFormat) -> Box<dyn Write + Send> {
+pub(crate) fn summary_out(format: &OutputFormat) -> Box<dyn Write + Send> {
     match (format, columns()) {
         (OutputFormat::Json, _) | (_, usize::MAX) => Box::new(io::stdout()),
         (_, columns) => Box::new(WrappingWriter { columns }),
@@ -87,7 +87,7 @@ impl Write for WrappingWriter {
 }
 
 /// The width of stdout. Unlimited if it is not a terminal, so piped output is never truncated.
-pub fn columns() -> usize {
+pub(crate) fn columns() -> usize {
     if !io::stdout().is_terminal() {
         return usize::MAX;
     }

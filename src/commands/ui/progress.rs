@@ -20,7 +20,12 @@ fn current() -> MutexGuard<'static, Option<ProgressBar>> {
 }
 
 /// Shows `message` on a terminal while `work` runs, with a bar if there is a `total`. Nested calls show nothing.
-pub async fn during<T>(mode: Mode, message: &'static str, total: Option<usize>, work: impl Future<Output = T>) -> T {
+pub(crate) async fn during<T>(
+    mode: Mode,
+    message: &'static str,
+    total: Option<usize>,
+    work: impl Future<Output = T>,
+) -> T {
     let mut work = Box::pin(work);
     if mode.progress != Progress::Live || current().is_some() {
         return work.await;
@@ -55,14 +60,14 @@ fn draw() {
 }
 
 /// Counts one item of the total as done.
-pub fn advance() {
+pub(crate) fn advance() {
     if let Some(bar) = &*current() {
         bar.inc(1);
     }
 }
 
 /// Sets the position of a bar whose total is not known in advance.
-pub fn update(done: usize, total: usize) {
+pub(crate) fn update(done: usize, total: usize) {
     if let Some(bar) = &*current() {
         bar.set_length(total as u64);
         bar.set_position(done as u64);
@@ -70,12 +75,12 @@ pub fn update(done: usize, total: usize) {
 }
 
 /// Removes the bar, for example before a prompt.
-pub fn clear() {
+pub(crate) fn clear() {
     current().take();
 }
 
 /// Hides the bar while `print` writes to stderr.
-pub fn suspend(print: impl FnOnce()) {
+pub(crate) fn suspend(print: impl FnOnce()) {
     match &*current() {
         Some(bar) => bar.suspend(print),
         None => print(),

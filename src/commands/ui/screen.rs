@@ -33,7 +33,7 @@ impl<E: 'static> Screen<E> {
         Self { is_embedded, ..self }
     }
 
-    pub const fn is_embedded(&self) -> bool {
+    pub(crate) const fn is_embedded(&self) -> bool {
         self.is_embedded
     }
 
@@ -47,7 +47,7 @@ impl<E: 'static> Screen<E> {
     }
 
     /// Reports an event with the current time.
-    pub fn report_now(&self, event: &E) {
+    pub(crate) fn report_now(&self, event: &E) {
         self.event(self.clock.now(), event);
     }
 

@@ -9,7 +9,7 @@ use crate::commands::session::write_stderr;
 use crate::render::term::text::sanitize;
 
 /// On the first signal, reports `notice` and calls `stop`. On the second, prints `exit_message` and exits.
-pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), exit_message: String) {
+pub(crate) async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), exit_message: String) {
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
     if screen.is_embedded() {
@@ -25,7 +25,7 @@ pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce
 const EMBEDDED_EXIT_MESSAGE: &str = "stopped; the embedded cluster has shut down, and no real cluster was changed";
 
 /// Exits the demo on a signal, even between runs.
-pub async fn exit_demo_on_signal() {
+pub(crate) async fn exit_demo_on_signal() {
     let Ok(mut signals) = Signals::listen() else { return };
     let signal = signals.next().await;
     // Give an active run time to restore the terminal and exit first.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::render::term::live::RESTORE;
 
 #[derive(Clone)]
-pub struct Terminal(Arc<Mutex<State>>);
+pub(crate) struct Terminal(Arc<Mutex<State>>);
 
 struct State {
     writer: Box<dyn Write + Send>,
@@ -32,7 +32,7 @@ impl Terminal {
     }
 
     /// Suspends or resumes the live view.
-    pub fn set_suspended(&self, is_suspended: bool) {
+    pub(crate) fn set_suspended(&self, is_suspended: bool) {
         let mut state = self.lock();
         if is_suspended && state.drawn {
             // Write errors mean that the terminal is gone, so there is nothing to restore.

@@ -17,10 +17,10 @@ use super::step::{
 use super::{Adoption, TemplateResources};
 
 /// The label that the controller puts on ReplicaSets and their pods.
-pub const HASH: &str = "rollouts-pod-template-hash";
+pub(crate) const HASH: &str = "rollouts-pod-template-hash";
 
 /// Annotation of an edited ReplicaSet: the lowest `status.collisionCount` at which its hash label no longer selects it.
-pub const MIN_COLLISION_COUNT: &str = "kapr.dev/min-collision-count";
+pub(crate) const MIN_COLLISION_COUNT: &str = "kapr.dev/min-collision-count";
 
 /// Annotation of a ReplicaSet: the labels and annotations that `stableMetadata` has added to its template.
 const EPHEMERAL_METADATA: &str = "rollout.argoproj.io/ephemeral-metadata";

@@ -15,7 +15,7 @@ const QUANTITY_MAPS: [&str; 3] = ["requests", "limits", "overhead"];
 const QUANTITIES: [&str; 2] = ["sizeLimit", "divisor"];
 
 /// Converts quantities that are JSON numbers (`cpu: 1`) to strings, as built-in kinds store them.
-pub fn quote_quantities(value: &mut Value) {
+pub(crate) fn quote_quantities(value: &mut Value) {
     map_quantities(value, &|quantity| if quantity.is_number() { quantity.to_string().into() } else { quantity.take() });
 }
 

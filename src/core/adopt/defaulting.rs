@@ -9,7 +9,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey};
 
 /// Adds the running pods' requests to `values` wherever a missing request would default to a higher limit. If the pods
 /// differ, the highest request is used.
-pub fn with_live_requests<'a>(
+pub(crate) fn with_live_requests<'a>(
     mut values: ContainerResources,
     template: &ContainerResources,
     pods: impl Iterator<Item = &'a PodView>,

@@ -4,7 +4,7 @@
 //! as up to date, and the workload is released. Each next write is derived from the observed state, so resuming after a
 //! crash needs no special case. The record stores the plan and the settings that the hold overwrites, but no progress.
 
-pub mod argo;
+pub(crate) mod argo;
 mod canonical;
 mod defaulting;
 mod ownership;
@@ -15,13 +15,14 @@ mod snapshot;
 mod step;
 mod task;
 
-pub use self::plan::{AdoptionPlan, plan_adoption, plan_undo};
-pub use self::snapshot::{ReplicaSet, WorkloadSnapshot};
-pub use self::step::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
-pub use self::task::{AdoptionOutcome, AdoptionRequest, AdoptionTask};
-pub use canonical::quote_quantities;
-pub use defaulting::with_live_requests;
-pub use ownership::disown_strategy;
+pub(crate) use self::plan::{AdoptionPlan, plan_adoption, plan_undo};
+pub use self::snapshot::ReplicaSet;
+pub(crate) use self::snapshot::WorkloadSnapshot;
+pub(crate) use self::step::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
+pub(crate) use self::task::{AdoptionOutcome, AdoptionRequest, AdoptionTask};
+pub(crate) use canonical::quote_quantities;
+pub(crate) use defaulting::with_live_requests;
+pub(crate) use ownership::disown_strategy;
 
 use std::collections::BTreeMap;
 
@@ -83,7 +84,7 @@ pub enum AdoptionState {
 
 impl AdoptionState {
     /// The state to keep when the run ends. An undone adoption leaves none.
-    pub fn at_run_end(self) -> Option<Self> {
+    pub(crate) fn at_run_end(self) -> Option<Self> {
         match self {
             Self::InProgress(adoption) => (!adoption.is_undo).then_some(Self::Finished(adoption)),
             Self::Requested { .. } | Self::Finished(_) => Some(self),
@@ -94,7 +95,7 @@ impl AdoptionState {
 impl Adoption {
     /// The adoption that undoes this one from any point. A template that another tool applied is left as it is.
     #[must_use]
-    pub fn reversed(self) -> Self {
+    pub(crate) fn reversed(self) -> Self {
         Self { desired: self.previous, previous: self.desired, is_undo: true, ..self }
     }
 
@@ -113,7 +114,7 @@ impl Adoption {
     }
 
     /// Whether admission changed the template in `response`, the response to a dry run of `write`.
-    pub fn is_mutated_by_admission(
+    pub(crate) fn is_mutated_by_admission(
         &self,
         snapshot: &WorkloadSnapshot,
         write: &AdoptionWrite,

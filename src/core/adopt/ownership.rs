@@ -9,7 +9,7 @@ use super::snapshot::WorkloadSnapshot;
 use super::step::{AdoptionWrite, with_resource_version};
 
 /// The patch that ends `manager`'s ownership of the update strategy, if it has any.
-pub fn disown_strategy(snapshot: &WorkloadSnapshot, manager: &str) -> Option<AdoptionWrite> {
+pub(crate) fn disown_strategy(snapshot: &WorkloadSnapshot, manager: &str) -> Option<AdoptionWrite> {
     let entries = snapshot.workload["metadata"]["managedFields"].as_array()?;
     let index = entries.iter().position(|entry| {
         entry["manager"] == manager

@@ -12,7 +12,7 @@ use crate::core::persist::ResourceBlock;
 
 /// The result of planning.
 #[derive(Clone, PartialEq, Debug)]
-pub enum AdoptionPlan {
+pub(crate) enum AdoptionPlan {
     Adoption(Box<Adoption>),
     /// The controller has not observed the current generation; retry.
     NotObserved,
@@ -21,7 +21,7 @@ pub enum AdoptionPlan {
 }
 
 /// Plans to overlay `values` on the template's resources.
-pub fn plan_adoption(
+pub(crate) fn plan_adoption(
     snapshot: &WorkloadSnapshot,
     values: &ContainerResources,
     until: Option<Timestamp>,
@@ -46,7 +46,7 @@ pub fn plan_adoption(
 }
 
 /// Plans to undo a finished adoption. `None` if the template no longer has its values.
-pub fn plan_undo(earlier: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionPlan> {
+pub(crate) fn plan_undo(earlier: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionPlan> {
     let template = snapshot.template().filter(|template| has_resources(template, &earlier.desired))?;
     if let Some(managed_by) = template.managed_by {
         let source = managed_by.source();

@@ -94,7 +94,7 @@ fn restored_values(run: &Run, record: &Record) -> Option<ContainerResources> {
 }
 
 /// Whether the pod was created after the last run started, and was not part of it.
-pub fn is_created_since(record: &Record, pod: &PodView) -> bool {
+pub(crate) fn is_created_since(record: &Record, pod: &PodView) -> bool {
     record.run.as_ref().is_some_and(|run| {
         !run.pods.contains_key(&pod.uid) && pod.created_at.is_some_and(|at| at.as_second() >= run.at.as_second())
     })
@@ -102,7 +102,7 @@ pub fn is_created_since(record: &Record, pod: &PodView) -> bool {
 
 /// The number of pods that were created since the run and have to be resized first. Any other pod without the values is
 /// an error: it would count as up to date and keep its old values.
-pub fn check_pods(
+pub(crate) fn check_pods(
     plan: &Plan,
     workload: &WorkloadRef,
     validated: &AdoptableValues,
@@ -128,7 +128,7 @@ pub fn check_pods(
 
 /// Warnings for a hold that waits for another tool: requests that the manifest must also set, and suspended
 /// autoscaling.
-pub fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods: &[PodView]) -> Vec<String> {
+pub(crate) fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods: &[PodView]) -> Vec<String> {
     let explicit = with_live_requests(values.clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
     let requests = (explicit != *values).then(|| {
         format!(
@@ -143,7 +143,7 @@ pub fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods:
 }
 
 /// Why the workload cannot be adopted. `until` is set if another tool applies the manifest.
-pub fn check_workload(
+pub(crate) fn check_workload(
     snapshot: &WorkloadSnapshot,
     workload: &WorkloadRef,
     target: &ContainerResources,
@@ -173,7 +173,7 @@ pub fn check_workload(
 }
 
 /// Warnings about tools that may release the workload early, where that cannot be checked.
-pub fn early_release_warnings(workload: &WorkloadView, manager: &str) -> Vec<String> {
+pub(crate) fn early_release_warnings(workload: &WorkloadView, manager: &str) -> Vec<String> {
     let reference = &workload.reference;
     let flux = (workload.managed_by == Some(ManagedBy::Flux) && manager.starts_with("kubectl")).then(|| {
         format!(

@@ -121,7 +121,7 @@ impl WorkloadSnapshot {
 
     /// The field that holds the workload, if its manifest sets it too. Applying that manifest would release the
     /// workload.
-    pub fn hold_field_in_manifest(&self) -> Option<&'static str> {
+    pub(crate) fn hold_field_in_manifest(&self) -> Option<&'static str> {
         let field = self.kind.hold_field()?;
         let meta = &self.workload["metadata"];
         let applied = meta["annotations"][LAST_APPLIED].as_str();

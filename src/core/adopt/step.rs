@@ -27,7 +27,7 @@ pub(super) const RELEASED_EARLY: &str = "a user or an applied manifest ended the
 
 /// The next step of an adoption.
 #[derive(Clone, PartialEq, Debug)]
-pub enum AdoptionStep {
+pub(crate) enum AdoptionStep {
     /// Independent writes; read the state again afterwards.
     Write(Vec<AdoptionWrite>),
     Wait(AdoptionWait),
@@ -38,7 +38,7 @@ pub enum AdoptionStep {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AdoptionWait {
+pub(crate) enum AdoptionWait {
     /// The workload's controller.
     Controller,
     /// The manifest that another tool applies.
@@ -67,7 +67,7 @@ pub enum AdoptionWrite {
     },
 }
 
-pub fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
+pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
     let Some(template) = snapshot.template() else {
         return release_for_rollout(adoption, snapshot, "its template cannot be read".to_owned());
     };
@@ -100,7 +100,7 @@ pub fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionSt
 
 /// The writes to try as a dry run before anything changes: the first one, and the edit of the ReplicaSet that follows
 /// it.
-pub fn dry_run_writes(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Vec<AdoptionWrite> {
+pub(crate) fn dry_run_writes(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Vec<AdoptionWrite> {
     let AdoptionStep::Write(mut writes) = next_step(adoption, snapshot) else { return Vec::new() };
     writes.retain(|write| matches!(write, AdoptionWrite::Workload(_)));
     let set = if snapshot.kind == WorkloadKind::Rollout {
@@ -117,7 +117,7 @@ fn release(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionW
     argo::retire_hash(snapshot).or_else(|| end_hold(adoption, snapshot))
 }
 
-pub fn end_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
+pub(crate) fn end_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
     snapshot.is_held_for(adoption).then(|| {
         let operation = if snapshot.kind.has_replica_sets() {
             json!({"op": "remove", "path": "/spec/paused"})

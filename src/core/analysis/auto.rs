@@ -9,20 +9,20 @@ use super::http::HttpSource;
 use super::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::model::resources::ResourceKey;
 
-pub const NAME: &str = "auto";
+pub(crate) const NAME: &str = "auto";
 
 /// The `cpu-throttling` threshold that `auto` sets. A request that arrives in a throttled period waits for up to 100
 /// ms, so tail latency suffers long before the ratio reaches the default threshold of 0.25.
 const THROTTLING_THRESHOLD: Decimal = Decimal::percent(4);
 
 /// `auto` has no evaluator of its own: preflight replaces it.
-pub fn make(_policy: &AnalysisPolicy, _spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub(crate) fn make(_policy: &AnalysisPolicy, _spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     Vec::new()
 }
 
 /// An evaluator that `auto` selects if its metrics exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Candidate {
+pub(crate) struct Candidate {
     pub spec: EvaluatorSpec,
     /// What it checks, for messages.
     pub checks: &'static str,
@@ -32,7 +32,7 @@ pub struct Candidate {
 
 /// What preflight found for a candidate.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Availability {
+pub(crate) enum Availability {
     Available,
     /// The evaluator applies to none of the current pods.
     NotApplicable,
@@ -41,7 +41,7 @@ pub enum Availability {
 
 /// The result of `auto`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Selection {
+pub(crate) struct Selection {
     /// Replaces the policy's evaluators.
     pub evaluators: Vec<EvaluatorSpec>,
     /// Names the selected evaluators.
@@ -51,7 +51,7 @@ pub struct Selection {
 }
 
 /// The candidates for a run that lowers these values, except evaluators that the policy names itself.
-pub fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey>) -> Vec<Candidate> {
+pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey>) -> Vec<Candidate> {
     let candidate = |name: &str, checks, covers| Candidate {
         spec: EvaluatorSpec { name: name.to_owned(), threshold: None },
         checks,
@@ -82,7 +82,7 @@ pub fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey>) -> V
 }
 
 /// Selects the available candidates. `Err` is the message to refuse the run with.
-pub fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availability)>) -> Result<Selection, String> {
+pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availability)>) -> Result<Selection, String> {
     let mut evaluators = policy.evaluators.iter().filter(|spec| spec.name != NAME).cloned().collect::<Vec<_>>();
     let mut names = evaluators.iter().map(ToString::to_string).collect::<Vec<_>>();
     let (mut gaps, mut has_unchecked_limit) = (Vec::<(String, String)>::new(), false);

@@ -40,7 +40,7 @@ pub enum Fails {
 
 /// A canary pod compared with its cutoff.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct JudgedPod<'a> {
+pub(crate) struct JudgedPod<'a> {
     pub sample: &'a PodSample,
     /// The pod's baseline.
     pub baseline: Option<&'a SampleValue>,
@@ -55,7 +55,7 @@ pub struct JudgedPod<'a> {
 
 /// Statistics of the control group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ControlStats {
+pub(crate) struct ControlStats {
     /// Mean of the measured control pods; `None` without a usable control group.
     pub mean: Option<Decimal>,
     /// Mean change since the baseline, over control pods measured both times.
@@ -67,7 +67,7 @@ pub struct ControlStats {
 }
 
 /// The comparison of canary and control pods in one measurement.
-pub struct Comparison<'a> {
+pub(crate) struct Comparison<'a> {
     pub rules: &'a EvaluatorRules,
     pub control: ControlStats,
     /// Canary pods that are expected to have a value.
@@ -80,7 +80,7 @@ pub struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn new(rules: &'a EvaluatorRules, samples: ComparisonSamples<'a>) -> Self {
+    pub(crate) fn new(rules: &'a EvaluatorRules, samples: ComparisonSamples<'a>) -> Self {
         let baselines = samples.baseline.iter().filter_map(|sample| Some((&sample.uid, sample.state.measured()?)));
         let baselines = baselines.collect::<BTreeMap<_, _>>();
         let control =
@@ -126,7 +126,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// The cutoff for a pod with this baseline.
-    pub fn cutoff(&self, baseline: Option<Decimal>) -> Decimal {
+    pub(crate) fn cutoff(&self, baseline: Option<Decimal>) -> Decimal {
         let EvaluatorRules { threshold, margin: Some(margin), .. } = *self.rules else { return self.rules.threshold };
         let EvaluatorRules { relative_margin, min_margin, .. } = *self.rules;
         let margin_over = |value: Decimal| match (relative_margin, min_margin) {
@@ -150,11 +150,11 @@ impl<'a> Comparison<'a> {
     }
 
     /// The result for a pod above its cutoff. Relative rules need a control group for a definite failure.
-    pub const fn result_above_cutoff(&self) -> Fails {
+    pub(crate) const fn result_above_cutoff(&self) -> Fails {
         if self.rules.margin.is_some() && self.control.mean.is_none() { Fails::Perhaps } else { Fails::Yes }
     }
 
-    pub fn is_saturated(&self, baseline: Option<Decimal>) -> bool {
+    pub(crate) fn is_saturated(&self, baseline: Option<Decimal>) -> bool {
         self.rules.saturates
             && [self.control.mean, baseline].into_iter().flatten().any(|value| value > SATURATION_RATIO)
     }
@@ -181,7 +181,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// A capped pod fails only if the control group's usage stayed within 10 % of its baseline.
-    pub fn result_when_capped(&self) -> Fails {
+    pub(crate) fn result_when_capped(&self) -> Fails {
         match self.control.usage {
             Some((now, before)) if now * 10 >= before * 9 && now * 10 <= before * 11 => Fails::Yes,
             Some(_) | None => Fails::Perhaps,
@@ -189,20 +189,20 @@ impl<'a> Comparison<'a> {
     }
 
     /// Current and baseline CPU usage of the canary pods measured both times, in millicores.
-    pub fn canary_usage(&self) -> Option<(u64, u64)> {
+    pub(crate) fn canary_usage(&self) -> Option<(u64, u64)> {
         paired_usage(self.judged.iter().filter_map(|pod| Some((pod.sample.state.measured()?, pod.baseline?))))
     }
 
     /// Whether both groups use less than 70 % of their baseline CPU, through contention or lower load. The absence of
     /// throttling then does not show that the new limit is sufficient.
-    pub fn is_starved(&self) -> bool {
+    pub(crate) fn is_starved(&self) -> bool {
         let fell = |usage: Option<(u64, u64)>| usage.is_some_and(|(now, before)| now * 10 < before * 7);
         self.rules.saturates && fell(self.canary_usage()) && fell(self.control.usage)
     }
 
     /// Whether the control group crossed the threshold and rose by more than the margin, which points to a cause other
     /// than the resize.
-    pub fn control_crossed_threshold(&self) -> bool {
+    pub(crate) fn control_crossed_threshold(&self) -> bool {
         let ControlStats { mean: Some(mean), drift: Some(drift), .. } = self.control else { return false };
         let threshold = self.rules.threshold;
         // With a relative margin, the threshold is only a floor, and crossing it is not an incident.
@@ -212,7 +212,7 @@ impl<'a> Comparison<'a> {
 }
 
 /// Whether usage is at least 90 % of the limit and at most 80 % of the baseline.
-pub fn is_capped(usage: u64, limit: u64, before: u64) -> bool {
+pub(crate) fn is_capped(usage: u64, limit: u64, before: u64) -> bool {
     usage * 10 >= limit * 9 && usage * 10 <= before * 8
 }
 

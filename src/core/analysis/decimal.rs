@@ -18,11 +18,11 @@ pub struct DecimalError(String);
 
 impl Decimal {
     pub const ZERO: Self = Self(0);
-    pub const ONE: Self = Self(ONE);
+    pub(crate) const ONE: Self = Self(ONE);
     pub const MAX: Self = Self(i64::MAX);
 
     /// `millionths / 1 000 000`.
-    pub const fn millionths(millionths: i64) -> Self {
+    pub(crate) const fn millionths(millionths: i64) -> Self {
         Self(millionths)
     }
 
@@ -31,7 +31,7 @@ impl Decimal {
         Self(percent as i64 * (ONE / 100))
     }
 
-    pub fn from_integer(n: u64) -> Self {
+    pub(crate) fn from_integer(n: u64) -> Self {
         Self(i64::try_from(u128::from(n) * u128::from(ONE.unsigned_abs())).unwrap_or(i64::MAX))
     }
 
@@ -44,7 +44,7 @@ impl Decimal {
 
     /// The nearest decimal; `None` if the value is not finite or out of range.
     #[expect(clippy::cast_possible_truncation, reason = "the range was checked")]
-    pub fn from_f64(value: f64) -> Option<Self> {
+    pub(crate) fn from_f64(value: f64) -> Option<Self> {
         let scaled = (value * 1e6).round();
         (scaled.is_finite() && scaled.abs() < 9e18).then_some(Self(scaled as i64))
     }
@@ -53,7 +53,7 @@ impl Decimal {
         Self(self.0.saturating_add(other.0))
     }
 
-    pub const fn minus(self, other: Self) -> Self {
+    pub(crate) const fn minus(self, other: Self) -> Self {
         Self(self.0.saturating_sub(other.0))
     }
 
@@ -64,13 +64,13 @@ impl Decimal {
         Self(i64::try_from(product).unwrap_or(if product < 0 { i64::MIN } else { i64::MAX }))
     }
 
-    pub const fn get_millionths(self) -> i64 {
+    pub(crate) const fn get_millionths(self) -> i64 {
         self.0
     }
 
     /// For display and charts only, never for decisions.
     #[expect(clippy::cast_precision_loss, reason = "display needs fewer digits")]
-    pub fn to_f64(self) -> f64 {
+    pub(crate) fn to_f64(self) -> f64 {
         self.0 as f64 / 1e6
     }
 

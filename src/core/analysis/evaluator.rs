@@ -32,7 +32,7 @@ const REGISTRY: &[(&str, EvaluatorConstructor)] = &[
 type EvaluatorConstructor = fn(&AnalysisPolicy, &EvaluatorSpec) -> Vec<Box<dyn Evaluator>>;
 
 /// The values accepted by `--analyze`.
-pub const NAMES: [&str; REGISTRY.len()] = {
+pub(crate) const NAMES: [&str; REGISTRY.len()] = {
     let mut names = [""; REGISTRY.len()];
     let mut i = 0;
     while i < names.len() {
@@ -68,7 +68,7 @@ pub struct EvaluatorRules {
 
 impl EvaluatorRules {
     /// Rules with only a threshold, no bounds, and the policy's number of windows.
-    pub fn absolute(threshold: Decimal, policy: &AnalysisPolicy) -> Self {
+    pub(crate) fn absolute(threshold: Decimal, policy: &AnalysisPolicy) -> Self {
         Self {
             threshold,
             margin: None,

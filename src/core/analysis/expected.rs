@@ -103,12 +103,12 @@ impl ExpectedPods {
     }
 
     #[must_use]
-    pub fn with_memory_requests(self, target: &ContainerResources) -> Self {
+    pub(crate) fn with_memory_requests(self, target: &ContainerResources) -> Self {
         let requests = target.iter().filter_map(|(name, values)| Some((name.as_str().into(), values.requests.memory?)));
         Self { memory_requests: requests.collect(), ..self }
     }
 
-    pub fn in_group(&self, group: AnalysisGroup) -> impl Iterator<Item = &ExpectedPod> {
+    pub(crate) fn in_group(&self, group: AnalysisGroup) -> impl Iterator<Item = &ExpectedPod> {
         self.pods.iter().filter(move |pod| pod.group == group)
     }
 }

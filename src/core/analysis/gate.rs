@@ -45,12 +45,12 @@ pub struct SettleGate {
 }
 
 /// The settle time: lookback + collection lag + scrape interval + clock skew.
-pub fn settle_time(policy: &AnalysisPolicy, server: &ServerTiming) -> Duration {
+pub(crate) fn settle_time(policy: &AnalysisPolicy, server: &ServerTiming) -> Duration {
     [policy.collection_lag, server.interval, server.skew].into_iter().fold(policy.lookback, Duration::saturating_add)
 }
 
 /// When the pod settled. `at_target` is the time since which it has been continuously at target.
-pub fn settled_since(
+pub(crate) fn settled_since(
     view: &PodView,
     targeted: &BTreeSet<Box<str>>,
     at_target: Option<Timestamp>,
@@ -82,7 +82,7 @@ impl SettleGate {
             match settled {
                 Err(why) => return Self { opens: None, last: Some((name, Some(why))) },
                 Ok(since) if latest.as_ref().is_none_or(|(_, latest_since)| since > *latest_since) => {
-                    latest = Some((name, since))
+                    latest = Some((name, since));
                 }
                 Ok(_) => {}
             }
@@ -94,7 +94,7 @@ impl SettleGate {
         }
     }
 
-    pub fn is_open(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_open(&self, now: Timestamp) -> bool {
         self.opens.is_some_and(|opens| now >= opens)
     }
 }

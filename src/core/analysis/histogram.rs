@@ -12,7 +12,7 @@ struct Bucket {
 }
 
 #[derive(Clone, Debug)]
-pub struct Histogram {
+pub(crate) struct Histogram {
     /// Ascending. The last one is unbounded.
     buckets: Vec<Bucket>,
     sum: f64,
@@ -20,7 +20,7 @@ pub struct Histogram {
 
 impl Histogram {
     /// Takes `(le, cumulative count)` in any order. `None` without the `+Inf` bucket and a finite one.
-    pub fn new(mut cumulative: Vec<(f64, f64)>, sum: f64) -> Option<Self> {
+    pub(crate) fn new(mut cumulative: Vec<(f64, f64)>, sum: f64) -> Option<Self> {
         cumulative.sort_by(|left, right| left.0.total_cmp(&right.0));
         if cumulative.len() < 2 || cumulative.last()?.0.is_finite() {
             return None;
@@ -35,12 +35,12 @@ impl Histogram {
         Some(Self { buckets: buckets.collect(), sum })
     }
 
-    pub fn count(&self) -> f64 {
+    pub(crate) fn count(&self) -> f64 {
         self.buckets.iter().map(|bucket| bucket.count).sum()
     }
 
     /// The value below which this share of the observations lies; `None` if there are none.
-    pub fn quantile(&self, share: f64) -> Option<f64> {
+    pub(crate) fn quantile(&self, share: f64) -> Option<f64> {
         let mut rank = share.clamp(0.0, 1.0) * self.count();
         let mut filled = self.buckets.iter().filter(|bucket| bucket.count > 0.0).peekable();
         let bucket = loop {

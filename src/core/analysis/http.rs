@@ -14,14 +14,14 @@ use super::series::{Labels, Series, round_to_u64};
 use super::window::{SeriesIndex, Window};
 
 /// Fewer requests in a window are inconclusive. Default liveness and readiness probes alone make 60 in five minutes.
-pub const MIN_REQUESTS: u64 = 100;
+pub(crate) const MIN_REQUESTS: u64 = 100;
 
 /// Standard deviations of the one-sided confidence bounds: 97.7 %.
-pub const Z_SCORE: f64 = 2.0;
+pub(crate) const Z_SCORE: f64 = 2.0;
 
 /// The metrics of one instrumentation.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Preset {
+pub(crate) struct Preset {
     pub name: &'static str,
     /// Counts responses, with a label for their status.
     pub counter: &'static str,
@@ -44,7 +44,7 @@ const OTLP: LabelAlias = ("k8s_namespace_name", "k8s_pod_name");
 const KUBERNETES_SD: LabelAlias = ("kubernetes_namespace", "kubernetes_pod_name");
 
 /// In order of preference. A mesh proxy also measures the time that a request waits for a throttled process.
-pub const PRESETS: &[Preset] = &[
+pub(crate) const PRESETS: &[Preset] = &[
     Preset {
         name: "Istio",
         counter: "istio_requests_total",
@@ -93,14 +93,14 @@ pub struct HttpMetrics {
 
 /// A preset with its label names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct HttpSource {
+pub(crate) struct HttpSource {
     pub preset: &'static Preset,
     alias: Option<LabelAlias>,
 }
 
 impl HttpSource {
     /// Every source to look for, in order of preference.
-    pub fn all() -> impl Iterator<Item = Self> {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
         PRESETS.iter().flat_map(|preset| {
             let aliases = std::iter::once(None).chain(preset.aliases.iter().copied().map(Some));
             aliases.map(move |alias| Self { preset, alias })
@@ -108,16 +108,16 @@ impl HttpSource {
     }
 
     /// The source that a run stored. The stored text is never put into a query, because a record is untrusted.
-    pub fn from_stored(stored: &HttpMetrics) -> Option<Self> {
+    pub(crate) fn from_stored(stored: &HttpMetrics) -> Option<Self> {
         Self::all().find(|source| source.to_stored() == *stored)
     }
 
-    pub fn to_stored(self) -> HttpMetrics {
+    pub(crate) fn to_stored(self) -> HttpMetrics {
         let pod_label = self.alias.map(|(_, pod)| pod.to_owned());
         HttpMetrics { histogram: self.preset.histogram.to_owned(), pod_label }
     }
 
-    pub fn pod_name(self, labels: &Labels) -> &str {
+    pub(crate) fn pod_name(self, labels: &Labels) -> &str {
         if self.alias.is_some() { &labels.pod_alias } else { &labels.pod }
     }
 
@@ -132,16 +132,16 @@ impl HttpSource {
     }
 
     /// An instant query that has a result if the pods have these metrics.
-    pub fn probe_query(self, selector: &SeriesSelector<'_>) -> String {
+    pub(crate) fn probe_query(self, selector: &SeriesSelector<'_>) -> String {
         self.series(self.preset.counter, selector)
     }
 
-    pub fn counter_query(self, selector: &SeriesSelector<'_>) -> String {
+    pub(crate) fn counter_query(self, selector: &SeriesSelector<'_>) -> String {
         format!("{}[{}]", self.probe_query(selector), selector.window())
     }
 
     /// Each pod's cumulative bucket counts and total duration in the window.
-    pub fn histogram_queries(self, selector: &SeriesSelector<'_>) -> [String; 2] {
+    pub(crate) fn histogram_queries(self, selector: &SeriesSelector<'_>) -> [String; 2] {
         let (_, pod) = self.label_names(selector);
         [("bucket", ",le"), ("sum", "")].map(|(suffix, grouping)| {
             let series = self.series(&format!("{}_{suffix}", self.preset.histogram), selector);
@@ -150,7 +150,7 @@ impl HttpSource {
     }
 
     /// The pod's requests in the window, or the reason why they are unknown.
-    pub fn requests(
+    pub(crate) fn requests(
         self,
         pod: &ExpectedPod,
         index: &SeriesIndex<'_>,
@@ -191,7 +191,7 @@ impl HttpSource {
 
 /// One pod's requests in one window.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Requests {
+pub(crate) struct Requests {
     pub total: u64,
     /// `None` if the counter has no status label.
     pub failed: Option<u64>,
@@ -199,12 +199,12 @@ pub struct Requests {
 }
 
 /// Whether this label is one of the presets' other names for the pod label.
-pub fn is_pod_alias(name: &str) -> bool {
+pub(crate) fn is_pod_alias(name: &str) -> bool {
     name == OTLP.1 || name == KUBERNETES_SD.1
 }
 
 /// Whether a label marks its responses as server errors; `None` if it is not a status label.
-pub fn is_server_error(name: &str, value: &str) -> Option<bool> {
+pub(crate) fn is_server_error(name: &str, value: &str) -> Option<bool> {
     match name {
         // Istio reports 0 if the client disconnected before the response, as on a timeout.
         "response_code" if value == "0" => Some(true),
@@ -224,6 +224,6 @@ pub fn is_server_error(name: &str, value: &str) -> Option<bool> {
 
 /// A count as a float, for statistics.
 #[expect(clippy::cast_precision_loss, reason = "request counts are far below 2^53")]
-pub const fn to_float(count: u64) -> f64 {
+pub(crate) const fn to_float(count: u64) -> f64 {
     count as f64
 }

@@ -5,27 +5,27 @@
 //! state. [`compare`] and [`verdict`] reduce the states to a verdict, and [`AnalysisState`](state::AnalysisState) turns
 //! verdicts into a decision. `engine` sends the queries through `metrics`.
 
-pub mod auto;
-pub mod compare;
+pub(crate) mod auto;
+pub(crate) mod compare;
 pub mod decimal;
 pub mod evaluator;
-pub mod evaluators;
+pub(crate) mod evaluators;
 pub mod expected;
 pub mod gate;
-pub mod histogram;
-pub mod http;
+pub(crate) mod histogram;
+pub(crate) mod http;
 pub mod measurement;
-pub mod oom;
-pub mod pod_names;
+pub(crate) mod oom;
+pub(crate) mod pod_names;
 pub mod policy;
-pub mod preflight;
+pub(crate) mod preflight;
 pub mod sample;
-pub mod secrets;
+pub(crate) mod secrets;
 pub mod selector;
 pub mod series;
 pub mod source;
 pub mod state;
-pub mod unit;
+pub(crate) mod unit;
 pub mod verdict;
 pub mod window;
 

@@ -17,7 +17,7 @@ pub struct OomCounter {
 }
 
 /// The counters above zero, by container.
-pub type OomCounters = BTreeMap<Box<str>, OomCounter>;
+pub(crate) type OomCounters = BTreeMap<Box<str>, OomCounter>;
 
 /// The kills in one container during the run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -39,7 +39,11 @@ impl OomKills {
     }
 
     /// The kills that began with the resize. `background` is the highest count among the control pods.
-    pub fn caused_by_resize(baseline: Option<&SampleValue>, current: &SampleValue, background: u64) -> Option<Self> {
+    pub(crate) fn caused_by_resize(
+        baseline: Option<&SampleValue>,
+        current: &SampleValue,
+        background: u64,
+    ) -> Option<Self> {
         let kills = Self::since(baseline, current)?;
         let in_window = |value: &SampleValue| value.oom_counters.get(&kills.container).map_or(0, |c| c.in_window);
         let is_above = |count: u64, usual: u64| usual == 0 || count > usual.saturating_mul(2).saturating_add(2);

@@ -13,7 +13,7 @@ const MAX_INDEX_DIGITS: usize = 5;
 
 /// A pattern for all pods of one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PodNames {
+pub(crate) struct PodNames {
     /// The literal start of every name.
     pub stem: String,
     /// A regular expression for the rest, without capturing groups.
@@ -21,7 +21,7 @@ pub struct PodNames {
 }
 
 impl PodNames {
-    pub fn of(workload: &WorkloadRef) -> Self {
+    pub(crate) fn of(workload: &WorkloadRef) -> Self {
         let prefix = format!("{}-", workload.name);
         let (stem, middle) = match workload.kind {
             WorkloadKind::StatefulSet => return Self { stem: prefix, suffix: "[0-9]+".to_owned() },
@@ -34,7 +34,7 @@ impl PodNames {
         Self { stem: stem.to_owned(), suffix: format!("{middle}{RANDOM}{{5}}") }
     }
 
-    pub fn regex(&self) -> String {
+    pub(crate) fn regex(&self) -> String {
         format!("{}{}", escape_regex(&self.stem), self.suffix)
     }
 }
@@ -67,7 +67,7 @@ fn truncate(name: &str, length: usize) -> &str {
 }
 
 /// Escapes a Kubernetes name for a regular expression. Only the dot is special.
-pub fn escape_regex(name: &str) -> String {
+pub(crate) fn escape_regex(name: &str) -> String {
     name.replace('.', "[.]")
 }
 

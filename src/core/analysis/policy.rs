@@ -202,16 +202,16 @@ impl AnalysisPolicy {
     }
 
     /// Whether any evaluator reads more than pod status.
-    pub fn needs_prometheus(&self) -> bool {
+    pub(crate) fn needs_prometheus(&self) -> bool {
         self.evaluators.iter().any(|spec| spec.name != restarts::NAME)
     }
 
-    pub fn uses_request_metrics(&self) -> bool {
+    pub(crate) fn uses_request_metrics(&self) -> bool {
         self.selects(requests::LATENCY) || self.selects(requests::ERRORS)
     }
 
     /// The first validation error, if any.
-    pub fn validation_error(&self) -> Option<String> {
+    pub(crate) fn validation_error(&self) -> Option<String> {
         let spec = |name: &str| self.evaluators.iter().find(|spec| spec.name == name);
         if self.percent == 0 || self.percent > 100 {
             return Some("percent: must be between 1 and 100".to_owned());
@@ -244,7 +244,7 @@ impl AnalysisPolicy {
     }
 
     /// Warnings for ratios whose threshold is above 1, which is probably meant as a percentage.
-    pub fn threshold_warnings(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn threshold_warnings(&self) -> impl Iterator<Item = String> {
         self.evaluators.iter().filter_map(|EvaluatorSpec { name, threshold }| {
             let threshold = match name.as_str() {
                 cpu_throttling::NAME => threshold.unwrap_or(self.threshold),
@@ -292,7 +292,7 @@ pub struct AnalysisPatch {
 
 impl AnalysisPatch {
     /// Applies this patch to `policy`.
-    pub fn apply_to(&self, policy: AnalysisPolicy) -> AnalysisPolicy {
+    pub(crate) fn apply_to(&self, policy: AnalysisPolicy) -> AnalysisPolicy {
         AnalysisPolicy {
             evaluators: self.evaluators.clone().unwrap_or(policy.evaluators),
             lookback: self.lookback.unwrap_or(policy.lookback),

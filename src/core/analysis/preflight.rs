@@ -19,12 +19,12 @@ use super::window::{SeriesIndex, Window};
 const MAX_SKEW: Duration = Duration::from_secs(30);
 
 /// The reason why `latency` and `errors` cannot run if Prometheus has the series of no preset.
-pub const NO_REQUEST_METRICS: &str = "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd or \
+pub(crate) const NO_REQUEST_METRICS: &str = "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd or \
                                       http_request_duration_seconds";
 
 /// The measured server timing, and warnings for the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MetricsPreflight {
+pub(crate) struct MetricsPreflight {
     pub server: ServerTiming,
     pub warnings: Vec<String>,
     /// Whether `auto` should select the evaluator.
@@ -33,11 +33,11 @@ pub struct MetricsPreflight {
 
 /// The window of the preflight query, long enough for several scrapes of a slow job. Request rates are taken from the
 /// lookback alone, because older traffic says little about the next window.
-pub fn window(policy: &AnalysisPolicy) -> Duration {
+pub(crate) fn window(policy: &AnalysisPolicy) -> Duration {
     if policy.uses_request_metrics() { policy.lookback } else { policy.lookback.max(Duration::from_mins(5)) }
 }
 
-pub fn check_skew(skew: Duration) -> Result<(), String> {
+pub(crate) fn check_skew(skew: Duration) -> Result<(), String> {
     if skew > MAX_SKEW {
         let apart = humantime::format_duration(Duration::from_secs(skew.as_secs()));
         return Err(format!("the Prometheus and local clocks are {apart} apart: synchronize them first"));
@@ -47,7 +47,7 @@ pub fn check_skew(skew: Duration) -> Result<(), String> {
 
 impl MetricsPreflight {
     /// The warning for an explicitly selected evaluator that is unavailable or not applicable.
-    pub fn availability_warning(&self, evaluator: &str) -> Option<String> {
+    pub(crate) fn availability_warning(&self, evaluator: &str) -> Option<String> {
         match &self.availability {
             Availability::Available => None,
             Availability::NotApplicable => Some(format!("{evaluator} applies to none of the current pods")),
@@ -57,7 +57,7 @@ impl MetricsPreflight {
 }
 
 /// Checks the result of the evaluator's queries over [`window`]. `Err` is the message to refuse the run with.
-pub fn preflight(
+pub(crate) fn preflight(
     policy: &AnalysisPolicy,
     evaluator: &dyn Evaluator,
     expected: &ExpectedPods,
@@ -134,7 +134,7 @@ fn median_interval<'a>(series: impl Iterator<Item = &'a Series>) -> Option<Durat
 }
 
 /// The lookback must span four scrapes and four kubelet refreshes.
-pub fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Result<(), String> {
+pub(crate) fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Result<(), String> {
     let (scrapes, refreshes) = (interval.saturating_mul(4), policy.collection_lag.saturating_mul(4));
     let min_lookback = scrapes.max(refreshes);
     if policy.lookback >= min_lookback {

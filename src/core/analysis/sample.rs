@@ -190,7 +190,7 @@ pub struct PodSample {
 
 impl PodSample {
     /// Combines container samples: the highest value, or unknown if any container is unknown.
-    pub fn of_containers(
+    pub(crate) fn of_containers(
         uid: PodUid,
         name: Box<str>,
         group: AnalysisGroup,

@@ -4,7 +4,7 @@
 use super::source::PrometheusSource;
 
 /// The placeholder for a secret, as in `kubectl config view`.
-pub const REDACTED: &str = "REDACTED";
+pub(crate) const REDACTED: &str = "REDACTED";
 
 /// Headers and query parameters known not to be secret, lowercased and without punctuation. All others are redacted.
 const NON_SECRET_NAMES: &[&str] = &[
@@ -63,7 +63,7 @@ impl<'a> UrlParts<'a> {
 }
 
 /// A URL for display: scheme, host and path only.
-pub fn display_url(url: &str) -> String {
+pub(crate) fn display_url(url: &str) -> String {
     UrlParts::of(url).host_and_path()
 }
 
@@ -126,7 +126,7 @@ impl PrometheusSource {
     }
 
     /// The warning for inline secrets, naming the flags that read them from files.
-    pub fn inline_secret_warning(&self) -> Option<String> {
+    pub(crate) fn inline_secret_warning(&self) -> Option<String> {
         let flags = self.redacted().flags("--prometheus-header-file NAME=FILE if the server accepts it as a header");
         let has_inline_secrets = *self != self.redacted();
         has_inline_secrets.then(|| {
@@ -136,7 +136,7 @@ impl PrometheusSource {
     }
 
     /// The flags that must supply the redacted secrets; empty if none is missing.
-    pub fn missing_secret_flags(&self) -> Vec<String> {
+    pub(crate) fn missing_secret_flags(&self) -> Vec<String> {
         self.flags("--prometheus-url with its full query string")
     }
 
@@ -159,7 +159,7 @@ impl PrometheusSource {
     /// Merges the stored settings with those `given` on resume. For the same server, `given` overrides individual
     /// settings; for a different server, it replaces them all. Labels and label names are always kept.
     #[must_use]
-    pub fn merged_for_resume(&self, given: &Self) -> Self {
+    pub(crate) fn merged_for_resume(&self, given: &Self) -> Self {
         if given.is_configured() && given.to_string() != self.to_string() {
             let (labels, label_names) = (self.labels.clone(), self.label_names.clone());
             return Self { labels, label_names, ..given.clone() };

@@ -24,7 +24,7 @@ pub enum SelectorScope<'a> {
 
 impl SeriesSelector<'_> {
     /// A regular expression for the names of the workload's pods.
-    pub fn pod_regex(&self) -> String {
+    pub(crate) fn pod_regex(&self) -> String {
         let SelectorScope::Workload(workload) = self.scope else { return ".+".to_owned() };
         PodNames::of(workload).regex()
     }
@@ -51,7 +51,7 @@ impl SeriesSelector<'_> {
     }
 
     /// The namespace and pod matchers with these label names, followed by `extra` and the source's matchers.
-    pub fn pod_matchers(&self, namespace_label: &str, pod_label: &str, extra: Option<&str>) -> String {
+    pub(crate) fn pod_matchers(&self, namespace_label: &str, pod_label: &str, extra: Option<&str>) -> String {
         let (namespace, pods) = (quoted(self.namespace()), quoted(&self.pod_regex()));
         let mut out = format!("{namespace_label}={namespace},{pod_label}=~{pods}");
         out.extend(extra.into_iter().flat_map(|matcher| [",", matcher]));
@@ -72,12 +72,12 @@ impl SeriesSelector<'_> {
 }
 
 /// The source's own matchers, each with a leading comma.
-pub fn extra_matchers(source: &PrometheusSource) -> String {
+pub(crate) fn extra_matchers(source: &PrometheusSource) -> String {
     source.labels.iter().map(|(name, value)| format!(",{name}={}", quoted(value))).collect::<Vec<_>>().concat()
 }
 
 /// A `PromQL` string literal.
-pub fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 

@@ -91,7 +91,7 @@ impl SeriesSummary {
     }
 
     /// The mean sample interval in milliseconds; `None` for a single point.
-    pub fn spacing_ms(&self) -> Option<u64> {
+    pub(crate) fn spacing_ms(&self) -> Option<u64> {
         self.span_ms().checked_div(u64::from(self.samples - 1))
     }
 
@@ -101,19 +101,19 @@ impl SeriesSummary {
     }
 
     /// The increase in thousandths, such as CPU milliseconds.
-    pub fn thousandths(&self) -> u64 {
+    pub(crate) fn thousandths(&self) -> u64 {
         round_to_u64(self.increase * 1e3)
     }
 }
 
 /// Rounds to the nearest `u64`, saturating at both ends.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "`as` saturates, as intended")]
-pub fn round_to_u64(value: f64) -> u64 {
+pub(crate) fn round_to_u64(value: f64) -> u64 {
     value.round() as u64
 }
 
 /// The label that usage history queries add to group pods by workload.
-pub const WORKLOAD_LABEL: &str = "kapr_workload";
+pub(crate) const WORKLOAD_LABEL: &str = "kapr_workload";
 
 /// The labels that kapr uses, and a fingerprint of the rest.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]

@@ -52,7 +52,7 @@ pub struct PrometheusSource {
 
 impl PrometheusSource {
     /// Whether the settings depend on local files or inline secrets, and so cannot be used from another machine.
-    pub fn needs_local_credentials(&self) -> bool {
+    pub(crate) fn needs_local_credentials(&self) -> bool {
         let files = [
             &self.bearer_token_file,
             &self.basic_password_file,
@@ -85,7 +85,7 @@ impl LabelNames {
     }
 
     /// The error for the first invalid label name, if any.
-    pub fn validation_error(&self) -> Option<String> {
+    pub(crate) fn validation_error(&self) -> Option<String> {
         let is_label = |name: &str| {
             let mut bytes = name.bytes();
             let has_valid_start = bytes.next().is_some_and(|byte| byte.is_ascii_alphabetic() || byte == b'_');
@@ -179,7 +179,7 @@ impl<'de> Deserialize<'de> for ServiceRef {
 
 impl PrometheusSource {
     /// Whether a URL or Service is set.
-    pub const fn is_configured(&self) -> bool {
+    pub(crate) const fn is_configured(&self) -> bool {
         self.url.is_some() || self.service.is_some()
     }
 }

@@ -21,7 +21,7 @@ use crate::core::backoff::Backoff;
 use crate::core::time::{after, elapsed};
 
 /// Consecutive errors before the analysis is inconclusive.
-pub const MAX_ERRORS: u32 = 4;
+pub(crate) const MAX_ERRORS: u32 = 4;
 
 /// Needs no maximum, because `MAX_ERRORS` limits the retries.
 const QUERY_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::MAX };
@@ -146,7 +146,7 @@ impl AnalysisState {
     }
 
     /// Whether the measurement should be recorded. Repeats of the same error or inconclusive reason are not.
-    pub fn should_record(&self, measurement: &Measurement) -> bool {
+    pub(crate) fn should_record(&self, measurement: &Measurement) -> bool {
         let last = self.progress.get(&measurement.evaluator).and_then(|progress| progress.undecided.as_ref());
         match &measurement.outcome {
             MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => true,
@@ -161,7 +161,12 @@ impl AnalysisState {
     }
 
     /// Applies one round of measurements, one per queried evaluator.
-    pub fn apply_round(&mut self, policy: &AnalysisPolicy, evaluators: &[Box<dyn Evaluator>], round: Vec<Measurement>) {
+    pub(crate) fn apply_round(
+        &mut self,
+        policy: &AnalysisPolicy,
+        evaluators: &[Box<dyn Evaluator>],
+        round: Vec<Measurement>,
+    ) {
         let mut has_errors = false;
         for measurement in round {
             let evaluator = evaluators.iter().find(|evaluator| evaluator.name() == measurement.evaluator);
@@ -331,11 +336,6 @@ impl AnalysisState {
     #[expect(clippy::unused_self, reason = "a method like the other decision steps")]
     fn inconclusive(&self, policy: &AnalysisPolicy, evaluator: &str, why: String) -> AnalysisDecision {
         AnalysisDecision::Inconclusive { evaluator: evaluator.to_owned(), why, action: policy.on_inconclusive }
-    }
-
-    /// How long the analysis has been running.
-    pub fn age(&self, now: Timestamp) -> Duration {
-        elapsed(self.began, now)
     }
 }
 

@@ -34,7 +34,7 @@ impl Unit {
     }
 
     /// The value, or the reason why there is none.
-    pub fn format_state(self, state: &SampleState) -> String {
+    pub(crate) fn format_state(self, state: &SampleState) -> String {
         state.measured().map_or_else(|| state.to_string(), |measured| self.format(measured.value))
     }
 }

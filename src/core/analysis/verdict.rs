@@ -130,7 +130,7 @@ pub fn verdict(
 }
 
 /// The verdict for an existing comparison.
-pub fn judge(
+pub(crate) fn judge(
     rule: AggregationRule,
     comparison: &Comparison<'_>,
     samples: ComparisonSamples<'_>,

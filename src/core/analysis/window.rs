@@ -15,7 +15,7 @@ use super::series::{QueryResult, Series, SeriesSummary};
 const MIN_SAMPLES: u32 = 3;
 
 /// A counter with fewer refreshes was frozen for most of the window.
-pub const MIN_REFRESHES: u32 = 3;
+pub(crate) const MIN_REFRESHES: u32 = 3;
 
 /// The range of one measurement, `(end - lookback, end]`. Counters are scraped every `interval` and are up to `lag` old
 /// when scraped. docs/internals/analysis.md calls these E, W, S and H.
@@ -36,25 +36,25 @@ impl Window {
     }
 
     /// The age at which the newest sample is stale: two failed scrapes plus the collection lag.
-    pub fn stale_after_ms(&self) -> u64 {
+    pub(crate) fn stale_after_ms(&self) -> u64 {
         Self::ms(self.interval).saturating_mul(2).saturating_add(Self::ms(self.lag))
     }
 
     /// The minimum span of the points: the window minus two scrapes, or minus two kubelet refreshes if the points carry
     /// the kubelet's timestamps. A refresh takes up to two thirds of the lag (20 s of 30 s).
-    pub fn min_span_ms(&self) -> u64 {
+    pub(crate) fn min_span_ms(&self) -> u64 {
         let refresh_interval = Self::ms(self.lag).saturating_mul(2) / 3;
         Self::ms(self.lookback).saturating_sub(Self::ms(self.interval).max(refresh_interval).saturating_mul(2))
     }
 
     /// Checks that the newest point is recent.
-    pub fn check_freshness(&self, summary: &SeriesSummary) -> Result<(), SampleState> {
+    pub(crate) fn check_freshness(&self, summary: &SeriesSummary) -> Result<(), SampleState> {
         let age = u64::try_from(self.end.as_millisecond() - summary.last.at.as_millisecond()).unwrap_or(0);
         if age > self.stale_after_ms() { Err(SampleState::Stale { seconds: age / 1000 }) } else { Ok(()) }
     }
 
     /// Checks that the points cover the window.
-    pub fn check_coverage(&self, summary: &SeriesSummary) -> Result<(), SampleState> {
+    pub(crate) fn check_coverage(&self, summary: &SeriesSummary) -> Result<(), SampleState> {
         if summary.samples < MIN_SAMPLES || summary.span_ms() < self.min_span_ms() {
             return Err(SampleState::TooFewSamples { samples: summary.samples });
         }
@@ -62,7 +62,7 @@ impl Window {
     }
 
     /// A container that started after this time may have points of two instances in the window.
-    pub fn latest_valid_start(&self) -> Timestamp {
+    pub(crate) fn latest_valid_start(&self) -> Timestamp {
         let offset = self.lookback.saturating_add(self.lag);
         jiff::SignedDuration::try_from(offset)
             .ok()
@@ -107,7 +107,7 @@ impl<'a> SeriesIndex<'a> {
     }
 
     /// The series for this pod, whatever their container.
-    pub fn of_pod<'s>(&'s self, pod: &'s str) -> impl Iterator<Item = &'s Series> {
+    pub(crate) fn of_pod<'s>(&'s self, pod: &'s str) -> impl Iterator<Item = &'s Series> {
         let by_container: &'s BTreeMap<(&'s str, &'s str), Vec<&'s Series>> = &self.by_container;
         let containers = by_container.range((pod, "")..).take_while(move |((name, _), _)| *name == pod);
         containers.flat_map(|(_, series)| series.iter().copied())
@@ -173,7 +173,7 @@ impl<'a> ContainerSeries<'a> {
     }
 
     /// The series of the evaluator's primary metric, or the reason why it is unusable.
-    pub fn primary(
+    pub(crate) fn primary(
         &self,
         metric: &str,
         container: &ExpectedContainer,

@@ -7,7 +7,7 @@ use crate::core::model::pod::PodUid;
 
 /// Counts of pods that are or will soon be unavailable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct UnavailablePods {
+pub(crate) struct UnavailablePods {
     /// Desired replicas that are not ready.
     pub missing: usize,
     /// Evictions in flight.
@@ -18,12 +18,12 @@ pub struct UnavailablePods {
 
 impl UnavailablePods {
     /// Whether one more eviction may start within `max_unavailable`. Evicting an unready pod costs no availability.
-    pub const fn allows(self, is_ready: bool, max_unavailable: usize) -> bool {
+    pub(crate) const fn allows(self, is_ready: bool, max_unavailable: usize) -> bool {
         self.in_flight < max_unavailable && (!is_ready || self.missing + self.in_flight_ready < max_unavailable)
     }
 
     /// Counts one more eviction in flight.
-    pub fn add(&mut self, is_ready: bool) {
+    pub(crate) fn add(&mut self, is_ready: bool) {
         self.in_flight += 1;
         self.in_flight_ready += usize::from(is_ready);
     }
@@ -78,13 +78,13 @@ impl WorkloadPods {
 
 /// Pod readiness in the workloads that own the selected pods.
 #[derive(Debug, Default)]
-pub struct Availability {
+pub(crate) struct Availability {
     workloads: BTreeMap<ControllerRef, WorkloadPods>,
 }
 
 impl Availability {
     /// Replaces the state with a full pod list. Only workloads that own a selected pod are tracked.
-    pub fn replace(&mut self, pods: &[TargetPod], is_selected: impl Fn(&PodUid) -> bool) {
+    pub(crate) fn replace(&mut self, pods: &[TargetPod], is_selected: impl Fn(&PodUid) -> bool) {
         for controller in
             pods.iter().filter(|pod| is_selected(&pod.target.uid)).filter_map(|pod| pod.controller.clone())
         {
@@ -97,7 +97,7 @@ impl Availability {
         self.workloads.values_mut().for_each(WorkloadPods::update_counts);
     }
 
-    pub fn update(&mut self, pod: &TargetPod) {
+    pub(crate) fn update(&mut self, pod: &TargetPod) {
         if let Some(workload) = self.insert(pod) {
             workload.update_counts();
         }
@@ -117,43 +117,43 @@ impl Availability {
         Some(workload)
     }
 
-    pub fn remove(&mut self, uid: &PodUid) {
+    pub(crate) fn remove(&mut self, uid: &PodUid) {
         for workload in self.workloads.values_mut() {
             workload.pods.remove(uid);
         }
     }
 
     /// The tracked workloads.
-    pub fn controllers(&self) -> impl Iterator<Item = &ControllerRef> {
+    pub(crate) fn controllers(&self) -> impl Iterator<Item = &ControllerRef> {
         self.workloads.keys()
     }
 
     /// Sets a workload's desired replicas; `None` if they cannot be read.
-    pub fn set_desired(&mut self, controller: &ControllerRef, replicas: Option<usize>) {
+    pub(crate) fn set_desired(&mut self, controller: &ControllerRef, replicas: Option<usize>) {
         if let Some(workload) = self.workloads.get_mut(controller) {
             workload.desired = replicas;
         }
     }
 
     /// The ready and the expected pod count.
-    pub fn ready_and_expected(&self) -> (usize, usize) {
+    pub(crate) fn ready_and_expected(&self) -> (usize, usize) {
         self.workloads
             .values()
             .fold((0, 0), |(ready, all), workload| (ready + workload.ready(), all + workload.expected()))
     }
 
     /// Desired replicas that are not ready. A surplus in one workload does not offset a shortage in another.
-    pub fn missing(&self) -> usize {
+    pub(crate) fn missing(&self) -> usize {
         self.workloads.values().map(|workload| workload.expected().saturating_sub(workload.ready())).sum()
     }
 
     /// Whether every replacement pod exists and is scheduled or unschedulable.
-    pub fn is_scheduled(&self) -> bool {
+    pub(crate) fn is_scheduled(&self) -> bool {
         self.workloads.values().all(WorkloadPods::is_scheduled)
     }
 
     /// A message for each unschedulable pod, with the scheduler's reason.
-    pub fn unschedulable(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn unschedulable(&self) -> impl Iterator<Item = String> {
         let pods = self.workloads.values().flat_map(|workload| workload.pods.values()).filter(|pod| pod.is_active);
         pods.filter_map(|pod| Some(format!("cannot schedule {}: {}", pod.name, pod.unschedulable.as_deref()?)))
     }
@@ -163,17 +163,17 @@ impl Availability {
         self.workloads.values().find_map(|workload| workload.pods.get(uid)).map(|pod| pod.is_ready)
     }
 
-    pub fn is_ready(&self, uid: &PodUid) -> bool {
+    pub(crate) fn is_ready(&self, uid: &PodUid) -> bool {
         self.readiness(uid) == Some(true)
     }
 
     /// Whether evicting the pod reduces availability. A pod that is not replaced counts until it is gone.
-    pub fn reduces_availability(&self, uid: &PodUid) -> bool {
+    pub(crate) fn reduces_availability(&self, uid: &PodUid) -> bool {
         self.readiness(uid) != Some(false)
     }
 
     /// The unavailable counts while these pods are being evicted.
-    pub fn unavailable<'a>(&self, evicting: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
+    pub(crate) fn unavailable<'a>(&self, evicting: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
         let mut unavailable = UnavailablePods { missing: self.missing(), ..UnavailablePods::default() };
         evicting.for_each(|uid| unavailable.add(self.reduces_availability(uid)));
         unavailable

@@ -30,17 +30,17 @@ pub struct BudgetView {
 impl BudgetView {
     /// Whether the sync failed because the pods' owner has no scale subresource. The disruption controller needs one
     /// unless `minAvailable` is an integer.
-    pub fn lacks_scale_subresource(&self) -> bool {
+    pub(crate) fn lacks_scale_subresource(&self) -> bool {
         self.sync_error.ends_with("does not implement the scale subresource")
     }
 
     /// Whether it currently blocks the eviction of running pods that are not ready.
-    pub const fn blocks_unhealthy(&self) -> bool {
+    pub(crate) const fn blocks_unhealthy(&self) -> bool {
         !self.always_allows_unhealthy && self.healthy < self.needed
     }
 
     /// Whether it allows no disruption even with all pods ready.
-    pub const fn always_blocks(&self) -> bool {
+    pub(crate) const fn always_blocks(&self) -> bool {
         self.allowed <= 0 && self.expected > 0 && self.needed >= self.expected
     }
 }
@@ -59,7 +59,7 @@ pub enum BudgetBlock<'a> {
 }
 
 /// Checks a pod against the budgets that select it. Budgets do not apply to pending, finished or terminating pods.
-pub fn budget_block<'a>(pod: &TargetPod, budgets: &'a [BudgetView]) -> Option<BudgetBlock<'a>> {
+pub(crate) fn budget_block<'a>(pod: &TargetPod, budgets: &'a [BudgetView]) -> Option<BudgetBlock<'a>> {
     let may_be_running = pod.node.is_some() && pod.terminated.is_none() && pod.deleting_at.is_none();
     match budgets {
         [] => None,

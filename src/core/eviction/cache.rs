@@ -41,7 +41,7 @@ pub struct EvictionObservation<'a> {
 
 impl EvictionCache {
     /// Adds or updates a pod, ignoring stale versions.
-    pub fn update_pod(&mut self, pod: TargetPod, now: Timestamp) {
+    pub(crate) fn update_pod(&mut self, pod: TargetPod, now: Timestamp) {
         let uid = pod.target.uid.clone();
         let known = self.pods.get(&uid);
         let is_stale = known.is_some_and(|known| match &known.presence {
@@ -57,7 +57,7 @@ impl EvictionCache {
     }
 
     /// Marks a pod as gone.
-    pub fn remove_pod(&mut self, uid: &PodUid, now: Timestamp) {
+    pub(crate) fn remove_pod(&mut self, uid: &PodUid, now: Timestamp) {
         let known = self.pods.get(uid);
         let terminated_at = known.and_then(|known| known.terminated_at).or_else(|| {
             let last = known.and_then(|known| known.presence.pod());
@@ -67,7 +67,7 @@ impl EvictionCache {
     }
 
     /// Stores a request from a write response.
-    pub fn store_written_request(&mut self, request: RequestView) {
+    pub(crate) fn store_written_request(&mut self, request: RequestView) {
         let uid = request.uid.clone();
         let is_new = !self.requests().any(|known| known.uid == uid);
         self.update_request(request);
@@ -77,7 +77,7 @@ impl EvictionCache {
     }
 
     /// Stores an `Eviction` from a write response.
-    pub fn store_written_eviction(&mut self, eviction: EvictionView) {
+    pub(crate) fn store_written_eviction(&mut self, eviction: EvictionView) {
         let uid = eviction.uid.clone();
         let is_new = !self.evictions().any(|known| known.uid == uid);
         self.update_eviction(eviction);
@@ -86,7 +86,7 @@ impl EvictionCache {
         }
     }
 
-    pub fn update_request(&mut self, request: RequestView) {
+    pub(crate) fn update_request(&mut self, request: RequestView) {
         self.unlisted.remove(&request.uid);
         if !self.deleted.contains(&request.uid) {
             let list = self.requests.entry(request.target.uid.clone()).or_default();
@@ -94,7 +94,7 @@ impl EvictionCache {
         }
     }
 
-    pub fn update_eviction(&mut self, eviction: EvictionView) {
+    pub(crate) fn update_eviction(&mut self, eviction: EvictionView) {
         self.unlisted.remove(&eviction.uid);
         if !self.deleted.contains(&eviction.uid) {
             let list = self.evictions.entry(eviction.target.uid.clone()).or_default();
@@ -103,7 +103,7 @@ impl EvictionCache {
     }
 
     /// Removes a deleted `EvictionRequest` or `Eviction`. Returns its target pod's UID if it was cached.
-    pub fn mark_deleted(&mut self, uid: &str) -> Option<PodUid> {
+    pub(crate) fn mark_deleted(&mut self, uid: &str) -> Option<PodUid> {
         self.deleted.insert(uid.into());
         self.drop_object(uid)
     }
@@ -133,7 +133,7 @@ impl EvictionCache {
     }
 
     /// Replaces the requests with a full list.
-    pub fn replace_requests(&mut self, requests: Vec<RequestView>) {
+    pub(crate) fn replace_requests(&mut self, requests: Vec<RequestView>) {
         let listed = requests.iter().map(|request| request.uid.clone()).collect::<BTreeSet<_>>();
         let known = self.requests.values().flatten().map(|request| request.uid.clone());
         let gone = known.filter(|uid| !listed.contains(uid)).collect::<Vec<_>>();
@@ -146,7 +146,7 @@ impl EvictionCache {
     }
 
     /// Replaces the `Eviction`s with a full list.
-    pub fn replace_evictions(&mut self, evictions: Vec<EvictionView>) {
+    pub(crate) fn replace_evictions(&mut self, evictions: Vec<EvictionView>) {
         let listed = evictions.iter().map(|eviction| eviction.uid.clone()).collect::<BTreeSet<_>>();
         let known = self.evictions.values().flatten().map(|eviction| eviction.uid.clone());
         let gone = known.filter(|uid| !listed.contains(uid)).collect::<Vec<_>>();

@@ -19,7 +19,7 @@ pub struct Conditions {
 }
 
 impl Conditions {
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.failed.as_ref().is_some_and(|condition| condition.is_true)
     }
 
@@ -28,12 +28,12 @@ impl Conditions {
     }
 
     /// Whether a condition is `True`. The API server rejects any later change.
-    pub fn is_final(&self) -> bool {
+    pub(crate) fn is_final(&self) -> bool {
         self.has_failed() || self.is_evicted()
     }
 
     /// The conditions after applying `verdict`. `lastTransitionTime` changes only with the status.
-    pub fn with_verdict(&self, verdict: &EvictionVerdict, now: Timestamp) -> Self {
+    pub(crate) fn with_verdict(&self, verdict: &EvictionVerdict, now: Timestamp) -> Self {
         let (failed, evicted) = verdict.condition_values();
         let next = |old: Option<&Condition>, (is_true, reason, message): ConditionValue| {
             let since = old.filter(|old| old.is_true == is_true).map_or(now, |old| old.since);
@@ -43,7 +43,7 @@ impl Conditions {
     }
 
     /// Copies these conditions over `old`, keeping its transition times where the status is unchanged.
-    pub fn copied_to(&self, old: &Self, now: Timestamp) -> Self {
+    pub(crate) fn copied_to(&self, old: &Self, now: Timestamp) -> Self {
         let copy = |new: Option<&Condition>, old: Option<&Condition>| {
             let new = new?;
             let since = old.filter(|old| old.is_true == new.is_true).map_or(now, |old| old.since);
@@ -77,10 +77,10 @@ pub enum EvictionVerdict {
 }
 
 /// Condition message of an `EvictionRequest` that has no `Eviction` yet.
-pub const NO_EVICTION_YET: &str = "waiting for an Eviction to report on progress";
+pub(crate) const NO_EVICTION_YET: &str = "waiting for an Eviction to report on progress";
 
 /// Condition message while a terminated pod waits for the active responder's final report.
-pub const AWAITING_FINAL_REPORT: &str = "Target is evicted, but waiting for the last active responder update.";
+pub(crate) const AWAITING_FINAL_REPORT: &str = "Target is evicted, but waiting for the last active responder update.";
 
 impl EvictionVerdict {
     /// The `Failed` and `TargetEvicted` values that the evictionrequest-controller writes.
@@ -107,9 +107,5 @@ impl EvictionVerdict {
             }
             Self::Invalid { message } => failed("EvictionInvalid", message),
         }
-    }
-
-    pub const fn is_final(&self) -> bool {
-        !matches!(self, Self::Awaiting { .. })
     }
 }

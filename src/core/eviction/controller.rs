@@ -19,16 +19,16 @@ use super::write::{EvictionAction, EvictionStatusPatch, TargetResponderPatch, Wr
 use crate::core::time::{after, elapsed};
 
 /// A responder that sends no heartbeat for this long is interrupted.
-pub const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
+pub(crate) const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
 
 /// Timeout for the active responder's final report after the pod has terminated.
-pub const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum length of `status.requesters`.
 const MAX_REQUESTERS: usize = 100;
 
 /// The next write for this pod.
-pub fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
+pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
     let is_wanted = observation.requests.iter().any(RequestView::wants_eviction);
     let relevant = relevant(observation.evictions);
     let invalid = invalid_verdict(observation);
@@ -55,7 +55,7 @@ pub fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionA
 
 /// Whether no controller appears to be running: work that controllers do at once is pending, or only kapr has driven
 /// this eviction. If this persists, the cluster has no controllers.
-pub fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
+pub(crate) fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
     let unanswered = observation.requests.iter().any(|request| {
         !request.deleting && request.observed_generation.is_none_or(|observed| observed < request.generation)
     });
@@ -70,7 +70,7 @@ pub fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
 }
 
 /// The `Eviction` that represents the pod: a successful one, else the oldest in progress, else the latest failed one.
-pub fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
+pub(crate) fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
     let since = |eviction: &EvictionView, evicted: bool| {
         let conditions = &eviction.conditions;
         let condition = if evicted { &conditions.evicted } else { &conditions.failed };

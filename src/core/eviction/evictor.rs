@@ -12,7 +12,7 @@ use super::write::{EvictionAction, ResponderReport, Write};
 use crate::core::time::after;
 
 /// Maximum interval between heartbeats.
-pub const HEARTBEAT: Duration = Duration::from_mins(3);
+pub(crate) const HEARTBEAT: Duration = Duration::from_mins(3);
 
 /// Backoff after a rejected eviction; doubles each time.
 const BACKOFF_INITIAL: Duration = Duration::from_secs(5);
@@ -105,7 +105,12 @@ impl Evictor {
 
     /// Handles the response to an eviction attempt.
     #[must_use]
-    pub fn on_response(self, target: &Target, response: &EvictResponse, observation: &EvictionObservation<'_>) -> Self {
+    pub(crate) fn on_response(
+        self,
+        target: &Target,
+        response: &EvictResponse,
+        observation: &EvictionObservation<'_>,
+    ) -> Self {
         let entry = observation.evictions.iter().find_map(active_entry);
         let previous_attempts =
             self.pending_message.as_deref().or(entry.map(|entry| &*entry.message)).and_then(attempts).unwrap_or(0);
@@ -134,7 +139,7 @@ impl Evictor {
 }
 
 /// The backoff after `attempts` rejections.
-pub fn backoff_after(attempts: u32) -> Duration {
+pub(crate) fn backoff_after(attempts: u32) -> Duration {
     let doubled = 2_u32.checked_pow(attempts.saturating_sub(1)).and_then(|factor| BACKOFF_INITIAL.checked_mul(factor));
     doubled.unwrap_or(BACKOFF_MAX).min(BACKOFF_MAX)
 }

@@ -12,7 +12,7 @@ use super::order::Responder;
 use super::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, NewRequest, ResponderReport, Write};
 
 /// Applies the write to the cache. Returns `false` for a write that must go to the API server instead.
-pub fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
+pub(crate) fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
     match write {
         Write::Evict(_) => return false,
         Write::CreateRequest(new) => {

@@ -2,7 +2,7 @@
 
 /// The fields of a Job that decide when it fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct JobView {
+pub(crate) struct JobView {
     /// `backoffLimit`, or `backoffLimitPerIndex`.
     pub backoff_limit: i64,
     /// Pods that have failed.
@@ -15,7 +15,7 @@ pub struct JobView {
 
 impl JobView {
     /// Whether evicting this many pods fails the Job. Each evicted pod counts as a failure.
-    pub const fn fails_if_evicting(&self, pods: i64) -> bool {
+    pub(crate) const fn fails_if_evicting(&self, pods: i64) -> bool {
         let pods = if self.per_index && pods > 1 { 1 } else { pods };
         !self.ignores_disruptions && self.failed + pods > self.backoff_limit
     }

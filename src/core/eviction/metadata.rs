@@ -13,7 +13,7 @@ const RESPONDER: &str = "responder";
 const BOTH: &str = "requester-responder";
 
 /// The metadata of a new `Eviction` for this pod.
-pub fn new_metadata(target: &Target, observation: &EvictionObservation<'_>) -> EvictionMetadata {
+pub(crate) fn new_metadata(target: &Target, observation: &EvictionObservation<'_>) -> EvictionMetadata {
     EvictionMetadata {
         name: next_name(&target.name, observation.cache),
         target: target.clone(),
@@ -23,7 +23,10 @@ pub fn new_metadata(target: &Target, observation: &EvictionObservation<'_>) -> E
 }
 
 /// The desired metadata of an existing `Eviction`; `None` if it is up to date.
-pub fn updated_metadata(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> Option<EvictionMetadata> {
+pub(crate) fn updated_metadata(
+    eviction: &EvictionView,
+    observation: &EvictionObservation<'_>,
+) -> Option<EvictionMetadata> {
     let labels = labels(observation, Some(eviction));
     let owners = owners(observation.requests, &eviction.owners);
     let is_requester = |value: &String| [REQUESTER, BOTH].contains(&value.as_str());

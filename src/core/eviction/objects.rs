@@ -84,7 +84,7 @@ impl PodPresence {
     }
 
     /// Whether the pod has terminated or is gone.
-    pub fn is_terminated(&self) -> bool {
+    pub(crate) fn is_terminated(&self) -> bool {
         self.pod().is_none_or(|pod| pod.terminated.is_some())
     }
 }
@@ -113,7 +113,7 @@ pub struct RequestView {
 }
 
 impl RequestView {
-    pub fn wants_eviction(&self) -> bool {
+    pub(crate) fn wants_eviction(&self) -> bool {
         !self.deleting && self.intent == Intent::Eviction
     }
 }
@@ -206,14 +206,14 @@ impl ResponderView {
     }
 
     /// The last heartbeat, or else the start time.
-    pub fn last_heartbeat(&self) -> Option<Timestamp> {
+    pub(crate) fn last_heartbeat(&self) -> Option<Timestamp> {
         self.heartbeat_at.or(self.started_at)
     }
 }
 
 impl EvictionView {
     /// Whether the status is final. Only labels and owners can still change.
-    pub fn is_final(&self) -> bool {
+    pub(crate) fn is_final(&self) -> bool {
         self.conditions.is_final()
     }
 

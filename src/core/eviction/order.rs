@@ -5,10 +5,10 @@ use std::cmp::Ordering;
 use serde::Serialize;
 
 /// Every pod's default responder. It uses the eviction subresource, which respects PDBs.
-pub const EVICTOR: &str = "imperative-eviction.k8s.io/evictor";
+pub(crate) const EVICTOR: &str = "imperative-eviction.k8s.io/evictor";
 
 /// Below the minimum of 1000 for a pod's own responders, so the evictor is always last.
-pub const EVICTOR_PRIORITY: i32 = 100;
+pub(crate) const EVICTOR_PRIORITY: i32 = 100;
 
 /// An entry of `spec.evictionResponders`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -19,7 +19,7 @@ pub struct Responder {
 }
 
 /// A pod's responders and the evictor, in activation order.
-pub fn in_order(declared: &[Responder]) -> Vec<Responder> {
+pub(crate) fn in_order(declared: &[Responder]) -> Vec<Responder> {
     let mut all = declared.to_vec();
     if !all.iter().any(|responder| &*responder.name == EVICTOR) {
         all.push(Responder { name: EVICTOR.into(), priority: EVICTOR_PRIORITY });
@@ -30,7 +30,7 @@ pub fn in_order(declared: &[Responder]) -> Vec<Responder> {
 
 /// Orders by descending priority, then by domain (label by label from the TLD, parents before subdomains), then by the
 /// key after the slash.
-pub fn compare(a: &Responder, b: &Responder) -> Ordering {
+pub(crate) fn compare(a: &Responder, b: &Responder) -> Ordering {
     let parts = |responder: &Responder| {
         let (domain, key) = responder.name.split_once('/').unwrap_or((&responder.name, ""));
         (domain.split('.').rev().map(str::to_owned).collect::<Vec<_>>(), key.to_owned())

@@ -38,7 +38,7 @@ impl PodEvictionOutcome {
         matches!(self, Self::Evicted | Self::Terminated { .. })
     }
 
-    pub const fn is_terminating(&self) -> bool {
+    pub(crate) const fn is_terminating(&self) -> bool {
         matches!(self, Self::Terminating { .. })
     }
 
@@ -99,7 +99,7 @@ pub struct PodResult {
 }
 
 /// The overall outcome and exit code.
-pub fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) -> (Outcome, Exit) {
+pub(crate) fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) -> (Outcome, Exit) {
     let evicted = pods.iter().filter(|pod| pod.outcome.is_evicted()).count();
     let outcome = match evicted {
         _ if evicted == pods.len() => Outcome::Evicted,

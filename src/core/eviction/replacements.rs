@@ -10,7 +10,7 @@ use crate::core::model::workload::WorkloadView;
 use crate::core::status::{LeaseHolder, command, persist_verb};
 
 /// The run whose values the pods should have: the active run unless it is rolling back, or else the last validated one.
-pub fn effective_run(record: &Record) -> Option<&RunStarted> {
+pub(crate) fn effective_run(record: &Record) -> Option<&RunStarted> {
     let unfinished = record.run.as_ref().filter(|run| match run.stage {
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => true,
         Stage::RollingBack { .. } | Stage::Ended { .. } => false,
@@ -20,7 +20,7 @@ pub fn effective_run(record: &Record) -> Option<&RunStarted> {
 
 /// Describes the values that replacement pods get instead of the target, such as `app: requests.memory 32Mi, no
 /// limits.cpu`. `None` if they get the target.
-pub fn replacement_differences(
+pub(crate) fn replacement_differences(
     workload: &WorkloadView,
     record: &Record,
     target: &ContainerResources,
@@ -58,7 +58,12 @@ fn is_at_target(pod: &PodView, target: &ContainerResources) -> bool {
 }
 
 /// The warnings to show before evicting these pods.
-pub fn warnings(workload: &WorkloadView, record: &Record, lease_holder: &LeaseHolder, pods: &[PodView]) -> Vec<String> {
+pub(crate) fn warnings(
+    workload: &WorkloadView,
+    record: &Record,
+    lease_holder: &LeaseHolder,
+    pods: &[PodView],
+) -> Vec<String> {
     let reference = &workload.reference;
     let mut out = Vec::new();
     if let (Some(run), LeaseHolder::Held { identity, expired_age: None, .. }) = (record.active(), lease_holder) {

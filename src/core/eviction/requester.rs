@@ -16,12 +16,12 @@ use crate::core::digest::hex_digest;
 use crate::core::time::{after, elapsed};
 
 /// kapr's value of `spec.requester`.
-pub const REQUESTER: &str = "kapr.dev/cli";
+pub(crate) const REQUESTER: &str = "kapr.dev/cli";
 
 /// Field managers in drive mode. Each role needs its own, because server-side apply removes the fields that a manager
 /// set earlier and now omits.
-pub const CONTROLLER_MANAGER: &str = "kapr-evictionrequest-controller";
-pub const EVICTOR_MANAGER: &str = "kapr-imperative-evictor";
+pub(crate) const CONTROLLER_MANAGER: &str = "kapr-evictionrequest-controller";
+pub(crate) const EVICTOR_MANAGER: &str = "kapr-imperative-evictor";
 
 /// Timeout for the controllers to report a terminated pod as evicted.
 const EVICTED_STATUS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The desired state of the pod's eviction.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum DesiredEviction {
+pub(crate) enum DesiredEviction {
     /// Waiting for other pods to be evicted first.
     Queued,
     Evict,
@@ -48,7 +48,7 @@ pub enum DesiredEviction {
 
 /// The eviction of one selected pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PodEviction {
+pub(crate) struct PodEviction {
     pub target: Target,
     /// Name of our `EvictionRequest`. It depends only on the pod and the operator, so a restarted process finds it.
     pub request_name: Box<str>,
@@ -65,7 +65,7 @@ pub struct PodEviction {
 
 /// The result of one reconcile: the new state and the next action.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct EvictionStep {
+pub(crate) struct EvictionStep {
     pub eviction: PodEviction,
     pub next: EvictionAction,
     /// The field manager that took over driving from us.
@@ -73,7 +73,7 @@ pub struct EvictionStep {
 }
 
 impl PodEviction {
-    pub fn new(target: Target, operator: &str) -> Self {
+    pub(crate) fn new(target: Target, operator: &str) -> Self {
         let name = request_name(&target, operator);
         let evictor = Evictor::default();
         Self {
@@ -88,24 +88,24 @@ impl PodEviction {
         }
     }
 
-    pub const fn is_finished(&self) -> bool {
+    pub(crate) const fn is_finished(&self) -> bool {
         matches!(self.desired, DesiredEviction::Finished(_))
     }
 
     /// Whether the eviction has started and not finished.
-    pub const fn is_in_flight(&self) -> bool {
+    pub(crate) const fn is_in_flight(&self) -> bool {
         matches!(self.desired, DesiredEviction::Evict | DesiredEviction::Withdraw { .. })
     }
 
     /// Starts the eviction.
     #[must_use]
-    pub fn start(self) -> Self {
+    pub(crate) fn start(self) -> Self {
         Self { desired: DesiredEviction::Evict, ..self }
     }
 
     /// Requeues the pod, unless it is already terminating or terminated.
     #[must_use]
-    pub fn requeue(self, observation: &EvictionObservation<'_>) -> Self {
+    pub(crate) fn requeue(self, observation: &EvictionObservation<'_>) -> Self {
         let is_untouched =
             observation.pod.pod().is_some_and(|pod| pod.deleting_at.is_none() && pod.terminated.is_none());
         if self.desired == DesiredEviction::Evict && is_untouched {
@@ -117,19 +117,19 @@ impl PodEviction {
 
     /// Starts acting as the controllers for this pod.
     #[must_use]
-    pub fn drive(self, observation: &EvictionObservation<'_>) -> Self {
+    pub(crate) fn drive(self, observation: &EvictionObservation<'_>) -> Self {
         Self { driving: Some(other_drivers(observation)), ..self }
     }
 
     /// Stops acting as the controllers.
     #[must_use]
-    pub fn stop_driving(self) -> Self {
+    pub(crate) fn stop_driving(self) -> Self {
         Self { driving: None, ..self }
     }
 
     /// Withdraws the eviction, unless it is already withdrawn or finished.
     #[must_use]
-    pub fn withdraw(self, reason: &str, now: Timestamp) -> Self {
+    pub(crate) fn withdraw(self, reason: &str, now: Timestamp) -> Self {
         match self.desired {
             DesiredEviction::Queued | DesiredEviction::Evict => {
                 Self { desired: DesiredEviction::Withdraw { reason: reason.to_owned(), since: now }, ..self }
@@ -140,7 +140,7 @@ impl PodEviction {
 
     /// Handles an admission denial of a write by withdrawing the eviction. A denied withdrawal is final.
     #[must_use]
-    pub fn on_denied(self, message: &str, now: Timestamp) -> Self {
+    pub(crate) fn on_denied(self, message: &str, now: Timestamp) -> Self {
         if let DesiredEviction::Withdraw { reason, .. } = &self.desired {
             let message = format!("{reason}; the withdrawal was denied: {message}");
             return Self { desired: DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message }), ..self };
@@ -150,7 +150,7 @@ impl PodEviction {
 
     /// Handles the response of the eviction subresource.
     #[must_use]
-    pub fn on_evict_response(self, response: &EvictResponse, observation: &EvictionObservation<'_>) -> Self {
+    pub(crate) fn on_evict_response(self, response: &EvictResponse, observation: &EvictionObservation<'_>) -> Self {
         if let EvictResponse::Denied { message } = response {
             return self.withdraw(message, observation.now);
         }
@@ -158,7 +158,7 @@ impl PodEviction {
     }
 
     /// Reconciles the observed state and returns the next action.
-    pub fn reconcile(mut self, observation: &EvictionObservation<'_>) -> EvictionStep {
+    pub(crate) fn reconcile(mut self, observation: &EvictionObservation<'_>) -> EvictionStep {
         self.attempts = EvictionAttempts::of(self.attempts, observation);
         self.evictor = self.evictor.observe(observation);
         let mut yielded_to = None;
@@ -378,7 +378,7 @@ fn invalid_reason(request: &RequestView, observation: &EvictionObservation<'_>) 
 }
 
 /// The field managers, other than kapr's, that have driven this pod's evictions.
-pub fn other_drivers(observation: &EvictionObservation<'_>) -> BTreeSet<Driver> {
+pub(crate) fn other_drivers(observation: &EvictionObservation<'_>) -> BTreeSet<Driver> {
     let all = observation.evictions.iter().flat_map(|eviction| &eviction.drivers);
     all.filter(|driver| ![CONTROLLER_MANAGER, EVICTOR_MANAGER].contains(&&*driver.manager)).cloned().collect()
 }

@@ -11,7 +11,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::time::elapsed;
 
 /// Requests left by earlier processes of this operator whose target is not in `pods`.
-pub fn orphaned_requests<'a>(
+pub(crate) fn orphaned_requests<'a>(
     requests: &'a [RequestView],
     pods: &'a [TargetPod],
     operator: &'a str,
@@ -28,7 +28,7 @@ const RESUME_WINDOW: Duration = Duration::from_hours(1);
 
 /// Pod names resolved to targets.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct ResolvedPodNames {
+pub(crate) struct ResolvedPodNames {
     pub targets: Vec<Target>,
     /// Targets of a recently interrupted eviction whose name now belongs to a new pod. The new pod is not evicted
     /// unless the user asks again.
@@ -37,7 +37,7 @@ pub struct ResolvedPodNames {
 
 /// Resolves pod names, or returns those that were not found. The name of a deleted pod still resolves if an interrupted
 /// eviction targeted it.
-pub fn by_name(
+pub(crate) fn by_name(
     names: &[String],
     pods: &[TargetPod],
     requests: &[RequestView],
@@ -63,14 +63,14 @@ pub fn by_name(
 }
 
 /// All pods that have not terminated. Unready pods come first, since evicting them costs no availability.
-pub fn all(pods: &[TargetPod]) -> Vec<Target> {
+pub(crate) fn all(pods: &[TargetPod]) -> Vec<Target> {
     let mut pods = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
     pods.sort_by_key(|pod| (pod.ready, pod.target.name.clone()));
     pods.into_iter().map(|pod| pod.target.clone()).collect()
 }
 
 /// The targets whose spec resources differ from the recommendation.
-pub fn off_target(targets: Vec<Target>, pods: &[PodView], recommendation: &ContainerResources) -> Vec<Target> {
+pub(crate) fn off_target(targets: Vec<Target>, pods: &[PodView], recommendation: &ContainerResources) -> Vec<Target> {
     let is_off_target = |pod: &PodView| {
         recommendation.iter().any(|(name, desired)| {
             pod.containers.get(name).is_some_and(|container| !desired.changes_from(&container.desired).is_empty())

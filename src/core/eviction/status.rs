@@ -15,7 +15,7 @@ use crate::core::time::after;
 
 /// Rejected eviction attempts, parsed from the evictor's status message.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct EvictionAttempts {
+pub(crate) struct EvictionAttempts {
     pub count: u32,
     pub message: Box<str>,
     /// When the first rejection was observed.
@@ -26,7 +26,7 @@ pub struct EvictionAttempts {
 
 impl EvictionAttempts {
     /// Updates the count from the observed state. A briefly empty evictor message does not reset it.
-    pub fn of(before: Option<Self>, observation: &EvictionObservation<'_>) -> Option<Self> {
+    pub(crate) fn of(before: Option<Self>, observation: &EvictionObservation<'_>) -> Option<Self> {
         let entry = evictor(observation)?;
         let Some(count) = attempts(&entry.message) else { return before.filter(|_| entry.message.is_empty()) };
         if let Some(before) = before.as_ref().filter(|before| before.count == count) {
@@ -44,7 +44,7 @@ fn evictor<'a>(observation: &EvictionObservation<'a>) -> Option<&'a ResponderVie
 }
 
 /// The pod's status event. `since` is carried over from `last` while the state is unchanged.
-pub fn pod_event(
+pub(crate) fn pod_event(
     pod_eviction: &PodEviction,
     observation: &EvictionObservation<'_>,
     budgets: &[BudgetView],

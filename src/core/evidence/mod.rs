@@ -1,7 +1,7 @@
 //! The evidence for a run's values: which checks passed, and whether the pods are still healthy.
 
-pub mod preflight;
-pub mod recheck;
+pub(crate) mod preflight;
+pub(crate) mod recheck;
 
 use serde::Serialize;
 
@@ -37,7 +37,7 @@ impl Checks {
     }
 
     /// A run that awaits approval shows the results of its steps so far, because the approver decides on them.
-    pub fn of_current(run: &Run) -> Self {
+    pub(crate) fn of_current(run: &Run) -> Self {
         let summary = run.summary(run.started.run, run.last_entry_at);
         Self::of_steps(&summary, summary.validated_at().is_some() || run.awaited_approval().is_some())
     }
@@ -79,7 +79,7 @@ impl Checks {
     }
 
     /// Marks readiness as failed if any pod has since crashed at the values.
-    pub fn rechecked(self, unhealthy: &[recheck::UnhealthyPod]) -> Self {
+    pub(crate) fn rechecked(self, unhealthy: &[recheck::UnhealthyPod]) -> Self {
         if unhealthy.is_empty() { self } else { Self { readiness: CheckResult::Failed, ..self } }
     }
 }

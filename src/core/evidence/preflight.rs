@@ -43,11 +43,11 @@ impl SafetyChecks {
 
 /// Whether a startup check is requested and the last run has not passed one for this revision. The check runs even if
 /// no pod needs a resize.
-pub fn needs_startup_check(record: &Record, spec: &RunSpec) -> bool {
+pub(crate) fn needs_startup_check(record: &Record, spec: &RunSpec) -> bool {
     spec.policy.verify_startup.is_some() && !has_passed_startup(record, &spec.revision())
 }
 
-pub fn has_passed_startup(record: &Record, revision: &Revision) -> bool {
+pub(crate) fn has_passed_startup(record: &Record, revision: &Revision) -> bool {
     record
         .run
         .as_ref()

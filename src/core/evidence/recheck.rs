@@ -26,7 +26,7 @@ pub struct UnhealthyPod {
 }
 
 /// Rechecks every pod that has `values`, including pods created after the run. `runs` is oldest first.
-pub fn unhealthy_pods<'a>(
+pub(crate) fn unhealthy_pods<'a>(
     runs: &[RunSummary],
     values: &ContainerResources,
     pods: impl Iterator<Item = &'a PodView>,
@@ -52,7 +52,7 @@ pub fn unhealthy_pods<'a>(
 }
 
 /// The recheck of the last validated run, for commands that only display it.
-pub fn since_validation<'a>(
+pub(crate) fn since_validation<'a>(
     record: &Record,
     pods: impl Iterator<Item = &'a PodView>,
     now: Timestamp,
@@ -64,7 +64,7 @@ pub fn since_validation<'a>(
 }
 
 /// Like [`since_validation`], except that a run that awaits approval is rechecked at its own values, from its start.
-pub fn of_current_run<'a>(
+pub(crate) fn of_current_run<'a>(
     record: &Record,
     pods: impl Iterator<Item = &'a PodView>,
     now: Timestamp,
@@ -123,7 +123,7 @@ impl Period {
 }
 
 /// `2 pods have crashed at the validated values: web-1 (OOMKilled), web-2 (OOMKilled)`; `None` if there are none.
-pub fn describe(pods: &[UnhealthyPod]) -> Option<String> {
+pub(crate) fn describe(pods: &[UnhealthyPod]) -> Option<String> {
     let count = match pods.len() {
         0 => return None,
         1 => "1 pod has".to_owned(),
@@ -136,7 +136,7 @@ pub fn describe(pods: &[UnhealthyPod]) -> Option<String> {
 }
 
 /// The error that refuses to persist the values, if any pod is unhealthy.
-pub fn refusal(workload: &WorkloadRef, record: &Record, pods: &[UnhealthyPod]) -> Option<PreflightError> {
+pub(crate) fn refusal(workload: &WorkloadRef, record: &Record, pods: &[UnhealthyPod]) -> Option<PreflightError> {
     let can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
     (!pods.is_empty()).then(|| PreflightError::UnhealthyPods {
         workload: workload.clone(),

@@ -12,7 +12,7 @@ use crate::core::startup::StartupCheck;
 
 /// Why resuming a workload's run, if it has one, cannot complete its rollout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Incomplete {
+pub(crate) enum Incomplete {
     NotStarted,
     /// The active run has values that differ from the file.
     OtherValues,
@@ -24,7 +24,7 @@ pub enum Incomplete {
 }
 
 /// Whether the workload's last run needs or needed approvals.
-pub fn uses_approval(record: &Record) -> bool {
+pub(crate) fn uses_approval(record: &Record) -> bool {
     record.run.as_ref().is_some_and(|run| run.started.policy.pause == Pause::Manual)
 }
 
@@ -34,7 +34,7 @@ fn matches_file(run: &Run, file: Option<&Recommendation>) -> bool {
 
 /// Why `resume` cannot complete the workload's rollout; `None` if it can, or if it is complete. `file` is the
 /// workload's recommendation, if it was selected with `-f`.
-pub fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &[PodView]) -> Option<Incomplete> {
+pub(crate) fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &[PodView]) -> Option<Incomplete> {
     let live = pods.iter().filter(|pod| !pod.terminating && matches!(pod.phase, PodPhase::Running | PodPhase::Pending));
     let count_without_values = |values| live.clone().filter(|pod| !has_values(pod, values)).count();
     let Some(run) = record.run.as_ref().filter(|run| matches_file(run, file)) else {

@@ -20,7 +20,7 @@ use crate::core::usage::{UsageHistory, UsageRisk};
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts from preflight")]
-pub struct FleetMember {
+pub(crate) struct FleetMember {
     pub workload: WorkloadRef,
     pub context: Option<String>,
     /// Number of pods to resize.
@@ -54,7 +54,7 @@ pub struct FleetMember {
 
 impl FleetMember {
     /// A member that has not been planned yet.
-    pub const fn new(workload: WorkloadRef, context: Option<String>) -> Self {
+    pub(crate) const fn new(workload: WorkloadRef, context: Option<String>) -> Self {
         let requests_delta = RequestsDelta { millicores: 0, bytes: 0 };
         Self {
             workload,
@@ -72,7 +72,12 @@ impl FleetMember {
         }
     }
 
-    pub fn planned(preflight: &PreflightReport, spec: &RunSpec, changes: Vec<String>, context: Option<String>) -> Self {
+    pub(crate) fn planned(
+        preflight: &PreflightReport,
+        spec: &RunSpec,
+        changes: Vec<String>,
+        context: Option<String>,
+    ) -> Self {
         let requests_delta = match preflight.start_decision(spec) {
             StartDecision::Resume(run) if !run.pods.is_empty() => RequestsDelta::resumed(run),
             StartDecision::Resume(_)
@@ -103,16 +108,16 @@ impl FleetMember {
 
     /// The sort key, lowest risk first: increases before decreases, then fewer pods. An increase that lacks capacity
     /// comes after the decreases.
-    pub fn order(&self) -> impl Ord {
+    pub(crate) fn order(&self) -> impl Ord {
         (self.lacks_capacity, self.requests_delta.shrinks(), self.pods, &self.workload)
     }
 
-    pub fn risk(&self) -> UsageRisk {
+    pub(crate) fn risk(&self) -> UsageRisk {
         self.history.iter().map(UsageHistory::risk).max().unwrap_or(UsageRisk::None)
     }
 
     /// The main warning about the change, if any.
-    pub fn main_warning(&self) -> Option<String> {
+    pub(crate) fn main_warning(&self) -> Option<String> {
         self.warning.clone().or_else(|| self.history_warning())
     }
 
@@ -141,7 +146,7 @@ impl RequestsDelta {
     }
 
     /// The change in requests if the run is rolled back.
-    pub fn for_rollback(run: &Run) -> Self {
+    pub(crate) fn for_rollback(run: &Run) -> Self {
         Self::to_baselines(run, run.baselines())
     }
 
@@ -196,14 +201,14 @@ fn amount(value: Option<u64>) -> i64 {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct FleetStarted {
+pub(crate) struct FleetStarted {
     pub members: Vec<FleetMember>,
     pub parallel: usize,
     pub max_failed: MaxFailed,
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum FleetEvent {
+pub(crate) enum FleetEvent {
     Started(FleetStarted),
     /// An event from a workload's run.
     Run {
@@ -226,7 +231,7 @@ pub enum FleetEvent {
 /// The result for one workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct WorkloadOutcome {
+pub(crate) struct WorkloadOutcome {
     pub exit_code: u8,
     /// One or two words: `validated`, `rolled back`, `not tried`.
     pub outcome: String,
@@ -238,11 +243,11 @@ pub struct WorkloadOutcome {
 }
 
 impl WorkloadOutcome {
-    pub fn new(exit: Exit, outcome: &str, reason: impl Into<String>) -> Self {
+    pub(crate) fn new(exit: Exit, outcome: &str, reason: impl Into<String>) -> Self {
         Self { exit_code: exit.code(), outcome: outcome.to_owned(), reason: reason.into(), next: None }
     }
 
-    pub fn of(result: &RunResult) -> Self {
+    pub(crate) fn of(result: &RunResult) -> Self {
         let excluded =
             result.pods.iter().filter(|pod| matches!(pod.state, PodState::Skipped | PodState::Foreign)).count();
         let except = if excluded == 0 { String::new() } else { format!("except for {excluded} of its pods") };
@@ -279,7 +284,7 @@ impl WorkloadOutcome {
 /// The fleet result: the last line of `-o json`, and the summary table.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct FleetTotals {
+pub(crate) struct FleetTotals {
     pub exit_code: u8,
     pub began: Timestamp,
     pub items: Vec<FleetItem>,
@@ -289,7 +294,7 @@ pub struct FleetTotals {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct FleetItem {
+pub(crate) struct FleetItem {
     #[serde(flatten)]
     pub member: FleetMember,
     #[serde(flatten)]

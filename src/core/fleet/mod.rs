@@ -3,12 +3,13 @@
 //! A fleet has no record of its own; its state is in the records of its workloads. Rerunning the command skips finished
 //! workloads and resumes interrupted ones.
 
-pub mod approval;
+pub(crate) mod approval;
 mod event;
-pub mod promotion;
+pub(crate) mod promotion;
 mod waves;
 
-pub use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, RequestsDelta, WorkloadOutcome};
+pub use event::RequestsDelta;
+pub(crate) use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, WorkloadOutcome};
 pub use waves::Waves;
 
 use std::collections::BTreeMap;
@@ -152,7 +153,7 @@ impl FleetScheduler {
     }
 
     /// Whether the failure budget is exceeded.
-    pub fn is_budget_exceeded(&self) -> bool {
+    pub(crate) fn is_budget_exceeded(&self) -> bool {
         self.exits().filter(|exit| counts_as_failure(*exit)).count() > self.max_failed
     }
 
@@ -181,7 +182,7 @@ impl FleetScheduler {
 
 /// Whether this result counts against the failure budget: the values failed or could not be judged. A workload that was
 /// refused in preflight or is locked by another process is reported but not counted.
-pub const fn counts_as_failure(exit: Exit) -> bool {
+pub(crate) const fn counts_as_failure(exit: Exit) -> bool {
     match exit {
         Exit::RolledBack | Exit::RollbackIncomplete | Exit::Inconclusive | Exit::Unexpected => true,
         Exit::Done

@@ -7,7 +7,7 @@ use crate::core::model::recommendation::Recommendation;
 
 /// The refusal for `later`, if the same values did not pass in an earlier wave. There, `member` rolled out `earlier`
 /// and ended with `exit`. Namespaces may differ between contexts.
-pub fn blocker(
+pub(crate) fn blocker(
     later: &Recommendation,
     earlier: &Recommendation,
     member: &FleetMember,

@@ -45,7 +45,7 @@ pub struct RunSummary {
 
 impl RunSummary {
     /// When the last step passed, if it did.
-    pub fn validated_at(&self) -> Option<Timestamp> {
+    pub(crate) fn validated_at(&self) -> Option<Timestamp> {
         let steps = self.started.policy.steps.shares().len();
         self.steps.iter().find(|step| step.step + 1 == steps)?.passed
     }

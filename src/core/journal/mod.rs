@@ -15,9 +15,12 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-pub use self::compacted::{CompactedHistory, Denial, Persistence, RunSummary};
-pub use entry::{Append, Entry, ExclusionReason, Generations, RunStarted, SelectedPod};
-pub use run::{Approval, PodDisposition, RecordedPod, Run, Stage, StepRecord, Takeover, most_frequent};
+pub(crate) use self::compacted::RunSummary;
+pub use self::compacted::{CompactedHistory, Denial, Persistence};
+pub use entry::{Append, Entry, RunStarted};
+pub(crate) use entry::{ExclusionReason, Generations, SelectedPod};
+pub(crate) use run::{Approval, RecordedPod, StepRecord, most_frequent};
+pub use run::{PodDisposition, Run, Stage};
 
 use self::snapshot::RunSnapshot;
 
@@ -33,7 +36,7 @@ use super::startup::StartupCheck;
 pub const SCHEMA: u32 = 6;
 
 /// The number of finished runs that the record retains.
-pub const RETAINED_RUNS: usize = 10;
+pub(crate) const RETAINED_RUNS: usize = 10;
 
 /// A workload's record, replayed from its entries.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -156,7 +159,7 @@ impl Record {
         compacted.chain(self.run.as_ref().map(|run| &run.started.policy))
     }
 
-    pub fn next_run_number(&self) -> u32 {
+    pub(crate) fn next_run_number(&self) -> u32 {
         let last = self.compacted.runs.iter().map(|run| run.started.run).max().unwrap_or(0);
         self.run.as_ref().map_or(last, |run| run.started.run.max(last)).saturating_add(1)
     }
@@ -175,7 +178,7 @@ impl Record {
 
     /// The whole record as one value, including its run. A superseding run starts from it, and a deleted record is
     /// rewritten from it.
-    pub fn snapshot(&self) -> CompactedHistory {
+    pub(crate) fn snapshot(&self) -> CompactedHistory {
         CompactedHistory {
             unfinished: self.run.as_ref().map(|run| Box::new(RunSnapshot::of(run))),
             ..self.compacted.clone()

@@ -18,7 +18,7 @@ impl Persistence {
     }
 
     /// Whether the values are not in the pod template yet.
-    pub const fn is_pending(&self) -> bool {
+    pub(crate) const fn is_pending(&self) -> bool {
         self.persisted.is_none()
     }
 }
@@ -55,7 +55,7 @@ impl Record {
     }
 
     /// The values that finished runs may have left on pods, with their run numbers, newest first.
-    pub fn values_left_on_pods(&self) -> Vec<(u32, ContainerResources)> {
+    pub(crate) fn values_left_on_pods(&self) -> Vec<(u32, ContainerResources)> {
         let leaves_values = |outcome: &RunOutcome| match outcome {
             RunOutcome::ValidatedWithoutPersistence
             | RunOutcome::ValidatedAwaitingPersistence
@@ -72,7 +72,7 @@ impl Record {
     }
 
     /// The aborted run that set one of these values, unless another run has validated it.
-    pub fn unvalidated_run(&self, values: &ContainerResources) -> Option<u32> {
+    pub(crate) fn unvalidated_run(&self, values: &ContainerResources) -> Option<u32> {
         let value_of = |containers: &ContainerResources, name: &String, key: ResourceKey| {
             containers.get(name).and_then(|resources| resources.get(key))
         };
@@ -93,7 +93,7 @@ impl Record {
     }
 
     /// The values that an admission policy sets on new pods, overriding the template.
-    pub fn new_pod_overrides(&self) -> Option<&ContainerResources> {
+    pub(crate) fn new_pod_overrides(&self) -> Option<&ContainerResources> {
         let persistence = self
             .compacted
             .persistence
@@ -137,7 +137,7 @@ impl Record {
 
     /// Whether the active run must remove pending policies before it continues. `is_rollback` is set if a rollback
     /// follows.
-    pub fn must_clear_policies(&self, is_rollback: bool) -> bool {
+    pub(crate) fn must_clear_policies(&self, is_rollback: bool) -> bool {
         let pending = self.compacted.persistence.as_ref().filter(|persistence| persistence.is_pending());
         let (Some(run), Some(persistence)) = (self.active(), pending) else { return false };
         match run.stage {
@@ -150,7 +150,7 @@ impl Record {
     }
 
     /// The request that reinstalls an earlier run's policy if the current run is rolled back.
-    pub fn earlier_persist_request(&self, workload: &WorkloadRef) -> Option<PersistRequest> {
+    pub(crate) fn earlier_persist_request(&self, workload: &WorkloadRef) -> Option<PersistRequest> {
         let pending = self.compacted.persistence.as_ref().filter(|persistence| persistence.is_pending());
         let earlier = pending.filter(|persistence| self.is_of_earlier_run(persistence));
         let persistence = self.compacted.removed_persistence.as_ref().or(earlier)?;

@@ -168,7 +168,9 @@ impl StepRecord {
 const RETAINED_SAMPLES: usize = 5;
 
 /// Distinct values with their counts, most frequent first.
-pub fn most_frequent<'a>(values: impl Iterator<Item = &'a ContainerResources>) -> Vec<(ContainerResources, usize)> {
+pub(crate) fn most_frequent<'a>(
+    values: impl Iterator<Item = &'a ContainerResources>,
+) -> Vec<(ContainerResources, usize)> {
     let mut counts = BTreeMap::<&ContainerResources, usize>::new();
     for value in values {
         *counts.entry(value).or_default() += 1;
@@ -179,7 +181,7 @@ pub fn most_frequent<'a>(values: impl Iterator<Item = &'a ContainerResources>) -
 }
 
 impl Run {
-    pub const fn is_rolling_back(&self) -> bool {
+    pub(crate) const fn is_rolling_back(&self) -> bool {
         matches!(self.stage, Stage::RollingBack { .. })
     }
 
@@ -206,7 +208,7 @@ impl Run {
     }
 
     /// Like [`Self::baselines`], without the counts.
-    pub fn distinct_baselines(&self) -> Vec<ContainerResources> {
+    pub(crate) fn distinct_baselines(&self) -> Vec<ContainerResources> {
         self.baselines().into_iter().map(|(baseline, _)| baseline).collect()
     }
 
@@ -308,7 +310,7 @@ impl Run {
     }
 
     /// Whether the template got the values from a manifest that `adopt` waited for, so there is nothing to commit.
-    pub const fn is_adopted_from_manifest(&self) -> bool {
+    pub(crate) const fn is_adopted_from_manifest(&self) -> bool {
         match &self.adoption {
             Some(AdoptionState::InProgress(adoption) | AdoptionState::Finished(adoption)) => {
                 adoption.manifest_deadline.is_some()
@@ -338,7 +340,7 @@ impl Run {
     }
 
     /// The pods whose eviction the run may have requested.
-    pub fn eviction_targets(&self) -> Vec<PodUid> {
+    pub(crate) fn eviction_targets(&self) -> Vec<PodUid> {
         let evicted = self.pods.iter().filter(|(_, pod)| pod.disposition == PodDisposition::Evicted);
         let replaced =
             if let Some(StartupCheck::Replacing(replacement)) = &self.startup { Some(&replacement.uid) } else { None };

@@ -23,7 +23,7 @@ struct Settings {
     verify_startup: Option<StartupMode>,
 }
 
-pub fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
     // Redact here, so that no caller can record a secret.
     let mut policy = policy.for_record();
     let prometheus = &mut policy.analysis.prometheus;
@@ -34,7 +34,7 @@ pub fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok,
     Settings { policy, header_files, label_names, allow_unhealthy, verify_startup }.serialize(serializer)
 }
 
-pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Policy, D::Error> {
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Policy, D::Error> {
     let Settings { mut policy, header_files, label_names, allow_unhealthy, verify_startup } =
         Settings::deserialize(deserializer)?;
     policy.allow_unhealthy |= allow_unhealthy;

@@ -8,7 +8,7 @@ use crate::core::rollout::types::outcome::RunOutcome;
 impl Record {
     /// Describes what other processes did with the run after `known`, this process's last view of it; `None` if the
     /// record shows nothing new.
-    pub fn describe_takeover(&self, known: &Run) -> Option<String> {
+    pub(crate) fn describe_takeover(&self, known: &Run) -> Option<String> {
         let run = self.run.as_ref()?;
         let time = |at: Timestamp| at.strftime("%Y-%m-%d %H:%M:%SZ").to_string();
         if run.started.run != known.started.run {

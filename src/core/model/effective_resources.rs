@@ -5,7 +5,7 @@ use super::resources::Resources;
 
 /// For each key, the larger of: all containers and sidecars together, or the largest init container plus the sidecars
 /// that start before it. Init containers and sidecars must be in spec order.
-pub fn effective_resources(containers: impl IntoIterator<Item = (ContainerRole, Resources)>) -> Resources {
+pub(crate) fn effective_resources(containers: impl IntoIterator<Item = (ContainerRole, Resources)>) -> Resources {
     let (mut running, mut sidecars, mut peak) = (Resources::default(), Resources::default(), Resources::default());
     for (role, resources) in containers {
         match role {

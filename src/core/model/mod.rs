@@ -1,15 +1,15 @@
 //! Domain types: pods, workloads, resources, recommendations and run settings.
 
-pub mod containers;
-pub mod effective_resources;
+pub(crate) mod containers;
+pub(crate) mod effective_resources;
 pub mod pod;
-pub mod pod_level;
+pub(crate) mod pod_level;
 pub mod policy;
-pub mod qos;
+pub(crate) mod qos;
 pub mod quantity;
 pub mod recommendation;
 pub mod resize;
-pub mod resize_errors;
+pub(crate) mod resize_errors;
 pub mod resources;
 pub mod revision;
 pub mod stable_hash;

@@ -181,7 +181,7 @@ pub struct ContainerTermination {
 }
 
 impl ContainerTermination {
-    pub fn is_oom_kill(&self) -> bool {
+    pub(crate) fn is_oom_kill(&self) -> bool {
         &*self.reason == "OOMKilled"
     }
 }
@@ -192,17 +192,17 @@ impl PodView {
     }
 
     /// The spec resources of the named containers. Missing containers are omitted.
-    pub fn desired_of<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> ContainerResources {
+    pub(crate) fn desired_of<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> ContainerResources {
         names.into_iter().filter_map(|name| Some((name.clone(), self.containers.get(name.as_str())?.desired))).collect()
     }
 
     /// Whether the pod has init containers other than sidecars.
-    pub fn has_init_containers(&self) -> bool {
+    pub(crate) fn has_init_containers(&self) -> bool {
         self.containers.iter().any(|(_, view)| view.role == ContainerRole::Init)
     }
 
     /// The pod's aggregate resources, with each container's values supplied by `resources_of`.
-    pub fn footprint(&self, resources_of: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
+    pub(crate) fn footprint(&self, resources_of: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
         let entry = |(name, view): (&Arc<str>, &ContainerView)| {
             (view.position, view.role, resources_of(name, view).with_implied_requests())
         };
@@ -219,7 +219,7 @@ impl PodView {
 
     /// Whether this view is older than `other`, a view of the same pod: a lower generation, or the same one with a
     /// lower numeric resourceVersion.
-    pub fn is_older_than(&self, other: &Self) -> bool {
+    pub(crate) fn is_older_than(&self, other: &Self) -> bool {
         if self.generation != other.generation {
             return self.generation < other.generation;
         }
@@ -232,12 +232,12 @@ impl PodView {
 
 impl ContainerView {
     /// The current termination, or else the previous one.
-    pub const fn last_termination(&self) -> Option<&ContainerTermination> {
+    pub(crate) const fn last_termination(&self) -> Option<&ContainerTermination> {
         if let ContainerState::Terminated(end) = &self.state { Some(end) } else { self.previous_termination.as_ref() }
     }
 
     /// Whether changing these keys restarts the container: one restart for the whole change (KEP-1287).
-    pub fn restarts_for(&self, changes: &Resources) -> bool {
+    pub(crate) fn restarts_for(&self, changes: &Resources) -> bool {
         changes.present().any(
             |(key, _): (ResourceKey, u64)| if key.is_cpu() { self.restarts_on.cpu } else { self.restarts_on.memory },
         )

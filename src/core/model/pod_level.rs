@@ -10,7 +10,7 @@ use crate::core::preflight::ineligible::IneligibleReason;
 
 /// The pod-level resources after the containers change to the values from `resources_of`. Values that `template` sets
 /// are kept.
-pub fn after(
+pub(crate) fn after(
     pod: &PodView,
     template: &Resources,
     resources_of: impl Fn(&str, &ContainerView) -> Resources,
@@ -38,7 +38,7 @@ pub fn after(
 }
 
 /// The pod's effective resources if its containers had the values from `resources_of`.
-pub fn effective(
+pub(crate) fn effective(
     pod: &PodView,
     template: &Resources,
     resources_of: impl Fn(&str, &ContainerView) -> Resources,
@@ -47,7 +47,7 @@ pub fn effective(
 }
 
 /// Checks that the containers would stay within the pod-level resources `pod_level`.
-pub fn check_containers_fit(
+pub(crate) fn check_containers_fit(
     pod: &PodView,
     pod_level: &Resources,
     resources_of: impl Fn(&str, &ContainerView) -> Resources,

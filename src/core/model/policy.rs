@@ -178,14 +178,14 @@ impl Policy {
     }
 
     /// The wait after a step: the longer of the pause and the analysis window plus collection lag.
-    pub fn wait_after_step(&self) -> Duration {
+    pub(crate) fn wait_after_step(&self) -> Duration {
         let analysis = &self.analysis;
         let window = analysis.lookback.saturating_add(analysis.collection_lag);
         if analysis.is_enabled() { self.pause.duration().max(window) } else { self.pause.duration() }
     }
 
     /// The minimum duration of a step.
-    pub fn min_step_duration(&self) -> Duration {
+    pub(crate) fn min_step_duration(&self) -> Duration {
         self.wait_after_step() + self.min_ready
     }
 
@@ -195,7 +195,7 @@ impl Policy {
         Self { require_history: None, ..self.redacted() }
     }
 
-    pub fn queries_prometheus(&self) -> bool {
+    pub(crate) fn queries_prometheus(&self) -> bool {
         self.analysis.is_enabled() || self.require_history.is_some()
     }
 
@@ -237,7 +237,7 @@ pub struct PolicyPatch {
 
 impl PolicyPatch {
     /// Applies this patch on top of `policy`.
-    pub fn apply_to(&self, policy: Policy) -> Policy {
+    pub(crate) fn apply_to(&self, policy: Policy) -> Policy {
         let analysis = policy.analysis;
         Policy {
             steps: self.steps.clone().unwrap_or(policy.steps),
@@ -265,7 +265,7 @@ impl PolicyPatch {
     }
 
     /// Describes the first field that is out of range, if any.
-    pub fn validation_error(&self) -> Option<String> {
+    pub(crate) fn validation_error(&self) -> Option<String> {
         let counts = [("maxInFlight", self.max_in_flight), ("maxUnavailable", self.max_unavailable)];
         if let Some((name, _)) = counts.into_iter().find(|(_, count)| *count == Some(0)) {
             return Some(format!("{name}: must be at least 1"));
@@ -293,25 +293,25 @@ impl PolicyPatch {
 pub const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
 
 /// Parses a duration of at most a year.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration = humantime::parse_duration(text)
         .map_err(|_| format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"))?;
     within_a_year(duration)
 }
 
 /// Parses a non-zero duration of at most a year.
-pub fn parse_timeout(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_timeout(text: &str) -> Result<Duration, String> {
     not_zero(parse_duration(text)?)
 }
 
-pub fn within_a_year(duration: Duration) -> Result<Duration, String> {
+pub(crate) fn within_a_year(duration: Duration) -> Result<Duration, String> {
     if duration > MAX_DURATION {
         return Err("must be at most 365d".to_owned());
     }
     Ok(duration)
 }
 
-pub fn not_zero(duration: Duration) -> Result<Duration, String> {
+pub(crate) fn not_zero(duration: Duration) -> Result<Duration, String> {
     if duration.is_zero() {
         return Err("must be greater than zero, such as 5m".to_owned());
     }
@@ -325,7 +325,7 @@ pub mod duration_text {
 
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub fn serialize<S: Serializer>(value: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(value: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&humantime::format_duration(*value))
     }
 
@@ -347,7 +347,8 @@ pub mod duration_text {
         #[derive(Serialize, Deserialize)]
         struct Text(#[serde(with = "super")] Duration);
 
-        pub fn serialize<S: Serializer>(value: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+        #[expect(clippy::ref_option, reason = "serde passes a reference")]
+        pub(crate) fn serialize<S: Serializer>(value: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
             value.map(Text).serialize(serializer)
         }
 

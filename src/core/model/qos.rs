@@ -7,7 +7,7 @@ use super::resources::{ResourceKey, Resources};
 
 /// The class of a pod with these containers, of all roles. A missing request defaults to the limit, and zero counts as
 /// unset.
-pub fn qos_class<'a>(containers: impl IntoIterator<Item = &'a Resources>) -> QosClass {
+pub(crate) fn qos_class<'a>(containers: impl IntoIterator<Item = &'a Resources>) -> QosClass {
     let mut any = false;
     let mut guaranteed = true;
     for resources in containers {

@@ -64,7 +64,7 @@ impl Bytes {
 
 impl Bytes {
     /// Parses a quantity from a cluster object, rounding down. The flag is set if a fraction of a byte was dropped.
-    pub fn parse_floor(text: &str) -> Result<(Self, bool), QuantityError> {
+    pub(crate) fn parse_floor(text: &str) -> Result<(Self, bool), QuantityError> {
         let rounded_up = Self::parse(text)?;
         let decimal = Decimal::parse(text)?;
         let divisor = 10_u128.checked_pow((-decimal.power_of_ten).max(0).unsigned_abs());

@@ -13,7 +13,7 @@ pub struct Recommendation {
 }
 
 /// More than any real pod has. Bounds the record size for untrusted input.
-pub const MAX_CONTAINERS: usize = 256;
+pub(crate) const MAX_CONTAINERS: usize = 256;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecommendationError {
@@ -88,7 +88,7 @@ fn check_container(name: &str, resources: &Resources) -> Result<(), Recommendati
 }
 
 /// Whether this is a valid object name. Anything else must not reach a request path.
-pub fn is_valid_name(name: &str, max: usize) -> bool {
+pub(crate) fn is_valid_name(name: &str, max: usize) -> bool {
     let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     !name.is_empty()
         && name.len() <= max

@@ -32,7 +32,7 @@ pub enum ResizeState {
 
 /// How long allocated and actual values may differ without a condition. A stale status is corrected within one kubelet
 /// sync (10 s).
-pub const DIVERGENCE_GRACE: Duration = Duration::from_secs(30);
+pub(crate) const DIVERGENCE_GRACE: Duration = Duration::from_secs(30);
 
 pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
     if let Some(reason) = gone_reason(view) {
@@ -65,13 +65,13 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
 }
 
 /// Whether the pod runs with these values, ignoring other pending spec changes.
-pub fn runs_with(view: &PodView, want: &ContainerResources) -> bool {
+pub(crate) fn runs_with(view: &PodView, want: &ContainerResources) -> bool {
     classify_by_values(view, want) == ResizeState::Applied
 }
 
 /// Whether the kubelet reports these values with no resize outstanding. A stopped container gets them at its next
 /// start.
-pub fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
+pub(crate) fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
     let reports = |(name, resources): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
         container.is_some_and(|container| {
@@ -82,7 +82,7 @@ pub fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
 }
 
 /// Whether `to` raises a memory limit that `from` has.
-pub fn raises_memory_limit(from: &Resources, to: &Resources) -> bool {
+pub(crate) fn raises_memory_limit(from: &Resources, to: &Resources) -> bool {
     let from = from.without_zero_limits().get(ResourceKey::LimitsMemory);
     from.is_some() && to.get(ResourceKey::LimitsMemory) > from
 }
@@ -91,11 +91,11 @@ pub fn raises_memory_limit(from: &Resources, to: &Resources) -> bool {
 const RESIZES_STOPPED_SINCE: u32 = 37;
 
 /// The explanation and remedy for [`may_keep_pod_memory_limit`].
-pub const POD_LIMIT_ADVICE: &str = "before Kubernetes 1.37, resizing a stopped container may leave the pod-level cgroup at \
+pub(crate) const POD_LIMIT_ADVICE: &str = "before Kubernetes 1.37, resizing a stopped container may leave the pod-level cgroup at \
     the old memory limit; to recover, set the values in the pod template (kubectl set resources) and replace the pods";
 
 /// Whether resizing a stopped container may leave the pod's cgroup at the old memory limit, which status does not show.
-pub fn may_keep_pod_memory_limit(view: &PodView, server_minor: u32) -> bool {
+pub(crate) fn may_keep_pod_memory_limit(view: &PodView, server_minor: u32) -> bool {
     let mut long_running = view.containers.iter().filter(|(_, container)| container.role != ContainerRole::Init);
     // The pod's cgroup is unlimited if any container is.
     server_minor < RESIZES_STOPPED_SINCE && long_running.all(|(_, container)| container.desired.limits.memory.is_some())
@@ -108,7 +108,7 @@ pub fn is_accepted(view: &PodView) -> bool {
 }
 
 /// The container's applied resources: the spec, overridden wherever status shows a different value.
-pub fn applied_resources(container: &ContainerView) -> Resources {
+pub(crate) fn applied_resources(container: &ContainerView) -> Resources {
     let mut applied = container.desired;
     for (key, desired) in container.desired.present() {
         let allocated = match key {
@@ -132,7 +132,7 @@ pub fn applied_resources(container: &ContainerView) -> Resources {
 }
 
 /// Why the pod counts as gone, if it does.
-pub fn gone_reason(view: &PodView) -> Option<&'static str> {
+pub(crate) fn gone_reason(view: &PodView) -> Option<&'static str> {
     match view.phase {
         PodPhase::Succeeded => Some("the pod has finished"),
         PodPhase::Failed => Some("the pod has failed"),
@@ -143,7 +143,7 @@ pub fn gone_reason(view: &PodView) -> Option<&'static str> {
 }
 
 /// Describes the first spec value that differs from `want`.
-pub fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<String> {
+pub(crate) fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<String> {
     for (name, resources) in want {
         let Some(container) = view.containers.get(name.as_str()) else {
             return Some(format!("container {name} is not in the pod"));

@@ -3,7 +3,7 @@
 use super::resources::ResourceKey;
 
 /// Shortens a capacity error to `100m CPU left, 250m requested`. Other messages are unchanged.
-pub fn shorten_capacity_error(message: &str) -> String {
+pub(crate) fn shorten_capacity_error(message: &str) -> String {
     let position_of = |needle: &str| message.find(needle);
     let Some(start) = position_of("cpu, requested: ").into_iter().chain(position_of("memory, requested: ")).min()
     else {
@@ -18,7 +18,7 @@ pub fn shorten_capacity_error(message: &str) -> String {
 }
 
 /// The kubelet's error for a failed resize. A refused memory decrease gets readable quantities and an explanation.
-pub fn resize_error(message: &str) -> String {
+pub(crate) fn resize_error(message: &str) -> String {
     let decrease = message.rsplit_once("attempting to set ").and_then(|(_, last)| {
         let (subject, rest) = last.split_once(" memory limit (")?;
         let (limit, rest) = rest.split_once(") below current usage (")?;
@@ -42,7 +42,7 @@ fn parse_shortfall(part: &str) -> Option<String> {
 }
 
 /// Formats a shortfall such as `100m CPU left, 250m requested`. `label` describes the available amount.
-pub fn format_shortfall(key: ResourceKey, (available, label): (u64, &str), requested: u64) -> String {
+pub(crate) fn format_shortfall(key: ResourceKey, (available, label): (u64, &str), requested: u64) -> String {
     let (available, requested) = key.display_pair(available, requested);
     format!("{available} {} {label}, {requested} requested", if key.is_cpu() { "CPU" } else { "memory" })
 }

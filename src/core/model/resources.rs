@@ -46,10 +46,10 @@ pub enum ResourceKey {
 }
 
 impl ResourceKey {
-    pub const ALL: [Self; 4] = [Self::RequestsCpu, Self::RequestsMemory, Self::LimitsCpu, Self::LimitsMemory];
+    pub(crate) const ALL: [Self; 4] = [Self::RequestsCpu, Self::RequestsMemory, Self::LimitsCpu, Self::LimitsMemory];
 
     /// Each request with its limit.
-    pub const PAIRS: [(Self, Self); 2] =
+    pub(crate) const PAIRS: [(Self, Self); 2] =
         [(Self::RequestsCpu, Self::LimitsCpu), (Self::RequestsMemory, Self::LimitsMemory)];
 
     pub const fn path(self) -> &'static str {
@@ -62,11 +62,11 @@ impl ResourceKey {
     }
 
     /// Whether the key is an amount of CPU (otherwise memory).
-    pub const fn is_cpu(self) -> bool {
+    pub(crate) const fn is_cpu(self) -> bool {
         matches!(self, Self::RequestsCpu | Self::LimitsCpu)
     }
 
-    pub const fn is_limit(self) -> bool {
+    pub(crate) const fn is_limit(self) -> bool {
         matches!(self, Self::LimitsCpu | Self::LimitsMemory)
     }
 
@@ -81,7 +81,7 @@ impl ResourceKey {
     }
 
     /// Formats two values for comparison, exactly if rounding would make them appear equal.
-    pub fn display_pair(self, first: u64, other: u64) -> (String, String) {
+    pub(crate) fn display_pair(self, first: u64, other: u64) -> (String, String) {
         let texts = (self.display(first), self.display(other));
         if texts.0 == texts.1 && first != other { (self.exact(first), self.exact(other)) } else { texts }
     }
@@ -96,7 +96,7 @@ impl fmt::Display for ResourceKey {
 impl Amounts {
     /// Combines both key by key. A key that neither has stays absent.
     #[must_use]
-    pub fn combine(self, other: Self, merge: impl Fn(u64, u64) -> u64) -> Self {
+    pub(crate) fn combine(self, other: Self, merge: impl Fn(u64, u64) -> u64) -> Self {
         let requests = |amounts| Resources { requests: amounts, limits: Self::default() };
         requests(self).combine(&requests(other), merge).requests
     }
@@ -133,7 +133,7 @@ impl Resources {
 
     /// Combines both key by key. A key that neither has stays absent.
     #[must_use]
-    pub fn combine(&self, other: &Self, merge: impl Fn(u64, u64) -> u64) -> Self {
+    pub(crate) fn combine(&self, other: &Self, merge: impl Fn(u64, u64) -> u64) -> Self {
         let mut out = Self::default();
         for key in ResourceKey::ALL {
             out.set(
@@ -153,7 +153,7 @@ impl Resources {
     }
 
     /// These values, overridden by every key that `overrides` sets.
-    pub fn overlaid(&self, overrides: &Self) -> Self {
+    pub(crate) fn overlaid(&self, overrides: &Self) -> Self {
         let mut out = *self;
         for (key, value) in overrides.present() {
             out.set(key, Some(value));
@@ -162,7 +162,7 @@ impl Resources {
     }
 
     /// The keys that differ from `current`: the content of a patch.
-    pub fn changes_from(&self, current: &Self) -> Self {
+    pub(crate) fn changes_from(&self, current: &Self) -> Self {
         let mut out = Self::default();
         for (key, value) in self.present() {
             if current.get(key) != Some(value) {
@@ -174,7 +174,7 @@ impl Resources {
 
     /// Defaults a missing request to its limit, as the API server does (`SetDefaults_Pod`, which also runs after a
     /// resize patch; observed on 1.37).
-    pub fn with_implied_requests(&self) -> Self {
+    pub(crate) fn with_implied_requests(&self) -> Self {
         let mut out = *self;
         for (request, limit) in ResourceKey::PAIRS {
             if out.get(request).is_none() {
@@ -185,7 +185,7 @@ impl Resources {
     }
 
     /// The first request that is above its limit, as the pair of keys.
-    pub fn request_above_limit(&self) -> Option<(ResourceKey, ResourceKey)> {
+    pub(crate) fn request_above_limit(&self) -> Option<(ResourceKey, ResourceKey)> {
         ResourceKey::PAIRS.into_iter().find(
             |&(request, limit)| matches!((self.get(request), self.get(limit)), (Some(low), Some(high)) if low > high),
         )
@@ -193,7 +193,7 @@ impl Resources {
 
     /// Drops limits of 0, which mean unlimited.
     #[must_use]
-    pub fn without_zero_limits(mut self) -> Self {
+    pub(crate) fn without_zero_limits(mut self) -> Self {
         for key in [ResourceKey::LimitsCpu, ResourceKey::LimitsMemory] {
             self.set(key, self.get(key).filter(|limit| *limit > 0));
         }
@@ -202,7 +202,7 @@ impl Resources {
 
     /// The keys that `before` lacks. They cannot be removed in place again: the API server returns 422 `resource limits
     /// cannot be removed`.
-    pub fn added_to(&self, before: &Self) -> Vec<ResourceKey> {
+    pub(crate) fn added_to(&self, before: &Self) -> Vec<ResourceKey> {
         self.present().map(|(key, _)| key).filter(|key| before.get(*key).is_none()).collect()
     }
 }
@@ -220,20 +220,20 @@ impl fmt::Display for Resources {
 }
 
 /// Whether the template has every target value.
-pub fn contains_values(template: &ContainerResources, target: &ContainerResources) -> bool {
+pub(crate) fn contains_values(template: &ContainerResources, target: &ContainerResources) -> bool {
     target
         .iter()
         .all(|(name, values)| template.get(name).is_some_and(|in_template| values.changes_from(in_template).is_empty()))
 }
 
 /// ` --set app=requests.cpu=250m`, one for each container.
-pub fn set_flags(values: &ContainerResources) -> String {
+pub(crate) fn set_flags(values: &ContainerResources) -> String {
     let format_container = |(name, resources): (&String, &Resources)| format!(" --set {name}={resources}");
     values.iter().map(format_container).collect::<Vec<_>>().concat()
 }
 
 /// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
-pub fn format_values(values: &ContainerResources) -> String {
+pub(crate) fn format_values(values: &ContainerResources) -> String {
     let format_container = |(name, resources): (&String, &Resources)| {
         let resources = resources.present().map(|(key, value)| format!("{key} {}", key.display(value)));
         format!("{name}: {}", resources.collect::<Vec<_>>().join(", "))
@@ -242,7 +242,7 @@ pub fn format_values(values: &ContainerResources) -> String {
 }
 
 /// The entries of `values` whose container and key are also in `keys`.
-pub fn restrict_to_keys(values: &ContainerResources, keys: &ContainerResources) -> ContainerResources {
+pub(crate) fn restrict_to_keys(values: &ContainerResources, keys: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
     for (name, resources) in keys {
         let Some(current) = values.get(name) else { continue };
@@ -254,7 +254,7 @@ pub fn restrict_to_keys(values: &ContainerResources, keys: &ContainerResources) 
 }
 
 /// The template values that differ from the target. Keys that the template lacks are omitted.
-pub fn template_differences(target: &ContainerResources, template: &ContainerResources) -> ContainerResources {
+pub(crate) fn template_differences(target: &ContainerResources, template: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
     for (name, values) in target {
         let Some(in_template) = template.get(name) else { continue };

@@ -18,7 +18,7 @@ pub struct Revision(String);
 const VERSION_TAG: &str = "kapr.dev/revision/v1";
 
 /// The length of a short revision, in hex digits.
-pub const SHORT: usize = 10;
+pub(crate) const SHORT: usize = 10;
 
 impl Revision {
     pub fn of(recommendation: &Recommendation) -> Self {

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use super::pod::PodUid;
 
 /// A pod's sort key: SHA-256 over the workload's UID, a newline and the pod's UID.
-pub fn stable_hash_key(workload_uid: &str, uid: &PodUid) -> [u8; 32] {
+pub(crate) fn stable_hash_key(workload_uid: &str, uid: &PodUid) -> [u8; 32] {
     let mut hash = Sha256::new();
     hash.update(workload_uid.as_bytes());
     hash.update(b"\n");

@@ -135,7 +135,7 @@ impl Steps {
 
     /// Prepends a one-pod step if the first step lacks a percent sign: `50` for 8 pods would resize all at once.
     #[must_use]
-    pub fn with_safe_first_step(&self, eligible: usize) -> Self {
+    pub(crate) fn with_safe_first_step(&self, eligible: usize) -> Self {
         let mut shares = self.0.clone();
         if self.0.first().is_some_and(|first| first.lacks_percent_sign(eligible)) && eligible > 1 {
             shares.insert(0, Share::Count(1));
@@ -167,13 +167,13 @@ impl Steps {
     }
 
     /// `1 of 4 pods; 3 are not part of any step`, if the last step does not cover all pods.
-    pub fn uncovered_pods(&self, eligible: usize) -> Option<String> {
+    pub(crate) fn uncovered_pods(&self, eligible: usize) -> Option<String> {
         describe_uncovered(&self.0, eligible)
     }
 }
 
 /// Describes the pods that the last of `steps` does not cover, if any.
-pub fn describe_uncovered(steps: &[Share], eligible: usize) -> Option<String> {
+pub(crate) fn describe_uncovered(steps: &[Share], eligible: usize) -> Option<String> {
     let last = steps.last()?.of(eligible);
     let (rest, verb) = (eligible - last, if eligible - last == 1 { "is" } else { "are" });
     (rest > 0).then(|| format!("{last} of {eligible} pods; {rest} {verb} not part of any step"))

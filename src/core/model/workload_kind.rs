@@ -17,14 +17,12 @@ pub enum WorkloadKind {
 }
 
 impl WorkloadKind {
-    pub const ALL: [Self; 6] =
+    pub(crate) const ALL: [Self; 6] =
         [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout, Self::Job];
     /// The kinds that other tools recommend values for.
-    pub const RECOMMENDED: [Self; 5] =
+    pub(crate) const RECOMMENDED: [Self; 5] =
         [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout];
-    /// The built-in kinds that roll out template changes, and that a label selector finds.
-    pub const TOP_LEVEL: [Self; 3] = [Self::Deployment, Self::StatefulSet, Self::DaemonSet];
-    pub const API_VERSION: &'static str = "apps/v1";
+    pub(crate) const API_VERSION: &'static str = "apps/v1";
 
     /// The kind, singular, plural, short name and `apiVersion`, as in `kubectl api-resources`.
     const fn names(self) -> [&'static str; 5] {
@@ -50,7 +48,7 @@ impl WorkloadKind {
         self.names()[2]
     }
 
-    pub const fn api_version(self) -> &'static str {
+    pub(crate) const fn api_version(self) -> &'static str {
         self.names()[4]
     }
 
@@ -63,7 +61,7 @@ impl WorkloadKind {
     }
 
     /// Parses a manifest's `kind`.
-    pub fn from_kind(name: &str) -> Option<Self> {
+    pub(crate) fn from_kind(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
@@ -79,27 +77,27 @@ impl WorkloadKind {
     }
 
     /// Whether it manages one ReplicaSet per template.
-    pub const fn has_replica_sets(self) -> bool {
+    pub(crate) const fn has_replica_sets(self) -> bool {
         matches!(self, Self::Deployment | Self::Rollout)
     }
 
     /// The kind of its pods' direct owner.
-    pub const fn pod_owner(self) -> Self {
+    pub(crate) const fn pod_owner(self) -> Self {
         if self.has_replica_sets() { Self::ReplicaSet } else { self }
     }
 
     /// Whether a patch can merge containers by name. A custom resource has no merge keys, so its lists are replaced.
-    pub const fn merges_containers(self) -> bool {
+    pub(crate) const fn merges_containers(self) -> bool {
         !matches!(self, Self::Rollout)
     }
 
     /// Whether replacing its pods needs capacity for an additional one.
-    pub const fn may_surge(self) -> bool {
+    pub(crate) const fn may_surge(self) -> bool {
         !matches!(self, Self::DaemonSet | Self::Job)
     }
 
     /// The status fields that count its updated pods and all of its pods.
-    pub const fn pod_count_fields(self) -> (&'static str, &'static str) {
+    pub(crate) const fn pod_count_fields(self) -> (&'static str, &'static str) {
         if matches!(self, Self::DaemonSet) {
             ("updatedNumberScheduled", "currentNumberScheduled")
         } else {
@@ -108,7 +106,7 @@ impl WorkloadKind {
     }
 
     /// The field that keeps a template change from replacing pods. `None` if template changes never replace pods.
-    pub const fn hold_field(self) -> Option<&'static str> {
+    pub(crate) const fn hold_field(self) -> Option<&'static str> {
         match self {
             Self::Deployment | Self::Rollout => Some("spec.paused"),
             Self::StatefulSet => Some("spec.updateStrategy.rollingUpdate.partition"),

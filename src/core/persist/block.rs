@@ -42,7 +42,7 @@ impl ResourceBlock {
 
     /// The result of applying this block over `live`: keys that only `live` has are kept.
     #[must_use]
-    pub fn applied_over(&self, live: &Self) -> Self {
+    pub(crate) fn applied_over(&self, live: &Self) -> Self {
         let merged = |live: &BTreeMap<String, String>, overrides: &BTreeMap<String, String>| {
             live.clone().into_iter().chain(overrides.clone()).collect()
         };
@@ -74,7 +74,7 @@ impl ResourceBlock {
     }
 
     /// Semantic equality, ignoring the form of quantities, as controllers compare templates.
-    pub fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         let other_resources = |section: &BTreeMap<String, String>| {
             let others = section.iter().filter(|(name, _)| !["cpu", "memory"].contains(&name.as_str()));
             others

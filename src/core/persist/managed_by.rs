@@ -49,7 +49,7 @@ impl ManagedBy {
     }
 
     /// When the tool next applies the manifest, as a phrase.
-    pub const fn next_sync(self) -> &'static str {
+    pub(crate) const fn next_sync(self) -> &'static str {
         match self {
             Self::Flux => "the next Flux sync",
             Self::ArgoCd => "the next Argo CD sync",

@@ -25,8 +25,6 @@ pub enum PolicyType {
 }
 
 impl PolicyType {
-    pub const ALL: [Self; 3] = [Self::Template, Self::Pods, Self::Warning];
-
     pub const fn kind(self) -> &'static str {
         match self {
             Self::Template | Self::Pods => "MutatingAdmissionPolicy",
@@ -68,7 +66,7 @@ pub struct PolicyManifest {
 
 /// The policy name. It is deterministic, so a workload never gets a duplicate policy. Long names are truncated and
 /// suffixed with a hash.
-pub fn policy_name(policy_type: PolicyType, workload: &WorkloadRef) -> String {
+pub(crate) fn policy_name(policy_type: PolicyType, workload: &WorkloadRef) -> String {
     // Namespaces contain no dots, so names cannot collide.
     fit_object_name(format!(
         "{}-{}.{}.{}",

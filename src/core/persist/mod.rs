@@ -8,37 +8,38 @@ mod block;
 mod cel;
 mod managed_by;
 mod manifest;
-pub mod notes;
-pub mod owner;
+pub(crate) mod notes;
+pub(crate) mod owner;
 mod policy_blocks;
 mod probe;
 mod request;
 mod role;
 mod template;
 
-pub use self::managed_by::ManagedBy;
-pub use self::manifest::{InstalledPolicy, PolicyManifest, PolicyType, policy_name};
-pub use self::policy_blocks::PolicyBlocks;
-pub use self::request::{
-    PersistDecision, PersistRequest, decide, holding_policy, unsupported_reason, validated_values, with_earlier_values,
-};
-pub use block::ResourceBlock;
-pub use owner::OperatorOwner;
-pub use probe::{Probe, has_base_blocks, has_desired_blocks};
-pub use role::PolicyRole;
-pub use template::{ContainerBlock, TemplateResources};
+pub(crate) use self::managed_by::ManagedBy;
+pub use self::manifest::PolicyManifest;
+pub(crate) use self::manifest::{InstalledPolicy, PolicyType, policy_name};
+pub(crate) use self::policy_blocks::PolicyBlocks;
+pub use self::request::{PersistDecision, PersistRequest, decide};
+pub(crate) use self::request::{holding_policy, unsupported_reason, with_earlier_values};
+pub(crate) use block::ResourceBlock;
+pub(crate) use owner::OperatorOwner;
+pub use probe::Probe;
+pub(crate) use probe::{has_base_blocks, has_desired_blocks};
+pub(crate) use role::PolicyRole;
+pub use template::TemplateResources;
 
 use serde::{Deserialize, Serialize};
 
 use super::adopt;
 
 /// Template annotation, set by the policy: the revision whose values all managed containers have.
-pub const REVISION: &str = "kapr.dev/revision";
+pub(crate) const REVISION: &str = "kapr.dev/revision";
 /// Annotation on the workload or template: `off` disables kapr's policies for it.
-pub const OPT_OUT: &str = "kapr.dev/persist";
+pub(crate) const OPT_OUT: &str = "kapr.dev/persist";
 
 /// Whether this minor version of Kubernetes enables `MutatingAdmissionPolicy` by default.
-pub const fn supports_policies(server_minor: u32) -> bool {
+pub(crate) const fn supports_policies(server_minor: u32) -> bool {
     server_minor >= 36
 }
 

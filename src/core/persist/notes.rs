@@ -9,7 +9,12 @@ use crate::core::status::command;
 
 /// Notes on what new pods get if an earlier run's values are persisted, and on drift if a deployment tool manages the
 /// workload.
-pub fn notes(record: &Record, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Vec<String> {
+pub(crate) fn notes(
+    record: &Record,
+    workload: &WorkloadView,
+    target: &ContainerResources,
+    persist: Persist,
+) -> Vec<String> {
     let note =
         record.compacted.persistence.as_ref().map(|persistence| new_pods_note(persistence, workload, target, persist));
     note.into_iter().chain(drift_warning(workload, persist)).collect()

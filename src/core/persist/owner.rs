@@ -116,13 +116,13 @@ impl OperatorOwner {
     }
 
     /// Why the workload's pods must not be resized, worded to follow the workload's name.
-    pub fn managed_reason(&self) -> Option<String> {
+    pub(crate) fn managed_reason(&self) -> Option<String> {
         let ResourceSource { by, field, of } = self.writes.as_ref()?;
         let (kind, name) = (&self.kind, &self.name);
         Some(format!("belongs to {kind} {name}, and {by} sets the resources of its pods: change {field} of {of}"))
     }
 
-    pub fn operator_managed_error(&self, workload: &WorkloadRef) -> Option<PreflightError> {
+    pub(crate) fn operator_managed_error(&self, workload: &WorkloadRef) -> Option<PreflightError> {
         self.managed_reason().map(|reason| PreflightError::OperatorManaged { workload: workload.clone(), reason })
     }
 }
@@ -143,7 +143,7 @@ fn resource_source(group: &str, kind: &str, name: &str, child: &Value) -> Option
 }
 
 /// The error for a command-line resource type whose pods an operator manages, naming the field to change instead.
-pub fn managed_type_error(resource_type: &str, name: &str) -> Option<PreflightError> {
+pub(crate) fn managed_type_error(resource_type: &str, name: &str) -> Option<PreflightError> {
     let lower = resource_type.to_ascii_lowercase();
     let lower = if lower == "ksvc" { format!("service.{KNATIVE}") } else { lower };
     let (resource, group) = lower.split_once('.').unwrap_or((&lower, ""));
@@ -162,7 +162,7 @@ pub fn managed_type_error(resource_type: &str, name: &str) -> Option<PreflightEr
 }
 
 /// The workload's owner, if any.
-pub fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> {
+pub(crate) fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> {
     workload.conflicting_controllers.iter().find_map(|controller| match controller {
         ConflictingController::Owner(owner) => Some(owner),
         ConflictingController::Hpa { .. } | ConflictingController::Vpa { .. } => None,
@@ -170,12 +170,12 @@ pub fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> {
 }
 
 /// The preflight error for a workload whose resources an operator manages.
-pub fn operator_managed_error(workload: &WorkloadView) -> Option<PreflightError> {
+pub(crate) fn operator_managed_error(workload: &WorkloadView) -> Option<PreflightError> {
     operator_owner(workload)?.operator_managed_error(&workload.reference)
 }
 
 /// The warning that an unknown owner may overwrite the template.
-pub fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
+pub(crate) fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
     let reference = &workload.reference;
     // A Job's template is immutable.
     let owner = operator_owner(workload).filter(|owner| owner.writes.is_none() && reference.kind != WorkloadKind::Job);

@@ -57,7 +57,7 @@ impl PolicyBlocks {
 
     /// The blocks of a policy that keeps the template's current values instead of writing `want`. `None` unless every
     /// container currently has the `want` of an earlier revision.
-    pub fn holding_current(&self, template: &TemplateResources) -> Option<Self> {
+    pub(crate) fn holding_current(&self, template: &TemplateResources) -> Option<Self> {
         let mut out = self.clone();
         for (name, want) in &mut out.want {
             let current = template.get(name)?;

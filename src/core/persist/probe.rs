@@ -35,7 +35,7 @@ impl Probe {
 }
 
 /// Whether this revision's policy mutated the probe.
-pub fn has_desired_blocks(
+pub(crate) fn has_desired_blocks(
     response: &TemplateResources,
     want: &BTreeMap<String, ResourceBlock>,
     revision: &str,
@@ -44,6 +44,6 @@ pub fn has_desired_blocks(
 }
 
 /// Whether no kapr policy mutated the probe. Containers no longer in the template are ignored.
-pub fn has_base_blocks(response: &TemplateResources, base: &BTreeMap<String, ResourceBlock>) -> bool {
+pub(crate) fn has_base_blocks(response: &TemplateResources, base: &BTreeMap<String, ResourceBlock>) -> bool {
     base.iter().all(|(name, block)| response.get(name).is_none_or(|current| current == block))
 }

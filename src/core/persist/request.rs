@@ -43,7 +43,7 @@ pub enum PersistDecision {
 }
 
 /// Why this workload cannot be persisted, whatever the values.
-pub fn unsupported_reason(kind: WorkloadKind, template: &TemplateResources) -> Option<String> {
+pub(crate) fn unsupported_reason(kind: WorkloadKind, template: &TemplateResources) -> Option<String> {
     if kind == WorkloadKind::ReplicaSet {
         return Some("a ReplicaSet does not roll out template changes: persist its Deployment".to_owned());
     }
@@ -104,7 +104,7 @@ pub fn decide(
 
 /// The policy that holds an earlier revision in the template after a pending one is withdrawn. `None` if the template
 /// has no persisted revision.
-pub fn holding_policy(pending: &InstalledPolicy, template: &TemplateResources) -> Option<PolicyManifest> {
+pub(crate) fn holding_policy(pending: &InstalledPolicy, template: &TemplateResources) -> Option<PolicyManifest> {
     let blocks = pending.blocks.as_ref()?.holding_current(template)?;
     let request = PersistRequest {
         workload: pending.workload.clone(),
@@ -121,7 +121,7 @@ pub fn holding_policy(pending: &InstalledPolicy, template: &TemplateResources) -
 }
 
 /// The recommendation, plus the baseline values of its containers on which all validated pods agree.
-pub fn validated_values(target: &ContainerResources, baselines: &[ContainerResources]) -> ContainerResources {
+pub(crate) fn validated_values(target: &ContainerResources, baselines: &[ContainerResources]) -> ContainerResources {
     let mut out = target.clone();
     for (name, values) in &mut out {
         for key in ResourceKey::ALL {
@@ -137,7 +137,7 @@ pub fn validated_values(target: &ContainerResources, baselines: &[ContainerResou
 
 /// The recommendation, plus the values that earlier runs left in the same containers of all pods. The run validated the
 /// recommendation together with those values.
-pub fn with_earlier_values(
+pub(crate) fn with_earlier_values(
     target: &ContainerResources,
     baselines: &[ContainerResources],
     earlier: &[(u32, ContainerResources)],
@@ -156,7 +156,7 @@ pub fn with_earlier_values(
 }
 
 /// The recommendation, plus the validated values of the other keys that the template sets.
-pub fn with_validated(
+pub(crate) fn with_validated(
     target: &ContainerResources,
     validated: &ContainerResources,
     template: &TemplateResources,

@@ -5,7 +5,7 @@ use super::template::TemplateResources;
 
 /// A policy's role, derived from the current state of its workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PolicyRole {
+pub(crate) enum PolicyRole {
     /// The workload was deleted or recreated.
     Orphaned,
     /// The policy has no binding.
@@ -36,7 +36,7 @@ pub enum PolicyRole {
 
 impl PolicyRole {
     /// The roles of one workload's policies, in the same order.
-    pub fn of_all(policies: &[InstalledPolicy], template: Option<&TemplateResources>) -> Vec<Self> {
+    pub(crate) fn of_all(policies: &[InstalledPolicy], template: Option<&TemplateResources>) -> Vec<Self> {
         let role = |policy: &InstalledPolicy| match policy.policy_type {
             PolicyType::Template | PolicyType::Pods => Self::of(policy, template),
             // A warning policy follows the template policy.
@@ -49,7 +49,7 @@ impl PolicyRole {
     }
 
     /// The role of one policy. `template` is that of the workload that the policy names; `None` if it does not exist.
-    pub fn of(policy: &InstalledPolicy, template: Option<&TemplateResources>) -> Self {
+    pub(crate) fn of(policy: &InstalledPolicy, template: Option<&TemplateResources>) -> Self {
         let Some(template) = template.filter(|template| template.uid == policy.uid) else { return Self::Orphaned };
         if !policy.bound {
             return Self::Unbound;
@@ -80,7 +80,7 @@ impl PolicyRole {
     }
 
     /// Whether removing the policy would change nothing.
-    pub const fn is_inert(self) -> bool {
+    pub(crate) const fn is_inert(self) -> bool {
         match self {
             Self::Orphaned | Self::Unbound | Self::Needless | Self::Served | Self::Pointless => true,
             Self::OptedOut
@@ -95,7 +95,7 @@ impl PolicyRole {
     }
 
     /// The machine-readable name.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Orphaned => "Orphaned",
             Self::Unbound => "Unbound",
@@ -114,7 +114,7 @@ impl PolicyRole {
     }
 
     /// The policy's effect, worded to follow its name.
-    pub const fn description(self) -> &'static str {
+    pub(crate) const fn description(self) -> &'static str {
         match self {
             Self::Orphaned => "does nothing: its workload no longer exists",
             Self::Unbound => "does nothing: it has no binding",

@@ -74,12 +74,12 @@ impl TemplateResources {
     }
 
     /// Whether every container has exactly these blocks.
-    pub fn has_blocks(&self, blocks: &BTreeMap<String, ResourceBlock>) -> bool {
+    pub(crate) fn has_blocks(&self, blocks: &BTreeMap<String, ResourceBlock>) -> bool {
         blocks.iter().all(|(name, block)| self.get(name) == Some(block))
     }
 
     /// Whether the manifest has the cpu and memory values of these blocks, so that no policy is needed.
-    pub fn manifest_has(&self, blocks: &BTreeMap<String, ResourceBlock>) -> Option<bool> {
+    pub(crate) fn manifest_has(&self, blocks: &BTreeMap<String, ResourceBlock>) -> Option<bool> {
         let manifest = self.manifest.as_ref()?;
         let is_same = |block: &ResourceBlock, declared: &ResourceBlock| {
             ResourceKey::ALL.into_iter().all(|key| block.value(key) == declared.value(key))

@@ -37,7 +37,7 @@ impl PreflightReport {
     }
 
     /// The values that the run lowers on any pod. Adding a limit counts as lowering it.
-    pub fn lowered_values(&self, spec: &RunSpec) -> BTreeSet<ResourceKey> {
+    pub(crate) fn lowered_values(&self, spec: &RunSpec) -> BTreeSet<ResourceKey> {
         let target = spec.recommendation.containers();
         let shapes = self.plan.eligible().map(|(pod, _)| &pod.before).collect::<BTreeSet<_>>();
         let is_lowered = |key: &ResourceKey| {

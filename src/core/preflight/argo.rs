@@ -10,14 +10,14 @@ use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
 use crate::core::rollout::types::outcome::RunOutcome;
 
 /// Refuses a run during an update: the stable pods are about to be replaced, and Argo Rollouts is analyzing the canary.
-pub fn update_in_progress(workload: &WorkloadRef, plan: &Plan) -> Option<PreflightError> {
+pub(crate) fn update_in_progress(workload: &WorkloadRef, plan: &Plan) -> Option<PreflightError> {
     let is_updating = workload.kind == WorkloadKind::Rollout
         && plan.eligible().any(|(_, pod)| pod.warnings.contains(&PodWarning::OlderTemplate));
     is_updating.then(|| PreflightError::ArgoUpdateInProgress(workload.clone()))
 }
 
 /// The admission policies of `--persist` match only built-in kinds.
-pub fn unsupported_persistence(workload: &WorkloadRef, persist: Persist) -> Option<PreflightError> {
+pub(crate) fn unsupported_persistence(workload: &WorkloadRef, persist: Persist) -> Option<PreflightError> {
     let uses_policies = matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods);
     (uses_policies && workload.kind == WorkloadKind::Rollout)
         .then(|| PreflightError::ArgoPersistUnsupported { workload: workload.clone(), mode: persist })
@@ -25,7 +25,7 @@ pub fn unsupported_persistence(workload: &WorkloadRef, persist: Persist) -> Opti
 
 /// The `collisionCount` that repairs a Rollout's stale pod template hash, left by an adoption with an earlier kapr
 /// version. A rollback needs no repair, because it makes the hash correct again.
-pub fn stale_hash(observation: &Observation<'_>, record: &Record) -> Option<i64> {
+pub(crate) fn stale_hash(observation: &Observation<'_>, record: &Record) -> Option<i64> {
     let ObservedWorkload::Present(workload) = observation.workload else { return None };
     workload
         .stale_hash
@@ -33,7 +33,7 @@ pub fn stale_hash(observation: &Observation<'_>, record: &Record) -> Option<i64>
 }
 
 /// The command that sets `status.collisionCount`.
-pub fn repair_command(workload: &WorkloadRef, count: i64) -> String {
+pub(crate) fn repair_command(workload: &WorkloadRef, count: i64) -> String {
     format!(
         r#"kubectl patch rollouts.argoproj.io {} -n {} --subresource=status --type=merge -p '{{"status":{{"collisionCount":{count}}}}}'"#,
         workload.name, workload.namespace
@@ -41,6 +41,6 @@ pub fn repair_command(workload: &WorkloadRef, count: i64) -> String {
 }
 
 /// The command that shows the Rollout's progress.
-pub fn get_rollout_command(workload: &WorkloadRef) -> String {
+pub(crate) fn get_rollout_command(workload: &WorkloadRef) -> String {
     format!("kubectl argo rollouts get rollout {} -n {}", workload.name, workload.namespace)
 }

@@ -2,7 +2,7 @@
 
 /// The flags that answer the prompt in advance.
 #[derive(Clone, Copy, Debug)]
-pub struct ConsentFlags {
+pub(crate) struct ConsentFlags {
     pub yes: bool,
     pub supersede: bool,
 }
@@ -26,7 +26,7 @@ pub enum SupersedeScope {
 impl ConsentFlags {
     /// An interactive yes supersedes `named_holder`, the holder that the prompt named. `--yes` alone does not: a script
     /// must not stop a run that it knows nothing about.
-    pub fn resolve(self, is_confirmed: bool, named_holder: Option<&str>) -> ConsentDecision {
+    pub(crate) fn resolve(self, is_confirmed: bool, named_holder: Option<&str>) -> ConsentDecision {
         match (is_confirmed, self.supersede, named_holder) {
             (false, _, _) => ConsentDecision::No,
             (true, true, _) => ConsentDecision::TakeOver(SupersedeScope::AnyHolder),
@@ -40,7 +40,7 @@ impl ConsentFlags {
 
 impl ConsentDecision {
     /// Whether this holder may be superseded.
-    pub fn may_supersede(&self, holder: &str) -> bool {
+    pub(crate) fn may_supersede(&self, holder: &str) -> bool {
         match self {
             Self::No | Self::Yes => false,
             Self::TakeOver(SupersedeScope::AnyHolder) => true,

@@ -21,7 +21,7 @@ use crate::core::rollout::health;
 
 /// The inputs besides the pod and the target. Unknown values are `None` and never make a pod ineligible.
 #[derive(Clone, Debug, Default)]
-pub struct EligibilityContext<'a> {
+pub(crate) struct EligibilityContext<'a> {
     /// The minor version of the API server: 33 for 1.33.
     pub server_minor: u32,
     /// `--only-current`: refuse pods of older templates.
@@ -43,7 +43,7 @@ pub struct EligibilityContext<'a> {
 
 impl<'a> EligibilityContext<'a> {
     /// The workload-level context, shared by a plan and its run.
-    pub fn of(workload: &'a WorkloadView, policy: &Policy, server_minor: u32) -> Self {
+    pub(crate) fn of(workload: &'a WorkloadView, policy: &Policy, server_minor: u32) -> Self {
         Self {
             server_minor,
             only_current: policy.only_current,
@@ -71,7 +71,7 @@ pub struct Eligible {
 
 impl Eligible {
     /// A message that names the containers that restart.
-    pub fn restart_warning(&self) -> Option<String> {
+    pub(crate) fn restart_warning(&self) -> Option<String> {
         let names = self.restarts.join(", ");
         (!names.is_empty()).then(|| format!("container {names} restarts because of its resizePolicy"))
     }
@@ -93,7 +93,7 @@ struct ContainerChange<'a> {
 const POD_LEVEL_RESIZE_SINCE: u32 = 35;
 
 /// Checks one pod. `target` may be partial: it is overlaid on each container's resources, so no key is ever removed.
-pub fn check_eligibility(
+pub(crate) fn check_eligibility(
     pod: &PodView,
     target: &ContainerResources,
     context: &EligibilityContext<'_>,
@@ -196,7 +196,7 @@ fn vpa_acts_on_running_pods(mode: &str) -> bool {
 }
 
 /// Whether the pod is known to come from a template other than the current one.
-pub fn has_older_template(pod: &PodView, current: Option<&str>) -> bool {
+pub(crate) fn has_older_template(pod: &PodView, current: Option<&str>) -> bool {
     matches!((current, pod.template_hash.as_deref()), (Some(current), Some(own)) if current != own)
 }
 

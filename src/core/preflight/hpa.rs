@@ -95,7 +95,7 @@ impl UtilizationTarget {
 
 impl Hpa {
     /// The targets that the pod's change shifts.
-    pub fn shifted_targets<'a>(
+    pub(crate) fn shifted_targets<'a>(
         &'a self,
         pod: &'a PodView,
         after: impl Fn(&str, &ContainerView) -> Resources + 'a,
@@ -130,7 +130,7 @@ impl Hpa {
 
 /// Recommended requests, and their limits, that were excluded because an autoscaler scales on the requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AutoscaledValues<'a> {
+pub(crate) struct AutoscaledValues<'a> {
     pub values: ContainerResources,
     /// The first such autoscaler.
     pub by: &'a Hpa,
@@ -138,7 +138,10 @@ pub struct AutoscaledValues<'a> {
 
 /// Removes the requests that an autoscaler scales on from a recommender's output. Otherwise each new request would
 /// change the replica count, and with it the next recommendation.
-pub fn exclude_autoscaled<'a>(hpas: &'a [Hpa], recommended: &mut ContainerResources) -> Option<AutoscaledValues<'a>> {
+pub(crate) fn exclude_autoscaled<'a>(
+    hpas: &'a [Hpa],
+    recommended: &mut ContainerResources,
+) -> Option<AutoscaledValues<'a>> {
     let mut excluded = None;
     for (container, resources) in &mut *recommended {
         for (request, limit) in ResourceKey::PAIRS {

@@ -137,7 +137,7 @@ pub enum IneligibleReason {
 impl IneligibleReason {
     /// Identifies the admission plugin from its message, because quota and `LimitRange` errors have no structured
     /// cause.
-    pub fn from_admission_message(words: &str) -> Self {
+    pub(crate) fn from_admission_message(words: &str) -> Self {
         const QUOTA: [&str; 2] = ["exceeded quota", "failed quota"];
         const RANGE: [&str; 5] = [
             "maximum cpu usage per",
@@ -158,7 +158,7 @@ impl IneligibleReason {
     }
 
     /// Whether a quota or `LimitRange` is the cause, which is no evidence against the recommendation.
-    pub const fn is_namespace_limit(&self) -> bool {
+    pub(crate) const fn is_namespace_limit(&self) -> bool {
         matches!(self, Self::ResourceQuota { .. } | Self::LimitRange { .. })
     }
 
@@ -308,7 +308,7 @@ fn write_qos(f: &mut fmt::Formatter<'_>, from: &str, to: &str) -> fmt::Result {
     })
 }
 
-pub const fn qos_class_name(class: QosClass) -> &'static str {
+pub(crate) const fn qos_class_name(class: QosClass) -> &'static str {
     match class {
         QosClass::Guaranteed => "Guaranteed",
         QosClass::Burstable => "Burstable",

@@ -43,7 +43,7 @@ impl fmt::Display for CappedRequest {
 impl LimitRange {
     /// The stricter of two ranges.
     #[must_use]
-    pub fn intersect(self, other: Self) -> Self {
+    pub(crate) fn intersect(self, other: Self) -> Self {
         let merge = |a: Amounts, b: Amounts, largest: bool| {
             let (a, b) = (as_limits(a), as_limits(b));
             let mut out = a.overlaid(&b);
@@ -63,12 +63,12 @@ impl LimitRange {
     }
 
     /// The minimum and maximum of the resource with this limit key.
-    pub fn bounds(&self, limit: ResourceKey) -> (Option<u64>, Option<u64>) {
+    pub(crate) fn bounds(&self, limit: ResourceKey) -> (Option<u64>, Option<u64>) {
         (as_limits(self.min).get(limit), as_limits(self.max).get(limit))
     }
 
     /// The lowest request that the maximum ratio allows for this limit.
-    pub fn min_request(&self, limit: ResourceKey, value: u64) -> Option<u64> {
+    pub(crate) fn min_request(&self, limit: ResourceKey, value: u64) -> Option<u64> {
         let ratio = self.max_ratio[usize::from(!limit.is_cpu())]?;
         Some(value.saturating_mul(1000).div_ceil(ratio.max(1)))
     }

@@ -2,20 +2,20 @@
 //! inputs.
 
 mod analysis;
-pub mod argo;
+pub(crate) mod argo;
 pub mod capacity;
-pub mod consent;
-pub mod eligibility;
-pub mod error;
-pub mod hpa;
-pub mod ineligible;
-pub mod limit_range;
-pub mod oom_denials;
+pub(crate) mod consent;
+pub(crate) mod eligibility;
+pub(crate) mod error;
+pub(crate) mod hpa;
+pub(crate) mod ineligible;
+pub(crate) mod limit_range;
+pub(crate) mod oom_denials;
 pub mod plan;
-pub mod recommender;
-pub mod reversibility;
-pub mod runtime;
-pub mod start_decision;
+pub(crate) mod recommender;
+pub(crate) mod reversibility;
+pub(crate) mod runtime;
+pub(crate) mod start_decision;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -138,28 +138,28 @@ impl RunSpec {
 }
 
 impl PreflightReport {
-    pub fn start_decision(&self, spec: &RunSpec) -> StartDecision<'_> {
+    pub(crate) fn start_decision(&self, spec: &RunSpec) -> StartDecision<'_> {
         decide_start(&self.record, &spec.revision())
     }
 
     /// Whether a new run would start, as opposed to resuming one.
-    pub fn starts_new_run(&self, spec: &RunSpec) -> bool {
+    pub(crate) fn starts_new_run(&self, spec: &RunSpec) -> bool {
         self.has_work(spec) && !self.is_resumed(spec)
     }
 
     /// Whether a run of this revision is active. It passed preflight when it started.
-    pub fn is_resumed(&self, spec: &RunSpec) -> bool {
+    pub(crate) fn is_resumed(&self, spec: &RunSpec) -> bool {
         matches!(self.start_decision(spec), StartDecision::Resume(_))
     }
 
     /// Whether to check that the values can be adopted. Skipped if an interrupted adoption has paused the workload,
     /// because the new run releases it.
-    pub fn needs_adopt_check(&self, spec: &RunSpec) -> bool {
+    pub(crate) fn needs_adopt_check(&self, spec: &RunSpec) -> bool {
         spec.policy.persist == Persist::Adopt && self.record.active().is_none_or(|run| run.adoption.is_none())
     }
 
     /// A pod that the resize would restart, if any. Its PodDisruptionBudget must allow the restart.
-    pub fn restarting_pod(&self) -> Option<Box<str>> {
+    pub(crate) fn restarting_pod(&self) -> Option<Box<str>> {
         self.plan.eligible().find(|(_, eligible)| !eligible.restarts.is_empty()).map(|(pod, _)| pod.name.clone())
     }
 
@@ -246,7 +246,7 @@ impl PreflightReport {
     }
 
     /// Conflicts with operators, Argo Rollouts, runtimes and usage history. A resumed run is not checked again.
-    pub fn conflict_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
+    pub(crate) fn conflict_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
         let is_new_run = !self.is_resumed(spec);
         let has_work = self.has_work(spec) || self.plan.pods.is_empty();
         let heap_errors = runtime::heap_errors(&self.runtimes, &self.workload.reference);
@@ -258,7 +258,7 @@ impl PreflightReport {
     }
 
     /// Quota, preemption and eviction errors, which a dry run of single pods does not reveal.
-    pub fn capacity_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
+    pub(crate) fn capacity_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
         let reference = &self.workload.reference;
         let quota = over_quota(&self.plan.changes(), &self.quotas).into_iter().next().map(Box::new);
         let quota = quota.map(|shortage| PreflightError::QuotaExceeded { workload: reference.clone(), shortage });
@@ -310,13 +310,13 @@ impl PreflightReport {
     }
 
     /// A warning that other pods may take the capacity that a rollback needs.
-    pub fn rollback_warning(&self) -> Option<String> {
+    pub(crate) fn rollback_warning(&self) -> Option<String> {
         rollback_capacity_warning(&self.plan.changes(), self.can_preempt())
     }
 
     /// The dry run's permanent rejections. Insufficient node capacity is excluded: the canary step detects it and
     /// denies the revision.
-    pub fn dry_run_rejections(&self) -> impl Iterator<Item = (&DryRunResult, IneligibleReason)> {
+    pub(crate) fn dry_run_rejections(&self) -> impl Iterator<Item = (&DryRunResult, IneligibleReason)> {
         self.dry_runs.iter().filter_map(|dry_run| match &dry_run.response {
             ResizePatchResult::NamespaceLimit { message } | ResizePatchResult::Refused { message } => {
                 Some((dry_run, IneligibleReason::from_admission_message(message)))
@@ -335,7 +335,7 @@ impl PreflightReport {
     }
 
     /// Nodes that lack the capacity to resize all their pods.
-    pub fn shortages(&self) -> Vec<Shortage> {
+    pub(crate) fn shortages(&self) -> Vec<Shortage> {
         unresolved_shortages(&self.plan.changes(), &self.nodes, self.can_preempt())
     }
 
@@ -346,7 +346,7 @@ impl PreflightReport {
     }
 
     /// All warnings for the confirmation prompt: suspicious steps, side effects and capacity.
-    pub fn prompt_warnings(&self, spec: &RunSpec) -> Vec<String> {
+    pub(crate) fn prompt_warnings(&self, spec: &RunSpec) -> Vec<String> {
         let steps = spec.policy.steps.warnings(self.plan.eligible().count());
         let shortages = self.shortages().into_iter().map(|shortage| shortage.to_string());
         let cluster_warnings = self.too_large_warning(spec).into_iter().chain(shortages).chain(self.notes(spec));
@@ -458,19 +458,19 @@ fn persist_error(workload: &WorkloadRef, persist_preflight: &PersistPreflight) -
 }
 
 /// The error if an evicted pod could be recreated from an older template.
-pub fn stale_template_error(workload: &WorkloadView) -> Option<PreflightError> {
+pub(crate) fn stale_template_error(workload: &WorkloadView) -> Option<PreflightError> {
     workload.is_paused.then(|| {
         PreflightError::EvictionFallback(EvictionFallbackError::TemplateNotRolledOut(workload.reference.clone()))
     })
 }
 
 /// The error if the budget can never allow the pod's restart.
-pub fn restart_blocked(pod: Box<str>, budget: &DisruptionBudget) -> Option<PreflightError> {
+pub(crate) fn restart_blocked(pod: Box<str>, budget: &DisruptionBudget) -> Option<PreflightError> {
     budget.permanent_block().map(|reason| PreflightError::RestartBlocked { pod, reason })
 }
 
 /// Whether persisting through admission policies with these settings needs permissions on `resource`.
-pub fn persistence_uses(policy: &Policy, kind: WorkloadKind, resource: &str, is_namespaced: bool) -> bool {
+pub(crate) fn persistence_uses(policy: &Policy, kind: WorkloadKind, resource: &str, is_namespaced: bool) -> bool {
     match resource {
         "pods" => policy.persist == Persist::Pods,
         _ if resource.starts_with("validating") => policy.persist_warn,

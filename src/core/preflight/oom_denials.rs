@@ -7,7 +7,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::rollout::types::cause::Cause;
 
 /// One warning per container, for the highest limit at which it was OOM-killed.
-pub fn warnings(record: &Record, target: &ContainerResources) -> Vec<String> {
+pub(crate) fn warnings(record: &Record, target: &ContainerResources) -> Vec<String> {
     let warning = |container: &String| {
         let limit = target.get(container)?.get(ResourceKey::LimitsMemory)?;
         let denials = record.compacted.denied.values().filter(|denial| denial.target != *target);
@@ -24,7 +24,10 @@ pub fn warnings(record: &Record, target: &ContainerResources) -> Vec<String> {
 }
 
 /// The highest denied memory limit at which the container was OOM-killed, and its run.
-pub fn highest_killed_limit<'a>(denials: impl Iterator<Item = &'a Denial>, container: &str) -> Option<(u64, u32)> {
+pub(crate) fn highest_killed_limit<'a>(
+    denials: impl Iterator<Item = &'a Denial>,
+    container: &str,
+) -> Option<(u64, u32)> {
     let kills = denials.filter(|denial| was_oom_killed(denial, container));
     kills.filter_map(|denial| Some((denial.target.get(container)?.get(ResourceKey::LimitsMemory)?, denial.run))).max()
 }

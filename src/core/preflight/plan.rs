@@ -162,7 +162,7 @@ impl ResourcesInterner {
 }
 
 /// The irreversible changes on a pod whose current resources are `before`.
-pub fn one_way(
+pub(crate) fn one_way(
     pod: &PodView,
     before: &ContainerResources,
     target: &ContainerResources,
@@ -185,7 +185,7 @@ impl Plan {
         self.pods.iter().filter_map(|pod| pod.eligibility.as_ref().ok().map(|eligible| (pod, eligible)))
     }
 
-    pub fn ineligible(&self) -> impl Iterator<Item = (&PodPlan, &IneligibleReason)> {
+    pub(crate) fn ineligible(&self) -> impl Iterator<Item = (&PodPlan, &IneligibleReason)> {
         self.pods.iter().filter_map(|pod| pod.eligibility.as_ref().err().map(|reason| (pod, reason)))
     }
 
@@ -202,7 +202,7 @@ impl Plan {
     }
 
     /// Selected pods whose spec does not have the target yet.
-    pub fn to_change(&self) -> usize {
+    pub(crate) fn to_change(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_some()).count()
     }
 
@@ -212,24 +212,24 @@ impl Plan {
     }
 
     /// Eligible pods that are not at target and that no step selects.
-    pub fn unselected(&self) -> usize {
+    pub(crate) fn unselected(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_none()).count()
     }
 
     /// The minimum duration of the run. A step that adds no pod takes no time.
-    pub fn min_duration(&self, policy: &Policy) -> Duration {
+    pub(crate) fn min_duration(&self, policy: &Policy) -> Duration {
         let before = std::iter::once(0).chain(self.steps.iter().map(|step| step.pods));
         let growing = self.steps.iter().zip(before).filter(|(step, before)| step.pods > *before).count();
         policy.min_step_duration().saturating_mul(u32::try_from(growing).unwrap_or(u32::MAX))
     }
 
     /// The distinct changes that cannot be rolled back in place.
-    pub fn one_way(&self) -> BTreeSet<&IrreversibleChange> {
+    pub(crate) fn one_way(&self) -> BTreeSet<&IrreversibleChange> {
         self.pods.iter().flat_map(|pod| &pod.one_way).collect()
     }
 
     /// The nodes with the most pods to resize. One full node is enough to stall a run.
-    pub fn busiest_nodes(&self, limit: usize) -> Vec<Arc<str>> {
+    pub(crate) fn busiest_nodes(&self, limit: usize) -> Vec<Arc<str>> {
         let mut nodes = BTreeMap::<_, usize>::new();
         for (pod, _) in self.eligible().filter(|(pod, eligible)| pod.step.is_some() && !eligible.at_target) {
             *nodes.entry(pod.node.clone()).or_default() += 1;

@@ -18,7 +18,7 @@ pub struct RecommenderOptions {
 
 impl RecommenderOptions {
     /// The values for the containers that the template has.
-    pub fn adapt(&self, recommended: &ContainerResources, template: &ContainerResources) -> ContainerResources {
+    pub(crate) fn adapt(&self, recommended: &ContainerResources, template: &ContainerResources) -> ContainerResources {
         let present = recommended.iter().filter_map(|(name, values)| Some((name, values, template.get(name)?)));
         let adapted = present.map(|(name, values, current)| {
             let limits = if self.proportional_limits.contains(name) {
@@ -33,7 +33,10 @@ impl RecommenderOptions {
 }
 
 /// The resources of containers that are in the pods but not in the template, such as an injected mesh sidecar.
-pub fn injected<'a>(template: &ContainerResources, pods: impl Iterator<Item = &'a PodView>) -> ContainerResources {
+pub(crate) fn injected<'a>(
+    template: &ContainerResources,
+    pods: impl Iterator<Item = &'a PodView>,
+) -> ContainerResources {
     let mut containers = ContainerResources::new();
     for (name, container) in pods.flat_map(|pod| pod.containers.iter()) {
         if container.role != ContainerRole::Init && !template.contains_key(&**name) {

@@ -9,7 +9,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 
 /// What reversibility depends on besides the values.
 #[derive(Clone, Debug)]
-pub struct ReversibilityContext {
+pub(crate) struct ReversibilityContext {
     /// The minor version of the API server: 33 for 1.33.
     pub server_minor: u32,
     /// Containers whose memory `resizePolicy` is `RestartContainer`, for which 1.33 allows a lower limit.
@@ -53,7 +53,7 @@ impl fmt::Display for IrreversibleChange {
 
 /// The irreversible parts of the change from `before` to `target`, which may be partial. Containers that `before` lacks
 /// are skipped, because the eligibility check rejects them.
-pub fn irreversible_changes(
+pub(crate) fn irreversible_changes(
     before: &ContainerResources,
     target: &ContainerResources,
     context: &ReversibilityContext,
@@ -92,7 +92,7 @@ fn irreversible_container_changes(
 }
 
 /// Up to 1.33 the API server refuses to lower (or add) a memory limit without a restart; 1.34 lets the kubelet decide.
-pub const fn forbids_memory_limit_decrease(server_minor: u32) -> bool {
+pub(crate) const fn forbids_memory_limit_decrease(server_minor: u32) -> bool {
     server_minor <= 33
 }
 

@@ -4,7 +4,7 @@ use crate::core::journal::{Denial, Record, Run, Stage};
 use crate::core::model::revision::Revision;
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum StartDecision<'a> {
+pub(crate) enum StartDecision<'a> {
     /// No run is active.
     Start,
     /// The same revision is active: resume it.
@@ -16,7 +16,7 @@ pub enum StartDecision<'a> {
 }
 
 /// The active revision is resumed even while it rolls back, because its denial is only written when the run ends.
-pub fn decide_start<'a>(record: &'a Record, revision: &Revision) -> StartDecision<'a> {
+pub(crate) fn decide_start<'a>(record: &'a Record, revision: &Revision) -> StartDecision<'a> {
     match record.active() {
         Some(run) if run.started.revision == *revision => StartDecision::Resume(run),
         active => match (record.denial(revision), active) {
@@ -28,7 +28,7 @@ pub fn decide_start<'a>(record: &'a Record, revision: &Revision) -> StartDecisio
 }
 
 /// Whether the run is active, or ended with pods still at its values.
-pub fn can_roll_back(run: &Run) -> bool {
+pub(crate) fn can_roll_back(run: &Run) -> bool {
     use crate::core::rollout::types::outcome::RunOutcome;
     match &run.stage {
         Stage::Stepping { .. }

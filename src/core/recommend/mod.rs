@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-pub use self::sizing::Margins;
+pub(crate) use self::sizing::Margins;
 use self::sizing::Sizing;
-pub use self::skip::SkipReason;
+pub(crate) use self::skip::SkipReason;
 use super::fleet::RequestsDelta;
 use super::journal::Record;
 use super::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass};
@@ -31,7 +31,7 @@ use super::preflight::{PreflightReport, RunSpec, oom_denials};
 use super::usage::{UsageHistory, UsageQuery, UsageSummary, UsageTarget, WorkloadUsage};
 
 /// With less data, a daily peak may be missing.
-pub const MIN_HISTORY: Duration = Duration::from_hours(24);
+pub(crate) const MIN_HISTORY: Duration = Duration::from_hours(24);
 
 /// A core costs about as much as this many bytes of memory. Used only for sorting.
 const BYTES_PER_CORE: i128 = 8 << 30;
@@ -87,7 +87,7 @@ impl Candidate {
     }
 
     /// The queries that the sizing rules need. `has_charts` adds those for [`WorkloadRecommendation::histories`].
-    pub fn usage_target(&self, has_charts: bool) -> UsageTarget {
+    pub(crate) fn usage_target(&self, has_charts: bool) -> UsageTarget {
         let has = |key| self.current().values().any(|resources| resources.get(key).is_some());
         let queries = [
             (UsageQuery::Memory, true),
@@ -341,7 +341,7 @@ impl WorkloadRecommendation {
     }
 
     /// The sort key: largest saving first.
-    pub fn cost_delta(&self) -> i128 {
+    pub(crate) fn cost_delta(&self) -> i128 {
         i128::from(self.requests_delta.millicores) * BYTES_PER_CORE / 1000 + i128::from(self.requests_delta.bytes)
     }
 }

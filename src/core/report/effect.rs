@@ -12,14 +12,14 @@ use crate::core::status::history::HistoryEntry;
 
 /// Total CPU and memory requests, before and after a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct RequestsChange {
+pub(crate) struct RequestsChange {
     pub pods: usize,
     pub before: Amounts,
     pub after: Amounts,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RunEffect {
+pub(crate) enum RunEffect {
     /// The change over the pods that were observed at the new values.
     Changed(RequestsChange),
     /// Every resized pod was observed back at its old values, or none was resized.
@@ -31,7 +31,7 @@ pub enum RunEffect {
 
 /// Why a run's change is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum UnknownEffect {
+pub(crate) enum UnknownEffect {
     Unfinished,
     /// The superseding run reports these pods.
     Superseded {
@@ -53,7 +53,7 @@ pub enum UnknownEffect {
 impl RunEffect {
     /// The change that is still in effect: what the scheduler reserves for the pods that have the run's values,
     /// compared with their baselines. `run` has the baseline of each pod, and is known only for the last run.
-    pub fn current(history_entry: &HistoryEntry, run: Option<&Run>, live: &LiveWorkload) -> Self {
+    pub(crate) fn current(history_entry: &HistoryEntry, run: Option<&Run>, live: &LiveWorkload) -> Self {
         let resized = match Self::at_end(history_entry) {
             Self::Changed(change) => change.pods,
             Self::Unknown(UnknownEffect::MixedBaselines { at_target, .. }) if run.is_some() => at_target,
@@ -81,7 +81,7 @@ impl RunEffect {
     }
 
     /// The change in the resized containers when the run ended, from the record alone.
-    pub fn at_end(history_entry: &HistoryEntry) -> Self {
+    pub(crate) fn at_end(history_entry: &HistoryEntry) -> Self {
         let run = &history_entry.summary;
         if history_entry.ended.is_none() {
             return Self::Unknown(UnknownEffect::Unfinished);
@@ -102,7 +102,7 @@ impl RunEffect {
         }
     }
 
-    pub const fn change(&self) -> Option<&RequestsChange> {
+    pub(crate) const fn change(&self) -> Option<&RequestsChange> {
         match self {
             Self::Changed(change) => Some(change),
             Self::Unchanged | Self::Lost | Self::Unknown(_) => None,
@@ -171,7 +171,7 @@ impl RequestsChange {
 
     /// The sum of both changes.
     #[must_use]
-    pub fn plus(self, other: Self) -> Self {
+    pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             pods: self.pods.saturating_add(other.pods),
             before: self.before.combine(other.before, u64::saturating_add),
@@ -180,12 +180,12 @@ impl RequestsChange {
     }
 
     /// The change in requested millicores, negative if freed. `None` if there are no CPU requests.
-    pub fn cpu(&self) -> Option<i64> {
+    pub(crate) fn cpu(&self) -> Option<i64> {
         difference(self.before.cpu.map(Millicores::get), self.after.cpu.map(Millicores::get))
     }
 
     /// The change in requested bytes of memory.
-    pub fn memory(&self) -> Option<i64> {
+    pub(crate) fn memory(&self) -> Option<i64> {
         difference(self.before.memory.map(Bytes::get), self.after.memory.map(Bytes::get))
     }
 }

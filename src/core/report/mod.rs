@@ -10,18 +10,18 @@ mod tests;
 
 use jiff::Timestamp;
 
-pub use self::run::{
-    EvaluatorMeasurements, NewPodValues, ObservationGap, ReportInputs, ReportStatus, RollbackOption, RunReport,
-    TargetValue,
+pub(crate) use self::run::NewPodValues;
+pub(crate) use self::run::{
+    EvaluatorMeasurements, ObservationGap, ReportInputs, ReportStatus, RollbackOption, RunReport, TargetValue,
 };
-pub use effect::{RequestsChange, RunEffect, UnknownEffect};
-pub use pods::{CurrentPod, LiveWorkload, PodRow, ReportPods};
-pub use price::Prices;
+pub(crate) use effect::{RequestsChange, RunEffect, UnknownEffect};
+pub(crate) use pods::{CurrentPod, LiveWorkload, PodRow, ReportPods};
+pub(crate) use price::Prices;
 
 use super::model::workload::WorkloadRef;
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct Report {
+pub(crate) struct Report {
     pub generated_at: Timestamp,
     pub context: Option<String>,
     pub scope: ReportScope,
@@ -34,7 +34,7 @@ pub struct Report {
 
 /// The scope of a report.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ReportScope {
+pub(crate) enum ReportScope {
     Workload,
     Namespace(String),
     AllNamespaces,
@@ -42,7 +42,7 @@ pub enum ReportScope {
 
 /// Sums over the workloads of a report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Totals {
+pub(crate) struct Totals {
     /// Summed over the workloads whose change is known.
     pub change: RequestsChange,
     /// Workloads whose pods have new values.
@@ -54,7 +54,7 @@ pub struct Totals {
 }
 
 impl Report {
-    pub fn totals(&self) -> Totals {
+    pub(crate) fn totals(&self) -> Totals {
         let start = Totals { unknown: self.unread.len(), ..Totals::default() };
         self.runs.iter().fold(start, |totals, run_report| match run_report.effect {
             RunEffect::Changed(change) => {
@@ -66,7 +66,7 @@ impl Report {
     }
 
     /// The number of runs in this state.
-    pub fn count(&self, status: ReportStatus) -> usize {
+    pub(crate) fn count(&self, status: ReportStatus) -> usize {
         self.runs.iter().filter(|run_report| run_report.status == status).count()
     }
 }

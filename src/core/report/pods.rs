@@ -11,7 +11,7 @@ use crate::core::rollout::health::{Restarts, restarts};
 
 /// The live state of a workload at report time.
 #[derive(Clone, PartialEq, Debug)]
-pub enum LiveWorkload {
+pub(crate) enum LiveWorkload {
     Present {
         template: ContainerResources,
         /// The pod-level resources of the template.
@@ -27,7 +27,7 @@ pub enum LiveWorkload {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum ReportPods {
+pub(crate) enum ReportPods {
     /// The pods of the last run, ordered by step.
     Listed(Vec<PodRow>),
     /// For earlier runs, the record keeps only the count.
@@ -35,7 +35,7 @@ pub enum ReportPods {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct PodRow {
+pub(crate) struct PodRow {
     pub name: Box<str>,
     pub disposition: PodDisposition,
     /// Millicores or bytes, in the order of the target values; `None` if unset.
@@ -44,7 +44,7 @@ pub struct PodRow {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum CurrentPod {
+pub(crate) enum CurrentPod {
     Present {
         /// Actual values, in the order of the target values; `None` if unset or not reported.
         values: Vec<Option<u64>>,

@@ -5,7 +5,7 @@ use crate::core::analysis::decimal::Decimal;
 
 /// Monthly prices. At least one is set.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Prices {
+pub(crate) struct Prices {
     /// Per core.
     pub cpu: Option<Decimal>,
     /// Per GiB.
@@ -17,7 +17,7 @@ const GIB: i128 = 1 << 30;
 
 impl Prices {
     /// The monthly saving, negative for an increase. `None` if no priced resource is requested.
-    pub fn saved(&self, change: &RequestsChange) -> Option<Decimal> {
+    pub(crate) fn saved(&self, change: &RequestsChange) -> Option<Decimal> {
         let saving = |price: Option<Decimal>, delta: Option<i64>, unit: i128| {
             let cost = i128::from(price?.get_millionths()) * i128::from(delta?);
             // To the nearest millionth.

@@ -1,7 +1,5 @@
 //! The report data of one run: its outcome, changes, measurements and gaps in observation.
 
-use std::time::Duration;
-
 use super::effect::RunEffect;
 use super::pods::{LiveWorkload, PodRow, ReportPods, count_off_target, pod_rows};
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling};
@@ -19,7 +17,7 @@ use crate::core::status::{LeaseHolder, command, next_verbs};
 
 /// The inputs for one workload's report.
 #[derive(Clone, Copy, Debug)]
-pub struct ReportInputs<'a> {
+pub(crate) struct ReportInputs<'a> {
     pub workload: &'a WorkloadRef,
     pub record: &'a Record,
     pub operator: &'a LeaseHolder,
@@ -27,7 +25,7 @@ pub struct ReportInputs<'a> {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct RunReport {
+pub(crate) struct RunReport {
     pub workload: WorkloadRef,
     pub history_entry: HistoryEntry,
     pub status: ReportStatus,
@@ -51,7 +49,7 @@ pub struct RunReport {
 
 /// A run's state, simplified for report readers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum ReportStatus {
+pub(crate) enum ReportStatus {
     /// Some pods could not be restored and need manual action.
     RollbackIncomplete,
     /// Unfinished, with no process running it.
@@ -66,7 +64,7 @@ pub enum ReportStatus {
 
 /// One target value of the run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TargetValue {
+pub(crate) struct TargetValue {
     pub container: String,
     pub key: ResourceKey,
     /// Millicores or bytes.
@@ -77,14 +75,14 @@ pub struct TargetValue {
 
 /// One evaluator's measurements over the run, each with its step.
 #[derive(Clone, PartialEq, Debug)]
-pub struct EvaluatorMeasurements {
+pub(crate) struct EvaluatorMeasurements {
     pub evaluator: String,
     pub measurements: Vec<(usize, Measurement)>,
 }
 
 /// Something that was not observed, or is no longer known.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ObservationGap {
+pub(crate) enum ObservationGap {
     /// No analysis was configured.
     NothingMeasured,
     /// Steps that passed without a measurement although analysis was configured.
@@ -117,7 +115,7 @@ pub enum ObservationGap {
 
 /// Whether new pods also get the values.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum NewPodValues {
+pub(crate) enum NewPodValues {
     /// Not applicable: the run did not succeed, the workload is gone, or there is a later run.
     NotApplicable,
     NotKnown,
@@ -132,7 +130,7 @@ pub enum NewPodValues {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum RollbackOption {
+pub(crate) enum RollbackOption {
     Command(String),
     /// Already rolled back.
     Nothing,
@@ -145,7 +143,7 @@ pub enum RollbackOption {
 
 impl RunReport {
     /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.
-    pub fn of(source: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
+    pub(crate) fn of(source: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
         let mut entries = history_entries(source.record, source.operator, now);
         let number = |history_entry: &HistoryEntry| history_entry.summary.started.run;
         let index = run.map_or(entries.len().checked_sub(1), |run| {
@@ -192,11 +190,6 @@ impl RunReport {
             signals,
             pods,
         })
-    }
-
-    /// The longest measurement window.
-    pub fn lookback(&self) -> Option<Duration> {
-        self.signals.iter().flat_map(|signal| &signal.measurements).map(|(_, measurement)| measurement.lookback).max()
     }
 }
 

@@ -85,7 +85,7 @@ pub struct ResponderTask {
 }
 
 /// Whether `responder` is active in this Eviction and has not reported completion.
-pub fn is_active_responder(eviction: &EvictionView, responder: &str) -> bool {
+pub(crate) fn is_active_responder(eviction: &EvictionView, responder: &str) -> bool {
     !eviction.is_final()
         && active(eviction, responder).is_some_and(|responder_status| responder_status.completed_at.is_none())
 }
@@ -202,7 +202,7 @@ impl ResponderTask {
     }
 
     /// Whether the hook has finished but its completion has not been stored.
-    pub fn has_unreported_completion(&self) -> bool {
+    pub(crate) fn has_unreported_completion(&self) -> bool {
         let was_reported = self.last_report.as_ref().is_some_and(|last_report| last_report.completed_at.is_some());
         let responder_status = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
         let is_stored =
@@ -211,18 +211,18 @@ impl ResponderTask {
     }
 
     /// Updates the cached Eviction; `None` if it was deleted.
-    pub fn set_eviction(&mut self, eviction: Option<EvictionView>) {
+    pub(crate) fn set_eviction(&mut self, eviction: Option<EvictionView>) {
         self.eviction = eviction;
     }
 
-    pub fn on_hook_started(&mut self) {
+    pub(crate) fn on_hook_started(&mut self) {
         self.attempt += 1;
         self.hook = HookState::Running;
     }
 
     /// Handles a line of hook output. `expected: 10m` or `expected: TIME` sets the expected completion time; any other
     /// line becomes the status message.
-    pub fn on_output(&mut self, line: &str, now: Timestamp) {
+    pub(crate) fn on_output(&mut self, line: &str, now: Timestamp) {
         let line = line.trim();
         match line.strip_prefix("expected:").map(str::trim).and_then(|text| parse_expected_time(text, now)) {
             Some(at) => self.expected_at = Some(at),
@@ -232,7 +232,7 @@ impl ResponderTask {
     }
 
     /// Handles the end of a hook run. `message` explains a failure.
-    pub fn on_hook_finished(&mut self, outcome: HookOutcome, message: &str, now: Timestamp) {
+    pub(crate) fn on_hook_finished(&mut self, outcome: HookOutcome, message: &str, now: Timestamp) {
         self.hook = match outcome {
             HookOutcome::Done | HookOutcome::Declined => HookState::Finished { at: now },
             HookOutcome::Retry => {
@@ -248,19 +248,19 @@ impl ResponderTask {
     }
 
     /// Records that the hook was stopped because the responder is no longer active.
-    pub fn on_hook_stopped(&mut self) {
+    pub(crate) fn on_hook_stopped(&mut self) {
         self.hook = HookState::NotStarted;
     }
 
     /// Records an accepted report.
-    pub fn on_report_stored(&mut self, report: ResponderReport, now: Timestamp) {
+    pub(crate) fn on_report_stored(&mut self, report: ResponderReport, now: Timestamp) {
         self.last_report = Some(report);
         self.reported_at.push(now);
         (self.failures, self.backoff_until) = (0, None);
     }
 
     /// Backs off after a failed report.
-    pub fn on_report_failed(&mut self, now: Timestamp) {
+    pub(crate) fn on_report_failed(&mut self, now: Timestamp) {
         let delay = REPORT_BACKOFF.delay(self.failures);
         self.failures += 1;
         self.backoff_until = Some(after(now, delay));

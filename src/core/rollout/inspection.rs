@@ -39,7 +39,7 @@ pub struct RunInspection {
 }
 
 /// Inspects a run of this record. `ready_since` comes from the previous call for the same run.
-pub fn inspect_run(
+pub(crate) fn inspect_run(
     workload: WorkloadRef,
     run: &Run,
     record: &Record,

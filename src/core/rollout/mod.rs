@@ -6,10 +6,10 @@
 mod adopt;
 mod analysis;
 mod current_wait;
-pub mod health;
-pub mod inspection;
+pub(crate) mod health;
+pub(crate) mod inspection;
 mod persist;
-pub mod pods;
+pub(crate) mod pods;
 #[cfg(test)]
 mod properties;
 mod reconciler;
@@ -18,5 +18,6 @@ mod stages;
 mod startup;
 pub mod types;
 
-pub use self::reconciler::{ReconcileOutput, Rollout, reconcile};
-pub use result::{add_preempted, stopped_result};
+pub(crate) use self::reconciler::ReconcileOutput;
+pub use self::reconciler::{Rollout, reconcile};
+pub(crate) use result::{add_preempted, stopped_result};

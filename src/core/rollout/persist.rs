@@ -79,7 +79,7 @@ pub(super) enum RestoreState {
 }
 
 impl RemovedPolicy {
-    pub const fn is_due(&self) -> bool {
+    pub(crate) const fn is_due(&self) -> bool {
         matches!(self.state, RestoreState::Removed | RestoreState::Requested)
     }
 }

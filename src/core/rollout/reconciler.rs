@@ -205,7 +205,7 @@ impl Rollout {
 
     /// Adds the history of earlier runs: the values they left and the policy that persisted them.
     #[must_use]
-    pub fn with_history(mut self, record: &Record) -> Self {
+    pub(crate) fn with_history(mut self, record: &Record) -> Self {
         self.earlier_values = record.values_left_on_pods();
         self.history.clone_from(&record.compacted.runs);
         self.removed_policy = record
@@ -215,12 +215,12 @@ impl Rollout {
     }
 
     /// Whether the scheduler can preempt other pods for a resize.
-    pub const fn can_preempt(&self) -> bool {
+    pub(crate) const fn can_preempt(&self) -> bool {
         self.server_minor >= preemption::RESIZE_PREEMPTION_SINCE
     }
 
     /// Whether preemption is possible but not allowed.
-    pub const fn forbids_preemption(&self) -> bool {
+    pub(crate) const fn forbids_preemption(&self) -> bool {
         self.can_preempt() && !self.run.started.policy.allow_preemption
     }
 

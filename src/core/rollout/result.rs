@@ -28,7 +28,7 @@ use crate::core::startup::{StartupCheck, preflight};
 use crate::core::status;
 
 /// The result of a process that must stop without writing to the record.
-pub fn stopped_result(rollout: &Rollout, stop: StopReason, observation: &Observation<'_>) -> RunResult {
+pub(crate) fn stopped_result(rollout: &Rollout, stop: StopReason, observation: &Observation<'_>) -> RunResult {
     let has_lost_lease = matches!(stop, StopReason::LostLease { .. });
     let mut result = result(rollout, &Conclusion::Stopped(stop), observation);
     if has_lost_lease {
@@ -146,7 +146,7 @@ fn is_startup_untested(rollout: &Rollout, observation: &Observation<'_>) -> bool
 }
 
 /// Adds the preempted pods to the final entry and event. They are counted last, when no more preemptions can occur.
-pub fn add_preempted(effects: &mut [Effect], events: &mut [Event], pods: &[String]) {
+pub(crate) fn add_preempted(effects: &mut [Effect], events: &mut [Event], pods: &[String]) {
     for effect in effects {
         let Effect::Record(entries) = effect else { continue };
         for entry in entries {

@@ -3,9 +3,9 @@
 //!
 //! This module has the recorded state and the rules. `rollout/startup/` runs the check as part of a rollout.
 
-pub mod monitor;
+pub(crate) mod monitor;
 pub mod preflight;
-pub mod trial;
+pub(crate) mod trial;
 
 use std::fmt;
 
@@ -42,7 +42,7 @@ pub enum StartupCheck {
 
 impl StartupCheck {
     /// The control pod did not start either, so `failure` cannot be attributed to the values.
-    pub fn control_failed(failure: &StartupFailure, control: &str) -> Self {
+    pub(crate) fn control_failed(failure: &StartupFailure, control: &str) -> Self {
         Self::Inconclusive {
             message: format!("{failure}, but a pod with the old values did not start either: {control}"),
         }
@@ -59,7 +59,7 @@ pub struct StartupFailure {
 }
 
 impl StartupFailure {
-    pub fn is_oom_kill(&self) -> bool {
+    pub(crate) fn is_oom_kill(&self) -> bool {
         self.message.contains("OOMKilled")
     }
 }

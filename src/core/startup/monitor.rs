@@ -18,7 +18,7 @@ const UNRELATED_GRACE: Duration = Duration::from_secs(45);
 const MIN_OBSERVATION: Duration = Duration::from_secs(5);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StartupVerdict {
+pub(crate) enum StartupVerdict {
     Started,
     /// The values may be the cause.
     Failed(StartupFailure),
@@ -28,7 +28,7 @@ pub enum StartupVerdict {
 
 /// The timers of one starting pod.
 #[derive(Clone, Debug)]
-pub struct StartupMonitor {
+pub(crate) struct StartupMonitor {
     pub uid: PodUid,
     first_seen: ConnectedInstant,
     running_since: Option<ConnectedInstant>,
@@ -37,22 +37,22 @@ pub struct StartupMonitor {
 }
 
 /// How long the containers must stay ready.
-pub fn min_ready(policy: &Policy) -> Duration {
+pub(crate) fn min_ready(policy: &Policy) -> Duration {
     policy.min_ready.max(MIN_OBSERVATION)
 }
 
 /// The longest time until a verdict: one timeout for scheduling and the image pull, and one for becoming ready.
-pub fn max_duration(policy: &Policy) -> Duration {
+pub(crate) fn max_duration(policy: &Policy) -> Duration {
     policy.resize_timeout.saturating_mul(2).saturating_add(min_ready(policy))
 }
 
 impl StartupMonitor {
-    pub fn new(pod: &PodView, now: ConnectedInstant) -> Self {
+    pub(crate) fn new(pod: &PodView, now: ConnectedInstant) -> Self {
         Self { uid: pod.uid.clone(), first_seen: now, running_since: None, ready_since: None, blocked_since: None }
     }
 
     /// The verdict for the pod's current status; `None` while it is still starting.
-    pub fn observe(
+    pub(crate) fn observe(
         &mut self,
         pod: &PodView,
         policy: &Policy,
@@ -74,7 +74,7 @@ impl StartupMonitor {
     }
 
     /// Like [`Self::observe`], but tolerates restarts: for a pod that is recovering from a crash loop.
-    pub fn observe_readiness(
+    pub(crate) fn observe_readiness(
         &mut self,
         pod: &PodView,
         policy: &Policy,

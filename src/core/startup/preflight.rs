@@ -38,7 +38,7 @@ fn volumes(workload: &Value) -> impl Iterator<Item = &Value> {
     workload["spec"]["template"]["spec"]["volumes"].as_array().into_iter().flatten()
 }
 
-pub fn claim_names(workload: &Value) -> Vec<&str> {
+pub(crate) fn claim_names(workload: &Value) -> Vec<&str> {
     volumes(workload).filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str()).collect()
 }
 
@@ -138,7 +138,7 @@ impl TrialContext {
 }
 
 /// Why no pod can be evicted now.
-pub fn replace_refusal(workload: &WorkloadRef, budget: &DisruptionBudget) -> Option<PreflightError> {
+pub(crate) fn replace_refusal(workload: &WorkloadRef, budget: &DisruptionBudget) -> Option<PreflightError> {
     match budget {
         DisruptionBudget::Limited { name, allowed: 0 } | DisruptionBudget::NeverAllows { name, .. } => {
             Some(PreflightError::StartupCheck(StartupCheckError::ReplaceBlocked {
@@ -190,7 +190,7 @@ pub fn warning(
 
 /// Whether `values` lower a limit below the one that `pod` started with, without restarting the container. `template`
 /// and `baseline` are from before the change; the baseline supplies limits that a LimitRange added.
-pub fn is_untested(
+pub(crate) fn is_untested(
     values: &ContainerResources,
     template: &ContainerResources,
     baseline: &ContainerResources,

@@ -12,7 +12,7 @@ use crate::core::persist::TemplateResources;
 
 /// The key of the label that marks a trial pod, whose value is the workload's UID. Also the name of the readiness gate
 /// that keeps the pod from becoming Ready.
-pub const TRIAL: &str = "kapr.dev/startup-trial";
+pub(crate) const TRIAL: &str = "kapr.dev/startup-trial";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
@@ -53,7 +53,7 @@ pub enum Response {
 }
 
 /// One name per workload, so that a second trial pod cannot exist and no name has to be taken from the record.
-pub fn pod_name(workload: &WorkloadRef, workload_uid: &str) -> String {
+pub(crate) fn pod_name(workload: &WorkloadRef, workload_uid: &str) -> String {
     // The name is also the hostname, which has at most 63 characters.
     let prefix = workload.name.chars().take(46).collect::<String>();
     let suffix = workload_uid.chars().filter(char::is_ascii_alphanumeric).take(5).collect::<String>();
@@ -61,7 +61,7 @@ pub fn pod_name(workload: &WorkloadRef, workload_uid: &str) -> String {
 }
 
 /// The template's labels, which network policies select, without those that would let a ReplicaSet adopt the pod.
-pub fn labels(workload: &Value) -> Value {
+pub(crate) fn labels(workload: &Value) -> Value {
     let mut labels = workload["spec"]["template"]["metadata"]["labels"].as_object().cloned().unwrap_or_default();
     labels.retain(|key, _| !["pod-template-hash", "rollouts-pod-template-hash"].contains(&key.as_str()));
     labels.insert(TRIAL.to_owned(), workload["metadata"]["uid"].clone());
@@ -69,7 +69,7 @@ pub fn labels(workload: &Value) -> Value {
 }
 
 /// A pod from the workload's template with `values`. It never becomes Ready, and the kubelet stops it after `deadline`.
-pub fn manifest(
+pub(crate) fn manifest(
     reference: &WorkloadRef,
     workload: &Value,
     values: &ContainerResources,
@@ -105,7 +105,7 @@ pub fn manifest(
 
 /// A load balancer's readiness gate that admission added to the pod. The AWS and GKE controllers register such a pod
 /// before it is Ready, so it would receive traffic.
-pub fn load_balancer_gate(pod: &Value) -> Option<&str> {
+pub(crate) fn load_balancer_gate(pod: &Value) -> Option<&str> {
     let gates = pod["spec"]["readinessGates"].as_array()?;
     let mut names = gates.iter().filter_map(|gate| gate["conditionType"].as_str());
     names.find(|name| name.starts_with("target-health.") || *name == "cloud.google.com/load-balancer-neg-ready")

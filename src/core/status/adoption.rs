@@ -35,7 +35,7 @@ pub(super) fn pods_blocker(
 
 impl Status {
     /// The values that `adopt` would write to the template, if it lacks them and no other tool manages it.
-    pub fn values_to_adopt(&self) -> Option<ContainerResources> {
+    pub(crate) fn values_to_adopt(&self) -> Option<ContainerResources> {
         let validated =
             adoptable_values(&self.record, &self.workload).ok().filter(|validated| !validated.is_persisted)?;
         (super::persist_verb(&self.workload, self.managed_by) == "adopt").then_some(validated.target)

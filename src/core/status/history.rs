@@ -36,7 +36,7 @@ impl HistoryEntry {
     }
 
     /// When the run ended, not counting a later `adopt` or `rollback`.
-    pub fn first_ended(&self) -> Option<Timestamp> {
+    pub(crate) fn first_ended(&self) -> Option<Timestamp> {
         self.summary.first_ended.or(self.ended)
     }
 
@@ -45,7 +45,7 @@ impl HistoryEntry {
     }
 
     /// Whether every step had passed before the run was rolled back.
-    pub fn was_validated(&self) -> bool {
+    pub(crate) fn was_validated(&self) -> bool {
         self.cause().is_some() && self.summary.validated_at().is_some()
     }
 

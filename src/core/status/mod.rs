@@ -1,9 +1,9 @@
 //! The read-only status of a workload: its lease holder, its run, and each pod's template, spec, allocated and actual
 //! resources.
 
-pub mod adoption;
+pub(crate) mod adoption;
 pub mod history;
-pub mod watch;
+pub(crate) mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -103,13 +103,13 @@ pub struct Drift {
 
 impl Drift {
     /// Whether a replacement pod would get a different value.
-    pub fn is_lost_when_replaced(&self) -> bool {
+    pub(crate) fn is_lost_when_replaced(&self) -> bool {
         self.spec != self.policy.or(self.template)
     }
 }
 
 impl PodStatus {
-    pub fn is_lost_when_replaced(&self) -> bool {
+    pub(crate) fn is_lost_when_replaced(&self) -> bool {
         self.drift.iter().any(Drift::is_lost_when_replaced)
     }
 
@@ -128,12 +128,12 @@ impl LeaseHolder {
     }
 
     /// Whether the holder appears to be alive.
-    pub const fn is_alive(&self) -> bool {
+    pub(crate) const fn is_alive(&self) -> bool {
         matches!(self, Self::Held { expired_age: None, .. })
     }
 
     /// Whether the holder appears to be alive, or the lease is unreadable.
-    pub const fn may_be_alive(&self) -> bool {
+    pub(crate) const fn may_be_alive(&self) -> bool {
         matches!(self, Self::Held { expired_age: None, .. } | Self::Unknown(_))
     }
 }
@@ -144,7 +144,7 @@ impl Status {
     }
 
     /// `OOMKilled` or `CrashLoopBackOff`.
-    pub fn crash_reason(&self, pod: &PodStatus) -> Option<&'static str> {
+    pub(crate) fn crash_reason(&self, pod: &PodStatus) -> Option<&'static str> {
         self.unhealthy
             .binary_search_by(|unhealthy| unhealthy.pod.cmp(&pod.name))
             .ok()
@@ -152,7 +152,7 @@ impl Status {
     }
 
     /// Whether the last run was persisted, and a later manifest overwrote its values.
-    pub fn is_overwritten(&self) -> bool {
+    pub(crate) fn is_overwritten(&self) -> bool {
         let persisted = |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::Persisted, .. });
         !self.new_pod_values.is_empty() && self.record.run.as_ref().is_some_and(persisted)
     }
@@ -168,7 +168,7 @@ impl Status {
     }
 
     /// Whether the last run was rolled back to an earlier run's values, which the template lacks.
-    pub fn has_earlier_values(&self) -> bool {
+    pub(crate) fn has_earlier_values(&self) -> bool {
         let rolled_back = |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::RolledBack { .. }, .. });
         self.record.run.as_ref().is_some_and(rolled_back)
             && !self.record.values_left_on_pods().is_empty()
@@ -353,7 +353,7 @@ pub fn state_name(run: &Run, holder: &LeaseHolder) -> &'static str {
     }
 }
 
-pub const fn outcome_name(outcome: &RunOutcome) -> &'static str {
+pub(crate) const fn outcome_name(outcome: &RunOutcome) -> &'static str {
     match outcome {
         RunOutcome::ValidatedWithoutPersistence => "ValidatedWithoutPersistence",
         RunOutcome::ValidatedAwaitingPersistence => "ValidatedAwaitingPersistence",
@@ -378,7 +378,7 @@ const fn stop_reason_name(stop: &StopReason) -> &'static str {
 }
 
 /// The run's current or last step, zero-based.
-pub fn step_of(run: &Run) -> Option<usize> {
+pub(crate) fn step_of(run: &Run) -> Option<usize> {
     match run.stage {
         Stage::Stepping { step } | Stage::Pausing { step, .. } | Stage::Analyzing { step, .. } => Some(step),
         Stage::Persisting { .. } | Stage::RollingBack { .. } | Stage::Ended { .. } => {
@@ -388,7 +388,7 @@ pub fn step_of(run: &Run) -> Option<usize> {
 }
 
 /// When the run entered the state that `state_name` reports.
-pub fn state_since(run: &Run, holder: &LeaseHolder) -> Timestamp {
+pub(crate) fn state_since(run: &Run, holder: &LeaseHolder) -> Timestamp {
     match &run.stage {
         // The stop is the process's last entry.
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
@@ -418,7 +418,7 @@ pub fn command(verb: &str, workload: &WorkloadRef) -> String {
 }
 
 /// The verb that persists values which exist only on the running pods.
-pub const fn persist_verb(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
+pub(crate) const fn persist_verb(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
     match (workload.kind, managed_by) {
         // A ReplicaSet does not roll out template changes, and a Job's template is immutable.
         (WorkloadKind::ReplicaSet, _) | (WorkloadKind::Job, None) => "export",
@@ -428,7 +428,7 @@ pub const fn persist_verb(workload: &WorkloadRef, managed_by: Option<ManagedBy>)
 }
 
 /// The suggested next verbs, most likely first. `managed_by` is the tool that manages the manifest, if known.
-pub fn next_verbs(
+pub(crate) fn next_verbs(
     workload: &WorkloadRef,
     managed_by: Option<ManagedBy>,
     run: &Run,

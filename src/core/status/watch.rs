@@ -17,7 +17,7 @@ use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 
 /// The state that has been reported so far.
 #[derive(Debug, Default)]
-pub struct RunWatcher {
+pub(crate) struct RunWatcher {
     run: Option<u32>,
     /// When the run was last resumed.
     resumed: Option<Timestamp>,
@@ -31,7 +31,7 @@ pub struct RunWatcher {
 
 /// The workload context of a watched run.
 #[derive(Clone, Debug)]
-pub struct WatchedWorkload {
+pub(crate) struct WatchedWorkload {
     pub workload: WorkloadRef,
     pub context: Option<String>,
     pub template: ContainerResources,
@@ -39,12 +39,12 @@ pub struct WatchedWorkload {
 
 impl RunWatcher {
     /// Whether the result has been reported.
-    pub const fn is_over(&self) -> bool {
+    pub(crate) const fn is_over(&self) -> bool {
         self.ended
     }
 
     /// The events since the last snapshot, each with its recorded time, or else `now`.
-    pub fn events_since_last(
+    pub(crate) fn events_since_last(
         &mut self,
         watched: &WatchedWorkload,
         run: &Run,

@@ -93,7 +93,7 @@ impl UsageHistory {
     }
 
     /// The new value. A limit of 0 means no limit.
-    pub fn new_value(&self, key: ResourceKey) -> Option<u64> {
+    pub(crate) fn new_value(&self, key: ResourceKey) -> Option<u64> {
         self.wanted.get(key).filter(|value| *value > 0 || !key.is_limit())
     }
 
@@ -169,12 +169,12 @@ impl UsageHistory {
 }
 
 /// Whether the data has no gaps worth reporting.
-pub fn is_fully_covered(covered: Duration, span: Duration) -> bool {
+pub(crate) fn is_fully_covered(covered: Duration, span: Duration) -> bool {
     span.saturating_sub(covered) <= span.mul_f64(GAP_TOLERANCE)
 }
 
 /// Formats a duration with at most two units: `7d`, `1d 4h`, `50m`.
-pub fn short_duration(span: Duration) -> String {
+pub(crate) fn short_duration(span: Duration) -> String {
     let (days, hours, minutes) = (span.as_secs() / 86_400, span.as_secs() / 3600 % 24, span.as_secs() / 60 % 60);
     let parts = if days > 0 { [(days, 'd'), (hours, 'h')] } else { [(hours, 'h'), (minutes, 'm')] };
     let parts = parts.iter().filter(|(count, _)| *count > 0).map(|(count, unit)| format!("{count}{unit}"));

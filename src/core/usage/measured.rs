@@ -97,7 +97,7 @@ impl IntervalPeaks {
 }
 
 impl UsageSummary {
-    pub fn is_heavily_throttled(&self) -> bool {
+    pub(crate) fn is_heavily_throttled(&self) -> bool {
         self.throttled_percent >= Some(HEAVY_THROTTLING)
     }
 

@@ -11,20 +11,22 @@ mod reader;
 
 use std::time::Duration;
 
-pub use self::history::{Peak, PeakSeries, UsageHistory, UsageRisk, is_fully_covered, short_duration};
-pub use self::measured::{UsageSummary, WorkloadUsage};
+pub use self::history::{Peak, UsageRisk};
+pub(crate) use self::history::{PeakSeries, UsageHistory, is_fully_covered, short_duration};
+pub(crate) use self::measured::{UsageSummary, WorkloadUsage};
 pub use self::period::Period;
-pub use self::queries::{Batch, UsageQuery};
+pub(crate) use self::queries::Batch;
+pub use self::queries::UsageQuery;
 pub use self::reader::{UsageReader, UsageTarget};
 
 /// CPU usage is averaged over this window, so shorter bursts are not visible.
-pub const CPU_RATE_WINDOW: Duration = Duration::from_mins(5);
+pub(crate) const CPU_RATE_WINDOW: Duration = Duration::from_mins(5);
 
 /// The percentile that counts as steady usage.
-pub const PERCENTILE: usize = 95;
+pub(crate) const PERCENTILE: usize = 95;
 
 /// At or above this share of throttled CFS periods, in percent, usage understates demand.
-pub const HEAVY_THROTTLING: u64 = 25;
+pub(crate) const HEAVY_THROTTLING: u64 = 25;
 
 #[cfg(test)]
 mod tests;

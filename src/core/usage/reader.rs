@@ -93,7 +93,7 @@ impl<'a> UsageReader<'a> {
     }
 
     /// The next query to send. More may follow once those in flight are recorded.
-    pub fn next_batch(&mut self) -> Option<Batch> {
+    pub(crate) fn next_batch(&mut self) -> Option<Batch> {
         self.pending.pop()
     }
 
@@ -158,7 +158,7 @@ impl<'a> UsageReader<'a> {
         self.pending.extend((!next.targets.is_empty()).then_some(next));
     }
 
-    pub fn mark_incomplete(&mut self, batch: &Batch, reason: &str) {
+    pub(crate) fn mark_incomplete(&mut self, batch: &Batch, reason: &str) {
         for index in &batch.targets {
             self.usage[*index].incomplete.get_or_insert_with(|| reason.to_owned());
         }
@@ -182,7 +182,7 @@ impl<'a> UsageReader<'a> {
     }
 
     /// Whether to give up, rather than wait for every other workload to fail too.
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.failed.len() >= MAX_FAILED_WORKLOADS.min(self.targets.len())
     }
 

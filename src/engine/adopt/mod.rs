@@ -1,6 +1,6 @@
 //! The adoption loop: read the state, get the next write from the core, perform it.
 
-pub mod preflight;
+pub(crate) mod preflight;
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ impl DeployGate {
     }
 
     /// Sets whether applying the manifest is safe. Only the first call has an effect.
-    pub fn set_ready(&self, is_ready: bool) {
+    pub(crate) fn set_ready(&self, is_ready: bool) {
         self.readiness.send_if_modified(|ready| ready.is_none() && ready.replace(is_ready).is_none());
     }
 
@@ -74,7 +74,7 @@ impl DeployGate {
         self.cancel.send_replace(true);
     }
 
-    pub fn is_cancelled(&self) -> bool {
+    pub(crate) fn is_cancelled(&self) -> bool {
         *self.cancel.borrow()
     }
 }
@@ -87,7 +87,7 @@ pub(super) struct AdoptionExecutor<'a, C> {
 }
 
 impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
-    pub async fn execute(&self, request: &AdoptionRequest) -> AdoptionOutcome {
+    pub(crate) async fn execute(&self, request: &AdoptionRequest) -> AdoptionOutcome {
         match &request.task {
             AdoptionTask::Plan { until } => self.plan(request, *until).await,
             AdoptionTask::PlanUndo(earlier) => self.plan_undo(request, earlier).await,

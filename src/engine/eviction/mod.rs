@@ -6,7 +6,7 @@ mod reconcile;
 mod tasks;
 mod watches;
 
-pub use self::tasks::{EvictionEventCallback, EvictionTasks};
+pub use self::tasks::EvictionTasks;
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::core::eviction::outcome::EvictStopReason;
 pub type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
 
 /// How long the controllers may leave work pending before they are assumed absent.
-pub const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs evictions in one namespace.
 pub struct EvictionRunner<'a, L> {

@@ -45,7 +45,7 @@ const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
 
 impl PodSlot {
     /// Tracks how long the controllers have left work pending.
-    pub fn track_stall(&mut self, is_stalled: bool, observation: &EvictionObservation<'_>) {
+    pub(crate) fn track_stall(&mut self, is_stalled: bool, observation: &EvictionObservation<'_>) {
         let from = if other_drivers(observation).is_empty() {
             observation.now
         } else {

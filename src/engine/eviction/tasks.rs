@@ -23,7 +23,7 @@ use crate::engine::rollout::reconcile::PodEvictor;
 const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
 
 /// Receives eviction events.
-pub type EvictionEventCallback = Arc<dyn Fn(Timestamp, &Event) + Send + Sync>;
+pub(crate) type EvictionEventCallback = Arc<dyn Fn(Timestamp, &Event) + Send + Sync>;
 
 /// The eviction tasks of a run.
 pub struct EvictionTasks<L> {

@@ -32,7 +32,7 @@ impl PreflightRunner<'_> {
 
     /// The Prometheus to use for these pods: the one that `source` names, or else the only discovered one that has
     /// their series. A discovered one is named in `notices`.
-    pub async fn find_prometheus(
+    pub(crate) async fn find_prometheus(
         &self,
         source: &PrometheusSource,
         scope: SelectorScope<'_>,
@@ -60,7 +60,7 @@ impl PreflightRunner<'_> {
     }
 
     /// A copy of `spec` that names its Prometheus.
-    pub async fn with_prometheus(
+    pub(crate) async fn with_prometheus(
         &self,
         spec: &RunSpec,
         needed_by: &str,
@@ -189,7 +189,7 @@ impl SeriesProbe<'_> {
 }
 
 /// The first kind of HTTP metrics, in order of preference, that has series for an expected pod.
-pub async fn find_http_source(
+pub(crate) async fn find_http_source(
     metrics: &dyn Metrics,
     selector: &SeriesSelector<'_>,
     now: Timestamp,

@@ -2,11 +2,12 @@
 
 mod analysis;
 mod permissions;
-pub mod runtimes;
-pub mod startup;
+pub(crate) mod runtimes;
+pub(crate) mod startup;
 
-pub use self::analysis::{find_http_source, skew};
-pub use self::permissions::run_permissions;
+pub(crate) use self::analysis::find_http_source;
+pub use self::analysis::skew;
+pub(crate) use self::permissions::run_permissions;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -102,7 +103,7 @@ impl PreflightRunner<'_> {
     }
 
     /// Like [`Self::check`], but also returns the record's version for a later write.
-    pub async fn check_with_version(
+    pub(crate) async fn check_with_version(
         &self,
         spec: &RunSpec,
         depth: PreflightDepth,
@@ -197,7 +198,11 @@ impl PreflightRunner<'_> {
     }
 
     /// Checks node capacity for a rollback of the run.
-    pub async fn check_rollback(&self, workload: &WorkloadView, run: &Run) -> Result<RollbackCapacity, ClusterError> {
+    pub(crate) async fn check_rollback(
+        &self,
+        workload: &WorkloadView,
+        run: &Run,
+    ) -> Result<RollbackCapacity, ClusterError> {
         let changes = rollback_changes(run, &self.cluster.cached_pods(workload).await?, &workload.pod_level);
         let detail = NodeDetail::of(&changes, self.version.is_at_least(RESIZE_PREEMPTION_SINCE));
         let names = changes.iter().filter_map(|pod| pod.node.clone()).collect::<BTreeSet<_>>();
@@ -227,7 +232,7 @@ impl PreflightRunner<'_> {
     }
 
     /// The error for a missing workload, or for its missing namespace.
-    pub async fn not_found_error(&self, reference: &WorkloadRef) -> PreflightError {
+    pub(crate) async fn not_found_error(&self, reference: &WorkloadRef) -> PreflightError {
         match namespace_exists(&self.connection.read, &reference.namespace).await {
             Ok(Some(false)) => PreflightError::NamespaceNotFound(reference.namespace.clone()),
             Ok(_) | Err(_) => PreflightError::WorkloadNotFound(reference.clone()),

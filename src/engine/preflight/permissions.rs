@@ -34,7 +34,7 @@ impl PreflightRunner<'_> {
     }
 
     /// Fails with every missing permission and the RBAC manifest that grants it.
-    pub async fn require_permissions(
+    pub(crate) async fn require_permissions(
         &self,
         namespace: &str,
         permissions: &[Permission],
@@ -84,6 +84,6 @@ impl PreflightRunner<'_> {
 }
 
 /// The permissions that every run needs.
-pub fn run_permissions() -> Vec<Permission> {
+pub(crate) fn run_permissions() -> Vec<Permission> {
     permissions_for(RbacFeature::Rollout).into_iter().filter(|permission| permission.required).collect()
 }

@@ -15,13 +15,13 @@ pub(crate) struct Debounce {
 }
 
 impl Debounce {
-    pub fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Self { until: now, last_duration: Duration::ZERO }
     }
 
     /// Starts the delay. It is based on the shorter of the last two reconcile durations, because CPU contention
     /// inflates single samples.
-    pub fn begin(&mut self, now: Instant, reconcile_time: Duration) {
+    pub(crate) fn begin(&mut self, now: Instant, reconcile_time: Duration) {
         let previous = std::mem::replace(&mut self.last_duration, reconcile_time);
         self.until = now + (reconcile_time.min(previous) * DELAY_FACTOR).min(MAX_DELAY);
     }

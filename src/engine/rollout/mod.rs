@@ -1,11 +1,11 @@
 //! Execution of a run: the runner, its reconcile loop, and the loop's caches and timers.
 
-pub mod connected_clock;
-pub mod debounce;
-pub mod health_probe;
-pub mod in_flight;
-pub mod pdb_cache;
-pub mod periodic_task;
-pub mod preemptions;
-pub mod reconcile;
-pub mod runner;
+pub(crate) mod connected_clock;
+pub(crate) mod debounce;
+pub(crate) mod health_probe;
+pub(crate) mod in_flight;
+pub(crate) mod pdb_cache;
+pub(crate) mod periodic_task;
+pub(crate) mod preemptions;
+pub(crate) mod reconcile;
+pub(crate) mod runner;

@@ -12,7 +12,7 @@ use crate::render::term::text;
 const MAX_PODS: usize = 5;
 
 /// `Pass`, `Fail`, `Inconclusive`, `Skipped`, `Error`.
-pub const fn verdict(measurement: &Measurement) -> &'static str {
+pub(crate) const fn verdict(measurement: &Measurement) -> &'static str {
     match &measurement.outcome {
         MeasurementOutcome::Judged(Verdict::Pass) => "Pass",
         MeasurementOutcome::Judged(Verdict::Fail) => "Fail",
@@ -23,7 +23,7 @@ pub const fn verdict(measurement: &Measurement) -> &'static str {
 }
 
 /// The reason for a verdict other than Pass or Fail.
-pub fn why(measurement: &Measurement) -> Option<String> {
+pub(crate) fn why(measurement: &Measurement) -> Option<String> {
     match &measurement.outcome {
         MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => Some(why.to_string()),
         MeasurementOutcome::Judged(Verdict::Skipped) => Some("it does not apply to any of these pods".to_owned()),
@@ -33,7 +33,7 @@ pub fn why(measurement: &Measurement) -> Option<String> {
 }
 
 /// `canary 0.81 (2 pods, 2 fail), control 0.02 (9 pods), threshold 0.25, unknown: 1 NoSeries`.
-pub fn values(measurement: &Measurement) -> String {
+pub(crate) fn values(measurement: &Measurement) -> String {
     let (mut parts, unit) = (Vec::new(), measurement.unit());
     if measurement.canary.pods > 0 {
         let failing = if measurement.canary.failing > 0 {
@@ -68,7 +68,7 @@ fn mean(stats: &GroupStats, unit: Unit) -> String {
 }
 
 /// `web-abc 0.81, cutoff 0.25, before 0.02`.
-pub fn pod(pod: &PodMeasurement, unit: Unit) -> String {
+pub(crate) fn pod(pod: &PodMeasurement, unit: Unit) -> String {
     let mut out =
         format!("{} {}", text::sanitize(&pod.sample.name), text::sanitize(&unit.format_state(&pod.sample.state)));
     if let Some(cutoff) = pod.cutoff {
@@ -87,7 +87,7 @@ pub fn pod(pod: &PodMeasurement, unit: Unit) -> String {
 }
 
 /// The log lines for a measurement.
-pub fn log_lines(measurement: &Measurement) -> Vec<String> {
+pub(crate) fn log_lines(measurement: &Measurement) -> Vec<String> {
     let why = why(measurement).map_or(String::new(), |why| format!(": {why}"));
     let evaluator = text::sanitize(&measurement.evaluator);
     let mut out = vec![match &measurement.outcome {

@@ -1,4 +1,4 @@
 //! Text output of analysis measurements.
 
-pub mod measurement;
-pub mod samples;
+pub(crate) mod measurement;
+pub(crate) mod samples;

@@ -13,7 +13,7 @@ const CELLS: u64 = 20;
 const CELL_COLUMNS: usize = 20;
 
 /// Lines for every analyzed step; empty without an analysis.
-pub fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
+pub(crate) fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
     let mut out = Vec::new();
     for step in steps.iter().filter(|step| !step.measurements.is_empty()) {
         let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();

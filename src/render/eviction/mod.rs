@@ -10,9 +10,10 @@ mod wording;
 #[cfg(test)]
 mod tests;
 
-pub use plain::{Plain, notice};
-pub use summary::Summary;
-pub use tree::Tree;
+pub(crate) use plain::Plain;
+pub(crate) use plain::notice;
+pub(crate) use summary::Summary;
+pub(crate) use tree::Tree;
 
 use super::format::json::Json;
 use super::term::live::Live;
@@ -22,7 +23,7 @@ use super::{Reporter, Streams, TeeReporter};
 use crate::core::eviction::event::Event;
 
 /// The reporter for a mode.
-pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
+pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     let stdout = Sink::new(streams.stdout);
     let output: Box<dyn Reporter<Event>> = match mode.output {
         OutputFlag::Text => Box::new(Summary::new(stdout, mode.color_stdout)),

@@ -15,7 +15,7 @@ use crate::render::Reporter;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
-pub struct Plain {
+pub(crate) struct Plain {
     sink: Sink,
     pods: BTreeMap<PodUid, PodEvent>,
     last_line: Option<Timestamp>,
@@ -27,7 +27,7 @@ const WAIT_LOG_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 const MAX_NAMES: usize = 5;
 
 impl Plain {
-    pub const fn new(sink: Sink) -> Self {
+    pub(crate) const fn new(sink: Sink) -> Self {
         Self { sink, pods: BTreeMap::new(), last_line: None }
     }
 
@@ -54,7 +54,7 @@ impl Plain {
 }
 
 /// The notice that a rollout shows when it evicts a pod, if the event needs one.
-pub fn notice(event: &Event) -> Option<String> {
+pub(crate) fn notice(event: &Event) -> Option<String> {
     match event {
         Event::Pod(pod) if pod.state == PodState::Blocked && pod.blocked.as_ref()?.budgets.is_empty() => None,
         Event::Pod(pod) if matches!(pod.state, PodState::Responding | PodState::Blocked | PodState::Evicted) => {

@@ -18,7 +18,7 @@ use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
 /// Collects events and prints only the result.
-pub struct Summary {
+pub(crate) struct Summary {
     sink: Sink,
     colored: bool,
     context: Option<String>,
@@ -33,7 +33,7 @@ pub struct Summary {
 const MAX_PODS: usize = 20;
 
 impl Summary {
-    pub const fn new(sink: Sink, colored: bool) -> Self {
+    pub(crate) const fn new(sink: Sink, colored: bool) -> Self {
         Self {
             sink,
             colored,

@@ -15,7 +15,7 @@ use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
 #[derive(Debug, Default)]
-pub struct Tree {
+pub(crate) struct Tree {
     started: Option<(Timestamp, Started)>,
     pods: BTreeMap<PodUid, PodEvent>,
     /// Each pod name's position in the eviction order.

@@ -11,7 +11,7 @@ use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
 #[derive(Debug, Default)]
-pub struct Board {
+pub(crate) struct Board {
     started: Option<(Timestamp, FleetStarted)>,
     rows: Vec<Row>,
     /// The latest fleet-wide notice.

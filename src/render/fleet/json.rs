@@ -10,13 +10,13 @@ use crate::render::Reporter;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
-pub struct Json {
+pub(crate) struct Json {
     sink: Sink,
     members: Vec<FleetMember>,
 }
 
 impl Json {
-    pub fn new(sink: Sink) -> Self {
+    pub(crate) fn new(sink: Sink) -> Self {
         Self { sink, members: Vec::new() }
     }
 

@@ -21,7 +21,7 @@ use crate::core::fleet::{FleetEvent, FleetMember, RequestsDelta};
 use crate::core::model::resources::ResourceKey;
 
 /// The reporter for an output mode.
-pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
+pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
     let columns = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
     let stdout = Sink::new(streams.stdout);
     let output: Box<dyn Reporter<FleetEvent>> = match mode.output {
@@ -60,7 +60,7 @@ pub(super) fn delta_cells(delta: RequestsDelta) -> [String; 2] {
 }
 
 /// `, requests +1500m CPU, -3Gi memory`, or nothing.
-pub fn requests_delta_text(delta: RequestsDelta) -> String {
+pub(crate) fn requests_delta_text(delta: RequestsDelta) -> String {
     let [cpu, memory] = delta_cells(delta);
     let changed = [(cpu, "CPU"), (memory, "memory")].into_iter().filter(|(amount, _)| amount != "-");
     let changed = changed.map(|(amount, resource)| format!("{amount} {resource}")).collect::<Vec<_>>();

@@ -15,7 +15,7 @@ use crate::render::term::sink::Sink;
 use crate::render::term::text;
 use crate::render::term::text::log_line;
 
-pub struct Plain {
+pub(crate) struct Plain {
     sink: Sink,
     members: Vec<FleetMember>,
     /// The number of steps in each workload's run.
@@ -25,7 +25,7 @@ pub struct Plain {
 }
 
 impl Plain {
-    pub fn new(sink: Sink) -> Self {
+    pub(crate) fn new(sink: Sink) -> Self {
         Self { sink, members: Vec::new(), steps: Vec::new(), disconnected: BTreeSet::new() }
     }
 

@@ -40,14 +40,14 @@ const PLANNED: &str = "planned";
 /// Maximum reasons listed individually.
 const MAX_REASONS: usize = 20;
 
-pub struct Summary {
+pub(crate) struct Summary {
     sink: Sink,
     columns: usize,
     colored: bool,
 }
 
 impl Summary {
-    pub fn new(sink: Sink, columns: usize, colored: bool) -> Self {
+    pub(crate) fn new(sink: Sink, columns: usize, colored: bool) -> Self {
         Self { sink, columns, colored }
     }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 const PODS: &str = "pods";
 
-pub struct Document<'a> {
+pub(crate) struct Document<'a> {
     /// Everything but the pods.
     pub fields: Value,
     pods: Option<Pods<'a>>,
@@ -25,24 +25,24 @@ impl From<Value> for Document<'_> {
 
 impl<'a> Document<'a> {
     /// The object `fields` plus a `pods` array, whose items are built on demand by `pod_json`.
-    pub fn with_pods<P>(mut fields: Value, pods: &'a [P], pod_json: impl Fn(&P) -> Value + 'a) -> Self {
+    pub(crate) fn with_pods<P>(mut fields: Value, pods: &'a [P], pod_json: impl Fn(&P) -> Value + 'a) -> Self {
         // The placeholder keeps the key in its sorted position.
         fields[PODS] = Value::Null;
         Self { fields, pods: Some(Pods { count: pods.len(), pod_at: Box::new(move |index| pod_json(&pods[index])) }) }
     }
 
     /// Compact JSON on one line.
-    pub fn to_compact_json(&self) -> String {
+    pub(crate) fn to_compact_json(&self) -> String {
         serde_json::to_string(self).expect("values are JSON") + "\n"
     }
 
     /// Pretty-printed JSON.
-    pub fn to_pretty_json(&self) -> String {
+    pub(crate) fn to_pretty_json(&self) -> String {
         serde_json::to_string_pretty(self).expect("values are JSON") + "\n"
     }
 
     /// The whole document as a `Value`, for queries.
-    pub fn to_value(&self) -> Value {
+    pub(crate) fn to_value(&self) -> Value {
         serde_json::to_value(self).expect("values are JSON")
     }
 }

@@ -10,12 +10,12 @@ use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
 /// Writes every event in full, with terminal control characters escaped.
-pub struct Json {
+pub(crate) struct Json {
     sink: Sink,
 }
 
 impl Json {
-    pub fn new(sink: Sink) -> Self {
+    pub(crate) fn new(sink: Sink) -> Self {
         Self { sink }
     }
 }

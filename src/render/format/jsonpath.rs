@@ -28,7 +28,7 @@ enum PathSegment {
 }
 
 /// Renders the template. Missing fields are empty, as in kubectl.
-pub fn print(template: &str, document: &Value) -> Result<String, String> {
+pub(crate) fn print(template: &str, document: &Value) -> Result<String, String> {
     // A template without braces is treated as one path.
     let braced = format!("{{{template}}}");
     let template = if template.contains('{') { template } else { &braced };

@@ -1,5 +1,5 @@
 //! Machine-readable output: JSON documents, JSON Lines and jsonpath templates.
 
-pub mod document;
-pub mod json;
-pub mod jsonpath;
+pub(crate) mod document;
+pub(crate) mod json;
+pub(crate) mod jsonpath;

@@ -19,16 +19,16 @@ use crate::core::preflight::runtime;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::startup::preflight::description;
 
-pub struct PlanView<'a> {
+pub(crate) struct PlanView<'a> {
     pub context: Option<&'a str>,
     pub spec: &'a RunSpec,
     pub preflight: &'a PreflightReport,
 }
 
-pub const MANUAL_PAUSE: &str = "each step after the first needs approval";
+pub(crate) const MANUAL_PAUSE: &str = "each step after the first needs approval";
 
 /// The maximum rows without `-o wide`.
-pub const MAX_ROWS: usize = 40;
+pub(crate) const MAX_ROWS: usize = 40;
 /// Maximum pod names in a message.
 const MAX_NAMED_PODS: usize = 3;
 
@@ -46,7 +46,7 @@ const CHANGE: usize = 4;
 const NOTE: usize = 6;
 
 /// The plan as text, wrapped to `columns`.
-pub fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
+pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { columns });
     header(view, &mut page);
     usage::show(&view.preflight.usage_history, wide, &mut page);
@@ -114,7 +114,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
 }
 
 /// One line per container, such as `app: requests.cpu 20m → 25m`. All distinct old values are listed.
-pub fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
+pub(crate) fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
     let line = |(name, resources): (&String, &crate::core::model::resources::Resources)| {
         let values = resources.present().map(|(key, value)| {
             let before = current_values(plan, name, key);
@@ -360,7 +360,7 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
 }
 
 /// The complete plan, without grouping or truncation.
-pub fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
+pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
     let plan = &view.preflight.plan;
     let eligible = plan.eligible().count();
     let refused = view.preflight.dry_run_rejections().map(|(dry_run, refusal)| {

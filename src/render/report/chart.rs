@@ -19,13 +19,13 @@ const TOP: i64 = 26;
 const BOTTOM: i64 = 186;
 
 /// A data point.
-pub struct Dot {
+pub(crate) struct Dot {
     pub x: String,
     pub y: i64,
 }
 
 /// One evaluator's canary and control values over the run.
-pub struct Chart {
+pub(crate) struct Chart {
     pub title: String,
     pub about: String,
     /// Alternative text for screen readers.
@@ -50,7 +50,7 @@ pub struct Chart {
 }
 
 /// One measurement as a table row.
-pub struct MeasurementRow {
+pub(crate) struct MeasurementRow {
     pub time: String,
     pub step: String,
     pub verdict: &'static str,
@@ -103,7 +103,7 @@ fn percent(tenths: i64) -> String {
 }
 
 impl Chart {
-    pub fn of(series: &EvaluatorMeasurements, run: &RunReport, wording: ReportWording) -> Option<Self> {
+    pub(crate) fn of(series: &EvaluatorMeasurements, run: &RunReport, wording: ReportWording) -> Option<Self> {
         let measurements = &series.measurements;
         let (from, to) = (measurements.first()?.1.at, measurements.last()?.1.at);
         let threshold = measurements.last()?.1.threshold;
@@ -195,7 +195,7 @@ fn lines(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
 }
 
 /// The step's share of pods, as a label.
-pub fn share(run: &RunReport, step: usize) -> String {
+pub(crate) fn share(run: &RunReport, step: usize) -> String {
     let shares = run.history_entry.summary.started.policy.steps.shares();
     shares.get(step).map_or_else(|| (step + 1).to_string(), ToString::to_string)
 }
@@ -239,7 +239,7 @@ fn alt_text(series: &EvaluatorMeasurements, title: &str) -> String {
 }
 
 /// One step as a timeline bar: resizing, then observing.
-pub struct Bar {
+pub(crate) struct Bar {
     pub label: String,
     pub y: i64,
     pub x: String,
@@ -257,7 +257,7 @@ pub struct Bar {
 const BAR_HEIGHT: i64 = 40;
 
 /// The timeline of the run's steps.
-pub fn bars(run_report: &RunReport) -> Vec<Bar> {
+pub(crate) fn bars(run_report: &RunReport) -> Vec<Bar> {
     let run = &run_report.history_entry.summary;
     let (from, to) = (run.at, run_report.until);
     let mut bars = Vec::new();

@@ -11,13 +11,13 @@ const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
 /// `2.75 cores`.
-pub fn cores(millicores: u64) -> String {
+pub(crate) fn cores(millicores: u64) -> String {
     let number = trimmed(&format!("{}.{:03}", millicores / 1000, millicores % 1000));
     format!("{number} {}", if millicores == 1000 { "core" } else { "cores" })
 }
 
 /// `1.5 GiB`, `192 MiB`.
-pub fn memory(bytes: u64) -> String {
+pub(crate) fn memory(bytes: u64) -> String {
     let (unit, name) = if bytes >= GIB { (GIB, "GiB") } else { (MIB, "MiB") };
     let hundredths = (u128::from(bytes) * 100 + u128::from(unit / 2)) / u128::from(unit);
     format!("{} {name}", trimmed(&format!("{}.{:02}", hundredths / 100, hundredths % 100)))
@@ -29,7 +29,7 @@ fn trimmed(number: &str) -> String {
 
 /// The totals of one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Figure {
+pub(crate) struct Figure {
     pub name: &'static str,
     pub before: String,
     pub after: String,
@@ -42,12 +42,12 @@ pub struct Figure {
 }
 
 impl Figure {
-    pub fn cpu(change: &RequestsChange) -> Self {
+    pub(crate) fn cpu(change: &RequestsChange) -> Self {
         let raw = |amount: Option<Millicores>| amount.map(Millicores::get);
         Self::new("CPU", [raw(change.before.cpu), raw(change.after.cpu)], change.cpu(), cores)
     }
 
-    pub fn memory(change: &RequestsChange) -> Self {
+    pub(crate) fn memory(change: &RequestsChange) -> Self {
         let raw = |amount: Option<Bytes>| amount.map(Bytes::get);
         Self::new("Memory", [raw(change.before.memory), raw(change.after.memory)], change.memory(), memory)
     }
@@ -69,7 +69,7 @@ impl Figure {
         Self { name, before: side(before), after: side(after), difference, share, sort_key: delta.unwrap_or(0) }
     }
 
-    pub const fn is_changed(&self) -> bool {
+    pub(crate) const fn is_changed(&self) -> bool {
         self.sort_key != 0
     }
 }
@@ -84,7 +84,7 @@ fn share(delta: i64, before: u64) -> String {
 }
 
 /// `41.25 EUR less`; `None` without prices, or if no priced resource is requested.
-pub fn money(prices: Option<&Prices>, change: &RequestsChange) -> Option<String> {
+pub(crate) fn money(prices: Option<&Prices>, change: &RequestsChange) -> Option<String> {
     let prices = prices?;
     let saved = prices.saved(change)?;
     let amount = if saved < Decimal::ZERO { Decimal::ZERO.minus(saved) } else { saved };
@@ -96,7 +96,7 @@ pub fn money(prices: Option<&Prices>, change: &RequestsChange) -> Option<String>
 }
 
 /// A display name such as `CPU request`.
-pub const fn setting(key: ResourceKey) -> &'static str {
+pub(crate) const fn setting(key: ResourceKey) -> &'static str {
     match key {
         ResourceKey::RequestsCpu => "CPU request",
         ResourceKey::RequestsMemory => "memory request",
@@ -106,7 +106,7 @@ pub const fn setting(key: ResourceKey) -> &'static str {
 }
 
 /// An evaluator's title and description.
-pub fn evaluator_description(evaluator: &str) -> Option<(&'static str, &'static str)> {
+pub(crate) fn evaluator_description(evaluator: &str) -> Option<(&'static str, &'static str)> {
     Some(match evaluator {
         cpu_throttling::NAME => ("CPU throttling", "The share of time in which the CPU limit throttled the pods."),
         cpu_pressure::NAME => ("CPU pressure", "The share of time in which tasks in the pods waited for CPU."),
@@ -118,7 +118,7 @@ pub fn evaluator_description(evaluator: &str) -> Option<(&'static str, &'static 
 }
 
 /// Formats an evaluator's value. Ratios are shown in percent.
-pub fn format_value(evaluator: &str, value: Decimal) -> String {
+pub(crate) fn format_value(evaluator: &str, value: Decimal) -> String {
     let unit = Unit::of(evaluator);
     if unit != Unit::Number || evaluator_description(evaluator).is_none() {
         return unit.format(value);

@@ -8,7 +8,7 @@ use crate::core::report::{
     CurrentPod, NewPodValues, Report, ReportPods, RequestsChange, RollbackOption, RunEffect, RunReport,
 };
 
-pub fn json(report: &Report) -> Value {
+pub(crate) fn json(report: &Report) -> Value {
     let totals = report.totals();
     json!({
         "kind": "Report",

@@ -11,7 +11,7 @@ use super::{figures, money, notes, unread};
 use crate::core::report::{Report, ReportScope};
 use crate::render::term::text::plural;
 
-pub fn markdown(report: &Report) -> String {
+pub(crate) fn markdown(report: &Report) -> String {
     let wording = ReportWording { quote: code };
     let runs = report.runs.iter().enumerate();
     let sections = runs.map(|(id, run)| Section::new(id, run, report, wording)).collect::<Vec<_>>();

@@ -17,8 +17,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use sha2::{Digest as _, Sha256};
 
-pub use json::json;
-pub use markdown::markdown;
+pub(crate) use json::json;
+pub(crate) use markdown::markdown;
 
 use self::figures::{Figure, money};
 use self::section::Section;
@@ -56,7 +56,7 @@ struct Page<'a> {
 }
 
 /// Renders the HTML report.
-pub fn html(report: &Report) -> Result<String, askama::Error> {
+pub(crate) fn html(report: &Report) -> Result<String, askama::Error> {
     let wording = ReportWording { quote: plain };
     let runs = report.runs.iter().enumerate();
     let sections = runs.map(|(id, run)| Section::new(id, run, report, wording)).collect::<Vec<_>>();

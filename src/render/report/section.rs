@@ -16,7 +16,7 @@ use crate::render::rollout::{checks, wording};
 use crate::render::term::text::{age, plural, sanitize};
 use crate::render::usage::charts;
 
-pub struct Section {
+pub(crate) struct Section {
     pub id: usize,
     pub name: String,
     /// `deployment`, with its namespace where there are several.
@@ -50,7 +50,7 @@ pub struct Section {
 }
 
 /// One target value of the run.
-pub struct ValueRow {
+pub(crate) struct ValueRow {
     pub container: String,
     pub setting: &'static str,
     pub before: String,
@@ -58,7 +58,7 @@ pub struct ValueRow {
 }
 
 /// A container's usage history before the run.
-pub struct UsageSection {
+pub(crate) struct UsageSection {
     pub title: String,
     pub sentences: Vec<String>,
     /// Text charts.
@@ -66,7 +66,7 @@ pub struct UsageSection {
 }
 
 /// One row of the pod table.
-pub struct Row {
+pub(crate) struct Row {
     pub name: String,
     pub step: String,
     pub note: &'static str,
@@ -76,7 +76,7 @@ pub struct Row {
 }
 
 /// Another run of the same workload.
-pub struct OtherRunRow {
+pub(crate) struct OtherRunRow {
     pub run: u32,
     pub began: String,
     pub word: &'static str,
@@ -84,7 +84,7 @@ pub struct OtherRunRow {
 }
 
 impl Section {
-    pub fn new(id: usize, run_report: &RunReport, report: &Report, wording: ReportWording) -> Self {
+    pub(crate) fn new(id: usize, run_report: &RunReport, report: &Report, wording: ReportWording) -> Self {
         let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| (wording.quote)(&crashes));
         let status = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
         let (symbol, word) = status_badge(status);
@@ -132,7 +132,7 @@ impl Section {
         self
     }
 
-    pub fn chart_height(&self) -> usize {
+    pub(crate) fn chart_height(&self) -> usize {
         self.bars.len() * 40
     }
 }

@@ -14,21 +14,21 @@ use crate::core::rollout::types::outcome::RunOutcome;
 use crate::render::term::text::{self, plural};
 
 /// A sentence and its optional command.
-pub type Advice = (String, Option<String>);
+pub(crate) type Advice = (String, Option<String>);
 
 /// Builds report text with a format-specific sanitizer.
 #[derive(Clone, Copy)]
-pub struct ReportWording {
+pub(crate) struct ReportWording {
     pub quote: fn(&str) -> String,
 }
 
 /// `2026-03-01 10:00 UTC`.
-pub fn minute(at: Timestamp) -> String {
+pub(crate) fn minute(at: Timestamp) -> String {
     at.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
 /// The symbol and label for a run's state.
-pub const fn status_badge(status: ReportStatus) -> (&'static str, &'static str) {
+pub(crate) const fn status_badge(status: ReportStatus) -> (&'static str, &'static str) {
     match status {
         ReportStatus::Done => ("✔", "Done"),
         ReportStatus::RolledBack => ("↩", "Rolled back"),
@@ -60,7 +60,7 @@ impl ReportWording {
     }
 
     /// A run's outcome in one or two sentences, without kapr-specific terms.
-    pub fn outcome(self, run_report: &RunReport) -> String {
+    pub(crate) fn outcome(self, run_report: &RunReport) -> String {
         let (name, run) = (self.name(run_report), &run_report.history_entry.summary);
         let steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
         let reserved = |change: &RequestsChange| match requests_text(change) {
@@ -120,11 +120,11 @@ impl ReportWording {
     }
 
     /// The recorded cause of the rollback.
-    pub fn cause(self, run: &RunReport) -> Option<String> {
+    pub(crate) fn cause(self, run: &RunReport) -> Option<String> {
         run.history_entry.cause().map(|cause| (self.quote)(&cause.to_string()))
     }
 
-    pub fn title(self, report: &Report) -> String {
+    pub(crate) fn title(self, report: &Report) -> String {
         match (&report.scope, &report.runs[..]) {
             (ReportScope::Workload, [run]) => {
                 format!("{} in {}", self.name(run), (self.quote)(&run.workload.namespace))
@@ -136,7 +136,7 @@ impl ReportWording {
     }
 
     /// The summary of the whole report.
-    pub fn summary(self, report: &Report) -> String {
+    pub(crate) fn summary(self, report: &Report) -> String {
         if let (ReportScope::Workload, [run]) = (&report.scope, &report.runs[..]) {
             return self.outcome(run);
         }
@@ -162,7 +162,7 @@ impl ReportWording {
         if others.is_empty() { out } else { format!("{out} {}.", join_with_and(&others)) }
     }
 
-    pub fn gap(self, gap: &ObservationGap, run: &RunReport) -> String {
+    pub(crate) fn gap(self, gap: &ObservationGap, run: &RunReport) -> String {
         let title = |evaluator: &str| {
             figures::evaluator_description(evaluator)
                 .map_or_else(|| (self.quote)(evaluator), |(name, _)| name.to_owned())
@@ -210,7 +210,7 @@ impl ReportWording {
     }
 
     /// Whether new pods get the values, and the command that persists them.
-    pub fn new_pods_advice(self, new_pods_advice: &NewPodValues) -> Option<Advice> {
+    pub(crate) fn new_pods_advice(self, new_pods_advice: &NewPodValues) -> Option<Advice> {
         match new_pods_advice {
             NewPodValues::NotApplicable => None,
             NewPodValues::NotKnown => Some(("It is unknown whether new pods get these values.".to_owned(), None)),
@@ -254,7 +254,7 @@ impl ReportWording {
 }
 
 /// Why a workload is excluded from the totals.
-pub fn reason(why: UnknownEffect) -> String {
+pub(crate) fn reason(why: UnknownEffect) -> String {
     match why {
         UnknownEffect::Unfinished => "not finished".to_owned(),
         UnknownEffect::Superseded { by_run } => format!("run {by_run} took over"),
@@ -267,7 +267,7 @@ pub fn reason(why: UnknownEffect) -> String {
     }
 }
 
-pub fn undo(undo: &RollbackOption) -> Advice {
+pub(crate) fn undo(undo: &RollbackOption) -> Advice {
     match undo {
         RollbackOption::Command(command) => {
             ("To restore every pod's values from before this run:".to_owned(), Some(plain(command)))
@@ -282,7 +282,7 @@ pub fn undo(undo: &RollbackOption) -> Advice {
 }
 
 /// The note on the prices used.
-pub fn prices_note(prices: &Prices) -> String {
+pub(crate) fn prices_note(prices: &Prices) -> String {
     let describe = |price: Option<_>, unit| price.map(|price| format!("{price} {} for {unit}", prices.currency));
     let list = [describe(prices.cpu, "a core"), describe(prices.memory, "a GiB of memory")];
     let list = list.into_iter().flatten().collect::<Vec<_>>().join(" and ");
@@ -292,7 +292,7 @@ pub fn prices_note(prices: &Prices) -> String {
 }
 
 /// Why a validated run is excluded from the totals.
-pub const LOST: &str = "no running pod has the values any more";
+pub(crate) const LOST: &str = "no running pod has the values any more";
 
 /// The sentence for a complete rollback.
 const ALL_RESTORED: &str = "Every resized pod has its old values again.";
@@ -301,7 +301,7 @@ const ALL_RESTORED: &str = "Every resized pod has its old values again.";
 const MAX_PODS: usize = 5;
 
 /// The previous value: `250m`, or each distinct value with its pod count.
-pub fn before(target: &TargetValue) -> String {
+pub(crate) fn before(target: &TargetValue) -> String {
     let show = |value: Option<u64>| value.map_or_else(|| "none".to_owned(), |value| target.key.display(value));
     match &target.before[..] {
         [] => "no pod was resized".to_owned(),
@@ -337,6 +337,6 @@ fn join_with_and(parts: &[String]) -> String {
 }
 
 /// Escapes terminal control characters. The template does the HTML escaping.
-pub fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     text::sanitize(text).into_owned()
 }

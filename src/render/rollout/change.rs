@@ -5,7 +5,7 @@ use crate::render::term::text;
 
 /// `cpu 100m→250m, memory limit 128Mi→256Mi`. Containers are named if there are several. Unchanged values are omitted
 /// unless all are unchanged. `before` has the baselines with their pod counts.
-pub fn cell(target: &ContainerResources, before: &[(ContainerResources, usize)]) -> String {
+pub(crate) fn cell(target: &ContainerResources, before: &[(ContainerResources, usize)]) -> String {
     let of_container = |(name, values): (&String, &Resources), include_unchanged: bool| {
         let previous = before.iter().filter_map(|(resources, _)| resources.get(name)).collect::<Vec<_>>();
         let values = values.present().filter_map(|(key, value)| change(key, value, &previous, include_unchanged));

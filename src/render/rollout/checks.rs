@@ -10,7 +10,7 @@ use crate::core::startup::preflight::NOT_TESTED;
 use crate::render::term::text;
 
 /// `readiness: passed`, one line per check.
-pub fn lines(checks: Checks) -> [String; 4] {
+pub(crate) fn lines(checks: Checks) -> [String; 4] {
     let Checks { resize_applied, readiness, metrics, startup } = checks;
     [("resize applied", resize_applied), ("readiness", readiness), ("metrics", metrics), ("startup", startup)].map(
         |(name, result)| match result {
@@ -22,7 +22,7 @@ pub fn lines(checks: Checks) -> [String; 4] {
 }
 
 /// The warning that startup was not tested, or that it failed and the manifest must be reverted.
-pub fn startup_warning(result: &RunResult) -> Option<String> {
+pub(crate) fn startup_warning(result: &RunResult) -> Option<String> {
     if result.revert_manifest_to.is_empty() {
         return result.startup_untested.then(|| NOT_TESTED.to_owned());
     }
@@ -31,7 +31,7 @@ pub fn startup_warning(result: &RunResult) -> Option<String> {
 }
 
 /// Each startup warning of a fleet once, with the workloads that it applies to.
-pub fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<String> {
+pub(crate) fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<String> {
     let mut groups = BTreeMap::<&str, Vec<&str>>::new();
     for member in members {
         if let Some(warning) = &member.startup_warning {

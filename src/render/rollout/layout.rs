@@ -54,7 +54,7 @@ const WIDE: usize = 120;
 
 impl RunViewModel {
     /// At most `height` lines of at most `width` columns, as they are at `now`.
-    pub fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
+    pub(crate) fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
         let detail = DetailLevel::of(height);
         let Some(header) = &self.header else {
             let lines = self.lines_before_start(width, detail, now);

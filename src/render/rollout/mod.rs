@@ -1,13 +1,13 @@
 //! Output of a run: the live view, plain lines and the summary.
 
-pub mod analysis;
-pub mod change;
-pub mod checks;
-pub mod layout;
-pub mod plain;
-pub mod progress_bar;
-pub mod state_style;
-pub mod summary;
-pub mod view_model;
+pub(crate) mod analysis;
+pub(crate) mod change;
+pub(crate) mod checks;
+pub(crate) mod layout;
+pub(crate) mod plain;
+pub(crate) mod progress_bar;
+pub(crate) mod state_style;
+pub(crate) mod summary;
+pub(crate) mod view_model;
 pub mod wording;
-pub mod workload_event;
+pub(crate) mod workload_event;

@@ -20,7 +20,7 @@ use crate::render::analysis::measurement;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
-pub struct Plain {
+pub(crate) struct Plain {
     sink: Sink,
     view: RunViewModel,
     /// The latest state of the pods that changed since the last pod line.
@@ -41,7 +41,7 @@ const HEARTBEAT_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 const MAX_NAMES: usize = 5;
 
 impl Plain {
-    pub fn new(sink: Sink) -> Self {
+    pub(crate) fn new(sink: Sink) -> Self {
         Self {
             sink,
             view: RunViewModel::default(),

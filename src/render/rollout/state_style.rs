@@ -5,7 +5,7 @@ use crate::render::term::style::TextStyle;
 
 /// The display priority when not every pod fits, highest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum DisplayPriority {
+pub(crate) enum DisplayPriority {
     Failing,
     /// Blocked by something outside the run's control.
     Waiting,
@@ -19,7 +19,7 @@ pub enum DisplayPriority {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct StateStyle {
+pub(crate) struct StateStyle {
     pub symbol: &'static str,
     pub text_style: TextStyle,
     /// One word, at most `STATE_LABEL_WIDTH` columns.
@@ -28,18 +28,18 @@ pub struct StateStyle {
 }
 
 /// The width of the longest state label.
-pub const STATE_LABEL_WIDTH: usize = 11;
+pub(crate) const STATE_LABEL_WIDTH: usize = 11;
 
-pub const GOOD: &str = "✔";
-pub const BAD: &str = "✖";
-pub const IN_FLIGHT: &str = "◌";
-pub const CLOCK: &str = "◷";
-pub const WARNING: &str = "⚠";
+pub(crate) const GOOD: &str = "✔";
+pub(crate) const BAD: &str = "✖";
+pub(crate) const IN_FLIGHT: &str = "◌";
+pub(crate) const CLOCK: &str = "◷";
+pub(crate) const WARNING: &str = "⚠";
 const DOT: &str = "·";
 
 impl StateStyle {
     /// `restoring` is set while the pod is being rolled back.
-    pub fn of(state: PodState, restoring: bool) -> Self {
+    pub(crate) fn of(state: PodState, restoring: bool) -> Self {
         let style = |symbol, text_style, label, priority| Self { symbol, text_style, label, priority };
         match state {
             PodState::Chosen | PodState::Pending | PodState::InProgress | PodState::Applied if restoring => {
@@ -65,7 +65,7 @@ impl StateStyle {
 }
 
 /// The order in which state counts are listed.
-pub const STATE_ORDER: [PodState; 15] = [
+pub(crate) const STATE_ORDER: [PodState; 15] = [
     PodState::Ready,
     PodState::Restored,
     PodState::Applied,
@@ -85,28 +85,28 @@ pub const STATE_ORDER: [PodState; 15] = [
 
 /// Pod counts by state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct StateCounts([usize; STATE_ORDER.len()]);
+pub(crate) struct StateCounts([usize; STATE_ORDER.len()]);
 
 impl StateCounts {
-    pub fn add(&mut self, state: PodState) {
+    pub(crate) fn add(&mut self, state: PodState) {
         self.0[state as usize] += 1;
     }
 
-    pub fn remove(&mut self, state: PodState) {
+    pub(crate) fn remove(&mut self, state: PodState) {
         self.0[state as usize] -= 1;
     }
 
-    pub fn get(&self, state: PodState) -> usize {
+    pub(crate) fn get(&self, state: PodState) -> usize {
         self.0[state as usize]
     }
 
     /// `2 Ready, 1 InProgress`. Zero counts are omitted.
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         self.summary_for(false)
     }
 
     /// Like `summary`. If `restoring` is set, the states that share a label during a rollback are merged.
-    pub fn summary_for(&self, restoring: bool) -> String {
+    pub(crate) fn summary_for(&self, restoring: bool) -> String {
         let mut parts = Vec::<(usize, &str)>::new();
         for state in STATE_ORDER.into_iter().filter(|state| self.get(*state) > 0) {
             let label = StateStyle::of(state, restoring).label;

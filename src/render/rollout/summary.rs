@@ -20,7 +20,7 @@ use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
 /// A reporter that prints only on the result event.
-pub struct Summary {
+pub(crate) struct Summary {
     sink: Sink,
     colored: bool,
     start_info: Option<RunStartInfo>,
@@ -43,7 +43,7 @@ const MAX_HEALTHY_PODS: usize = 12;
 const LABEL_WIDTH: usize = 16;
 
 impl Summary {
-    pub fn new(sink: Sink, colored: bool) -> Self {
+    pub(crate) fn new(sink: Sink, colored: bool) -> Self {
         Self { sink, colored, start_info: None }
     }
 

@@ -18,7 +18,7 @@ use crate::render::term::text;
 
 /// The displayed state of a run.
 #[derive(Debug, Default)]
-pub struct RunViewModel {
+pub(crate) struct RunViewModel {
     /// Another process drives the run.
     pub watching: bool,
     pub(crate) header: Option<RunHeader>,
@@ -116,7 +116,7 @@ pub(crate) struct RollbackBanner {
 const MAX_NOTICES: usize = 10;
 
 impl RunViewModel {
-    pub fn apply(&mut self, at: Timestamp, event: &Event) {
+    pub(crate) fn apply(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Started(started) => self.start(at, started),
             Event::StepStarted { step, wanted: desired, eligible, pods, .. } => {

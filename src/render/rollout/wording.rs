@@ -24,12 +24,12 @@ pub fn changes(target: &ContainerResources, before: &[ContainerResources], arrow
 }
 
 /// Like `changes`, but from the target back to the baselines.
-pub fn rollback_changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
+pub(crate) fn rollback_changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
     format_changes(target, before, |old, new| format!("{new} {arrow} {old}"))
 }
 
 /// The change that this process makes: forward, or in reverse for a rollback.
-pub fn changes_of(started: &Started, arrow: &str) -> Vec<String> {
+pub(crate) fn changes_of(started: &Started, arrow: &str) -> Vec<String> {
     let describe = if started.is_rollback { rollback_changes } else { changes };
     describe(&started.target, &started.baselines, arrow)
 }
@@ -80,7 +80,7 @@ pub fn values(resources: &ContainerResources) -> String {
 }
 
 /// One line per ineligibility code: `2 pods are not eligible (qos-class): web-1, web-2: …`.
-pub fn ineligible_lines(ineligible: &[IneligiblePod]) -> Vec<String> {
+pub(crate) fn ineligible_lines(ineligible: &[IneligiblePod]) -> Vec<String> {
     let mut codes = ineligible.iter().map(|pod| pod.code).collect::<Vec<_>>();
     codes.sort_unstable();
     codes.dedup();
@@ -95,17 +95,17 @@ pub fn ineligible_lines(ineligible: &[IneligiblePod]) -> Vec<String> {
 }
 
 /// `for …`, without the duration.
-pub fn waiting_for(waiting: &WaitingOn) -> String {
+pub(crate) fn waiting_for(waiting: &WaitingOn) -> String {
     format!("for {}", text::sanitize(&waiting.reason.to_string()))
 }
 
 /// `until …`.
-pub fn waiting_until(waiting: &WaitingOn) -> String {
+pub(crate) fn waiting_until(waiting: &WaitingOn) -> String {
     format!("until {}", waiting.reason.ends_when())
 }
 
 /// The message of a wait that is a plain countdown: `1 pod must stay ready for 10s (3s left)`.
-pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
+pub(crate) fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
     let message = match &waiting.reason {
         WaitReason::StayingReady { pods, min_ready } => {
             let duration = humantime::format_duration(*min_ready);
@@ -127,19 +127,19 @@ pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
 
 /// `3s left` for a known end, or `at most 4m59s more` for a timeout. Rounded up, so that the elapsed and remaining
 /// times add up to the total.
-pub fn time_left(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
+pub(crate) fn time_left(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
     let left = waiting.until?.duration_since(now) + SignedDuration::from_millis(999);
     let left = text::age(left);
     Some(if waiting.reason.has_timeout() { format!("at most {left} more") } else { format!("{left} left") })
 }
 
 /// Whether half of the timeout has elapsed. Always true for a wait without a deadline.
-pub fn is_late(waiting: &WaitingOn, now: Timestamp) -> bool {
+pub(crate) fn is_late(waiting: &WaitingOn, now: Timestamp) -> bool {
     waiting.until.is_none_or(|until| now.duration_since(waiting.since) * 2 >= until.duration_since(waiting.since))
 }
 
 /// `run 3, revision 3f9a2c01de`.
-pub fn run_and_revision(started: &Started) -> String {
+pub(crate) fn run_and_revision(started: &Started) -> String {
     format!("run {}, revision {}", started.run, started.revision)
 }
 
@@ -207,7 +207,7 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
 }
 
 /// One pod's change: `cpu 100m → 250m, memory limit 128Mi → 256Mi`.
-pub fn brief_change(before: &ContainerResources, after: &ContainerResources) -> String {
+pub(crate) fn brief_change(before: &ContainerResources, after: &ContainerResources) -> String {
     let value = |resources: Option<&Resources>, key: ResourceKey| {
         resources.and_then(|resources| resources.get(key)).map_or_else(|| "none".to_owned(), |value| key.display(value))
     };
@@ -224,7 +224,7 @@ pub fn brief_change(before: &ContainerResources, after: &ContainerResources) -> 
 }
 
 /// `250m CPU and a memory limit of 256Mi`. With several containers, values are listed by key instead.
-pub fn values_in_prose(resources: &ContainerResources) -> String {
+pub(crate) fn values_in_prose(resources: &ContainerResources) -> String {
     let mut containers = resources.values();
     let (Some(container), None) = (containers.next(), containers.next()) else { return values(resources) };
     let parts = container.present().map(|(key, value)| {
@@ -287,13 +287,13 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
 const MAX_PREEMPTED_NAMES: usize = 10;
 
 /// `2 pods preempted by the scheduler: pay/low-0, pay/low-1`.
-pub fn preempted_summary(pods: &[String]) -> String {
+pub(crate) fn preempted_summary(pods: &[String]) -> String {
     let names = text::list(pods.iter().map(String::as_str), MAX_PREEMPTED_NAMES);
     format!("{} preempted by the scheduler: {names}", text::plural(pods.len(), "pod"))
 }
 
 /// The suffix for a validated run whose last step did not cover every pod: ` (1 of 4 pods; …)`.
-pub fn uncovered_suffix(result: &RunResult, steps: &[Share], eligible: usize) -> String {
+pub(crate) fn uncovered_suffix(result: &RunResult, steps: &[Share], eligible: usize) -> String {
     let is_validated = matches!(&result.conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
     let excluded = describe_uncovered(steps, eligible).filter(|_| is_validated);
     excluded.map_or(String::new(), |excluded| format!(" ({excluded})"))
@@ -323,7 +323,7 @@ fn stopped(stop: &StopReason) -> String {
     }
 }
 
-pub fn signal_name(signal: i32) -> String {
+pub(crate) fn signal_name(signal: i32) -> String {
     match signal {
         1 => "SIGHUP".to_owned(),
         2 => "SIGINT".to_owned(),
@@ -333,7 +333,7 @@ pub fn signal_name(signal: i32) -> String {
 }
 
 /// The short label of a state. JSON and `-o wide` use the full one.
-pub fn short_state(state: &'static str) -> &'static str {
+pub(crate) fn short_state(state: &'static str) -> &'static str {
     match state {
         "ValidatedWithoutPersistence" | "ValidatedAwaitingPersistence" => "Validated",
         "RollbackIncomplete" => "Incomplete",
@@ -342,7 +342,7 @@ pub fn short_state(state: &'static str) -> &'static str {
 }
 
 /// The short label of a run in the history, distinguishing a failure from a requested rollback.
-pub fn outcome_label(entry: &HistoryEntry) -> &'static str {
+pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
     match &entry.summary.outcome {
         _ if entry.ended.is_none() => short_state(entry.state),
         RunOutcome::RolledBack { cause: Cause::Requested { .. } } => "Undone",
@@ -352,7 +352,7 @@ pub fn outcome_label(entry: &HistoryEntry) -> &'static str {
 }
 
 /// The label for a suggested `kubectl kapr` command.
-pub fn command_label(command: &str) -> &'static str {
+pub(crate) fn command_label(command: &str) -> &'static str {
     match command.split_whitespace().nth(2).unwrap_or_default() {
         "adopt" | "export" => "to keep it",
         "commit" => "to commit it",
@@ -376,12 +376,12 @@ pub fn cause(result: &RunResult) -> Option<String> {
 }
 
 /// A kubelet or API server message, shortened and sanitized.
-pub fn pod_message(message: &str) -> String {
+pub(crate) fn pod_message(message: &str) -> String {
     text::sanitize(&shorten_capacity_error(message)).into_owned()
 }
 
 /// `Infeasible: message`, or only the state.
-pub fn state_and_message(state: PodState, restoring: bool, message: &str) -> String {
+pub(crate) fn state_and_message(state: PodState, restoring: bool, message: &str) -> String {
     let label = StateStyle::of(state, restoring).label;
     if message.is_empty() { label.to_owned() } else { format!("{label}: {}", pod_message(message)) }
 }

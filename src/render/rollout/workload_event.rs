@@ -11,7 +11,7 @@ use crate::render::term::text;
 const MAX_MESSAGE: usize = 900;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WorkloadEvent {
+pub(crate) struct WorkloadEvent {
     pub is_warning: bool,
     /// Stable, because alerts match on it.
     pub reason: &'static str,
@@ -20,7 +20,7 @@ pub struct WorkloadEvent {
 
 impl WorkloadEvent {
     /// `None` for progress within a run. `operator` is the `user@host` that runs this process.
-    pub fn of(event: &Event, operator: &str) -> Option<Self> {
+    pub(crate) fn of(event: &Event, operator: &str) -> Option<Self> {
         let (run, is_warning, reason, details) = match event {
             Event::Started(started) if !started.resumed => {
                 let changes = wording::changes_of(started, "->").join("; ");

@@ -40,13 +40,13 @@ const fn history_columns(workload: Column, reason: Column) -> [Column; 12] {
 }
 
 /// A row for each run, newest last.
-pub fn table(entries: &[HistoryEntry], wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn table(entries: &[HistoryEntry], wide: bool, columns: usize, now: Timestamp) -> String {
     let table = Table::new(COLUMNS, wide);
     render_rows(table, entries.iter().map(|entry| ("-".to_owned(), entry)), wide, columns, now)
 }
 
 /// The runs of several workloads, in the given order.
-pub fn table_of_all(all: &[(WorkloadRef, HistoryEntry)], wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn table_of_all(all: &[(WorkloadRef, HistoryEntry)], wide: bool, columns: usize, now: Timestamp) -> String {
     let table = Table::new(ALL_COLUMNS, wide);
     render_rows(table, all.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, columns, now)
 }
@@ -83,7 +83,13 @@ fn render_rows<'a>(
 }
 
 /// The details of one run.
-pub fn detail(workload: &WorkloadRef, entry: &HistoryEntry, record: &Record, columns: usize, now: Timestamp) -> String {
+pub(crate) fn detail(
+    workload: &WorkloadRef,
+    entry: &HistoryEntry,
+    record: &Record,
+    columns: usize,
+    now: Timestamp,
+) -> String {
     let RunSummary { started, at, by, takeovers, not_restored, steps, baselines, .. } = &entry.summary;
     let mut page = Page::new(columns);
     page.field("namespace", &text::sanitize(&workload.namespace));
@@ -170,7 +176,7 @@ fn step_summary(entry: &HistoryEntry, step: &StepRecord) -> String {
 }
 
 /// The full history of the given runs.
-pub fn json(context: Option<&str>, workload: &WorkloadRef, entries: &[HistoryEntry], record: &Record) -> Value {
+pub(crate) fn json(context: Option<&str>, workload: &WorkloadRef, entries: &[HistoryEntry], record: &Record) -> Value {
     json!({
         "kind": "History",
         "context": context,
@@ -181,7 +187,7 @@ pub fn json(context: Option<&str>, workload: &WorkloadRef, entries: &[HistoryEnt
 }
 
 /// The runs of several workloads, in the given order.
-pub fn json_of_all(
+pub(crate) fn json_of_all(
     context: Option<&str>,
     all: &[(WorkloadRef, HistoryEntry)],
     records: &BTreeMap<WorkloadRef, Record>,
@@ -234,7 +240,7 @@ const DENIED_COLUMNS: &[Column] = &[
 ];
 
 /// The deny-list, oldest first.
-pub fn denied_table(record: &Record, wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn denied_table(record: &Record, wide: bool, columns: usize, now: Timestamp) -> String {
     let mut table = Table::new(DENIED_COLUMNS, wide);
     let max_width = if wide || columns == usize::MAX { usize::MAX } else { DENIED_CHANGE_WIDTH };
     let last = record.run.as_ref().map(|run| run.summary(record.next_run_number(), now));
@@ -265,7 +271,7 @@ fn denials(record: &Record) -> Vec<(&str, &Denial)> {
     all
 }
 
-pub fn denied_json(workload: &WorkloadRef, record: &Record) -> Value {
+pub(crate) fn denied_json(workload: &WorkloadRef, record: &Record) -> Value {
     let items = denials(record).into_iter().map(|(revision, denial)| {
         json!({
             "revision": revision,

@@ -9,7 +9,7 @@ use crate::core::status::{LeaseHolder, PodStatus, Status, command, outcome_name,
 use crate::render::format::document::Document;
 
 /// The full status, including every pod.
-pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
+pub(crate) fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
     let status = view.status;
     let mut fields = json!({
         "kind": "Status",

@@ -15,7 +15,7 @@ use crate::render::term::table::{Column, Table, TruncateAt};
 use crate::render::term::text;
 
 /// A workload with its record, or the reason why the record cannot be read.
-pub struct StatusRow {
+pub(crate) struct StatusRow {
     /// Set when several contexts are listed.
     pub context: Option<String>,
     pub workload: WorkloadRef,
@@ -49,7 +49,7 @@ const TRUNCATION_ORDER: [(usize, TruncateAt); 5] = [
 ];
 
 /// Renders the table. `all_namespaces` adds the NAMESPACE column, like kubectl's `-A`.
-pub fn table(listed: &[StatusRow], all_namespaces: bool, wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn table(listed: &[StatusRow], all_namespaces: bool, wide: bool, columns: usize, now: Timestamp) -> String {
     let columns = if wide { usize::MAX } else { columns };
     let mut page = Page::new(columns);
     // An error does not fit in a column, so it goes below the table when the width is limited.
@@ -140,12 +140,12 @@ fn selected_count(run: &Run) -> usize {
     run.pods.values().filter(|intent| matches!(intent.disposition, PodDisposition::Selected { .. })).count()
 }
 
-pub fn json(listed: &[StatusRow]) -> Value {
+pub(crate) fn json(listed: &[StatusRow]) -> Value {
     json!({"kind": "StatusList", "items": listed.iter().map(item).collect::<Vec<_>>()})
 }
 
 /// One record as JSON; also what `-w -o json` prints for each change.
-pub fn item(listed: &StatusRow) -> Value {
+pub(crate) fn item(listed: &StatusRow) -> Value {
     let mut out = json!({"workload": listed.workload});
     if let Some(context) = &listed.context {
         out["context"] = context.as_str().into();

@@ -1,6 +1,6 @@
 //! Output of `status`, `history` and `denied`.
 
-pub mod history;
-pub mod json;
-pub mod list;
-pub mod workload;
+pub(crate) mod history;
+pub(crate) mod json;
+pub(crate) mod list;
+pub(crate) mod workload;

@@ -26,7 +26,7 @@ use crate::render::term::table::{Column, Table, TruncateAt};
 use crate::render::term::text;
 
 /// The inputs for rendering a workload's status.
-pub struct StatusView<'a> {
+pub(crate) struct StatusView<'a> {
     pub context: Option<&'a str>,
     pub status: &'a Status,
     pub now: Timestamp,
@@ -70,7 +70,7 @@ const VALUE_COLUMNS: &[Column] = &[
 const LOST_MARKER: char = '*';
 
 /// The human-readable status, at most `columns` wide.
-pub fn table(view: &StatusView<'_>, wide: bool, columns: usize) -> String {
+pub(crate) fn table(view: &StatusView<'_>, wide: bool, columns: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { columns });
     header(view, &mut page);
     match &view.status.record.run {
@@ -112,7 +112,7 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
 }
 
 /// The lease holder, how long it has held the lease, and whether the lease has expired.
-pub fn holder(holder: &LeaseHolder, now: Timestamp) -> String {
+pub(crate) fn holder(holder: &LeaseHolder, now: Timestamp) -> String {
     match holder {
         LeaseHolder::Vacant => "none".to_owned(),
         LeaseHolder::Unknown(reason) => format!("unknown: {}", text::sanitize(reason)),

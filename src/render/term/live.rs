@@ -17,15 +17,15 @@ use crate::render::Reporter;
 use crate::render::rollout::view_model::RunViewModel;
 
 /// Returns the terminal's columns and rows, if known. Called before each draw.
-pub type Size = Box<dyn Fn() -> Option<(u16, u16)> + Send>;
+pub(crate) type Size = Box<dyn Fn() -> Option<(u16, u16)> + Send>;
 
 /// The size of the terminal behind stderr.
-pub fn stderr_size() -> Option<(u16, u16)> {
+pub(crate) fn stderr_size() -> Option<(u16, u16)> {
     terminal_size::terminal_size_of(io::stderr()).map(|(columns, rows)| (columns.0, rows.0))
 }
 
 /// A view model that folds events into lines.
-pub trait LiveView: Send {
+pub(crate) trait LiveView: Send {
     type Event;
 
     fn apply(&mut self, at: Timestamp, event: &Self::Event);
@@ -62,7 +62,7 @@ impl LiveView for RunViewModel {
     }
 }
 
-pub struct Live<V = RunViewModel> {
+pub(crate) struct Live<V = RunViewModel> {
     sink: Sink,
     size: Size,
     colored: bool,
@@ -93,16 +93,16 @@ const ERASE_LINE: &str = "\x1b[K";
 const ERASE_BELOW: &str = "\x1b[J";
 
 /// Erases the view and shows the cursor. Write it to stderr before exiting without unwinding.
-pub const RESTORE: &str = "\r\x1b[J\x1b[?2026l\x1b[?25h";
+pub(crate) const RESTORE: &str = "\r\x1b[J\x1b[?2026l\x1b[?25h";
 
 impl Live {
-    pub fn new(sink: Sink, size: Size, colored: bool) -> Self {
+    pub(crate) fn new(sink: Sink, size: Size, colored: bool) -> Self {
         Self::of(RunViewModel::default(), sink, size, colored)
     }
 
     /// Sets watch mode, in which Ctrl-C stops only the view.
     #[must_use]
-    pub fn watching(mut self, watching: bool) -> Self {
+    pub(crate) fn watching(mut self, watching: bool) -> Self {
         self.view.watching = watching;
         self
     }
@@ -143,7 +143,7 @@ impl<V: LiveView> Live<V> {
 
 impl<V> Live<V> {
     /// A live view of any view model.
-    pub fn of(view: V, sink: Sink, size: Size, colored: bool) -> Self {
+    pub(crate) fn of(view: V, sink: Sink, size: Size, colored: bool) -> Self {
         Self { sink, size, colored, view, drawn: None, widths: Vec::new(), dirty: false, closed: false }
     }
 

@@ -1,9 +1,9 @@
 //! Terminal primitives: text, styles, tables, pages and the live view.
 
-pub mod live;
-pub mod mode;
-pub mod page;
-pub mod sink;
-pub mod style;
-pub mod table;
-pub mod text;
+pub(crate) mod live;
+pub(crate) mod mode;
+pub(crate) mod page;
+pub(crate) mod sink;
+pub(crate) mod style;
+pub(crate) mod table;
+pub(crate) mod text;

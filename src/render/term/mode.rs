@@ -5,7 +5,7 @@
 /// Facts about the terminal and the environment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, each named at the call site")]
-pub struct TerminalEnv<'a> {
+pub(crate) struct TerminalEnv<'a> {
     pub stdout_is_tty: bool,
     pub stderr_is_tty: bool,
     /// `CI` is set and not `false` or empty. Some CI systems emulate a terminal.
@@ -33,7 +33,7 @@ pub enum ProgressFlag {
 
 impl ProgressFlag {
     /// The values with their command-line names.
-    pub const ALL: [(&'static str, Self); 5] = [
+    pub(crate) const ALL: [(&'static str, Self); 5] = [
         ("auto", Self::Auto),
         ("tty", Self::Tty),
         ("plain", Self::Plain),
@@ -63,7 +63,8 @@ pub enum ColorFlag {
 
 impl ColorFlag {
     /// The values with their command-line names.
-    pub const ALL: [(&'static str, Self); 3] = [("auto", Self::Auto), ("always", Self::Always), ("never", Self::Never)];
+    pub(crate) const ALL: [(&'static str, Self); 3] =
+        [("auto", Self::Auto), ("always", Self::Always), ("never", Self::Never)];
 }
 
 /// The progress output on stderr.
@@ -90,7 +91,7 @@ pub struct Mode {
 }
 
 /// Resolves the mode. Explicit flags override detection.
-pub fn resolve(env: TerminalEnv<'_>, progress: ProgressFlag, output: OutputFlag, color: ColorFlag) -> Mode {
+pub(crate) fn resolve(env: TerminalEnv<'_>, progress: ProgressFlag, output: OutputFlag, color: ColorFlag) -> Mode {
     let supports_escapes = match env.term {
         Some("dumb" | "") => false,
         Some(_) => true,

@@ -7,7 +7,7 @@ use super::text;
 
 /// A page builder. Input must already be sanitized (`text::sanitize`); tables sanitize their own cells.
 #[derive(Debug)]
-pub struct Page {
+pub(crate) struct Page {
     columns: usize,
     text: String,
 }
@@ -19,16 +19,16 @@ const MAX_LINES: usize = 12;
 
 impl Page {
     /// `columns` is the terminal width, or `usize::MAX` to disable wrapping.
-    pub fn new(columns: usize) -> Self {
+    pub(crate) fn new(columns: usize) -> Self {
         Self { columns, text: String::new() }
     }
 
-    pub const fn columns(&self) -> usize {
+    pub(crate) const fn columns(&self) -> usize {
         self.columns
     }
 
     /// `name       value`. An empty name continues the previous field.
-    pub fn field(&mut self, name: &str, value: &str) {
+    pub(crate) fn field(&mut self, name: &str, value: &str) {
         let width = if self.columns == usize::MAX {
             usize::MAX
         } else {
@@ -44,13 +44,13 @@ impl Page {
     }
 
     /// Several values under one label.
-    pub fn fields(&mut self, name: &str, values: &[String]) {
+    pub(crate) fn fields(&mut self, name: &str, values: &[String]) {
         for (at, value) in values.iter().enumerate() {
             self.field(if at == 0 { name } else { "" }, value);
         }
     }
 
-    pub fn line(&mut self, line: &str) {
+    pub(crate) fn line(&mut self, line: &str) {
         let lines =
             if self.columns == usize::MAX { vec![line.into()] } else { text::wrap(line, self.columns, MAX_LINES) };
         for line in lines {
@@ -58,18 +58,18 @@ impl Page {
         }
     }
 
-    pub fn gap(&mut self) {
+    pub(crate) fn gap(&mut self) {
         if !self.text.is_empty() && !self.text.ends_with("\n\n") {
             self.text.push('\n');
         }
     }
 
-    pub fn table(&mut self, table: &Table) {
+    pub(crate) fn table(&mut self, table: &Table) {
         let _ = write!(self.text, "{table}");
     }
 
     /// The page, without trailing blank lines.
-    pub fn into_text(mut self) -> String {
+    pub(crate) fn into_text(mut self) -> String {
         self.text.truncate(self.text.trim_end().len());
         self.text.push('\n');
         self.text

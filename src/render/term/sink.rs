@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 /// A reporter's output. Write errors must not interrupt a run that has resizes in flight.
-pub struct Sink {
+pub(crate) struct Sink {
     writer: Box<dyn Write + Send>,
     /// Further writes are dropped.
     closed: bool,
@@ -11,12 +11,12 @@ pub struct Sink {
 }
 
 impl Sink {
-    pub fn new(writer: Box<dyn Write + Send>) -> Self {
+    pub(crate) fn new(writer: Box<dyn Write + Send>) -> Self {
         Self { writer, closed: false, error: None }
     }
 
     /// Writes and flushes `text`, so that progress is visible immediately.
-    pub fn write(&mut self, text: &str) {
+    pub(crate) fn write(&mut self, text: &str) {
         if self.closed || text.is_empty() {
             return;
         }
@@ -29,7 +29,7 @@ impl Sink {
     }
 
     /// Takes the error that ended the output, other than `BrokenPipe`.
-    pub fn finish(&mut self) -> io::Result<()> {
+    pub(crate) fn finish(&mut self) -> io::Result<()> {
         self.error.take().map_or(Ok(()), Err)
     }
 }

@@ -41,38 +41,38 @@ impl TextStyle {
 
 /// One line. Input must already be sanitized (`text::sanitize`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Line {
+pub(crate) struct Line {
     spans: Vec<(TextStyle, Cow<'static, str>)>,
 }
 
 impl Line {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     #[must_use]
-    pub fn with(mut self, style: TextStyle, text: impl Into<Cow<'static, str>>) -> Self {
+    pub(crate) fn with(mut self, style: TextStyle, text: impl Into<Cow<'static, str>>) -> Self {
         self.add(style, text);
         self
     }
 
-    pub fn add(&mut self, style: TextStyle, text: impl Into<Cow<'static, str>>) {
+    pub(crate) fn add(&mut self, style: TextStyle, text: impl Into<Cow<'static, str>>) {
         let text = text.into();
         if !text.is_empty() {
             self.spans.push((style, text));
         }
     }
 
-    pub fn append(&mut self, other: Self) {
+    pub(crate) fn append(&mut self, other: Self) {
         self.spans.extend(other.spans);
     }
 
-    pub fn width(&self) -> usize {
+    pub(crate) fn width(&self) -> usize {
         self.spans.iter().map(|(_, text)| text::width(text)).sum()
     }
 
     /// Renders the line in at most `columns` columns, without trailing spaces.
-    pub fn render(&self, columns: usize, colored: bool) -> String {
+    pub(crate) fn render(&self, columns: usize, colored: bool) -> String {
         let mut remaining = columns;
         let is_truncated = self.width() > columns;
         let mut visible: Vec<(TextStyle, Cow<'_, str>)> = Vec::with_capacity(self.spans.len());

@@ -8,20 +8,20 @@ use comfy_table::{ColumnConstraint, Width, presets};
 use super::text;
 
 /// A table whose columns are shown according to their `ColumnVisibility`.
-pub struct Table {
+pub(crate) struct Table {
     columns: &'static [Column],
     wide: bool,
     rows: Vec<Vec<String>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Column {
+pub(crate) struct Column {
     pub header: &'static str,
     pub visibility: ColumnVisibility,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ColumnVisibility {
+pub(crate) enum ColumnVisibility {
     Always,
     /// With `-o wide` only.
     Wide,
@@ -30,22 +30,22 @@ pub enum ColumnVisibility {
 }
 
 impl Column {
-    pub const fn new(header: &'static str) -> Self {
+    pub(crate) const fn new(header: &'static str) -> Self {
         Self { header, visibility: ColumnVisibility::Always }
     }
 
-    pub const fn non_empty(header: &'static str) -> Self {
+    pub(crate) const fn non_empty(header: &'static str) -> Self {
         Self { header, visibility: ColumnVisibility::NonEmpty }
     }
 
-    pub const fn wide(header: &'static str) -> Self {
+    pub(crate) const fn wide(header: &'static str) -> Self {
         Self { header, visibility: ColumnVisibility::Wide }
     }
 }
 
 /// Where to truncate a cell when the line is too wide.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TruncateAt {
+pub(crate) enum TruncateAt {
     End,
     /// For names, which differ in their suffix.
     Middle,
@@ -62,13 +62,13 @@ const MIN_CELL_WIDTH: usize = 8;
 const NONE: &str = "<none>";
 
 impl Table {
-    pub fn new(columns: &'static [Column], wide: bool) -> Self {
+    pub(crate) fn new(columns: &'static [Column], wide: bool) -> Self {
         Self { columns, wide, rows: Vec::new() }
     }
 
     /// Adds a row with a cell for every column, including wide ones. Cells are sanitized, and empty ones become
     /// `<none>`.
-    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(N, self.columns.len(), "a cell for each column");
         let safe = |cell: String| if cell.is_empty() { NONE.to_owned() } else { text::sanitize(&cell).into_owned() };
         self.rows.push(cells.into_iter().map(safe).collect());
@@ -76,7 +76,7 @@ impl Table {
 
     /// Truncates the given columns, in order, until the table is at most `columns` wide. No cell shrinks below
     /// `MIN_CELL_WIDTH`, so a very narrow terminal wraps instead.
-    pub fn fit(&mut self, columns: usize, truncations: &[(usize, TruncateAt)]) {
+    pub(crate) fn fit(&mut self, columns: usize, truncations: &[(usize, TruncateAt)]) {
         for (index, truncate_at) in truncations {
             let visible = self.visible().collect::<Vec<_>>();
             let widths = visible.iter().map(|at| self.column_width(*at)).collect::<Vec<_>>();
@@ -103,7 +103,7 @@ impl Table {
         cells.max().unwrap_or(0).max(text::width(self.columns[index].header))
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 

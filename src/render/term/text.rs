@@ -9,13 +9,13 @@ use jiff::{SignedDuration, Timestamp};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// The truncation marker. One column wide.
-pub const ELLIPSIS: &str = "…";
+pub(crate) const ELLIPSIS: &str = "…";
 
 /// Escapes every character that could move the cursor or hide, reorder or join text: C0 and C1 controls (including ESC,
 /// CR and newline) and all zero-width characters (bidirectional overrides, combining marks, variation selectors, tags).
 ///
 /// Names and messages in a cluster may come from users with fewer permissions than the reader.
-pub fn sanitize(text: &str) -> Cow<'_, str> {
+pub(crate) fn sanitize(text: &str) -> Cow<'_, str> {
     if text.chars().all(is_plain) {
         return Cow::Borrowed(text);
     }
@@ -38,7 +38,7 @@ pub fn sanitize(text: &str) -> Cow<'_, str> {
 }
 
 /// Escapes the same characters in JSON as `\uXXXX`, which preserves the value. serde escapes only C0.
-pub fn sanitize_json(text: &str) -> Cow<'_, str> {
+pub(crate) fn sanitize_json(text: &str) -> Cow<'_, str> {
     if text.chars().all(|c| c == '\n' || is_plain(c)) {
         return Cow::Borrowed(text);
     }
@@ -62,12 +62,12 @@ fn is_plain(c: char) -> bool {
 }
 
 /// The display width of `text`.
-pub fn width(text: &str) -> usize {
+pub(crate) fn width(text: &str) -> usize {
     text.width()
 }
 
 /// Truncates `text` to `columns`, with an ellipsis at the end.
-pub fn truncate(text: &str, columns: usize) -> Cow<'_, str> {
+pub(crate) fn truncate(text: &str, columns: usize) -> Cow<'_, str> {
     if width(text) <= columns {
         return Cow::Borrowed(text);
     }
@@ -80,7 +80,7 @@ pub fn truncate(text: &str, columns: usize) -> Cow<'_, str> {
 }
 
 /// Truncates `text` in the middle, because the pods of a workload differ in their suffix.
-pub fn truncate_middle(text: &str, columns: usize) -> Cow<'_, str> {
+pub(crate) fn truncate_middle(text: &str, columns: usize) -> Cow<'_, str> {
     if width(text) <= columns {
         return Cow::Borrowed(text);
     }
@@ -95,7 +95,7 @@ pub fn truncate_middle(text: &str, columns: usize) -> Cow<'_, str> {
 }
 
 /// Word-wraps `text` into at most `max_lines` lines of `columns`, truncating the last.
-pub fn wrap(text: &str, columns: usize, max_lines: usize) -> Vec<Cow<'_, str>> {
+pub(crate) fn wrap(text: &str, columns: usize, max_lines: usize) -> Vec<Cow<'_, str>> {
     let mut lines = Vec::new();
     let mut rest = text;
     while lines.len() + 1 < max_lines && columns > 0 && width(rest) > columns {
@@ -117,7 +117,7 @@ pub fn wrap(text: &str, columns: usize, max_lines: usize) -> Vec<Cow<'_, str>> {
 }
 
 /// Word-wraps each line to `columns`. Indented lines are meant to be copied and are left intact.
-pub fn wrap_paragraphs(text: &str, columns: usize) -> String {
+pub(crate) fn wrap_paragraphs(text: &str, columns: usize) -> String {
     let line = |line: &str| if line.starts_with(' ') { line.to_owned() } else { wrap_hanging(line, columns) };
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
@@ -127,7 +127,7 @@ const MAX_VALUE_COLUMN: usize = 16;
 
 /// Word-wraps one line, which may be colored, with a hanging indent at its value. Commands and long words are never
 /// broken, since a terminal's own wrapping keeps them copyable.
-pub fn wrap_hanging(line: &str, columns: usize) -> String {
+pub(crate) fn wrap_hanging(line: &str, columns: usize) -> String {
     let indent = indent(line);
     let (mut out, mut used) = (String::with_capacity(line.len()), 0);
     for word in words(line) {
@@ -145,7 +145,7 @@ pub fn wrap_hanging(line: &str, columns: usize) -> String {
 }
 
 /// Applies `wrap_hanging` to each line, except lines with a command, which must stay copyable.
-pub fn wrap_hanging_lines(text: &str, columns: usize) -> String {
+pub(crate) fn wrap_hanging_lines(text: &str, columns: usize) -> String {
     let line = |line: &str| if line.contains("  kubectl ") { line.to_owned() } else { wrap_hanging(line, columns) };
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
@@ -201,7 +201,7 @@ fn uncolored_parts(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Pads `text` with spaces to `columns`.
-pub fn pad(text: &str, columns: usize) -> String {
+pub(crate) fn pad(text: &str, columns: usize) -> String {
     let mut out = text.to_owned();
     out.extend(std::iter::repeat_n(' ', columns.saturating_sub(width(text))));
     out
@@ -233,7 +233,7 @@ fn tail(text: &str, columns: usize) -> &str {
 
 /// A duration as kubectl prints ages (`k8s.io/apimachinery/pkg/util/duration.HumanDuration`): `12s`, `3m10s`, `2h`.
 /// A negative duration, as from clock skew, is `0s`.
-pub fn age(duration: SignedDuration) -> String {
+pub(crate) fn age(duration: SignedDuration) -> String {
     let seconds = duration.as_secs().max(0);
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
     let two_units = |big: i64, unit: char, small: i64, small_unit: char| {
@@ -253,24 +253,24 @@ pub fn age(duration: SignedDuration) -> String {
 }
 
 /// The formatted time from `since` to `now`.
-pub fn age_at(since: Timestamp, now: Timestamp) -> String {
+pub(crate) fn age_at(since: Timestamp, now: Timestamp) -> String {
     age(now.duration_since(since))
 }
 
 /// RFC 3339, UTC, whole seconds.
-pub fn time(at: Timestamp) -> String {
+pub(crate) fn time(at: Timestamp) -> String {
     // Truncate rather than round, so that a timestamp is never in the future.
     let whole = Timestamp::from_second(at.as_second()).unwrap_or(at);
     format!("{whole:.0}")
 }
 
 /// `1 pod`, `2 pods`.
-pub fn plural(count: usize, noun: &str) -> String {
+pub(crate) fn plural(count: usize, noun: &str) -> String {
     if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }
 
 /// The first `limit` of `names`, separated by commas, and how many more there are.
-pub fn list<'a>(names: impl IntoIterator<Item = &'a str>, limit: usize) -> String {
+pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a str>, limit: usize) -> String {
     let mut out = String::new();
     let mut more = 0;
     for (i, name) in names.into_iter().enumerate() {
@@ -291,13 +291,13 @@ pub fn list<'a>(names: impl IntoIterator<Item = &'a str>, limit: usize) -> Strin
 
 /// One line of a plain log. `message` must be sanitized; it is truncated, since cluster and hook messages are
 /// unbounded.
-pub fn log_line(at: Timestamp, keyword: &str, message: &str) -> String {
+pub(crate) fn log_line(at: Timestamp, keyword: &str, message: &str) -> String {
     const MAX_MESSAGE_WIDTH: usize = 1000;
     format!("{} {keyword:<8} {}\n", time(at), truncate(message, MAX_MESSAGE_WIDTH))
 }
 
 /// Quotes a word for the shell if needed. A NUL byte, which no argument can contain, gives an empty result.
-pub fn shell_quote(word: &str) -> String {
+pub(crate) fn shell_quote(word: &str) -> String {
     let quote = |text| shlex::try_quote(text).unwrap_or_default();
     // shlex would quote every `--flag=value`.
     let is_plain = !word.is_empty() && word.split('=').all(|part| part.is_empty() || quote(part) == part);

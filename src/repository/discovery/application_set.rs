@@ -15,12 +15,12 @@ type Parameters = BTreeMap<String, String>;
 /// The name of the stand-in for the clusters of a cluster generator.
 const OTHER_CLUSTER: &str = "OTHER-CLUSTER";
 
-pub fn is_application_set(object: &Value) -> bool {
+pub(crate) fn is_application_set(object: &Value) -> bool {
     object["kind"] == "ApplicationSet" && string(&object["apiVersion"]).starts_with("argoproj.io/")
 }
 
 /// The Applications of a set. Those that need cluster labels or a template function are omitted.
-pub fn expand(files: &Files, set: &Value) -> Vec<Value> {
+pub(crate) fn expand(files: &Files, set: &Value) -> Vec<Value> {
     let template = &set["spec"]["template"];
     let mut application = json!({"apiVersion": set["apiVersion"], "kind": "Application", "spec": template["spec"]});
     application["metadata"] = json!({"name": template["metadata"]["name"], "namespace": set["metadata"]["namespace"]});

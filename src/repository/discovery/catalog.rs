@@ -20,7 +20,7 @@ const MAX_HOPS: usize = 3;
 
 /// An Application or Flux Kustomization that the repository declares.
 #[derive(Debug)]
-pub struct DeclaredOwner {
+pub(crate) struct DeclaredOwner {
     pub pipeline: Pipeline,
     pub leaf: Build,
     /// The inputs of each build in the pipeline.
@@ -28,17 +28,17 @@ pub struct DeclaredOwner {
 }
 
 impl DeclaredOwner {
-    pub fn reads(&self, file: &str) -> bool {
+    pub(crate) fn reads(&self, file: &str) -> bool {
         self.inputs.iter().any(|inputs| inputs.files.contains(file))
     }
 
-    pub fn deploys(&self, file: &str) -> bool {
+    pub(crate) fn deploys(&self, file: &str) -> bool {
         self.inputs.last().is_some_and(|inputs| inputs.files.contains(file))
     }
 }
 
 #[derive(Debug)]
-pub struct Catalog {
+pub(crate) struct Catalog {
     pub files: Files,
     pub renderer: Renderer,
     pub sources: SourceResolver,
@@ -54,7 +54,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    pub fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
+    pub(crate) fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
         let sources = SourceResolver::new(&files, remotes);
         let (definitions, readers, bases, owners, unrendered) = Default::default();
         let mut catalog = Self { files, renderer, sources, definitions, readers, bases, owners, unrendered };
@@ -149,7 +149,7 @@ impl Catalog {
     }
 
     /// The pipeline of an owner, and those that may declare the same owner from the same chart but fail to render.
-    pub fn with_unrendered(&self, declared: &DeclaredOwner) -> Vec<Pipeline> {
+    pub(crate) fn with_unrendered(&self, declared: &DeclaredOwner) -> Vec<Pipeline> {
         let unrendered = self.unrendered.iter().filter(|(_, chart)| declared.reads(chart));
         let alternatives = unrendered.filter_map(|(parent, _)| {
             declared.pipeline.hops.last().map(|hop| parent.then(hop.owner.clone(), hop.source))
@@ -157,17 +157,17 @@ impl Catalog {
         alternatives.chain([declared.pipeline.clone()]).collect()
     }
 
-    pub fn inputs(&self, build: &Build) -> Arc<Inputs> {
+    pub(crate) fn inputs(&self, build: &Build) -> Arc<Inputs> {
         self.renderer.inputs(&self.files, build)
     }
 
-    pub fn readers(&self, file: &str) -> impl Iterator<Item = &str> + use<'_> {
+    pub(crate) fn readers(&self, file: &str) -> impl Iterator<Item = &str> + use<'_> {
         let is_component = |file: &&str| self.files.text(file).is_some_and(|text| text.contains("kind: Component"));
         self.readers.get(file).into_iter().flatten().map(String::as_str).filter(move |file| !is_component(file))
     }
 
     /// The outermost kustomizations that read a file, or else the file itself.
-    pub fn roots(&self, file: &str) -> Vec<String> {
+    pub(crate) fn roots(&self, file: &str) -> Vec<String> {
         if !self.readers.contains_key(file) {
             return vec![file.to_owned()];
         }
@@ -175,13 +175,13 @@ impl Catalog {
     }
 
     /// The files that may define an object, allowing for name prefixes and suffixes.
-    pub fn definitions(&self, kind: &str, name: &str) -> BTreeSet<&str> {
+    pub(crate) fn definitions(&self, kind: &str, name: &str) -> BTreeSet<&str> {
         let fits = |(defined_kind, defined): &(String, String)| defined_kind == kind && may_become(defined, name);
         self.definitions.iter().filter(|(key, _)| fits(key)).flat_map(|(_, files)| files).map(String::as_str).collect()
     }
 
     /// The builds of a chart: one with only its defaults, and one for each values file beside them.
-    pub fn chart_builds(&self, chart: &str, release: &str, namespace: &str) -> Vec<Build> {
+    pub(crate) fn chart_builds(&self, chart: &str, release: &str, namespace: &str) -> Vec<Build> {
         let variants = values_variants(&self.files, chart).into_iter().map(|file| vec![file.to_owned()]);
         let build = |files| {
             let (chart, release, namespace) =
@@ -192,7 +192,7 @@ impl Catalog {
     }
 
     /// The files in a chart's directory that may be an environment's values, such as `env/prod.yaml`.
-    pub fn values_in_chart(&self, chart: &str) -> Vec<&str> {
+    pub(crate) fn values_in_chart(&self, chart: &str) -> Vec<&str> {
         const RESERVED: [&str; 8] =
             ["Chart.yaml", "values.yaml", "requirements.yaml", "templates", "charts", "crds", "ci", "tests"];
         let (prefix, edits) = (child(chart, ""), Edits::new());
@@ -209,7 +209,7 @@ impl Catalog {
 
     /// The files outside any chart with `values` in their path. If there are several charts, the path must also contain
     /// the name of `chart`.
-    pub fn values_outside_chart(&self, chart: &str) -> Vec<&str> {
+    pub(crate) fn values_outside_chart(&self, chart: &str) -> Vec<&str> {
         let is_only_chart = self.charts(|_| true).iter().all(|other| other.starts_with(chart));
         let named = self.files.texts().map(|(file, _)| file).filter(|file| file.contains("values"));
         let named = named.filter(|file| is_only_chart || file.contains(base_name(chart)));
@@ -217,7 +217,7 @@ impl Catalog {
     }
 
     /// The files beside a `values.yaml` or `common.yaml` that other releases are likely to pass after it.
-    pub fn values_on_top_of(&self, file: &str) -> Vec<&str> {
+    pub(crate) fn values_on_top_of(&self, file: &str) -> Vec<&str> {
         let name = base_name(file);
         if name == "values.yaml" {
             return values_variants(&self.files, folder(file));
@@ -239,14 +239,14 @@ impl Catalog {
     }
 
     /// The directories of the charts whose `Chart.yaml` satisfies `is_match`.
-    pub fn charts(&self, is_match: impl Fn(&Value) -> bool) -> Vec<&str> {
+    pub(crate) fn charts(&self, is_match: impl Fn(&Value) -> bool) -> Vec<&str> {
         let charts = self.files.texts().filter(|(file, _)| base_name(file) == "Chart.yaml");
         charts.filter(|(_, text)| json_documents(text).iter().any(&is_match)).map(|(file, _)| folder(file)).collect()
     }
 }
 
 /// Whether a prefix, a suffix or a Flux variable can turn the name in a manifest into the rendered name.
-pub fn may_become(defined: &str, rendered: &str) -> bool {
+pub(crate) fn may_become(defined: &str, rendered: &str) -> bool {
     let continues_number = |at: usize| rendered[at + defined.len()..].starts_with(|next: char| next.is_ascii_digit());
     defined.contains("${")
         || !defined.is_empty() && rendered.match_indices(defined).any(|(at, _)| !continues_number(at))

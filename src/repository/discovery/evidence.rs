@@ -9,12 +9,12 @@ use crate::repository::render::build::Build;
 
 /// Whether a field cannot identify an environment, because it is promoted between environments or may be newer in git
 /// than in the cluster.
-pub fn is_volatile(path: &[Segment]) -> bool {
+pub(crate) fn is_volatile(path: &[Segment]) -> bool {
     is_resource(path) || mentions(path, &["image", "version", "replica", "checksum", "helm.sh/chart"])
 }
 
 /// Whether a field is named after CPU or memory.
-pub fn is_resource(path: &[Segment]) -> bool {
+pub(crate) fn is_resource(path: &[Segment]) -> bool {
     mentions(path, &["cpu", "memory"])
 }
 
@@ -24,7 +24,7 @@ fn mentions(path: &[Segment], keywords: &[&str]) -> bool {
 }
 
 /// Whether the live workload agrees with a base more often than with its overlay, in the fields that the overlay changes.
-pub fn is_closer_to_base(live: &Value, base: &Value, overlay: &Value) -> bool {
+pub(crate) fn is_closer_to_base(live: &Value, base: &Value, overlay: &Value) -> bool {
     let mut changed = differences(base, overlay);
     // `kubectl apply -n` also sets the namespace.
     changed.retain(|path| !is_resource(path) && dotted(path) != "metadata.namespace");
@@ -34,12 +34,12 @@ pub fn is_closer_to_base(live: &Value, base: &Value, overlay: &Value) -> bool {
 }
 
 /// The number of fields that differ or exist on one side only.
-pub fn distance(left: &Value, right: &Value) -> usize {
+pub(crate) fn distance(left: &Value, right: &Value) -> usize {
     differences(left, right).iter().filter(|path| !is_volatile(path)).count()
 }
 
 /// The distance of a declared build from that of a live owner.
-pub fn build_distance(left: &Build, right: &Build) -> usize {
+pub(crate) fn build_distance(left: &Build, right: &Build) -> usize {
     let settings = |build: &Build| match build {
         Build::Manifests(build) => {
             json!([build.path, build.overlay, build.components, build.namespace, build.variables])
@@ -51,14 +51,14 @@ pub fn build_distance(left: &Build, right: &Build) -> usize {
 }
 
 /// The number of fields of `part` that `whole` lacks or contradicts.
-pub fn contradictions(part: &Value, whole: &Value) -> usize {
+pub(crate) fn contradictions(part: &Value, whole: &Value) -> usize {
     let is_masked = |value: &Value| json::string(value).contains(PLACEHOLDER);
     let differs = |(path, value): &(&Vec<Segment>, &&Value)| json::get(whole, path) != **value && !is_masked(value);
     leaves(part).iter().filter(differs).filter(|(path, _)| !is_volatile(path)).count()
 }
 
 /// The distance of a rendered workload from the live one, whose defaulted fields do not count.
-pub fn workload_distance(rendered: &Value, live: &Value) -> usize {
+pub(crate) fn workload_distance(rendered: &Value, live: &Value) -> usize {
     let is_never_defaulted = |path: &&Vec<Segment>| {
         let path = dotted(path);
         [".env[", ".envFrom[", ".args[", ".nodeSelector.", "template.metadata.labels."]
@@ -72,7 +72,7 @@ pub fn workload_distance(rendered: &Value, live: &Value) -> usize {
 }
 
 /// Keeps the candidates that are not clearly farther from the cluster than the closest one.
-pub fn keep_closest<T>(candidates: &mut Vec<T>, distance: impl Fn(&T) -> usize) {
+pub(crate) fn keep_closest<T>(candidates: &mut Vec<T>, distance: impl Fn(&T) -> usize) {
     if candidates.len() < 2 {
         return;
     }

@@ -2,9 +2,9 @@
 
 mod application_set;
 mod candidates;
-pub mod catalog;
+pub(crate) mod catalog;
 mod evidence;
 mod owner;
-pub mod pipeline;
-pub mod release;
-pub mod select;
+pub(crate) mod pipeline;
+pub(crate) mod release;
+pub(crate) mod select;

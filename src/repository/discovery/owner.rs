@@ -13,7 +13,7 @@ use crate::repository::render::objects;
 
 /// Resolves the source references of owners.
 #[derive(Debug)]
-pub struct SourceResolver {
+pub(crate) struct SourceResolver {
     /// The Flux source objects in the work tree.
     objects: Vec<Value>,
     /// The repository names of the git remotes.
@@ -24,13 +24,13 @@ pub struct SourceResolver {
 }
 
 /// `shop` for `git@example.com:team/shop.git`. The rest of a URL varies by protocol and may contain credentials.
-pub fn repository_name(url: &str) -> String {
+pub(crate) fn repository_name(url: &str) -> String {
     let last = url.trim().trim_matches(['"', '\'']).trim_end_matches('/').rsplit(['/', ':']).next().unwrap_or_default();
     last.trim_end_matches(".git").to_lowercase()
 }
 
 impl SourceResolver {
-    pub fn new(files: &Files, remotes: &[String]) -> Self {
+    pub(crate) fn new(files: &Files, remotes: &[String]) -> Self {
         let has_source = |text: &&str| text.contains("apiVersion: source.") && text.contains("fluxcd.io/");
         let texts = || files.texts().map(|(_, text)| text);
         let remotes = remotes.iter().map(|url| repository_name(url)).collect::<BTreeSet<_>>();
@@ -42,7 +42,7 @@ impl SourceResolver {
     }
 
     /// Whether `url` matches none of the remotes. `false` if the work tree has no remotes.
-    pub fn is_other_repository(&self, url: &str) -> bool {
+    pub(crate) fn is_other_repository(&self, url: &str) -> bool {
         !url.is_empty() && !self.remotes.is_empty() && !self.remotes.contains(&repository_name(url))
     }
 
@@ -80,7 +80,7 @@ impl SourceResolver {
 
     /// One entry per source of the owner; `None` for a source that is not in this work tree.
     /// `siblings`: the objects that were rendered together with the owner.
-    pub fn builds(&self, files: &Files, owner: &Value, siblings: &[Value]) -> Vec<Option<Build>> {
+    pub(crate) fn builds(&self, files: &Files, owner: &Value, siblings: &[Value]) -> Vec<Option<Build>> {
         let spec = &owner["spec"];
         match OwnerKind::of(owner) {
             Some(OwnerKind::Application) => {
@@ -192,7 +192,7 @@ impl SourceResolver {
 }
 
 /// Whether an entry of `valuesFrom` refers to this object.
-pub fn is_values_source(reference: &Value, object: &Value) -> bool {
+pub(crate) fn is_values_source(reference: &Value, object: &Value) -> bool {
     reference["kind"] == object["kind"] && reference["name"] == json::name(object)
 }
 
@@ -201,7 +201,7 @@ fn merge_maps(values: &mut Value, documents: &[Value]) {
 }
 
 /// The `.argocd-source.yaml` and `.argocd-source-APPLICATION.yaml` in a source's directory, lowest precedence first.
-pub fn override_files(files: &Files, owner: &Value, directory: &str) -> Vec<String> {
+pub(crate) fn override_files(files: &Files, owner: &Value, directory: &str) -> Vec<String> {
     let name = json::name(owner);
     // An Application outside Argo CD's own namespace is named NAMESPACE_NAME.
     let qualified = json::namespace(owner).map(|namespace| format!("-{namespace}_{name}"));

@@ -16,13 +16,13 @@ use crate::repository::render::Output;
 use crate::repository::render::build::Build;
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct Pipeline {
+pub(crate) struct Pipeline {
     pub root: Build,
     pub hops: Vec<Hop>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Hop {
+pub(crate) struct Hop {
     pub owner: GitOpsOwner,
     /// The index in an Application's `sources`.
     pub source: usize,
@@ -30,7 +30,7 @@ pub struct Hop {
 
 /// A build that renders an owner.
 #[derive(Clone, Debug)]
-pub struct ParentStage {
+pub(crate) struct ParentStage {
     pub build: Build,
     pub output: Arc<Output>,
     pub owner: Value,
@@ -38,31 +38,31 @@ pub struct ParentStage {
 
 /// A pipeline whose parent stages have been rendered.
 #[derive(Clone, Debug)]
-pub struct ResolvedPipeline {
+pub(crate) struct ResolvedPipeline {
     pub parents: Vec<ParentStage>,
     /// The last build, which renders the workloads.
     pub leaf: Build,
 }
 
 impl Pipeline {
-    pub const fn of(root: Build) -> Self {
+    pub(crate) const fn of(root: Build) -> Self {
         Self { root, hops: Vec::new() }
     }
 
-    pub fn then(&self, owner: GitOpsOwner, source: usize) -> Self {
+    pub(crate) fn then(&self, owner: GitOpsOwner, source: usize) -> Self {
         Self { root: self.root.clone(), hops: self.hops.iter().cloned().chain([Hop { owner, source }]).collect() }
     }
 
-    pub fn starts_with(&self, other: &Self) -> bool {
+    pub(crate) fn starts_with(&self, other: &Self) -> bool {
         self.hops.starts_with(&other.hops) && self.root == other.root
     }
 
     /// The index in the last owner's sources. Only pipelines with the same index are alternatives.
-    pub fn source(&self) -> usize {
+    pub(crate) fn source(&self) -> usize {
         self.hops.last().map_or(0, |hop| hop.source)
     }
 
-    pub fn label(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         match self.hops.last() {
             Some(hop) => format!("{} ({})", hop.owner, self.root.label()),
             None => self.root.label(),
@@ -70,12 +70,16 @@ impl Pipeline {
     }
 
     /// Renders the parent stages. `None` if a stage does not render the owner of the next one.
-    pub fn resolve(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Option<ResolvedPipeline> {
+    pub(crate) fn resolve(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Option<ResolvedPipeline> {
         self.try_resolve(catalog, snapshot).ok()
     }
 
     /// Like `resolve`, but the error says why the failing stage's render is incomplete, if it is.
-    pub fn try_resolve(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Result<ResolvedPipeline, Option<String>> {
+    pub(crate) fn try_resolve(
+        &self,
+        catalog: &Catalog,
+        snapshot: Snapshot<'_>,
+    ) -> Result<ResolvedPipeline, Option<String>> {
         let (mut parents, mut build) = (Vec::new(), self.root.clone());
         for hop in &self.hops {
             let output = catalog.renderer.render(snapshot, &build, None);
@@ -94,13 +98,13 @@ impl Pipeline {
 }
 
 /// The Applications that the `ApplicationSet` objects among `objects` generate.
-pub fn generated_owners(files: &Files, objects: &[Value]) -> impl Iterator<Item = Value> {
+pub(crate) fn generated_owners(files: &Files, objects: &[Value]) -> impl Iterator<Item = Value> {
     objects.iter().filter(|object| is_application_set(object)).flat_map(|set| expand(files, set))
 }
 
 impl ParentStage {
     /// The rendered objects, except the owner and the ConfigMaps that only the owner takes values from.
-    pub fn siblings(&self, files: &Files) -> Vec<Value> {
+    pub(crate) fn siblings(&self, files: &Files) -> Vec<Value> {
         let (objects, identity) = (&self.output.objects, GitOpsOwner::identity(&self.owner));
         let is_owner = |object: &Value| identity.as_ref().is_some_and(|identity| identity.is(object));
         let reads = |reader: &Value, object| {
@@ -114,18 +118,18 @@ impl ParentStage {
 }
 
 impl ResolvedPipeline {
-    pub fn builds(&self) -> impl Iterator<Item = &Build> {
+    pub(crate) fn builds(&self) -> impl Iterator<Item = &Build> {
         self.parents.iter().map(|stage| &stage.build).chain([&self.leaf])
     }
 
     /// Why the render of a parent stage is incomplete.
-    pub fn incomplete_reason(&self) -> Option<&str> {
+    pub(crate) fn incomplete_reason(&self) -> Option<&str> {
         self.parents.iter().find_map(|stage| stage.output.incomplete_reason.as_deref())
     }
 }
 
 /// Reduces a directory of independent entries to those that read one of `focus` or a remote base.
-pub fn narrow(catalog: &Catalog, build: &Build, focus: &BTreeSet<&str>) -> Build {
+pub(crate) fn narrow(catalog: &Catalog, build: &Build, focus: &BTreeSet<&str>) -> Build {
     let mut build = build.clone();
     if let Build::Manifests(manifests) = &mut build
         && manifests.overlay.is_empty()

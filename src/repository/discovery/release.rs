@@ -11,7 +11,7 @@ use crate::repository::files::Snapshot;
 use crate::repository::json::{self, JsonPath, leaves};
 
 #[derive(Clone, Copy)]
-pub struct InstalledValues<'a> {
+pub(crate) struct InstalledValues<'a> {
     pub snapshot: Snapshot<'a>,
     /// The merged user-supplied values. They may contain secrets.
     pub config: &'a Value,
@@ -19,18 +19,18 @@ pub struct InstalledValues<'a> {
 
 impl<'a> InstalledValues<'a> {
     /// The paths of the values that can identify an environment.
-    pub fn stable_paths(&self) -> Vec<JsonPath> {
+    pub(crate) fn stable_paths(&self) -> Vec<JsonPath> {
         leaves(self.config).into_keys().filter(|path| !is_volatile(path)).collect()
     }
 
     /// Whether `values` and the release agree on everything but volatile fields.
-    pub fn matches(&self, values: &Value) -> bool {
+    pub(crate) fn matches(&self, values: &Value) -> bool {
         contradictions(values, self.config) == 0
             && self.stable_paths().iter().all(|path| !json::get(values, path).is_null())
     }
 
     /// The files that may be the release's only values file.
-    pub fn matching_files(&self) -> Vec<&'a str> {
+    pub(crate) fn matching_files(&self) -> Vec<&'a str> {
         let (stable, all) = (self.stable_paths(), leaves(self.config).into_keys().collect::<Vec<_>>());
         let required = if stable.is_empty() { &all } else { &stable };
         let overlaps = |values: &Value| required.iter().any(|path| !json::get(values, path).is_null());
@@ -38,20 +38,20 @@ impl<'a> InstalledValues<'a> {
     }
 
     /// Whether `values` match only because every installed value is volatile, as any environment's file would.
-    pub fn is_weak_match(&self, values: &Value) -> bool {
+    pub(crate) fn is_weak_match(&self, values: &Value) -> bool {
         let differs =
             |(path, value): (&JsonPath, &&Value)| !is_resource(path) && json::get(self.config, path) != *value;
         self.stable_paths().is_empty() && leaves(values).iter().any(differs)
     }
 
     /// A file that supplies an installed value that `values` lack or contradict.
-    pub fn other_layer(&self, values: &Value) -> Option<&'a str> {
+    pub(crate) fn other_layer(&self, values: &Value) -> Option<&'a str> {
         let differing = leaves(self.config).into_iter().filter(|(path, value)| json::get(values, path) != *value);
         self.suppliers(&differing.map(|(path, _)| path).collect::<Vec<_>>()).first().copied()
     }
 
     /// The files that are consistent with the release and have its values at some of the paths, most matches first.
-    pub fn suppliers(&self, paths: &[JsonPath]) -> Vec<&'a str> {
+    pub(crate) fn suppliers(&self, paths: &[JsonPath]) -> Vec<&'a str> {
         let supplied = |values: &Value| {
             let pairs = paths.iter().map(|path| (json::get(values, path), json::get(self.config, path)));
             pairs.filter(|(value, installed)| !value.is_null() && value == installed).count()
@@ -74,6 +74,6 @@ impl<'a> InstalledValues<'a> {
 }
 
 /// Whether a YAML text holds Kubernetes objects, as opposed to Helm values.
-pub fn is_manifest(text: &str) -> bool {
+pub(crate) fn is_manifest(text: &str) -> bool {
     ["apiVersion:", "kind:", "metadata:"].iter().all(|key| text.lines().any(|line| line.starts_with(key)))
 }

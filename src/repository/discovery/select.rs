@@ -21,7 +21,7 @@ use crate::repository::render::objects;
 
 /// One workload to find in the repository.
 #[derive(Clone, Copy)]
-pub struct Lookup<'a> {
+pub(crate) struct Lookup<'a> {
     pub catalog: &'a Catalog,
     pub snapshot: Snapshot<'a>,
     pub workload: &'a WorkloadRef,
@@ -29,7 +29,7 @@ pub struct Lookup<'a> {
     pub choice: &'a PlacementOptions,
 }
 
-pub struct SelectedSource {
+pub(crate) struct SelectedSource {
     pub pipeline: Pipeline,
     pub resolved: ResolvedPipeline,
     /// The rendered workload; `None` if its chart cannot be rendered.
@@ -39,7 +39,7 @@ pub struct SelectedSource {
 }
 
 impl<'a> Lookup<'a> {
-    pub fn select(&self) -> Result<SelectedSource, PlacementError> {
+    pub(crate) fn select(&self) -> Result<SelectedSource, PlacementError> {
         let owner = self.live.owner();
         let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
         let is_declared = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
@@ -92,7 +92,7 @@ impl<'a> Lookup<'a> {
         })
     }
 
-    pub fn installed_values(&self) -> Option<InstalledValues<'a>> {
+    pub(crate) fn installed_values(&self) -> Option<InstalledValues<'a>> {
         Some(InstalledValues { snapshot: self.snapshot, config: &self.live.release.as_ref()?["config"] })
     }
 
@@ -105,7 +105,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The `.argocd-source*.yaml` files that apply to a pipeline.
-    pub fn override_files(&self, resolved: &ResolvedPipeline) -> Vec<String> {
+    pub(crate) fn override_files(&self, resolved: &ResolvedPipeline) -> Vec<String> {
         let owner = resolved.parents.last().map(|stage| &stage.owner).or_else(|| self.live.owners.first());
         match (owner.filter(|owner| OwnerKind::of(owner) == Some(OwnerKind::Application)), &resolved.leaf) {
             (
@@ -123,13 +123,13 @@ impl<'a> Lookup<'a> {
     }
 
     /// The index of the workload among rendered objects.
-    pub fn position(&self, objects: &[Value]) -> Option<usize> {
+    pub(crate) fn position(&self, objects: &[Value]) -> Option<usize> {
         let find =
             |namespace| objects.iter().position(|object| self.is_named(object) && json::namespace(object) == namespace);
         find(Some(&self.workload.namespace)).or_else(|| find(None))
     }
 
-    pub fn definitions(&self) -> BTreeSet<&'a str> {
+    pub(crate) fn definitions(&self) -> BTreeSet<&'a str> {
         self.catalog.definitions(self.workload.kind.name(), &self.workload.name)
     }
 

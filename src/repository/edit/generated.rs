@@ -15,7 +15,7 @@ static VARIABLE: LazyLock<Regex> =
 
 /// The outputs of the repository's scripts, each with the script and its line.
 #[derive(Debug, Default)]
-pub struct Generators {
+pub(crate) struct Generators {
     /// Files and directories. `*/NAME` is a file in a computed directory.
     paths: BTreeMap<String, String>,
     /// Files with a computed name.
@@ -23,7 +23,7 @@ pub struct Generators {
 }
 
 impl Generators {
-    pub fn scan(snapshot: Snapshot<'_>) -> Self {
+    pub(crate) fn scan(snapshot: Snapshot<'_>) -> Self {
         let (mut outputs, mut patterns) = (BTreeMap::new(), Vec::new());
         for script in snapshot.files.under("").filter(|file| is_script(file)) {
             let text = snapshot.text(script).unwrap_or_default();
@@ -45,7 +45,7 @@ impl Generators {
     }
 
     /// The likely generator of a file, if its source is in this repository.
-    pub fn of(&self, snapshot: Snapshot<'_>, file: &str) -> Option<String> {
+    pub(crate) fn of(&self, snapshot: Snapshot<'_>, file: &str) -> Option<String> {
         let mut paths = [file].into_iter().chain(ancestors(file));
         let hydrated =
             || snapshot.has(&child(folder(file), "hydrator.metadata")).then(|| "Argo CD's source hydrator".to_owned());
@@ -64,7 +64,7 @@ impl Generators {
 }
 
 /// Whether a comment at the top of the text forbids edits.
-pub fn has_generated_header(text: &str) -> bool {
+pub(crate) fn has_generated_header(text: &str) -> bool {
     let first = text.lines().take(HEADER_LINES).filter(|line| line.starts_with('#')).map(str::to_lowercase);
     // The notice may follow a license. Below `HEADER_LINES`, a comment may describe the first key instead, so only an
     // explicit notice counts there.

@@ -18,7 +18,7 @@ use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 const VALUES_KEYS: [&str; 3] = ["helmValues", "values", "valuesObject"];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Preference {
+pub(crate) enum Preference {
     /// The location already sets the resources.
     Existing,
     /// The location has other settings of this workload.
@@ -30,7 +30,7 @@ pub enum Preference {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct EditLocation {
+pub(crate) struct EditLocation {
     pub file: String,
     pub path: JsonPath,
     pub shape: Shape,
@@ -40,7 +40,7 @@ pub struct EditLocation {
 }
 
 impl EditLocation {
-    pub fn new(file: &str, path: JsonPath, shape: Shape, preference: Preference) -> Self {
+    pub(crate) fn new(file: &str, path: JsonPath, shape: Shape, preference: Preference) -> Self {
         Self { file: file.to_owned(), path, shape, preference, setup: Edits::new() }
     }
 }
@@ -124,7 +124,7 @@ fn in_json_patch(document: &SourceDocument, target: &[Segment], shape: Shape) ->
 }
 
 /// Locations for a container of a workload that comes from manifests.
-pub fn in_manifests(
+pub(crate) fn in_manifests(
     lookup: &Lookup<'_>,
     resolved: &ResolvedPipeline,
     workload: &Value,
@@ -230,7 +230,7 @@ fn new_patches(
 }
 
 /// Locations for the key at `path` in the Helm values of a pipeline.
-pub fn in_values(
+pub(crate) fn in_values(
     lookup: &Lookup<'_>,
     resolved: &ResolvedPipeline,
     path: &[Segment],

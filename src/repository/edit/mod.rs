@@ -3,6 +3,6 @@
 mod generated;
 mod locations;
 mod probe;
-pub mod search;
+pub(crate) mod search;
 mod templates;
 mod verify;

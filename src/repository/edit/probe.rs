@@ -27,7 +27,7 @@ static VALUES_REFERENCE: LazyLock<Regex> =
 type Candidate = (JsonPath, Shape);
 
 /// The values paths that set the `desired` keys of a container.
-pub fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desired: &Resources) -> Vec<Candidate> {
+pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desired: &Resources) -> Vec<Candidate> {
     let release = lookup.live.release.as_ref();
     let values = effective_values(lookup.snapshot, helm, release);
     let inputs = lookup.catalog.inputs(&Build::Helm(helm.clone()));
@@ -85,7 +85,7 @@ fn with_markers(helm: &HelmBuild, values: &Value, candidates: &[Candidate]) -> H
     helm
 }
 
-pub fn is_block(value: &Value) -> bool {
+pub(crate) fn is_block(value: &Value) -> bool {
     value["requests"].is_object() || value["limits"].is_object()
 }
 
@@ -163,7 +163,7 @@ fn conventional_candidates(values: &Value, workload: &str) -> Vec<Candidate> {
 /// For a chart that cannot be rendered: the one resources block whose quantities are those of the live container. The
 /// block's path must contain every part of the workload's name that is not in the release or chart name, because other
 /// workloads may read a more general block.
-pub fn matching_block(
+pub(crate) fn matching_block(
     lookup: &Lookup<'_>,
     release: &str,
     values: &Value,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-pub use super::generated::Generators;
+pub(crate) use super::generated::Generators;
 use super::generated::has_generated_header;
 use super::locations::{EditLocation, Preference, in_manifests, in_values};
 use super::probe::{is_block, matching_block, probe};
@@ -55,7 +55,7 @@ struct Search<'a> {
 }
 
 /// Finds the edit that gives a workload the `desired` resources. Writes nothing to the work tree.
-pub fn place(
+pub(crate) fn place(
     lookup: Lookup<'_>,
     generators: &Generators,
     desired: &ContainerResources,

@@ -20,7 +20,7 @@ fn matching_blocks(text: &str, current: &Resources) -> Vec<usize> {
 }
 
 /// Whether a template of the build's chart, local or stored in the release, has these resources as literals.
-pub fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resources) -> bool {
+pub(crate) fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resources) -> bool {
     let inputs = lookup.catalog.inputs(build);
     let texts = template_texts(lookup.snapshot, &inputs.ordered, lookup.live.release.as_ref());
     matches!(build, Build::Helm(_)) && texts.iter().any(|text| !matching_blocks(text, current).is_empty())
@@ -28,7 +28,7 @@ pub fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resources) ->
 
 /// The literal blocks in a local chart that may be a container's. Like the chart's defaults, they are not candidates
 /// if the chart may have releases that the repository does not declare.
-pub fn in_templates(lookup: &Lookup<'_>, resolved: &ResolvedPipeline, current: &Resources) -> Vec<EditLocation> {
+pub(crate) fn in_templates(lookup: &Lookup<'_>, resolved: &ResolvedPipeline, current: &Resources) -> Vec<EditLocation> {
     let Build::Helm(HelmBuild { chart: ChartSource::Local(chart), files: values_files, .. }) = &resolved.leaf else {
         return Vec::new();
     };

@@ -16,7 +16,7 @@ use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
 use crate::repository::render::helm::effective_values;
 
-pub struct Verifier<'a> {
+pub(crate) struct Verifier<'a> {
     pub lookup: Lookup<'a>,
     pub selected: &'a SelectedSource,
     /// The path of each container's resources block in the rendered workload or, for a chart that cannot be rendered, in
@@ -26,7 +26,7 @@ pub struct Verifier<'a> {
     pub goal: ContainerResources,
 }
 
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// The resources of each container after the edit, and any other changed field that `--allow-shared` permits.
     Clean(ContainerResources, Option<String>),
     /// The edit breaks the render, or removes the workload from it.
@@ -37,7 +37,7 @@ pub enum Verdict {
 
 impl Verifier<'_> {
     /// The output of the last build, and the index of the workload in it.
-    pub fn leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
+    pub(crate) fn leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
         let release = self.lookup.live.release.as_ref();
         if let (Build::Helm(helm), None) = (build, &self.selected.rendered) {
             return (Arc::new(Output::complete(vec![effective_values(snapshot, helm, release)])), Some(0));
@@ -48,7 +48,7 @@ impl Verifier<'_> {
     }
 
     /// Compares the pipeline before any edit with the pipeline after `edits`, which change the `edited` files.
-    pub fn check(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Verdict {
+    pub(crate) fn check(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Verdict {
         let Lookup { catalog, snapshot: before, .. } = self.lookup;
         let (after, old) = (Snapshot { edits, ..before }, &self.selected.resolved);
         let Some(new) = self.selected.pipeline.resolve(catalog, after) else { return Verdict::Broken };
@@ -92,7 +92,7 @@ impl Verifier<'_> {
         }
     }
 
-    pub fn resources(&self, object: &Value) -> ContainerResources {
+    pub(crate) fn resources(&self, object: &Value) -> ContainerResources {
         self.blocks.iter().map(|(name, path)| (name.clone(), json::resources(json::get(object, path)))).collect()
     }
 
@@ -110,7 +110,7 @@ impl Verifier<'_> {
     }
 
     /// Another environment that `edits` would change, with the file that it shares.
-    pub fn other_environment(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Option<(String, String)> {
+    pub(crate) fn other_environment(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Option<(String, String)> {
         let after = Snapshot { edits, ..self.lookup.snapshot };
         // A build that cannot be rendered is assumed to change with its inputs.
         let describe = |label: String, comparison: Result<bool, String>| match comparison {

@@ -52,13 +52,13 @@ pub struct HelmBuild {
 }
 
 /// Why the render of a directory with a plugin is missing or incomplete.
-pub fn plugin_reason(path: &str) -> String {
+pub(crate) fn plugin_reason(path: &str) -> String {
     format!("{} is rendered by an Argo CD plugin", if path.is_empty() { "." } else { path })
 }
 
 impl HelmBuild {
     /// The inline values with the parameters set.
-    pub fn inline_values(&self) -> Value {
+    pub(crate) fn inline_values(&self) -> Value {
         let mut values = Value::Object(self.values.as_object().cloned().unwrap_or_default());
         self.parameters.iter().for_each(|(path, value)| json::set(&mut values, &segments(path), value.clone()));
         values
@@ -80,7 +80,7 @@ pub enum ChartSource {
 
 impl Build {
     /// A single manifest file or kustomization file.
-    pub fn of_file(file: &str) -> Self {
+    pub(crate) fn of_file(file: &str) -> Self {
         let path = if is_kustomization(file) { folder(file) } else { file }.to_owned();
         Self::Manifests(Manifests { path, entries: vec![file.to_owned()], ..Manifests::default() })
     }
@@ -102,7 +102,7 @@ impl Build {
 
 /// The files that a build reads.
 #[derive(Clone, Debug, Default)]
-pub struct Inputs {
+pub(crate) struct Inputs {
     /// Bases come before the kustomizations that include them.
     pub ordered: Vec<String>,
     pub files: BTreeSet<String>,
@@ -115,7 +115,7 @@ pub struct Inputs {
 }
 
 impl Inputs {
-    pub fn of(files: &Files, build: &Build) -> Self {
+    pub(crate) fn of(files: &Files, build: &Build) -> Self {
         let mut inputs = Self::default();
         match build {
             Build::Manifests(manifests) => {
@@ -212,7 +212,7 @@ fn is_remote(resource: &str) -> bool {
 }
 
 /// The values files beside a chart's `values.yaml`, such as `values-prod.yaml`.
-pub fn values_variants<'a>(files: &'a Files, chart: &str) -> Vec<&'a str> {
+pub(crate) fn values_variants<'a>(files: &'a Files, chart: &str) -> Vec<&'a str> {
     let is_variant = |file: &&str| {
         let name = base_name(file);
         let is_default = ["values.yaml", "values.schema.json"].contains(&name);
@@ -221,14 +221,14 @@ pub fn values_variants<'a>(files: &'a Files, chart: &str) -> Vec<&'a str> {
     files.under(chart).filter(is_variant).collect()
 }
 
-pub struct Dependency {
+pub(crate) struct Dependency {
     pub name: String,
     /// The key of its values in the parent chart.
     pub alias: String,
     pub source: ChartSource,
 }
 
-pub fn dependencies(files: &Files, chart: &str) -> Vec<Dependency> {
+pub(crate) fn dependencies(files: &Files, chart: &str) -> Vec<Dependency> {
     let lists = ["Chart.yaml", "requirements.yaml"].into_iter().filter_map(|name| files.text(&child(chart, name)));
     let lists = lists.flat_map(json_documents).collect::<Vec<_>>();
     let dependency = |entry: &Value| {

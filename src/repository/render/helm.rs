@@ -20,7 +20,7 @@ const SCHEMA: &str = "values.schema.json";
 const MAX_DEPTH: usize = 8;
 
 /// The values files and inline values of a build, merged.
-pub fn user_values(snapshot: Snapshot<'_>, helm: &HelmBuild) -> Value {
+pub(crate) fn user_values(snapshot: Snapshot<'_>, helm: &HelmBuild) -> Value {
     let mut values = json!({});
     let documents = helm.files.iter().flat_map(|file| snapshot.documents(file)).chain([helm.values.clone()]);
     documents.filter(Value::is_object).for_each(|document| merge(&mut values, &document));
@@ -31,7 +31,7 @@ pub fn user_values(snapshot: Snapshot<'_>, helm: &HelmBuild) -> Value {
 }
 
 /// The defaults of the chart, as far as they are known, with the user's values merged over them.
-pub fn effective_values(snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Value {
+pub(crate) fn effective_values(snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Value {
     let mut values = json!({});
     match (&helm.chart, release.map(|release| &release["chart"]["values"])) {
         (ChartSource::Local(directory), _) => values = defaults(snapshot, directory, 0),
@@ -194,7 +194,7 @@ fn unpack(chart: &Value, to: &Path, with_schema: bool) -> io::Result<()> {
 }
 
 /// The text of a chart's templates, as far as it is available without a download.
-pub fn template_texts(snapshot: Snapshot<'_>, inputs: &[String], release: Option<&Value>) -> Vec<String> {
+pub(crate) fn template_texts(snapshot: Snapshot<'_>, inputs: &[String], release: Option<&Value>) -> Vec<String> {
     let stored = release.map(|release| items(&release["chart"]["templates"])).unwrap_or_default().iter();
     let stored = stored.filter_map(|file| String::from_utf8(STANDARD.decode(string(&file["data"])).ok()?).ok());
     let local = inputs.iter().filter(|file| file.contains("templates/")).filter_map(|file| snapshot.text(file));

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-pub mod build;
-pub mod helm;
+pub(crate) mod build;
+pub(crate) mod helm;
 mod model;
-pub mod tool;
+pub(crate) mod tool;
 
 use self::build::{Build, ChartSource, Inputs, Manifests, plugin_reason};
 use self::tool::{ToolError, Tools};
@@ -73,7 +73,7 @@ impl Renderer {
         self.runs.get()
     }
 
-    pub fn inputs(&self, files: &Files, build: &Build) -> Arc<Inputs> {
+    pub(crate) fn inputs(&self, files: &Files, build: &Build) -> Arc<Inputs> {
         let key = match build {
             Build::Helm(helm) => format!("{:?}{:?}", helm.chart, helm.files),
             other => format!("{other:?}"),
@@ -82,7 +82,7 @@ impl Renderer {
     }
 
     /// The inputs in order, followed by new patch files beside them.
-    pub fn input_files(&self, snapshot: Snapshot<'_>, build: &Build) -> Vec<String> {
+    pub(crate) fn input_files(&self, snapshot: Snapshot<'_>, build: &Build) -> Vec<String> {
         let inputs = self.inputs(snapshot.files, build);
         let is_new_patch = |file: &&String| {
             let kustomization = snapshot.files.kustomization(folder(file));
@@ -108,7 +108,7 @@ impl Renderer {
     }
 
     /// The last transient failure among the outputs that `render` has returned since the previous call.
-    pub fn take_transient_failure(&self) -> Option<String> {
+    pub(crate) fn take_transient_failure(&self) -> Option<String> {
         self.transient_failure.take()
     }
 
@@ -122,7 +122,7 @@ impl Renderer {
     }
 
     /// Repeats the render that gave `first`, to reveal random fields. Returns `first` if only one of the two fails.
-    pub fn render_again(
+    pub(crate) fn render_again(
         &self,
         snapshot: Snapshot<'_>,
         build: &Build,
@@ -209,7 +209,7 @@ fn write(path: &Path, contents: &[u8]) -> io::Result<()> {
 }
 
 /// The Kubernetes objects among some documents, with lists flattened.
-pub fn objects(documents: impl IntoIterator<Item = Value>) -> Vec<Value> {
+pub(crate) fn objects(documents: impl IntoIterator<Item = Value>) -> Vec<Value> {
     let flatten = |document: Value| match string(&document["kind"]) {
         "" => Vec::new(),
         kind if kind.ends_with("List") && document["items"].is_array() => items(&document["items"]).to_vec(),

@@ -58,7 +58,7 @@ pub enum ToolError {
 
 impl ToolError {
     /// The message, if the same render may succeed on a retry.
-    pub fn transient_reason(&self) -> Option<String> {
+    pub(crate) fn transient_reason(&self) -> Option<String> {
         matches!(self, Self::Stopped(_) | Self::Failed(..) | Self::Io(_)).then(|| self.to_string())
     }
 }

@@ -1,6 +1,6 @@
 //! Admission plugins: `LimitRange`, `ResourceQuota`, priority and node capacity, with the real plugins' 403 messages.
 
-pub mod policies;
+pub(crate) mod policies;
 
 use std::sync::Arc;
 

@@ -77,7 +77,7 @@ pub enum WatchEnd {
 }
 
 /// A callback for each request and phase.
-pub type Interceptor = Arc<dyn Fn(Phase, &LoggedRequest) -> Fault + Send + Sync>;
+pub(crate) type Interceptor = Arc<dyn Fn(Phase, &LoggedRequest) -> Fault + Send + Sync>;
 
 /// An interceptor dropped the connection.
 #[derive(Debug, thiserror::Error)]

@@ -1,16 +1,16 @@
 //! The in-memory API server: request pipeline, storage and discovery.
 
-pub mod authorization;
-pub mod discovery;
-pub mod encode;
-pub mod error;
-pub mod handlers;
-pub mod interceptor;
-pub mod listener;
-pub mod registry;
-pub mod request;
-pub mod route;
-pub mod selectors;
-pub mod service;
-pub mod storage;
-pub mod table;
+pub(crate) mod authorization;
+pub(crate) mod discovery;
+pub(crate) mod encode;
+pub(crate) mod error;
+pub(crate) mod handlers;
+pub(crate) mod interceptor;
+pub(crate) mod listener;
+pub(crate) mod registry;
+pub(crate) mod request;
+pub(crate) mod route;
+pub(crate) mod selectors;
+pub(crate) mod service;
+pub(crate) mod storage;
+pub(crate) mod table;

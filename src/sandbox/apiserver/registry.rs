@@ -3,7 +3,7 @@
 /// One served resource.
 #[derive(Debug)]
 #[expect(clippy::struct_field_names, reason = "Kubernetes calls the field `kind`")]
-pub struct Kind {
+pub(crate) struct Kind {
     /// API group; empty for the core group.
     pub group: &'static str,
     /// API version within the group.
@@ -28,17 +28,17 @@ pub struct Kind {
 
 impl Kind {
     /// `group/version`, or the version alone in the core group.
-    pub fn api_version(&self) -> String {
+    pub(crate) fn api_version(&self) -> String {
         if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
     }
 
     /// Whether this minor version serves the resource.
-    pub fn is_served(&self, minor: u32) -> bool {
+    pub(crate) fn is_served(&self, minor: u32) -> bool {
         minor >= 36 || !self.plural.starts_with("mutatingadmissionpolic")
     }
 
     /// Whether the resource has a status subresource, so that ordinary writes ignore `status`.
-    pub fn has_status(&self) -> bool {
+    pub(crate) fn has_status(&self) -> bool {
         self.sub.contains(&"status")
     }
 }

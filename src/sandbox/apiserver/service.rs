@@ -25,7 +25,7 @@ use crate::sandbox::state::SandboxState;
 use crate::sandbox::{SandboxConfig, controllers, kubelet, prometheus};
 
 /// A response body: bytes or a watch stream.
-pub type SandboxBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
+pub(crate) type SandboxBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 
 /// The state shared by all handles of a sandbox.
 pub(crate) struct Shared {

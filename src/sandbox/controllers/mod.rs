@@ -8,9 +8,9 @@ mod eviction_request;
 mod evictor;
 mod garbage_collector;
 mod job;
-pub mod preemption;
+pub(crate) mod preemption;
 mod replicaset;
-pub mod scheduler;
+pub(crate) mod scheduler;
 mod statefulset;
 mod templates;
 

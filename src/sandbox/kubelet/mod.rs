@@ -1,9 +1,9 @@
 //! The simulated kubelets: per-node and per-pod state, and the pod lifecycle from binding to deletion.
 
-pub mod faults;
-pub mod resize;
-pub mod startup;
-pub mod status;
+pub(crate) mod faults;
+pub(crate) mod resize;
+pub(crate) mod startup;
+pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! The sandbox's Prometheus: `/api/v1/query` over the container meters, with the responses and errors of Prometheus 3.
 //! Samples are computed on demand rather than stored.
 
-pub mod cadvisor;
+pub(crate) mod cadvisor;
 mod evaluate;
 mod http;
 mod past;
-pub mod promql;
+pub(crate) mod promql;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

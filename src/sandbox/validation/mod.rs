@@ -1,6 +1,6 @@
 //! Defaulting and validation of objects.
 
-pub mod defaults;
-pub mod lifecycle;
-pub mod pod_resources;
-pub mod resize;
+pub(crate) mod defaults;
+pub(crate) mod lifecycle;
+pub(crate) mod pod_resources;
+pub(crate) mod resize;

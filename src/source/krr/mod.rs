@@ -3,8 +3,8 @@
 //! A report covers one or more whole clusters, so invalid entries and kinds that cannot be resized are skipped. If a
 //! report covers several clusters, only the current context's entries are used.
 
-pub mod structured;
-pub mod table;
+pub(crate) mod structured;
+pub(crate) mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ const NO_VALUE: [&str; 6] = ["", "?", "unset", "none", "null", "nan"];
 
 /// One container of a report.
 #[derive(Debug)]
-pub struct Scan {
+pub(crate) struct Scan {
     /// The entry's first line, starting at 1.
     pub line: usize,
     pub cluster: Option<String>,
@@ -36,7 +36,7 @@ pub struct Scan {
 }
 
 /// Parses a KRR report. `None` if the text is not one.
-pub fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result<Option<SourceContents>, Diagnostic> {
+pub(crate) fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result<Option<SourceContents>, Diagnostic> {
     let scans = match table::read(content) {
         Some(scans) => Some(scans),
         None => structured::read(content).map_err(|error| error.in_source(source, content))?,

@@ -66,7 +66,7 @@ impl Entry {
 }
 
 /// Parses the entries. `None` if the text is not a report.
-pub fn read(content: &str) -> Result<Option<Vec<Scan>>, InputError> {
+pub(crate) fn read(content: &str) -> Result<Option<Vec<Scan>>, InputError> {
     let is_json = content.split("\"scans\"").skip(1).any(|rest| rest.trim_start().starts_with(':'));
     if is_json && let Some(scans) = parse_json(content) {
         return Ok(Some(scans));

@@ -18,7 +18,7 @@ const VALUE_COLUMNS: [(ResourceKey, &str); 4] = [
 const REQUIRED_COLUMNS: [&str; 4] = ["Type", "Namespace", "Name", "Container"];
 
 /// Parses the rows, skipping any title or log lines above the header. `None` if there is no table.
-pub fn read(content: &str) -> Option<Vec<Scan>> {
+pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
     let (start, delimiter) = header(content)?;
     let mut builder = ReaderBuilder::new();
     builder.delimiter(delimiter).flexible(true).trim(Trim::All);

@@ -100,7 +100,7 @@ async fn invalid_report_requests_get_clear_errors() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let refused = |args: &[&str], code, expected: &[&str]| {
-        workdir.run(&[args, &["-n", "shop"]].concat()).assert_error(code, expected)
+        workdir.run(&[args, &["-n", "shop"]].concat()).assert_error(code, expected);
     };
     refused(
         &["report", "deploy/web"],

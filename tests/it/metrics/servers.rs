@@ -201,7 +201,7 @@ async fn secrets_are_sent_and_redacted_in_errors() {
     let server = server(echo_secrets, "").await;
     let url = server.uri().replace("http://", "http://ana:hunter2@") + "?token=hunter2b";
     let error = query_throttling(&url, |source| {
-        source.headers = BTreeMap::from([("X-Api-Key".to_owned(), "hunter2c".to_owned())])
+        source.headers = BTreeMap::from([("X-Api-Key".to_owned(), "hunter2c".to_owned())]);
     });
     let output = error.await.unwrap_err().to_string();
     assert!(

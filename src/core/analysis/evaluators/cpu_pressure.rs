@@ -11,7 +11,7 @@ use crate::core::analysis::sample::{SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::window::{ContainerSeries, Window};
 
-pub const NAME: &str = "cpu-pressure";
+pub(crate) const NAME: &str = "cpu-pressure";
 
 const WAITING: &str = "container_pressure_cpu_waiting_seconds_total";
 
@@ -19,7 +19,7 @@ struct CpuPressure {
     rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let rules = EvaluatorRules {
         margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
         lower_bound: Some(Decimal::ZERO),

@@ -11,7 +11,7 @@ use crate::core::analysis::sample::{SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::window::{ContainerSeries, MIN_REFRESHES, Window};
 
-pub const NAME: &str = "cpu-throttling";
+pub(crate) const NAME: &str = "cpu-throttling";
 
 const PERIODS: &str = "container_cpu_cfs_periods_total";
 const THROTTLED: &str = "container_cpu_cfs_throttled_periods_total";
@@ -27,7 +27,7 @@ struct CpuThrottling {
     rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let threshold = spec.threshold.unwrap_or(policy.threshold);
     let rules = EvaluatorRules {
         margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),

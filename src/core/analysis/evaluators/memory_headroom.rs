@@ -14,7 +14,7 @@ use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
 use crate::core::model::resources::ResourceKey;
 
-pub const NAME: &str = "memory-headroom";
+pub(crate) const NAME: &str = "memory-headroom";
 
 const WORKING_SET: &str = "container_memory_working_set_bytes";
 const OOM_EVENTS: &str = "container_oom_events_total";
@@ -26,7 +26,7 @@ struct MemoryHeadroom {
     rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let rules = EvaluatorRules {
         lower_bound: Some(Decimal::ZERO),
         // No upper bound: a pod without data may have had kills, whatever the threshold.

@@ -1,8 +1,8 @@
 //! The built-in evaluators, one independent file each.
 
-pub mod cpu_pressure;
-pub mod cpu_throttling;
-pub mod memory_headroom;
-pub mod promql;
-pub mod requests;
-pub mod restarts;
+pub(crate) mod cpu_pressure;
+pub(crate) mod cpu_throttling;
+pub(crate) mod memory_headroom;
+pub(crate) mod promql;
+pub(crate) mod requests;
+pub(crate) mod restarts;

@@ -11,7 +11,7 @@ use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
 
-pub const NAME: &str = "promql";
+pub(crate) const NAME: &str = "promql";
 
 struct Promql {
     check: PromqlCheck,
@@ -19,7 +19,7 @@ struct Promql {
 }
 
 /// One evaluator per bound: a query with both `above` and `below` yields two.
-pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let mut evaluators: Vec<Box<dyn Evaluator>> = Vec::new();
     for check in &policy.promql {
         let above = check.above.or(spec.threshold.filter(|_| check.below.is_none()));

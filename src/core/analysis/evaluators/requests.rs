@@ -15,8 +15,8 @@ use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::Labels;
 use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
 
-pub const LATENCY: &str = "latency";
-pub const ERRORS: &str = "errors";
+pub(crate) const LATENCY: &str = "latency";
+pub(crate) const ERRORS: &str = "errors";
 
 const QUANTILE: f64 = 0.95;
 
@@ -48,7 +48,7 @@ struct RequestEvaluator {
 /// A value and its lower confidence bound.
 type Estimate = (f64, f64);
 
-pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let (signal, margin, upper_bound) = if spec.name == LATENCY {
         (Signal::Latency, Decimal::from_integer(LATENCY_MARGIN_MS), None)
     } else {

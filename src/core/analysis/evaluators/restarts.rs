@@ -8,13 +8,13 @@ use crate::core::analysis::sample::{SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::window::{ContainerSeries, Window};
 
-pub const NAME: &str = "restarts";
+pub(crate) const NAME: &str = "restarts";
 
 struct Restarts {
     rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let threshold = spec.threshold.unwrap_or(Decimal::ZERO);
     // Restart counts have no noise, so one measurement is enough.
     let rules = EvaluatorRules {

@@ -27,7 +27,7 @@ impl PreflightReport {
     }
 
     /// The warning for pods that exceed allocatable.
-    pub fn too_large_warning(&self, spec: &RunSpec) -> Option<String> {
+    pub(crate) fn too_large_warning(&self, spec: &RunSpec) -> Option<String> {
         let too_large = self.too_large();
         let first = *too_large.first()?;
         let pod = &self.plan.pods[first];

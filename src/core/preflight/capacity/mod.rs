@@ -1,10 +1,10 @@
 //! Node and quota capacity for a plan. Only visible pods are counted, so the number of pods that fit a node is an upper
 //! bound.
 
-pub mod allocatable;
-pub mod node_autoscaler;
-pub mod preemption;
-pub mod surge;
+pub(crate) mod allocatable;
+pub(crate) mod node_autoscaler;
+pub(crate) mod preemption;
+pub(crate) mod surge;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -62,7 +62,7 @@ impl NodeDetail {
     }
 
     /// The maximum number of nodes to read. Each costs up to two requests.
-    pub const fn max_nodes(self) -> usize {
+    pub(crate) const fn max_nodes(self) -> usize {
         match self {
             Self::Allocatable | Self::Pods => 16,
             Self::Preemption => usize::MAX,
@@ -89,7 +89,7 @@ pub struct NodeCapacity {
 
 impl NodeCapacity {
     /// A message if the pod's requests exceed the node's allocatable resources.
-    pub fn exceeds_allocatable(&self, pod: &Resources) -> Option<String> {
+    pub(crate) fn exceeds_allocatable(&self, pod: &Resources) -> Option<String> {
         let allocatable = Resources { requests: self.allocatable, limits: Amounts::default() };
         [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().find_map(|key| {
             let (requested, allocatable) =
@@ -193,7 +193,7 @@ fn in_one_unit(key: ResourceKey, requested: u64, left: u64) -> (String, String) 
 }
 
 /// The scarcest resource of each node that lacks capacity.
-pub fn shortages(changes: &[PodResize], nodes: &[NodeCapacity]) -> Vec<Shortage> {
+pub(crate) fn shortages(changes: &[PodResize], nodes: &[NodeCapacity]) -> Vec<Shortage> {
     let node_shortage = |node: &NodeCapacity| {
         let on_node = changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)).collect::<Vec<_>>();
         let running = node.pods.iter().filter(|node_pod| !node_pod.is_nominated);
@@ -205,7 +205,7 @@ pub fn shortages(changes: &[PodResize], nodes: &[NodeCapacity]) -> Vec<Shortage>
 }
 
 /// The scarcest resource of each quota that the changes would exceed.
-pub fn over_quota(changes: &[PodResize], quotas: &[QuotaUsage]) -> Vec<Shortage> {
+pub(crate) fn over_quota(changes: &[PodResize], quotas: &[QuotaUsage]) -> Vec<Shortage> {
     let pods = changes.iter().collect::<Vec<_>>();
     let quota_shortage =
         |quota: &QuotaUsage| scarcest(&ShortageScope::Quota(quota.name.clone()), &pods, quota.hard, quota.used);
@@ -213,7 +213,7 @@ pub fn over_quota(changes: &[PodResize], quotas: &[QuotaUsage]) -> Vec<Shortage>
 }
 
 /// Warnings for quotas that the run leaves too full for a rolling update's surge pod.
-pub fn quota_surge_warnings(
+pub(crate) fn quota_surge_warnings(
     changes: &[PodResize],
     quotas: &[QuotaUsage],
     template: &ContainerResources,
@@ -245,7 +245,7 @@ pub fn quota_surge_warnings(
 }
 
 /// A warning that decreased requests free capacity that a rollback needs again. `None` if no request decreases.
-pub fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool) -> Option<String> {
+pub(crate) fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool) -> Option<String> {
     let released = |pod: &PodResize, key: ResourceKey| {
         let of = |resources: &Resources| resources.get(key).unwrap_or(0);
         of(&pod.effective.before).saturating_sub(of(&pod.effective.after))

@@ -10,7 +10,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::plan::BeforeAfter;
 
 /// The first minor version in which a resize preempts pods.
-pub const RESIZE_PREEMPTION_SINCE: u32 = 38;
+pub(crate) const RESIZE_PREEMPTION_SINCE: u32 = 38;
 
 /// The maximum number of victims that a message names.
 const MAX_LISTED_VICTIMS: usize = 5;
@@ -44,7 +44,7 @@ impl Preemption {
     }
 }
 
-pub fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) -> Preemption {
+pub(crate) fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) -> Preemption {
     let victims = nodes.iter().flat_map(|node| victims_on_node(changes, node)).collect::<Vec<_>>();
     if !victims.is_empty() {
         return Preemption::Victims(victims);
@@ -59,12 +59,12 @@ pub fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) -> Pree
 }
 
 /// Whether the pod grows and could preempt pods of the default priority.
-pub fn may_preempt(pod: &PodResize) -> bool {
+pub(crate) fn may_preempt(pod: &PodResize) -> bool {
     pod.preempts_below.is_some_and(|priority| priority > 0) && pod.grows()
 }
 
 /// The changes of rolling the run back. `template` has the template's pod-level resources.
-pub fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources) -> Vec<PodResize> {
+pub(crate) fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources) -> Vec<PodResize> {
     let change = |pod: &PodView| {
         let intent = run.pods.get(&pod.uid).filter(|intent| intent.disposition != PodDisposition::Foreign)?;
         let restored = |name: &str, view: &ContainerView| {
@@ -81,7 +81,7 @@ pub fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources) -> Ve
 }
 
 /// Shortages on the nodes where preemption would not resolve them.
-pub fn unresolved_shortages(changes: &[PodResize], nodes: &[NodeCapacity], can_preempt: bool) -> Vec<Shortage> {
+pub(crate) fn unresolved_shortages(changes: &[PodResize], nodes: &[NodeCapacity], can_preempt: bool) -> Vec<Shortage> {
     let preempts = |node: &&NodeCapacity| can_preempt && !victims_on_node(changes, node).is_empty();
     let nodes = nodes.iter().filter(|node| !preempts(node)).cloned().collect::<Vec<_>>();
     shortages(changes, &nodes)
@@ -89,7 +89,7 @@ pub fn unresolved_shortages(changes: &[PodResize], nodes: &[NodeCapacity], can_p
 
 /// The capacity warnings for a rollback.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RollbackCapacity {
+pub(crate) struct RollbackCapacity {
     /// The pods that the scheduler would preempt.
     pub preemption: Option<String>,
     /// Nodes that lack capacity.
@@ -97,7 +97,12 @@ pub struct RollbackCapacity {
 }
 
 impl RollbackCapacity {
-    pub fn new(workload: &WorkloadRef, changes: &[PodResize], nodes: &[NodeCapacity], can_preempt: bool) -> Self {
+    pub(crate) fn new(
+        workload: &WorkloadRef,
+        changes: &[PodResize],
+        nodes: &[NodeCapacity],
+        can_preempt: bool,
+    ) -> Self {
         Self {
             preemption: can_preempt
                 .then(|| predict_preemption(changes, nodes))

@@ -8,12 +8,12 @@ use crate::core::model::resources::{Amounts, ResourceKey};
 use crate::core::preflight::PreflightReport;
 
 /// In a cluster with more nodes than this, the check is skipped.
-pub const MAX_NODES: u32 = 50;
+pub(crate) const MAX_NODES: u32 = 50;
 
 impl PreflightReport {
     /// Returns a resized pod whose surge copy fits on none of the workload's nodes; the caller must then check the
     /// other nodes. `None` if the plan already reports a shortage, or if the cluster can add or free capacity.
-    pub fn surge_candidate(&self) -> Option<PodResize> {
+    pub(crate) fn surge_candidate(&self) -> Option<PodResize> {
         let changes = self.plan.changes();
         let pod = changes.iter().find(|pod| pod.grows() && !may_preempt(pod))?;
         let adds_pods = self.workload.reference.kind.may_surge();
@@ -36,7 +36,7 @@ fn fits(pod: &PodResize, changes: &[PodResize], node: &NodeCapacity) -> bool {
 }
 
 /// The warning, if none of `nodes` can hold a copy of `pod`.
-pub fn warning(pod: &PodResize, changes: &[PodResize], nodes: &[NodeCapacity]) -> Option<String> {
+pub(crate) fn warning(pod: &PodResize, changes: &[PodResize], nodes: &[NodeCapacity]) -> Option<String> {
     let requests = pod.effective.after.present().filter(|(key, _)| !ResourceKey::is_limit(*key));
     let requests = requests.map(|(key, value)| format!("{key} {}", key.display(value))).collect::<Vec<_>>().join(", ");
     (!nodes.iter().any(|node| fits(pod, changes, node))).then(|| {
@@ -49,7 +49,7 @@ pub fn warning(pod: &PodResize, changes: &[PodResize], nodes: &[NodeCapacity]) -
 
 /// Whether cordoning, `nodeSelector` and taints allow the pod on the node. Affinity is ignored, which can only hide a
 /// warning.
-pub fn is_schedulable(pod: &Value, node: &Value) -> bool {
+pub(crate) fn is_schedulable(pod: &Value, node: &Value) -> bool {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let is_tolerated = |taint: &Value| {

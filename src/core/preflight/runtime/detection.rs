@@ -19,14 +19,14 @@ use crate::core::preflight::plan::Plan;
 
 /// Pods that appear to have started with the same settings. Only one pod's manifest is read for the group.
 #[derive(Clone, Copy, Debug)]
-pub struct PodGroup<'a> {
+pub(crate) struct PodGroup<'a> {
     pub pod: &'a PodView,
     pub pods: usize,
     eligible: &'a Eligible,
 }
 
 /// Groups the pods whose memory limits change.
-pub fn pod_groups<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<PodGroup<'a>> {
+pub(crate) fn pod_groups<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<PodGroup<'a>> {
     let changes_memory_limit = |eligible: &Eligible| {
         eligible.changes.values().any(|resources| resources.get(ResourceKey::LimitsMemory).is_some())
     };
@@ -46,7 +46,7 @@ pub fn pod_groups<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<PodGroup<'a>> 
 
 impl PodGroup<'_> {
     /// The containers of the manifest whose memory limit changes.
-    pub fn containers<'v>(&self, manifest: &'v Value) -> impl Iterator<Item = (&'v Value, u64)> {
+    pub(crate) fn containers<'v>(&self, manifest: &'v Value) -> impl Iterator<Item = (&'v Value, u64)> {
         let spec = &manifest["spec"];
         let all = items(&spec["containers"]).chain(items(&spec["initContainers"]));
         all.filter_map(|container| {
@@ -57,7 +57,7 @@ impl PodGroup<'_> {
 }
 
 /// The heap settings in the group's pods, with the new limits.
-pub fn detect_heaps(
+pub(crate) fn detect_heaps(
     group: &PodGroup<'_>,
     manifest: &Value,
     maps: &ConfigMaps,

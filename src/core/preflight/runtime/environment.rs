@@ -9,7 +9,7 @@ use super::UnknownSource;
 use super::settings::VARIABLES;
 
 /// The data of `ConfigMap`s by name. An unreadable one is `None`, and a missing one has no entry.
-pub type ConfigMaps = BTreeMap<String, Option<BTreeMap<String, String>>>;
+pub(crate) type ConfigMaps = BTreeMap<String, Option<BTreeMap<String, String>>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Environment {
@@ -20,7 +20,7 @@ pub(super) struct Environment {
 
 impl Environment {
     /// `limit` is the memory limit at startup, if known.
-    pub fn of(container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Self {
+    pub(crate) fn of(container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Self {
         let mut out = Self::default();
         for source in items(&container["envFrom"]) {
             let (prefix, reference) = (text(&source["prefix"]), &source["configMapRef"]);
@@ -93,7 +93,7 @@ pub(super) fn expand(template: &str, values: &BTreeMap<String, String>) -> Strin
 
 /// The `ConfigMap`s to read: those in `envFrom`, and those that supply a variable that a runtime reads or that another
 /// variable or the command references.
-pub fn config_maps(container: &Value) -> BTreeSet<String> {
+pub(crate) fn config_maps(container: &Value) -> BTreeSet<String> {
     let texts = items(&container["env"]).map(|entry| &entry["value"]);
     let texts =
         texts.chain(items(&container["command"])).chain(items(&container["args"])).map(text).collect::<Vec<_>>();

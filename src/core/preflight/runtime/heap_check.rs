@@ -36,12 +36,12 @@ pub enum HeapVerdict {
 }
 
 /// The heap plus 25% for the runtime's threads, code and buffers. Below this limit, OOM kills are common.
-pub const fn safe_limit(heap: u64) -> u64 {
+pub(crate) const fn safe_limit(heap: u64) -> u64 {
     heap.saturating_add(heap / 4)
 }
 
 /// Formats [`safe_limit`], rounded up to a whole Mi.
-pub fn format_safe_limit(heap: u64) -> String {
+pub(crate) fn format_safe_limit(heap: u64) -> String {
     ResourceKey::LimitsMemory.exact(safe_limit(heap).div_ceil(1 << 20) << 20)
 }
 
@@ -57,7 +57,7 @@ impl HeapCheck {
     }
 
     /// Whether the runtime computes its heap from the memory limit when it starts.
-    pub const fn follows_limit(&self) -> bool {
+    pub(crate) const fn follows_limit(&self) -> bool {
         matches!(self.heap.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
     }
 
@@ -152,7 +152,7 @@ impl HeapCheck {
 }
 
 /// Errors for limits below the heap.
-pub fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<PreflightError> {
+pub(crate) fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<PreflightError> {
     let refused = checks.iter().filter(|check| check.is_refused(checks));
     let mut refused = refused.cloned().collect::<Vec<_>>();
     refused.dedup_by(|a, b| (&a.container, a.after, &a.heap) == (&b.container, b.after, &b.heap));
@@ -161,7 +161,7 @@ pub fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<Prefligh
 }
 
 /// The distinct warnings.
-pub fn heap_warnings(checks: &[HeapCheck]) -> Vec<String> {
+pub(crate) fn heap_warnings(checks: &[HeapCheck]) -> Vec<String> {
     checks
         .iter()
         .filter(|check| !check.is_refused(checks))

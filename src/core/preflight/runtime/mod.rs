@@ -13,10 +13,10 @@ use std::fmt;
 
 use serde::Serialize;
 
-pub use self::detection::{PodGroup, detect_heaps, pod_groups};
-pub use self::heap_check::{HeapCheck, HeapVerdict, format_safe_limit, heap_errors, heap_warnings, safe_limit};
-pub use environment::{ConfigMaps, config_maps};
-pub use volumes::{OversizedVolumes, oversized_volumes};
+pub(crate) use self::detection::{detect_heaps, pod_groups};
+pub(crate) use self::heap_check::{HeapCheck, format_safe_limit, heap_errors, heap_warnings, safe_limit};
+pub(crate) use environment::{ConfigMaps, config_maps};
+pub(crate) use volumes::{OversizedVolumes, oversized_volumes};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub enum Runtime {

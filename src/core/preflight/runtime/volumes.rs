@@ -20,7 +20,7 @@ pub struct OversizedVolumes {
     limit: u64,
 }
 
-pub fn oversized_volumes(group: &PodGroup<'_>, manifest: &Value) -> Vec<OversizedVolumes> {
+pub(crate) fn oversized_volumes(group: &PodGroup<'_>, manifest: &Value) -> Vec<OversizedVolumes> {
     let check_container = |(container, limit): (&Value, u64)| {
         let is_writable = |volume: &&Value| {
             items(&container["volumeMounts"]).any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)

@@ -1,10 +1,10 @@
 //! Pod health checks after a resize, from pod status only: unexplained restarts, crash loops and OOM kills.
 
-pub mod readiness;
-pub mod recheck;
-pub mod recovery;
-pub mod reverts;
-pub mod stability;
+pub(crate) mod readiness;
+pub(crate) mod recheck;
+pub(crate) mod recovery;
+pub(crate) mod reverts;
+pub(crate) mod stability;
 
 use std::collections::BTreeMap;
 
@@ -12,17 +12,17 @@ use crate::core::model::pod::{ContainerRole, ContainerState, ContainerTerminatio
 
 /// An unhealthy container.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Unhealthy {
+pub(crate) struct Unhealthy {
     pub container: String,
     pub message: String,
 }
 
 /// Non-zero restart counts by container.
-pub type Restarts = BTreeMap<Box<str>, u32>;
+pub(crate) type Restarts = BTreeMap<Box<str>, u32>;
 
 /// The pod's current restart counts. The count of a stopped container is one higher, since it will restart regardless
 /// of the resize.
-pub fn restarts(view: &PodView) -> Restarts {
+pub(crate) fn restarts(view: &PodView) -> Restarts {
     let count = |container: &ContainerView| {
         let is_down =
             !matches!(container.state, ContainerState::Running { .. }) && container.role != ContainerRole::Init;
@@ -33,12 +33,12 @@ pub fn restarts(view: &PodView) -> Restarts {
 }
 
 /// Whether the container's most recent termination was an OOM kill.
-pub fn was_last_oom_killed(container: &ContainerView) -> bool {
+pub(crate) fn was_last_oom_killed(container: &ContainerView) -> bool {
     container.last_termination().is_some_and(ContainerTermination::is_oom_kill)
 }
 
 /// Whether the container is unavailable because of repeated OOM kills.
-pub fn is_oom_looping(container: &ContainerView) -> bool {
+pub(crate) fn is_oom_looping(container: &ContainerView) -> bool {
     let is_looping = match &container.state {
         ContainerState::Waiting { reason } => &**reason == "CrashLoopBackOff",
         // Without an earlier restart, the restart policy may be `Never`.
@@ -56,7 +56,7 @@ const FATAL_WAITING_REASONS: [&str; 4] =
 /// Compares a pod with its restart counts before the run. `expected` has the restarts that `resizePolicy` explains.
 /// Exit code 137 alone does not indicate an OOM kill: a container that ignores SIGTERM also exits with it when the
 /// kubelet restarts it for a resize.
-pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
+pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
     for (name, container) in &view.containers {
         let previous = before.get(&**name).copied().unwrap_or(0);
         let allowed = expected.get(&**name).copied().unwrap_or(0);

@@ -1,10 +1,10 @@
 //! Per-pod state, and the choice of pods to select, patch and evict.
 
-pub mod counts;
-pub mod desired;
-pub mod evictions;
-pub mod patches;
-pub mod pod_reconciler;
-pub mod selection;
-pub mod state;
-pub mod throttle;
+pub(crate) mod counts;
+pub(crate) mod desired;
+pub(crate) mod evictions;
+pub(crate) mod patches;
+pub(crate) mod pod_reconciler;
+pub(crate) mod selection;
+pub(crate) mod state;
+pub(crate) mod throttle;

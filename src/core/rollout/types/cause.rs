@@ -93,7 +93,7 @@ pub enum Cause {
 impl Cause {
     /// Whether the pod has exclusive CPUs or memory (static CPU or memory manager policy), which rules out in-place
     /// resize.
-    pub fn is_static_policy(&self) -> bool {
+    pub(crate) fn is_static_policy(&self) -> bool {
         matches!(self, Self::Infeasible { message, .. } if message.contains("Manager policy \"static\""))
     }
 
@@ -113,7 +113,7 @@ impl Cause {
     }
 
     /// Whether the cause is insufficient node capacity.
-    pub const fn is_insufficient_capacity(&self) -> bool {
+    pub(crate) const fn is_insufficient_capacity(&self) -> bool {
         matches!(
             self,
             Self::Infeasible { .. } | Self::DeferredTooLong { .. } | Self::NotReplaced { .. } | Self::Preempted { .. }

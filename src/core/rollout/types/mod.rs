@@ -1,7 +1,7 @@
 //! Inputs and outputs of the rollout state machine.
 
 pub mod cause;
-pub mod effect;
+pub(crate) mod effect;
 pub mod event;
 pub mod observation;
 pub mod outcome;

@@ -67,7 +67,7 @@ impl<'a> Observation<'a> {
     }
 
     /// Converts a connected-time instant to wall-clock time.
-    pub fn wall_time(&self, instant: ConnectedInstant) -> Timestamp {
+    pub(crate) fn wall_time(&self, instant: ConnectedInstant) -> Timestamp {
         instant.to_wall_time(self.connected_now, self.now)
     }
 }
@@ -109,7 +109,7 @@ pub enum DisruptionBudget {
 
 impl DisruptionBudget {
     /// Why a restart will never be allowed, if that is the case.
-    pub fn permanent_block(&self) -> Option<String> {
+    pub(crate) fn permanent_block(&self) -> Option<String> {
         match self {
             Self::Unreadable { message } => Some(format!("its PodDisruptionBudgets cannot be read: {message}")),
             Self::NeverAllows { name, message } => Some(format!(

@@ -164,7 +164,7 @@ fn is_empty(resources: &Arc<ContainerResources>) -> bool {
 
 impl PodResult {
     /// Whether a completed rollback counts this pod as restored.
-    pub const fn counts_as_restored(&self) -> bool {
+    pub(crate) const fn counts_as_restored(&self) -> bool {
         !matches!(self.state, PodState::Gone | PodState::Foreign | PodState::Skipped)
     }
 }

@@ -94,7 +94,7 @@ pub enum WaitReason {
 
 impl WaitReason {
     /// Whether `until` is a timeout rather than the expected end.
-    pub const fn has_timeout(&self) -> bool {
+    pub(crate) const fn has_timeout(&self) -> bool {
         matches!(
             self,
             Self::Resizing { .. }
@@ -112,7 +112,7 @@ impl WaitReason {
     }
 
     /// The end condition, phrased to follow "until".
-    pub fn ends_when(&self) -> &'static str {
+    pub(crate) fn ends_when(&self) -> &'static str {
         match self {
             Self::Resizing { .. } => "pod status shows the new values or --resize-timeout expires",
             Self::Deferred { .. } => "the node has capacity or --deferred-timeout expires",

@@ -1,10 +1,10 @@
 //! Handlers for the API verbs and subresources.
 
-pub mod deletes;
-pub mod eviction;
-pub mod managed_fields;
-pub mod patch;
-pub mod reads;
-pub mod scale;
-pub mod watch;
-pub mod writes;
+pub(crate) mod deletes;
+pub(crate) mod eviction;
+pub(crate) mod managed_fields;
+pub(crate) mod patch;
+pub(crate) mod reads;
+pub(crate) mod scale;
+pub(crate) mod watch;
+pub(crate) mod writes;
