@@ -53,13 +53,18 @@ pub(crate) fn redacted(url: &Url) -> String {
     clean(url.as_str())
 }
 
-/// Redacts the credentials and query of a URL that may not parse.
+/// Redacts the credentials, query and fragment of a URL that may not parse.
 pub(crate) fn masked(text: &str) -> Cow<'_, str> {
-    let Some((scheme, rest)) = text.split_once("//").filter(|(_, rest)| rest.contains(['@', '?'])) else {
+    let Some((scheme, rest)) = text.split_once("//").filter(|(_, rest)| rest.contains(['@', '?', '#'])) else {
         return Cow::Borrowed(text);
     };
-    let (user, address) = rest.rsplit_once('@').map_or(("", rest), |(_, address)| ("...@", address));
-    Cow::Owned(format!("{scheme}//{user}{}", address.split('?').next().unwrap_or(address)))
+    let (before_query, query) = rest.split_once(['?', '#']).unwrap_or((rest, ""));
+    Cow::Owned(match before_query.rsplit_once('@') {
+        // The `?` may be part of a password, or the `@` part of a query.
+        _ if query.contains('@') => format!("{scheme}//..."),
+        Some((_, address)) => format!("{scheme}//...@{address}"),
+        None => format!("{scheme}//{before_query}"),
+    })
 }
 
 /// Downloads a URL. Returns its redacted form and the body.
@@ -149,5 +154,20 @@ fn reason(error: &reqwest::Error) -> &'static str {
         "connection failed"
     } else {
         "the response was interrupted"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::password("https://ann:SECRET@host:bad/x", "https://...@host:bad/x")]
+    #[case::query("https://host:bad/x?token=SECRET", "https://host:bad/x")]
+    #[case::fragment("https://host:bad/x#token=SECRET", "https://host:bad/x")]
+    #[case::at_sign_in_the_query("https://host:bad/x?user=a@b&token=SECRET", "https://...")]
+    #[case::question_mark_in_the_password("https://ann:SEC?RET@host:bad/x", "https://...")]
+    fn a_malformed_url_is_shown_without_secrets(#[case] url: &str, #[case] expected: &str) {
+        assert_eq!(super::masked(url), expected);
     }
 }
