@@ -49,7 +49,7 @@ pub struct Session {
     terminal: Terminal,
 }
 
-/// From this verbosity on each request is logged, as with kubectl.
+/// The minimum verbosity at which every request is logged, as in kubectl.
 const TRACE_VERBOSITY: u8 = 6;
 
 /// The minimum width for wrapping. A narrower terminal wraps the lines itself.
@@ -235,14 +235,14 @@ fn hooks(level: u8, terminal: Terminal) -> Hooks {
     } else {
         None
     };
-    let plugin: Hook<bool> = Arc::new(move |is_interactive| {
+    let plugin: Hook<bool> = Arc::new(move |is_running| {
         progress::clear();
-        terminal.set_suspended(*is_interactive);
+        terminal.set_suspended(*is_running);
     });
     Hooks { warning: Some(warning), request, plugin: Some(plugin) }
 }
 
-/// The precision of the clock skew that one response gives.
+/// The precision of a clock skew estimate from a single response.
 const SKEW_PRECISION: SignedDuration = SignedDuration::from_secs(3);
 
 /// The API server's time, for timestamps that it validates. Tracks clock changes in a long-running process.

@@ -22,7 +22,7 @@ fn mask(text: &str) -> (String, Vec<Range<usize>>) {
         let filler = if starts_line && ends_line { " " } else { "z" };
         masked.push_str(&filler.repeat(end - start));
         match text[start..end].trim_matches(['{', '}', '-', ' ']).split_whitespace().next() {
-            Some("if" | "range" | "with" | "define") => open_blocks.push(start),
+            Some("if" | "range" | "with" | "define" | "block") => open_blocks.push(start),
             Some("end") => templated.extend(open_blocks.pop().map(|open| open..end)),
             _ => templated.push(start..end),
         }

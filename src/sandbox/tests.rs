@@ -219,7 +219,7 @@ value: 1000000
 ---
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
-metadata: {name: patient}
+metadata: {name: non-preempting}
 value: 1000000
 preemptionPolicy: Never
 ---
@@ -257,7 +257,7 @@ async fn on_1_38_a_resize_preempts_lower_priority_pods() {
     assert_eq!(resize_with_preemption(new, "high", &single, "").await, (vec!["a-first".to_owned()], Value::Null));
     let expected = vec!["a-first".to_owned(), "low".to_owned()];
     assert_eq!(resize_with_preemption(old, "high", &single, "").await, (expected.clone(), "Deferred".into()));
-    assert_eq!(resize_with_preemption(new, "patient", &single, "").await, (expected.clone(), "Deferred".into()));
+    assert_eq!(resize_with_preemption(new, "non-preempting", &single, "").await, (expected.clone(), "Deferred".into()));
     assert_eq!(
         resize_with_preemption(new, "low", &single, "").await,
         (expected, "Deferred".into()),
@@ -281,11 +281,11 @@ kind: PodDisruptionBudget
 metadata: {name: d}
 spec: {minAvailable: 1, selector: {matchLabels: {of: d-low}}}";
     let (names, _) = resize_with_preemption(Version::V1_38, "high", &others, budget).await;
-    assert_eq!(names, survivors(["a-first", "b-low", "d-low"]), "those with a budget first");
+    assert_eq!(names, survivors(["a-first", "b-low", "d-low"]), "pods covered by a PDB are reprieved first");
     let only_victim = [("b-low", "1700m", "low")];
     let budget = budget.replace("d-low", "b-low");
     let (names, _) = resize_with_preemption(Version::V1_38, "high", &only_victim, &budget).await;
-    assert_eq!(names, ["a-first"], "a budget does not protect");
+    assert_eq!(names, ["a-first"], "a PDB does not prevent preemption of the only candidate");
 }
 
 #[tokio::test(start_paused = true)]

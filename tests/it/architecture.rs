@@ -263,7 +263,9 @@ fn tests_do_not_sleep() {
     for source in sources().iter().filter(|source| source.layer().is_none() && !is_this_file(source)) {
         // Benchmarks measure time, and the fault-injecting proxy is slow on purpose.
         let slow_on_purpose = source.path.starts_with("benches") || source.path.ends_with("proxy.rs");
-        let paused = ["start_paused = true", "start_paused(true)"].iter().any(|marker| source.text.contains(marker));
+        let paused = ["start_paused = true", "start_paused(true)", "paused_runtime()"]
+            .iter()
+            .any(|marker| source.text.contains(marker));
         if paused || slow_on_purpose {
             continue;
         }

@@ -48,9 +48,9 @@ pub async fn start_cluster(scenario: &Scenario) -> Sandbox {
 /// Creates the workload and waits for its pods.
 pub async fn deploy(sandbox: &Sandbox, scenario: &Scenario) {
     sandbox.apply_yaml(&objects(scenario)).await.unwrap();
-    let all = |view: &kapr::sandbox::ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == scenario.replicas;
+    let all_ready = |view: &kapr::sandbox::ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == scenario.replicas;
     // Pods that do not fit stay Pending.
-    let _ = sandbox.wait_until(Duration::from_mins(3), all).await;
+    let _ = sandbox.wait_until(Duration::from_mins(3), all_ready).await;
     if scenario.template_has_values {
         resize_to_initial(sandbox, scenario).await;
     }
@@ -80,16 +80,16 @@ async fn resize_to_initial(sandbox: &Sandbox, scenario: &Scenario) {
         let body = json!({"spec": {"containers": [{"name": "app", "resources": initial_resources()}]}});
         let _ = sandbox.request("PATCH", &path, STRATEGIC_MERGE, body.to_string().into()).await;
     }
-    let back = |view: &kapr::sandbox::ClusterSnapshot| {
+    let is_restored = |view: &kapr::sandbox::ClusterSnapshot| {
         let pods = view.list("pods", NAMESPACE);
-        let is_back = view.ready_pods(NAMESPACE, "web") == scenario.replicas;
+        let all_ready = view.ready_pods(NAMESPACE, "web") == scenario.replicas;
         let owned = pods.iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web");
         owned
             .map(|pod| (&pod["spec"]["containers"][0], &pod["status"]["containerStatuses"][0]))
-            .all(|(spec, has)| is_back && spec["resources"] == has["resources"])
+            .all(|(spec, status)| all_ready && spec["resources"] == status["resources"])
     };
     // Times out if a node lacks capacity.
-    let _ = sandbox.wait_until(Duration::from_secs(20), back).await;
+    let _ = sandbox.wait_until(Duration::from_secs(20), is_restored).await;
 }
 
 pub fn initial_resources() -> Value {
@@ -101,28 +101,28 @@ pub fn initial_resources() -> Value {
 }
 
 fn behaviour(scenario: &Scenario) -> Behaviour {
-    let mut all = Behaviour::default();
+    let mut config = Behaviour::default();
     for timed in &scenario.actions {
         match timed.action {
-            Action::CpuFloor => all.cpu_floor = Some(50),
-            Action::MemoryUsage(mebibytes) => all.memory_usage = mebibytes << 20,
-            Action::PodBehavior(Behavior::SlowToBeReady(seconds)) => all.ready_delay = Duration::from_secs(seconds),
-            Action::PodBehavior(Behavior::SlowRestart(seconds)) => all.restart_delay = Duration::from_secs(seconds),
+            Action::CpuFloor => config.cpu_floor = Some(50),
+            Action::MemoryUsage(mebibytes) => config.memory_usage = mebibytes << 20,
+            Action::PodBehavior(Behavior::SlowToBeReady(seconds)) => config.ready_delay = Duration::from_secs(seconds),
+            Action::PodBehavior(Behavior::SlowRestart(seconds)) => config.restart_delay = Duration::from_secs(seconds),
             _ => {}
         }
     }
-    all
+    config
 }
 
 /// Applies a behavior to the pods with this name prefix.
-fn set_behavior(sandbox: &Sandbox, behavior: Behavior, pod: &str) {
-    sandbox.behave(NAMESPACE, pod, move |all| match behavior {
-        Behavior::SlowKubelet(seconds) => all.resize_delay = Duration::from_secs(seconds),
-        Behavior::IgnoresResize => all.ignores_updates = true,
-        Behavior::NeverActuates => all.never_actuates = true,
-        Behavior::CrashesAfterResize => all.crash_after_resize = Some(Duration::from_secs(1)),
-        Behavior::UnreadyAfterResize => all.unready_after_resize = true,
-        Behavior::Diverges => all.diverges = true,
+fn set_behavior(sandbox: &Sandbox, behavior: Behavior, prefix: &str) {
+    sandbox.behave(NAMESPACE, prefix, move |config| match behavior {
+        Behavior::SlowKubelet(seconds) => config.resize_delay = Duration::from_secs(seconds),
+        Behavior::IgnoresResize => config.ignores_updates = true,
+        Behavior::NeverActuates => config.never_actuates = true,
+        Behavior::CrashesAfterResize => config.crash_after_resize = Some(Duration::from_secs(1)),
+        Behavior::UnreadyAfterResize => config.unready_after_resize = true,
+        Behavior::Diverges => config.diverges = true,
         Behavior::SlowToBeReady(_) | Behavior::SlowRestart(_) => {}
     });
 }

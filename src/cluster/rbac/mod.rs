@@ -237,9 +237,9 @@ const PERSIST: &[PermissionRule] = &[
         "warn users who change the workload with kubectl",
     ))),
     optional(need(("", "pods", ""), &["create"], "verify with a dry run that new pods get the values")),
-    need(("apps", "deployments", ""), &["patch"], "verify with a dry run that the policy of a Deployment works"),
-    need(("apps", "statefulsets", ""), &["patch"], "verify with a dry run that the policy of a StatefulSet works"),
-    need(("apps", "daemonsets", ""), &["patch"], "verify with a dry run that the policy of a DaemonSet works"),
+    need(("apps", "deployments", ""), &["patch"], "verify the admission policy with a dry-run patch of a Deployment"),
+    need(("apps", "statefulsets", ""), &["patch"], "verify the admission policy with a dry-run patch of a StatefulSet"),
+    need(("apps", "daemonsets", ""), &["patch"], "verify the admission policy with a dry-run patch of a DaemonSet"),
 ];
 
 const ADOPT: &[PermissionRule] = &[

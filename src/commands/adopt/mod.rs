@@ -24,8 +24,8 @@ use super::session::{Session, print_wrapped, stderr_columns, warn};
 use super::ui::confirm::confirm;
 use super::ui::screen::Screen;
 use crate::clock::Clock as _;
+use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::preflight;
-use crate::core::adopt::request::AdoptOptions;
 use crate::core::exit::Exit;
 use crate::core::fleet::Parallel;
 use crate::core::journal::{Record, Run};
@@ -85,7 +85,7 @@ pub struct AdoptArgs {
     /// --min-ready. Without MODE: pod.
     #[arg(long, num_args = 0..=1, default_missing_value = "pod", require_equals = true, value_name = "MODE", value_parser = startup_mode())]
     pub verify_startup: Option<StartupMode>,
-    /// Keep the values even if pods have been OOM-killed or are crash-looping at them
+    /// Keep the values even if pods have been OOM-killed or are crash-looping with these values
     #[arg(long)]
     pub allow_unhealthy: bool,
     /// Do not ask for confirmation

@@ -16,7 +16,7 @@ use crate::core::startup::StartupMode;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Run options")]
 pub struct PolicyFlags {
-    /// Cumulative share of pods resized by each step [default: 10%,25%,50%,100%]
+    /// Cumulative pods after each step [default: 10%,25%,50%,100%]
     ///
     /// A comma-separated list of percentages of the eligible pods, such as 25%, or pod counts, such as 3.
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "SHARES")]
@@ -60,8 +60,9 @@ pub struct PolicyFlags {
     /// Require this much usage history in Prometheus, and refuse memory limits below the usage in that period
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
     pub require_history: Option<Duration>,
-    /// How to persist the validated values: `adopt` writes them to the pod template without replacing pods; the other
-    /// modes wait for the next template change, and `pods` also applies them to new pods until then [default: none]
+    /// How to persist the validated values: `adopt` writes them to the pod template without replacing pods;
+    /// `template` applies them at the next template change; `pods` also applies them to new pods until then
+    /// [default: none]
     #[arg(long, value_name = "MODE", value_parser = persist())]
     pub persist: Option<Persist>,
     /// With --persist: warn users who change the workload with kubectl
@@ -73,7 +74,7 @@ pub struct PolicyFlags {
     /// ready for --min-ready. Without MODE: pod.
     #[arg(long, num_args = 0..=1, default_missing_value = "pod", require_equals = true, value_name = "MODE", value_parser = startup_mode())]
     pub verify_startup: Option<StartupMode>,
-    /// With --persist: keep the values even if pods have been OOM-killed or are crash-looping at them
+    /// With --persist: keep the values even if pods have been OOM-killed or are crash-looping with these values
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub allow_unhealthy: Option<bool>,
     #[command(flatten)]

@@ -73,7 +73,7 @@ pub struct CommitArgs {
     /// Print the changes as a diff without committing
     #[arg(long)]
     pub dry_run: bool,
-    /// Commit the values even if pods have been OOM-killed or are crash-looping at them
+    /// Commit the values even if pods have been OOM-killed or are crash-looping with these values
     #[arg(long)]
     pub allow_unhealthy: bool,
     /// Do not prompt for confirmation

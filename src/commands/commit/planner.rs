@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde_json::Value;
 
 use super::output::CommitItem;
-use crate::cluster::owners;
+use crate::cluster::gitops;
 use crate::commands::session::Session;
 use crate::commands::ui::signals::Signals;
 use crate::core::exit::Exit;
@@ -71,7 +71,7 @@ impl Planner {
         let deleted = git.deleted().await;
         let build_index = move || Repository::new(Files::read(&root, names).with_deleted(deleted), renderer, &remotes);
         let repository = blocking(&tools, signals, build_index).await?;
-        let cluster = owners::cluster_id(&session.connection).await;
+        let cluster = gitops::cluster_id(&session.connection).await;
         Ok(Self { repository: Arc::new(Mutex::new(repository)), choice, tools, cluster })
     }
 
@@ -125,7 +125,7 @@ impl Planner {
         if let Some((name, namespace)) =
             live.release_name().zip(storage_namespace.or(owner_namespace).or(release_namespace)).filter(|_| is_helm)
         {
-            live.release = owners::helm_release(&session.connection, namespace, name).await;
+            live.release = gitops::helm_release(&session.connection, namespace, name).await;
         }
         Ok(live)
     }
@@ -134,7 +134,7 @@ impl Planner {
 async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Option<Value> {
     for version in owner.kind.versions() {
         let kind = [owner.kind.group(), version, owner.kind.kind()];
-        if let Some(object) = owners::object(&session.connection, kind, owner.namespace.as_deref(), &owner.name).await {
+        if let Some(object) = gitops::object(&session.connection, kind, owner.namespace.as_deref(), &owner.name).await {
             return Some(object);
         }
     }

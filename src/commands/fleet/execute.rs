@@ -47,7 +47,7 @@ impl Reporter for MemberReporter {
 }
 
 pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
-    let (started, is_dry_run) = (options.started(&all), options.is_dry_run);
+    let (start_event, is_dry_run) = (options.started(&all), options.is_dry_run);
     let Some(first) = all.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
@@ -58,8 +58,8 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
     let cluster = |context| clusters.iter().position(|known| **known == context).unwrap_or_default();
     let slots =
         waves.iter().zip(&contexts).map(|(wave, context)| ScheduleSlot { wave: *wave, cluster: cluster(*context) });
-    let mut scheduler = FleetScheduler::new(slots, started.parallel, started.max_failed.of(all.len()));
-    screen.report_now(&FleetEvent::Started(started));
+    let mut scheduler = FleetScheduler::new(slots, start_event.parallel, start_event.max_failed.of(all.len()));
+    screen.report_now(&FleetEvent::Started(start_event));
     let mut outcomes = all.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
     for member in 0..all.len() {
         if outcomes[member].is_none() {
@@ -152,7 +152,7 @@ async fn schedule(
     signals.abort();
 }
 
-/// With waves of contexts, the outcome of a workload that an earlier wave blocks.
+/// The workload's outcome if a result in an earlier wave blocks its promotion. Applies only to waves of contexts.
 fn promotion_blocker(
     member: usize,
     all: &[Surveyed<'_>],
@@ -190,14 +190,14 @@ async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSig
             {
                 tokio::time::sleep(Duration::from_secs(2)).await;
             }
-            Err(CommandError { exit: Exit::Unexpected, .. }) => {
-                return Ok(WorkloadOutcome::new(Exit::Refused, "not tried", "the cluster does not answer"));
+            Err(CommandError { exit: Exit::Unexpected, error, .. }) => {
+                return Ok(WorkloadOutcome::new(Exit::Refused, "not tried", format!("{error:#}")));
             }
             Err(error) => return Err(error),
         }
     };
     warn(&warnings);
-    // The fleet's prompt names no lease holder, so only --supersede takes over.
+    // The fleet's prompt does not show lease holders, so taking over another run requires --supersede.
     let confirmation = target.consent().resolve(true, None);
     let gate = DeployGate::default();
     let environment =

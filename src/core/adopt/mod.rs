@@ -7,10 +7,10 @@
 pub(crate) mod argo;
 mod canonical;
 mod defaulting;
+pub mod options;
 mod ownership;
 mod plan;
 pub mod preflight;
-pub mod request;
 mod snapshot;
 mod step;
 mod task;

@@ -156,7 +156,9 @@ impl fmt::Display for SampleState {
             Self::Measured(SampleValue { value, .. }) => write!(f, "{value:.2}"),
             Self::Idle => f.write_str("idle"),
             Self::NoSeries => f.write_str("no series in Prometheus"),
-            Self::NoNumerator => f.write_str("only one of the two metrics is ingested"),
+            Self::NoNumerator => {
+                f.write_str("a required metric is missing (throttled periods, or the latency histogram)")
+            }
             Self::Stale { seconds } => write!(f, "stale: no update for {seconds}s"),
             Self::TooFewSamples { samples: 1 } => f.write_str("too few samples: 1"),
             Self::TooFewSamples { samples } => write!(f, "too few samples: {samples}"),

@@ -156,7 +156,7 @@ pub(crate) fn managed_type_error(resource_type: &str, name: &str) -> Option<Pref
     let (known, kind) = KNOWN_OPERATORS
         .iter()
         .find_map(|known| known.kinds.iter().find(|kind| matches_type(known, kind)).map(|kind| (known, kind)))?;
-    let of = if known.of.is_empty() { "it" } else { known.of };
+    let of = if known.of.is_empty() { "this object" } else { known.of };
     let source = ResourceSource { by: known.by.to_owned(), field: known.field.to_owned(), of: of.to_owned() };
     Some(PreflightError::OperatorManagedType { kind, name: name.to_owned(), source })
 }

@@ -199,7 +199,12 @@ mod tests {
         Some(80),
         "80m 8m at the current load this metric scales to about 10 pods instead of 5"
     )]
-    #[case::within_tolerance(Some("app"), "95m", Some(80), "80m 76m at the current load this metric keeps 5 pods")]
+    #[case::within_tolerance(
+        Some("app"),
+        "95m",
+        Some(80),
+        "80m 76m at the current load this metric keeps the workload at 5 pods"
+    )]
     #[case::idle(
         Some("app"),
         "50m",

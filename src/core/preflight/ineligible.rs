@@ -283,7 +283,7 @@ fn write_exceeds_pod_level(
     let (requested, pod_value) = key.display_pair(requested, pod_value);
     match container {
         Some(container) => write!(f, "container {container:?} would have {key} {requested}, ")?,
-        None => write!(f, "would need {key} {requested} for all of its containers, ")?,
+        None => write!(f, "would need {key} {requested} in total across its containers, ")?,
     }
     write!(
         f,

@@ -163,7 +163,7 @@ fn a_limit_that_sizes_the_heap_is_not_lowered() {
     assert_eq!(
         draft.notes,
         [
-            "limits.memory of container app is left alone: a lower limit would shrink the heap, which is a percentage of it"
+            "limits.memory of container app is not changed: a lower limit would shrink the heap, which is a percentage of it"
         ]
     );
 }
@@ -176,7 +176,7 @@ fn an_autoscaled_request_is_unchanged_but_its_risk_is_reported() {
     assert_eq!(fixture.values(), "requests.memory=232Mi");
     assert_eq!(
         draft.notes,
-        ["requests.cpu of container app is left alone: HorizontalPodAutoscaler \"web\" scales on it"]
+        ["requests.cpu of container app is not changed: HorizontalPodAutoscaler \"web\" scales on it"]
     );
     assert_eq!(draft.containers[0].risks, ["has p95 usage 100m above requests.cpu 50m"]);
 }

@@ -12,7 +12,7 @@ use crate::core::analysis::series::{QueryResult, round_to_u64};
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::workload::WorkloadRef;
 
-/// The server holds a point per container and step while it evaluates a query, so pods and span bound its memory.
+/// Limits the server's memory usage: it holds one point per container and step while it evaluates a query.
 const MAX_PODS_PER_BATCH: usize = 200;
 
 /// Every workload counts as at least this many pods, which bounds the length of a query and of its result.

@@ -262,7 +262,7 @@ pub(crate) fn reason(why: UnknownEffect) -> String {
         UnknownEffect::AbortedInFlight => "aborted while pods were being resized".to_owned(),
         UnknownEffect::PodsNotRead => "the pods could not be read".to_owned(),
         UnknownEffect::MixedBaselines { at_target, touched } => {
-            format!("{at_target} of {touched} pods got the values, and their previous values differed")
+            format!("{at_target} of {touched} pods were resized, and the baselines differ between pods")
         }
     }
 }

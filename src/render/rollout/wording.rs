@@ -300,7 +300,7 @@ pub(crate) fn uncovered_suffix(result: &RunResult, steps: &[Share], eligible: us
 }
 
 fn stopped(stop: &StopReason) -> String {
-    let unfinished = "the run is not finished; the pods keep their current values";
+    let unfinished = "the run is not finished; the pods keep their values";
     match stop {
         StopReason::Interrupted { signal } => format!("interrupted by {}: {unfinished}", signal_name(*signal)),
         StopReason::TimedOut => format!("stopped by --timeout: {unfinished}"),

@@ -94,13 +94,13 @@ async fn a_rejected_eviction_shows_the_message(#[values("api", "drive")] mode: &
     let output = workdir.run(&evict);
     assert_eq!(output.code, Some(7), "{output:?}");
     assert!(format!("{}{}", output.stdout, output.stderr).contains(WEBHOOK), "{output:?}");
-    assert_eq!(writes(&cluster, "/eviction"), 1, "asked once");
+    assert_eq!(writes(&cluster, "/eviction"), 1, "a 403 is not retried");
 
     reject_writes(&cluster, "/eviction", failure(429, "", WEBHOOK));
     cluster.sandbox.clear_requests();
     let output = workdir.run(&evict);
     assert_eq!(output.code, Some(5), "{output:?}");
-    assert_eq!(writes(&cluster, "/eviction"), 2, "and once more after 5 s");
+    assert_eq!(writes(&cluster, "/eviction"), 2, "a 429 is retried after 5 s");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -48,7 +48,7 @@ fn many_containers() -> Vec<u8> {
     &["file.yaml:8:11", "pause: must be at most 365d"])]
 #[case::wrong_kind(b"apiVersion: v1\nkind: Secret\ndata: {token: aGVsbG8=}\n", &["file.yaml:", "Secret"])]
 #[case::too_large(&vec![b'#'; 257 << 20], &["file.yaml is 257.0 MiB: a recommendation file may be at most 256 MiB"])]
-#[case::alias_bomb(&alias_bomb(), &["file.yaml:", "too much alias expansion"])]
+#[case::alias_bomb(&alias_bomb(), &["file.yaml:", "the YAML aliases expand to too much data"])]
 #[case::a_hundred_thousand_containers(&many_containers(), &["names 100000 containers: at most 256 are allowed"])]
 #[case::nul(&with_spec("  containers: \0\n"), &["file.yaml is not a text file: line 5 is neither"])]
 #[case::escapes(&with_spec("  \"\x1b[2Jcontainers\": 1\n"), &["file.yaml:5:", "\\u{1b}"])]
@@ -97,7 +97,7 @@ fn a_blocked_pipe_prints_a_notice() {
     let mut child = workdir.command(&["revision", "-f", "pipe", "-n", "shop"]).spawn().unwrap();
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(child.stderr.take().unwrap()), &mut line).unwrap();
-    assert_eq!(line, "waiting for pipe: no end of input yet (press Ctrl-C to cancel)\n");
+    assert_eq!(line, "waiting for the end of pipe (press Ctrl-C to cancel)\n");
     // A late writer is still read.
     std::fs::write(&pipe, with_spec("  containers:\n  - name: app\n    requests: {cpu: 1}\n")).unwrap();
     assert!(child.wait_with_output().unwrap().status.success());

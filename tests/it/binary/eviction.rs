@@ -28,7 +28,7 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     let cluster = Cluster::start(&workdir).await;
     let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     run(&["evict", "deploy/web", "--off-target"])
-        .assert_error(7, &["no run of deployment/web is active or has succeeded"]);
+        .assert_error(7, &["--off-target requires an active or validated run"]);
     assert_eq!(run(ROLLOUT).code, Some(0));
 
     let lost = "The template of deployment/web has app: requests.memory 64Mi: replacement pods lose the validated values of run 1. \
@@ -69,7 +69,7 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
 
     assert_eq!(run(&["rollback", "deploy/web", "--yes"]).code, Some(0));
     run(&["evict", "deploy/web", "--off-target"])
-        .assert_error(7, &["no run of deployment/web is active or has succeeded"]);
+        .assert_error(7, &["--off-target requires an active or validated run"]);
     let planned = run(&["evict", "deploy/web", "--dry-run=client"]);
     assert!(!planned.stderr.contains("Warning"), "{planned:?}");
 }
@@ -136,7 +136,7 @@ async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
     let evict = || workdir.run(&["evict", "pod/db-0", "-n", "shop", "--mode=drive", "--yes"]);
     let resumed = evict();
     assert_eq!(resumed.code, Some(0), "{resumed:?}");
-    assert!(resumed.stderr.contains("the pod db-0 of the interrupted eviction is gone"), "{resumed:?}");
+    assert!(resumed.stderr.contains("pod db-0 was replaced since the interrupted eviction"), "{resumed:?}");
     assert!(running(&cluster.sandbox.view()), "the new pod is not evicted");
     let evicted = evict();
     assert_eq!(evicted.code, Some(0), "{evicted:?}");

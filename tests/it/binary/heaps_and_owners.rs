@@ -112,7 +112,7 @@ async fn an_operator_owned_workload_is_refused() {
     let plan: Value = serde_json::from_str(&run(&["plan", "deploy/web", set, "-o", "json"]).stdout).unwrap();
     assert_eq!(plan["owner"]["writes"]["by"], "CloudNativePG");
     // kapr does not support this kind.
-    run(&["rollout", "cloneset/shop", set]).assert_error(7, &["OpenKruise writes the resources of its pods"]);
+    run(&["rollout", "cloneset/shop", set]).assert_error(7, &["OpenKruise sets the resources of its pods"]);
     cluster.assert_untouched();
 }
 

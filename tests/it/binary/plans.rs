@@ -53,7 +53,7 @@ async fn one_container_needs_no_name() {
     assert!(planned.stdout.contains("change     app: requests.cpu 100m → 150m\n"), "{}", planned.stdout);
     // `revision` does not contact a cluster, so it cannot infer the container.
     let revision = workdir.run(&["revision", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
-    revision.assert_error(2, &["names no container", "--set app=requests.cpu=150m"]);
+    revision.assert_error(2, &["requires a container name", "--set app=requests.cpu=150m"]);
     cluster.assert_untouched();
 }
 

@@ -69,7 +69,7 @@ async fn template_values_are_kept_and_bound_the_resize() {
     );
     rollout("--set=app=requests.cpu=250m").assert_error(
         7,
-        &["would need requests.cpu 250m for all of its containers, but the pod-level value is requests.cpu 200m"],
+        &["would need requests.cpu 250m in total across its containers, but the pod-level value is requests.cpu 200m"],
     );
     cluster.assert_untouched();
     let before = pod_level_values(&cluster);

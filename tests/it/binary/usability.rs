@@ -86,7 +86,7 @@ mod embedded {
         let workdir = TestDir::new();
         let (output, code) = interrupted(workdir.command(&["demo"]).spawn().unwrap(), "run 1", || ());
         let (_, last) = output.split_once("run 1").unwrap();
-        assert!(last.contains("the embedded cluster was part of this process and is gone"), "{output}");
+        assert!(last.contains("the embedded cluster has shut down"), "{output}");
         assert!(!last.contains("kubectl kapr") && code == Some(130), "{code:?} {output}");
     }
 

@@ -47,7 +47,7 @@ fn exceeding_pod_level_resources_is_refused(#[values(V1_37, V1_38)] version: Ver
     let pod_level = json!({"requests": {"cpu": "50m", "memory": "40Mi"}, "limits": {"cpu": "100m", "memory": "64Mi"}});
     start(&ns, pod_level.clone());
     let cases = [
-        ("app=requests.cpu=31m", "would need requests.cpu 51m for all of its containers"),
+        ("app=requests.cpu=31m", "would need requests.cpu 51m in total across its containers"),
         ("app=limits.memory=65Mi", "container \"app\" would have limits.memory 65Mi"),
     ];
     for (set, message) in cases {

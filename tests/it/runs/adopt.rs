@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::adopt::preflight;
-use kapr::core::adopt::request::AdoptOptions;
 use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;
 use kapr::core::rollout::types::observation::Command;

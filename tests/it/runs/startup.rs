@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kapr::core::adopt::request::AdoptOptions;
+use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::evidence::CheckResult::{Failed, NotChecked, Passed};
 use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;

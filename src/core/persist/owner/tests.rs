@@ -17,24 +17,24 @@ fn owner_of(name: &str, references: &[(&str, &str, &str, bool)]) -> Option<Opera
 #[case::knative(
     "serving.knative.dev/v1",
     "Revision",
-    "belongs to Revision x, from which Knative writes the resources of its pods: change \
+    "belongs to Revision x, and Knative sets the resources of its pods: change \
      spec.template.spec.containers[].resources of Service hello"
 )]
 #[case::cnpg(
     "postgresql.cnpg.io/v1",
     "Pooler",
-    "belongs to Pooler x, from which CloudNativePG writes the resources of its pods: change \
+    "belongs to Pooler x, and CloudNativePG sets the resources of its pods: change \
      spec.template.spec.containers[].resources of Pooler x"
 )]
 #[case::strimzi(
     "kafka.strimzi.io/v1beta2",
     "Kafka",
-    "belongs to Kafka x, from which Strimzi writes the resources of its pods: change spec.kafkaExporter.resources of Kafka x"
+    "belongs to Kafka x, and Strimzi sets the resources of its pods: change spec.kafkaExporter.resources of Kafka x"
 )]
 #[case::kruise(
     "apps.kruise.io/v1alpha1",
     "UnitedDeployment",
-    "belongs to UnitedDeployment x, from which OpenKruise writes the resources of its pods: change the containers' resources \
+    "belongs to UnitedDeployment x, and OpenKruise sets the resources of its pods: change the containers' resources \
      in spec.template of UnitedDeployment x"
 )]
 fn the_field_to_change_is_named(#[case] version: &str, #[case] kind: &str, #[case] want: &str) {
@@ -74,7 +74,7 @@ fn an_unknown_owner_gets_a_warning() {
 #[rstest]
 #[case(
     "cloneset",
-    Some("OpenKruise writes the resources of its pods; change spec.template.spec.containers[].resources of it")
+    Some("OpenKruise sets the resources of its pods; change spec.template.spec.containers[].resources of this object")
 )]
 #[case("statefulsets.apps.kruise.io", Some("StatefulSet \"x\" cannot be resized in place: OpenKruise"))]
 #[case("StrimziPodSets", Some("change spec.resources of its KafkaNodePool"))]

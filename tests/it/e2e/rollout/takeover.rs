@@ -30,13 +30,13 @@ fn a_second_process_is_refused_until_the_lease_expires(#[values(V1_38)] version:
     let taken_over = ns.spawn(&rollout).wait().expect(0);
     assert_eq!(taken_over.result()["run"], 1);
     ns.assert_all_at("web", "requests.cpu", "25m");
-    assert!(taken_over.elapsed.as_secs() >= 55, "not before the lease is over: {:?}", taken_over.elapsed);
+    assert!(taken_over.elapsed.as_secs() >= 55, "took over before the lease expired: {:?}", taken_over.elapsed);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_supersede_request_stops_the_holder(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "wish");
+    let ns = TestNamespace::open(version, "supersede");
     ns.start(&deployment("web", 4), 4);
     let mut first = ns.spawn_rollout("web", FIRST, &["--steps=2,100%", "--pause=120s"]);
     first.wait_at_target(0);
@@ -47,7 +47,7 @@ fn a_supersede_request_stops_the_holder(#[values(V1_38)] version: Version) {
     assert_eq!(stopped.result()["outcome"], "SupersedeWished");
     assert!(stopped.result()["by"].is_string());
 
-    // The pod that only the first run had selected kept its values until its step.
+    // Pods resized by the first run are not restored before the second run resizes them.
     assert_eq!(second.pod_messages("Restored").len(), 0);
     ns.assert_all_at("web", "requests.cpu", "30m");
     let record = ns.record("deployment-web");
