@@ -4,7 +4,8 @@
 #
 #   tests/e2e.sh [PART…] [-- NEXTEST ARGUMENTS]
 #
-# Each part has its own cluster. The last part runs concurrently with the others, because its tests mostly wait.
+# Each part has its own cluster. 1.38 needs the most CPU, so 1.37 and 1.34 start when it has ended. `alone` runs beside
+# all of them, because its tests mostly wait.
 #
 #   1.38    Kubernetes 1.38.0-rc.0: the commands and the contract suite
 #   1.37    Kubernetes 1.37.2: the contract suite, Argo CD, and evictions with and without the controllers
@@ -133,13 +134,26 @@ part() {
   return $failed
 }
 
-# track PART…: runs the parts in order, and prints the output of each when it ends.
+# run_part PART: prints the part's output when it ends.
+run_part() {
+  local result=passed
+  (part "$1") </dev/null >"$folder/$1.log" 2>&1 || result=FAILED
+  printf -- '--- %s: %s after %s s\n%s\n' "$1" "$result" "$SECONDS" "$(cat "$folder/$1.log")"
+  [ $result = passed ]
+}
+
+# track PART…: runs the first part, and then the others concurrently.
 track() {
-  local name result failed=0
-  for name in "$@"; do
-    result=passed
-    (part "$name") </dev/null >"$folder/$name.log" 2>&1 || { result=FAILED; failed=1; }
-    printf -- '--- %s: %s after %s s\n%s\n' "$name" "$result" "$SECONDS" "$(cat "$folder/$name.log")"
+  local name pid pids=() failed=0
+  [ $# -gt 0 ] || return 0
+  set +m
+  run_part "$1" || failed=1
+  for name in "${@:2}"; do
+    run_part "$name" &
+    pids+=($!)
+  done
+  for pid in "${pids[@]}"; do
+    wait "$pid" || failed=1
   done
   return $failed
 }

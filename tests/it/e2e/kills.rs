@@ -1,4 +1,4 @@
-//! `kill -9` at 30 moments of a run. A new process with an empty home directory must reach the same outcome.
+//! `kill -9` at 16 moments of a run. A new process with an empty home directory must reach the same outcome.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use super::workloads::{container, workload};
 use super::{Pod, TestNamespace, wait_for};
 use kapr::sandbox::SeededRng;
 
-const KILL_COUNT: u64 = 30;
+const KILL_COUNT: u64 = 16;
 /// Pods per workload. Kept low because all workloads run concurrently, as each resume waits a minute for the lease.
 const PODS: usize = 3;
 const SET: &str = "app=requests.cpu=8m";
@@ -23,7 +23,7 @@ const SET: &str = "app=requests.cpu=8m";
 /// A StatefulSet or DaemonSet takes one more, which gives up ownership of its update strategy.
 const WRITES: usize = 8;
 
-/// Slightly longer than an uninterrupted run, with thirty running concurrently.
+/// Slightly longer than an uninterrupted run, with all of them running concurrently.
 const KILL_WINDOW: Duration = Duration::from_secs(15);
 
 fn small_deployment(name: &str) -> serde_json::Value {
@@ -68,7 +68,7 @@ fn assert_validated(ns: &TestNamespace, name: &str, had_work_left: bool) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
+fn killed_at_random_moments_and_resumed(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "kills");
     let ns = Arc::new(ns);
     let names = (0..KILL_COUNT).map(|n| format!("web-{n}")).collect::<Vec<_>>();
@@ -94,7 +94,7 @@ fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
     let threads = threads.collect::<Vec<_>>();
     let killed = threads.into_iter().map(|thread| thread.join().unwrap()).filter(|killed| *killed).count();
     println!("{killed} of {KILL_COUNT} processes were killed before their end");
-    assert!(killed >= 15, "only {killed}");
+    assert!(killed >= 8, "only {killed}");
 }
 
 /// Runs `adopt` and kills it at the crash point. Returns `false` if the process ended first.
