@@ -186,12 +186,14 @@ impl From<RunError<Self>> for CommandError {
             RunError::LeaseExpired { workload } => {
                 Self::from_message(Exit::LeaseHeld, "the lease expired while the run was starting")
                     .hint(format!("to see the run's status: {}", command("status", &workload)))
+                    .hint(format!("to continue it: {}", command("resume", &workload)))
             }
             RunError::RelatedRunActive { workload, with, run, by } => {
                 let message = format!("{workload} shares its pods with {with}, whose run {run} by {by} is unfinished");
                 Self::from_message(Exit::LeaseHeld, message)
                     .hint(format!("to follow it: {}", command("status -w", &with)))
-                    .hint(format!("to continue or end it: {}, or abort", command("resume", &with)))
+                    .hint(format!("to continue it: {}", command("resume", &with)))
+                    .hint(format!("to end it: {}", command("abort", &with)))
             }
             RunError::TimedOut => Self::from_message(
                 Exit::TimedOut,

@@ -252,8 +252,9 @@ impl Checker {
         if !run.before.contains_key(uid) {
             self.check_trial_comes_first(&pod.name);
         }
-        // Restarting an unready pod costs no availability, and a restart that was already due is not this patch's.
-        if known.ready && self.restarts(known, pod) && (known.restarting || !self.restarts(known, known)) {
+        // Restarting an unready pod costs no availability, even if its kubelet applies the patch only once it is ready.
+        let was_patched_while_unready = known.resized_by_kapr && !known.restarting && self.restarts(known, known);
+        if known.ready && self.restarts(known, pod) && !was_patched_while_unready {
             pod.restarting = true;
             self.check_pdb(uid, &pod.name);
         }

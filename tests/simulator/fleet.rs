@@ -14,7 +14,7 @@ use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::sandbox::{Sandbox, SeededRng};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::actor::{Actor, Invocation, WallClock};
 use crate::environment::{NAMESPACE, initial_resources, start_cluster};
@@ -98,7 +98,7 @@ impl Member {
 enum RunState {
     Active,
     Validated,
-    Failed(Instant),
+    Failed,
 }
 
 /// The state of each workload's run, according to its record.
@@ -136,7 +136,7 @@ impl RecordedRuns {
                 let state = match (entry["entry"].as_str(), entry["ending"]["outcome"].as_str()) {
                     (Some("runStarted"), _) => RunState::Active,
                     (Some("ended"), Some("ValidatedWithoutPersistence")) => RunState::Validated,
-                    (Some("ended"), _) => RunState::Failed(Instant::now()),
+                    (Some("ended"), _) => RunState::Failed,
                     _ => continue,
                 };
                 self.by_workload.insert(workload.to_owned(), state);
@@ -144,25 +144,23 @@ impl RecordedRuns {
         }
     }
 
-    /// Checks that `member` may start now, in a command that began at `began`.
-    fn check_start(&self, member: &Member, began: Instant, scenario: &FleetScenario) {
+    /// Checks that `member` may start now. `returned` are the workloads whose runs this command has finished.
+    fn check_start(&self, member: &Member, returned: &[&Member], scenario: &FleetScenario) {
         let state = |member: &Member| self.by_workload.get(&member.name).copied();
         let mut earlier_waves = scenario.members.iter().filter(|other| other.wave < member.wave);
         let has_ended = |other: &Member| state(other).is_some_and(|state| state != RunState::Active);
         assert!(earlier_waves.all(has_ended), "{} starts before its wave\n{self:?}\n{scenario:?}", member.name);
         let others = scenario.members.iter().filter(|other| other.name != member.name).filter_map(state);
-        let active = others.clone().filter(|state| *state == RunState::Active).count();
+        let active = others.filter(|state| *state == RunState::Active).count();
         assert!(active < scenario.parallel, "{} exceeds --parallel\n{self:?}\n{scenario:?}", member.name);
-        // A run that ended in this very instant may not have returned yet.
-        let failed =
-            others.filter(|state| matches!(state, RunState::Failed(at) if began < *at && *at < Instant::now()));
+        let failed = returned.iter().filter(|other| state(other) == Some(RunState::Failed));
         assert!(failed.count() <= scenario.max_failed, "{} exceeds --max-failed\n{self:?}\n{scenario:?}", member.name);
     }
 }
 
 /// One `rollout` command for the whole fleet.
 async fn roll_out(actor: Actor, scenario: &FleetScenario, runs: &Mutex<RecordedRuns>) -> Exit {
-    let (actor, began) = (&actor, Instant::now());
+    let (actor, mut returned) = (&actor, Vec::new());
     let slots = scenario.members.iter().map(|member| ScheduleSlot { wave: member.wave, cluster: 0 });
     let mut scheduler = FleetScheduler::new(slots, scenario.parallel, scenario.max_failed);
     for (index, member) in scenario.members.iter().enumerate() {
@@ -174,7 +172,7 @@ async fn roll_out(actor: Actor, scenario: &FleetScenario, runs: &Mutex<RecordedR
     loop {
         while let Some(index) = scheduler.start_next() {
             let member = &scenario.members[index];
-            runs.lock().unwrap().check_start(member, began, scenario);
+            runs.lock().unwrap().check_start(member, &returned, scenario);
             running.push(Box::pin(async move {
                 let (_signals, commands) = mpsc::unbounded_channel();
                 let result =
@@ -183,6 +181,7 @@ async fn roll_out(actor: Actor, scenario: &FleetScenario, runs: &Mutex<RecordedR
             }));
         }
         let Some((index, exit_code)) = running.next().await else { return scheduler.exit() };
+        returned.push(&scenario.members[index]);
         scheduler.ended(index, Exit::from_code(exit_code));
     }
 }
@@ -195,7 +194,7 @@ fn check_end(sandbox: &Sandbox, scenario: &FleetScenario, runs: &RecordedRuns, e
     for member in &scenario.members {
         let expected_cpu = match (runs.by_workload.get(&member.name), member.is_harmed) {
             (Some(RunState::Validated), false) => "250m",
-            (Some(RunState::Failed(_)), true) => "100m",
+            (Some(RunState::Failed), true) => "100m",
             // Only an exceeded failure budget leaves a workload without a run.
             (None, _) if exit == Exit::RolledBack => "100m",
             _ => panic!("wrong result for {}: {context}", member.name),

@@ -130,7 +130,8 @@ impl Checker {
             let process = append["by"].as_str().and_then(|by| by.split('@').next()).unwrap_or_default();
             let first_sent = self.pending_writes.remove(process).unwrap_or_else(Instant::now);
             if append["entries"][0]["entry"] != "wish" {
-                self.last_decision = first_sent;
+                // Only an outage can delay a write, so an older time is left over from a retry of an earlier one.
+                self.last_decision = Instant::now() - first_sent.elapsed().min(self.scenario.blackout());
                 append["by"].as_str().unwrap_or_default().clone_into(&mut self.last_writer);
             }
             for entry in append["entries"].as_array().into_iter().flatten() {

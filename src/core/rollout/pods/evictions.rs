@@ -54,8 +54,11 @@ fn required_ready(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, desired: us
 
 /// Notes on each of `targets` that its eviction is requested now.
 pub(crate) fn mark_requested(pods: &mut BTreeMap<PodUid, TrackedRunPod>, targets: &[Target], at: ConnectedInstant) {
+    if targets.is_empty() {
+        return;
+    }
+    let eviction = RequestedEviction { at, ready_pods: ready(pods).count() };
     for target in targets {
-        let eviction = RequestedEviction { at, ready_pods: ready(pods).count() };
         pods.entry(target.uid.clone()).and_modify(|pod| pod.eviction = Some(eviction));
     }
 }

@@ -49,8 +49,9 @@ pub(crate) fn covers_all_pods(run: &Run, counts: &PodCounts) -> bool {
     share(run, usize::MAX).of(counts.eligible() + 1) > counts.eligible()
 }
 
-/// The next pods to select: replacements of evicted pods, then pods touched by a superseded run, then pods of the
-/// newest template, each in stable hash order. This disrupts the fewest pods and is the same on every machine.
+/// The next pods to select: replacements of evicted pods, then pods touched by a superseded run (those with a
+/// pending restart first), then pods of the newest template, each in stable hash order.
+/// This disrupts the fewest pods and is the same on every machine.
 pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, count: usize) -> Vec<PodUid> {
     let eligible = pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Eligible).map(|(uid, _)| uid);
     let mut order = stable_order(&run.started.workload_uid, eligible);
@@ -60,7 +61,6 @@ pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, 
         (
             has_evicted && pod.observed.spec != SpecMatches::Target,
             pod.disposition != Some(PodDisposition::Superseded),
-            // A pod whose restart is already pending costs no further disruption.
             !pod.observed.restart_pending,
             pod.observed.old_template,
         )

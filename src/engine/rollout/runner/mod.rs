@@ -149,7 +149,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         &self,
         subject: RecordOwner,
         mut request: RunRequest<'_, E>,
-        lease: HeldLease,
+        mut lease: HeldLease,
         report: RunEventSink<'_>,
     ) -> Result<(RunResult, HeldLease), RunError<E>> {
         let by = &self.holder.operator;
@@ -157,10 +157,10 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             Some(stored) => Journal::from_stored(subject.clone(), stored, by),
             None => Journal::open(self.store, subject.clone(), by).await?,
         };
-        let opened = match self.begin(journal, &mut request, &lease, report).await? {
+        let opened = match self.begin(journal, &mut request, &mut lease, report).await? {
             None => {
                 let journal = Journal::open(self.store, subject.clone(), by).await?;
-                self.begin(journal, &mut request, &lease, report).await?
+                self.begin(journal, &mut request, &mut lease, report).await?
             }
             opened => opened,
         };
@@ -170,9 +170,9 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let Some(run) = journal.record.active().cloned() else { return Err(RunError::NoRun) };
         let is_rollback = matches!(run.stage, Stage::RollingBack { is_abort: false, .. })
             || matches!(initial_command, Some(Command::RollBack { .. }));
-        // Preflight has just read the workload of a new run. For a resumed one, the template may have changed during the
-        // wait for the lease, or through an admission policy that was only now removed.
-        if resumed {
+        // After a takeover, the template may have changed during the wait for the lease, or through an admission policy
+        // that was only now removed.
+        if resumed || run.started.supersedes.is_some() {
             let current = self.cluster.workload(&workload.reference).await?;
             if let Some(current) = current.filter(|current| current.uid == workload.uid) {
                 *workload = current;
@@ -210,7 +210,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         &self,
         mut journal: Journal,
         request: &mut RunRequest<'_, E>,
-        lease: &HeldLease,
+        lease: &mut HeldLease,
         report: RunEventSink<'_>,
     ) -> Result<Option<(Journal, bool)>, RunError<E>> {
         let RunRequest { workload, decide, initial_command, commands, deadline, .. } = request;
@@ -251,6 +251,10 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             }
         }
         if may_be_pending || journal.record.must_clear_policies(initial_command.is_some()) {
+            if Instant::now() >= lease.next_renewal() {
+                // If this fails, the lease keeps its earlier expiry.
+                let _ = lease.renew(self.store).await;
+            }
             // After a takeover, the pending policy may be a newer run's.
             let cleared = lease.while_valid(self.clear_pending_policies(&mut journal, report)).await;
             cleared.ok_or_else(|| RunError::LeaseExpired { workload: workload.reference.clone() })??;

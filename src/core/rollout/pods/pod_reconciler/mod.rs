@@ -183,10 +183,12 @@ impl PodReconciler<'_> {
             }
             ObservedWorkload::Gone(_) => true,
         };
+        let is_infeasible =
+            !is_unobserved && view.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Infeasible");
         PodFacts {
             ready: view.is_ready(),
             resize_outstanding,
-            restart_pending: resize_outstanding && has_unapplied_restart(view),
+            restart_pending: resize_outstanding && !is_infeasible && has_unapplied_restart(view),
             old_template,
             restarted: false,
             spec,
