@@ -67,7 +67,7 @@ pub struct ControlArgs {
     /// One or more workloads, as TYPE/NAME or TYPE NAME; types are deployment, statefulset, daemonset, replicaset, job and rollout
     #[arg(value_name = "TYPE/NAME", required_unless_present = "filename", add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
     pub workload: Vec<String>,
-    /// Select the workloads that this file, directory, URL or - has recommendations for; may be repeated
+    /// Select workloads from the recommendations in this file, directory or URL (- for stdin); may be repeated
     #[arg(short, long, value_name = "FILE")]
     pub filename: Vec<String>,
     /// Process the directory used in -f recursively

@@ -51,13 +51,13 @@ pub(crate) async fn drop_injected_sidecars(
     }
     let (workload, names) = (&view.reference, names.join(", "));
     let message = format!(
-        "the template of {workload} has no {names}: it is injected into each new pod, for example by a service mesh"
+        "the template of {workload} does not contain injected containers, such as service mesh sidecars: {names}"
     );
     target.retain(|name, _| !sidecars.contains_key(name));
     if target.is_empty() {
-        return Err(CommandError::refused(message).hint("set its resources in the injector's configuration"));
+        return Err(CommandError::refused(message).hint("set their resources in the injector's configuration"));
     }
-    write_stderr(&format!("left out: {message}; set its resources there\n"));
+    write_stderr(&format!("skipped: {message}; set their resources in the injector's configuration\n"));
     *recommendation =
         Recommendation::new(workload.clone(), target).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     Ok(Some(view))

@@ -213,7 +213,9 @@ pub(crate) fn above_limit(container: &str, before: &Resources, values: &Resource
     let (request, limit) = after.request_above_limit()?;
     let show = |key: ResourceKey| after.get(key).map(|value| key.exact(value)).unwrap_or_default();
     let (name, request_value, limit_value) = (quote(container), show(request), show(limit));
-    Some(format!("container {name}: {request} would be {request_value} and {limit} {limit_value}; recommend both"))
+    Some(format!(
+        "container {name}: {request} {request_value} would exceed {limit} {limit_value}; set both in the recommendation"
+    ))
 }
 
 fn ambiguous_namespace(workload: &WorkloadNode<'_>, first: &Injection<'_>, other: &Injection<'_>) -> InputError {

@@ -65,7 +65,7 @@ fn next_step(run: &Run, step: usize) -> Option<String> {
 pub(crate) fn template_note(workload: &WorkloadView) -> String {
     match workload.managed_by {
         Some(tool) => format!(
-            "the template stays as {} has it; revert the change there and deploy it with `kubectl kapr adopt` to keep the pods",
+            "the template is not restored because it comes from {}; revert the change there and deploy it with `kubectl kapr adopt` to avoid replacing the pods",
             tool.source()
         ),
         None => {
@@ -77,9 +77,7 @@ pub(crate) fn template_note(workload: &WorkloadView) -> String {
 /// The outcome label and the reason for a workload whose rollout `resume` cannot complete.
 pub(crate) fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
     let (label, reason) = match incomplete {
-        Incomplete::NotStarted => {
-            ("not started", "it lacks the file's values and has no run for them; run `rollout -f`")
-        }
+        Incomplete::NotStarted => ("not started", "the values in the file have not been rolled out; run `rollout -f`"),
         Incomplete::OtherValues => {
             ("refused", "its run has values that differ from the file; run `rollout -f` to supersede it")
         }

@@ -80,7 +80,7 @@ pub(crate) fn with_wait_notice<T>(name: &str, notice: Notice, read: impl FnOnce(
     // The thread exits when the channel closes.
     std::thread::spawn(move || {
         if done_receiver.recv_timeout(NOTICE_DELAY) == Err(mpsc::RecvTimeoutError::Timeout) {
-            notice(&format!("waiting for the end of {name} (press Ctrl-C to cancel)"));
+            notice(&format!("waiting for end of input on {name} (press Ctrl-C to cancel)"));
         }
     });
     let result = read();

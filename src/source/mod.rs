@@ -214,7 +214,7 @@ fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceCont
     Ok(contents)
 }
 
-/// Filters by namespace and reports skipped entries. Fails if nothing remains.
+/// Filters by namespace and reports skipped entries. Fails if all recommendations are for other namespaces.
 fn select_in_scope(
     contents: SourceContents,
     name: &str,

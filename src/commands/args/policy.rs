@@ -61,8 +61,8 @@ pub struct PolicyFlags {
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
     pub require_history: Option<Duration>,
     /// How to persist the validated values: `adopt` writes them to the pod template without replacing pods;
-    /// `template` applies them at the next template change; `pods` also applies them to new pods until then
-    /// [default: none]
+    /// `AdmissionOnNextPodTemplateChange` (or `template`) applies them at the next template change; `pods` also applies
+    /// them to new pods until then [default: none]
     #[arg(long, value_name = "MODE", value_parser = persist())]
     pub persist: Option<Persist>,
     /// With --persist: warn users who change the workload with kubectl

@@ -50,7 +50,7 @@ async fn server_checks(connection: &Connection, source: &PrometheusSource) -> Ve
     let skew = skew(server_time, started_at, now);
     let reachability = if skew > TOLERATED_SKEW {
         let text = format!("{source} is reachable, but its clock differs from this machine's by {}s", skew.as_secs());
-        let hint = "synchronize the clocks: the skew is added to the settle time";
+        let hint = "synchronize the clocks: the skew delays the first measurement of each step";
         Check::warn(ID, sanitize(&text).into_owned(), hint)
     } else {
         Check::pass(ID, sanitize(&format!("{source} is reachable")).into_owned())

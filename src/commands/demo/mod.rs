@@ -181,7 +181,7 @@ impl DemoCluster {
         sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
         sandbox.apply_yaml(manifest).await.map_err(|error| failed(&format!("refused its manifest: {error:?}")))?;
         let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == pods).await;
-        ready.map_err(|_| failed("has no ready pods after 30s"))?;
+        ready.map_err(|_| failed("still has unready pods after 30s"))?;
         let server = sandbox.serve(([127, 0, 0, 1], 0).into()).await?;
         let folder = std::env::temp_dir().join(format!("kapr-demo-{}", std::process::id()));
         std::fs::create_dir_all(&folder)?;
@@ -219,7 +219,10 @@ impl DemoCluster {
         self.patch(r#"{"name":"app","resources":{"requests":{"cpu":"250m"}}}"#).await?;
         tokio::time::sleep(PAUSE).await;
         if self.pod_uids() != *before {
-            return Err(CommandError::from_message(Exit::Unexpected, "the embedded cluster has replaced pods"));
+            return Err(CommandError::from_message(
+                Exit::Unexpected,
+                "applying the manifest unexpectedly replaced pods in the embedded cluster",
+            ));
         }
         write_stderr("Nothing rolls out: these are still the 11 pods from the beginning, and none was restarted.\n");
         Ok(())

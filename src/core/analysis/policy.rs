@@ -147,7 +147,7 @@ pub struct AnalysisPolicy {
     pub collection_lag: Duration,
     /// The threshold of `cpu-throttling`. Other evaluators have their own defaults.
     pub threshold: Decimal,
-    /// Required distance above the control group. Defaults to 0.15 for `AnyPod`, otherwise 0.10.
+    /// How far the canary may exceed the control group without failing. Defaults to 0.15 for `AnyPod`, otherwise 0.10.
     pub margin: Option<Decimal>,
     pub aggregation: Aggregation,
     /// For `PercentageOfPods`.

@@ -1,4 +1,5 @@
-//! The startup check and the health recheck in the preflight of `plan` and `rollout`.
+//! Preflight safety checks of `plan` and `rollout`: whether the requested startup check can run, and whether pods that
+//! already have the values are still healthy.
 
 use super::recheck::{self, UnhealthyPod};
 use crate::core::journal::Record;
@@ -14,7 +15,7 @@ pub struct SafetyChecks {
     pub startup_refusal: Option<PreflightError>,
     /// A warning about untested startup, or about the downtime of `replace` mode.
     pub startup_warning: Option<String>,
-    /// Pods that already have the values and have crashed at them.
+    /// Pods that have crashed while running with the recommended values.
     pub unhealthy: Vec<UnhealthyPod>,
 }
 

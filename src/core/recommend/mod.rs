@@ -202,7 +202,7 @@ impl Candidate {
                 }
                 Some(usage) if usage.covered < MIN_HISTORY => {
                     let reason = usage.memory_peak.map_or(SkipReason::NoHistory(span), |_| SkipReason::ShortHistory);
-                    draft.notes.push(format!("container {name} is left alone: {reason}"));
+                    draft.notes.push(format!("container {name} is not changed: {reason}"));
                     lacks_data = Some(reason);
                 }
                 Some(usage) => {
@@ -249,7 +249,7 @@ impl Candidate {
             reasons.insert(key, proposal.reason);
         }
         for (key, reason) in sizing.unchanged_values() {
-            notes.push(format!("{key} of container {name} is left alone: {reason}"));
+            notes.push(format!("{key} of container {name} is not changed: {reason}"));
         }
         for controller in &self.workload.conflicting_controllers {
             let ConflictingController::Hpa(hpa) = controller else { continue };

@@ -443,7 +443,7 @@ fn normal_rollout_warning(why: &str) -> Event {
 }
 
 fn forced_release_warning(workload: &WorkloadRef, why: &str) -> Event {
-    warning(format!("{workload} was released before the undo finished, so its pods may be replaced: {why}"))
+    warning(format!("{workload} was released before its template was restored, so its pods may be replaced: {why}"))
 }
 
 fn not_persisted_warning(message: &str) -> Event {

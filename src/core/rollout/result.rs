@@ -87,7 +87,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
 }
 
 fn run_exit(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Exit {
-    // After a rollback, a skipped pod is at its baseline like the others.
+    // Skipped pods make only a validated run partial: after a rollback, they are at their baseline like all others.
     let validated = matches!(conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
     let lacks_values = |state| matches!(state, PodState::Skipped | PodState::NotRestored);
     let needs_attention = |pod: &PodResult| pod.state == PodState::Foreign || validated && lacks_values(pod.state);
@@ -121,15 +121,17 @@ fn checks(rollout: &Rollout, conclusion: &Conclusion, observation: &Observation<
     }
 }
 
+/// The old values that the manifest must be reverted to, if the startup check did not pass and the template still has
+/// the target values.
 fn values_to_revert(
     rollout: &Rollout,
     conclusion: &Conclusion,
     observation: &Observation<'_>,
 ) -> Option<ContainerResources> {
     let target = &rollout.run.started.target;
-    let is_startup = matches!(conclusion.cause()?, Cause::StartupFailed(_) | Cause::StartupInconclusive { .. });
+    let is_startup_cause = matches!(conclusion.cause()?, Cause::StartupFailed(_) | Cause::StartupInconclusive { .. });
     let old = template_differences(target, rollout.run.distinct_baselines().first()?);
-    (is_startup && contains_values(&current_template(rollout, observation), target)).then_some(old)
+    (is_startup_cause && contains_values(&current_template(rollout, observation), target)).then_some(old)
 }
 
 fn is_startup_untested(rollout: &Rollout, observation: &Observation<'_>) -> bool {
@@ -275,7 +277,7 @@ fn next_commands(
             let deploy_command = managed_by.map_or("", ManagedBy::command);
             vec![history, format!("{} -- {deploy_command}", command("adopt"))]
         }
-        // The restored values differ from the template, which the user may have meant to return to.
+        // The restored values differ from the template's, so suggest rolling out the template's values.
         Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if !new_pod_values.is_empty() => {
             vec![history, format!("{}{}", command("rollout"), set_flags(new_pod_values))]
         }

@@ -207,7 +207,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
             match next_step(adoption, &snapshot) {
                 AdoptionStep::Done if adoption.is_in_template(&snapshot) => return AdoptionOutcome::Done,
                 AdoptionStep::Done => {
-                    let why = format!("{} has new values from its manifest", request.workload);
+                    let why = format!("{} was updated from its manifest with different values", request.workload);
                     return AdoptionOutcome::Refused(why);
                 }
                 AdoptionStep::NormalRollout(why) => {

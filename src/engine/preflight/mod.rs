@@ -87,7 +87,7 @@ impl<E: Into<EngineError>> From<E> for PreflightFailure {
     }
 }
 
-/// The maximum number of pod shapes to dry-run.
+/// The maximum number of pod shapes to dry-run. A shape is a group of pods with an identical patch.
 const MAX_SHAPES: usize = 32;
 
 /// How long a dry run retries after 429 responses.
@@ -333,7 +333,7 @@ impl PreflightRunner<'_> {
         if is_run {
             self.check_run_requirements(preflight, spec).await?;
         }
-        // A resumed run keeps its original measurements.
+        // A resumed run keeps the analysis settings that it started with.
         if !preflight.is_resumed(spec) && (is_run || spec.policy.analysis.selects(auto::NAME)) {
             preflight.metrics = Box::pin(self.check_analysis(preflight, spec, pods)).await;
         }
@@ -355,9 +355,9 @@ impl PreflightRunner<'_> {
             let drive_permissions = if is_served { permissions_to_evict(Mode::Drive) } else { Vec::new() };
             // Only the first eviction reveals whether the cluster has eviction controllers.
             if let Some(first) = self.missing(namespace, &drive_permissions).await?.first() {
-                preflight
-                    .warnings
-                    .push(format!("evictions require the cluster's eviction controllers: no permission to {first}"));
+                preflight.warnings.push(format!(
+                    "evictions will fail unless the cluster runs eviction controllers: no permission to {first}"
+                ));
             }
         }
         if let Some(pod) = preflight.restarting_pod() {
@@ -396,12 +396,12 @@ impl PreflightRunner<'_> {
             return Ok(Some(PersistPreflight { template, rejection: None, adopt_error }));
         };
         let desired = template.with(spec.recommendation.containers());
-        let (with, without) = tokio::join!(
+        let (with_values, unchanged) = tokio::join!(
             self.cluster.dry_run_create_pod(reference, owner, Some(&desired)),
             self.cluster.dry_run_create_pod(reference, owner, None)
         );
         // Skipped if creating pods is forbidden. The resize's dry run has already checked the LimitRange.
-        let rejection = match (with, without) {
+        let rejection = match (with_values, unchanged) {
             (Ok(Err(AdmissionRejection(reason))), Ok(Ok(_))) => Some(reason),
             _ => None,
         };

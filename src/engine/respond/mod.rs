@@ -48,7 +48,7 @@ pub enum ShutdownPhase {
 }
 
 /// A task's view of its Eviction; `None` once it is deleted.
-type View = watch::Receiver<Option<Assignment>>;
+type AssignmentReceiver = watch::Receiver<Option<Assignment>>;
 
 impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H> {
     /// Runs until shutdown is requested and all tasks have ended.

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::{Responder, ResponderEventSink, ShutdownPhase, View};
+use super::{AssignmentReceiver, Responder, ResponderEventSink, ShutdownPhase};
 use crate::cluster::eviction::assignments::{Assignment, Assignments};
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
 use crate::core::eviction::objects::TargetPod;
@@ -51,10 +51,14 @@ enum ResponderWakeup {
 }
 
 impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_, A, L, H> {
-    pub(super) async fn run(self, mut view: View, mut shutdown: watch::Receiver<ShutdownPhase>) -> ResponderTaskResult {
+    pub(super) async fn run(
+        self,
+        mut assignment_rx: AssignmentReceiver,
+        mut shutdown: watch::Receiver<ShutdownPhase>,
+    ) -> ResponderTaskResult {
         let mut state = None;
         if let Some(pod) = self.pod(&mut shutdown).await {
-            state = self.serve(pod, &mut view, &mut shutdown).await;
+            state = self.serve(pod, &mut assignment_rx, &mut shutdown).await;
         }
         let Assignment { namespace, eviction } = &self.assignment;
         ResponderTaskResult { uid: eviction.uid.clone(), state, pod: format!("{namespace}/{}", eviction.target.name) }
@@ -78,7 +82,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     async fn serve(
         &self,
         pod: TargetPod,
-        view: &mut View,
+        assignment_rx: &mut AssignmentReceiver,
         shutdown: &mut watch::Receiver<ShutdownPhase>,
     ) -> Option<ResponderTaskState> {
         let mut task = ResponderTask::new(self.responder.name, self.assignment.eviction.clone());
@@ -122,7 +126,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                         }
                         return Some(state);
                     }
-                    match self.wait(running.as_mut(), view, shutdown, until).await {
+                    match self.wait(running.as_mut(), assignment_rx, shutdown, until).await {
                         ResponderWakeup::Line(line) => self.on_line(&mut task, &line),
                         ResponderWakeup::Ended(result) => {
                             // Drain output that arrived with the exit.
@@ -136,8 +140,10 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                     }
                 }
             }
-            if view.has_changed().unwrap_or(false) {
-                task.set_eviction(view.borrow_and_update().as_ref().map(|assignment| assignment.eviction.clone()));
+            if assignment_rx.has_changed().unwrap_or(false) {
+                task.set_eviction(
+                    assignment_rx.borrow_and_update().as_ref().map(|assignment| assignment.eviction.clone()),
+                );
             }
         }
     }
@@ -167,7 +173,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     async fn wait<F: Future<Output = HookResult>>(
         &self,
         running: Option<&mut RunningHook<F>>,
-        view: &mut View,
+        assignment_rx: &mut AssignmentReceiver,
         shutdown: &mut watch::Receiver<ShutdownPhase>,
         until: Option<Timestamp>,
     ) -> ResponderWakeup {
@@ -185,7 +191,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
         };
         tokio::select! {
             wakeup = future => wakeup,
-            _ = view.changed() => { view.mark_changed(); ResponderWakeup::Reconcile }
+            _ = assignment_rx.changed() => { assignment_rx.mark_changed(); ResponderWakeup::Reconcile }
             _ = shutdown.changed() => ResponderWakeup::Reconcile,
             () = tokio::time::sleep_until(wake) => ResponderWakeup::Reconcile,
         }

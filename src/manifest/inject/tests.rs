@@ -179,7 +179,7 @@ fn errors_have_a_position() {
       | ^
     "#);
     assert_snapshot!(injected(&deployment("resources: {limits: {cpu: 200m}}"), &["app=requests.cpu=250m"]), @r#"
-    in:9:9: container "app": requests.cpu would be 250m and limits.cpu 200m; recommend both
+    in:9:9: container "app": requests.cpu 250m would exceed limits.cpu 200m; set both in the recommendation
       |
     9 |       - name: app
       |         ^
@@ -223,7 +223,7 @@ fn a_skipped_container_does_not_block_the_others() {
     let reasons = injected.skipped.iter().map(|skipped| format!("{}: {}\n", skipped.container, skipped.reason.text));
     assert_snapshot!(reasons.collect::<String>(), @r#"
     gone: the manifest has no such container
-    full: container "full": requests.cpu would be 1 and limits.cpu 300m; recommend both
+    full: container "full": requests.cpu 1 would exceed limits.cpu 300m; set both in the recommendation
     second: cannot edit through a merge key (<<); replace it with its fields
     "#);
 }

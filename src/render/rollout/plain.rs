@@ -219,7 +219,7 @@ impl Plain {
     }
 }
 
-/// `12s for 1 pod …, until … (4m59s left)`.
+/// `for 1 pod … (12s so far), until … (4m59s left)`.
 fn wait_sentence(waiting: &WaitingOn, now: Timestamp) -> String {
     if let Some(countdown) = wording::countdown(waiting, now) {
         return countdown;

@@ -276,7 +276,7 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
             ))
         }
         Conclusion::Ended(RunOutcome::Aborted { by }) => {
-            warning(format!("aborted by {}: the pods keep their current values", text::sanitize(by)))
+            warning(format!("aborted by {}: the pods keep their values", text::sanitize(by)))
         }
         Conclusion::Ended(RunOutcome::Superseded { by_run }) => warning(format!("superseded by run {by_run}")),
         Conclusion::Stopped(stop) => warning(stopped(stop)),

@@ -48,7 +48,7 @@ const TRUNCATION_ORDER: [(usize, TruncateAt); 5] = [
     (5, TruncateAt::End),
 ];
 
-/// Renders the table. `all_namespaces` adds the NAMESPACE column, like kubectl's `-A`.
+/// Renders the table. `columns` is the terminal width. `all_namespaces` adds the NAMESPACE column, like kubectl's `-A`.
 pub(crate) fn table(listed: &[StatusRow], all_namespaces: bool, wide: bool, columns: usize, now: Timestamp) -> String {
     let columns = if wide { usize::MAX } else { columns };
     let mut page = Page::new(columns);
@@ -137,7 +137,7 @@ fn changed_count(run: &Run) -> usize {
 }
 
 fn selected_count(run: &Run) -> usize {
-    run.pods.values().filter(|intent| matches!(intent.disposition, PodDisposition::Selected { .. })).count()
+    run.pods.values().filter(|pod| matches!(pod.disposition, PodDisposition::Selected { .. })).count()
 }
 
 pub(crate) fn json(listed: &[StatusRow]) -> Value {

@@ -77,7 +77,7 @@ fn a_path_that_a_cluster_generator_deploys_everywhere_is_shared() {
 
 #[rstest]
 #[case::missing_container("name: app", "name: api", "has no container \"app\" in web.yaml; it has log, api")]
-#[case::above_limit("memory: 128Mi", "cpu: 200m", "requests.cpu would be 250m and limits.cpu 200m")]
+#[case::above_limit("memory: 128Mi", "cpu: 200m", "requests.cpu 250m would exceed limits.cpu 200m")]
 #[case::header("apiVersion", "# Code generated. DO NOT EDIT.\napiVersion", "web.yaml is generated")]
 #[case::helm_output(
     "apiVersion",

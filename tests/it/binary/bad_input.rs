@@ -97,7 +97,7 @@ fn a_blocked_pipe_prints_a_notice() {
     let mut child = workdir.command(&["revision", "-f", "pipe", "-n", "shop"]).spawn().unwrap();
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(child.stderr.take().unwrap()), &mut line).unwrap();
-    assert_eq!(line, "waiting for the end of pipe (press Ctrl-C to cancel)\n");
+    assert_eq!(line, "waiting for end of input on pipe (press Ctrl-C to cancel)\n");
     // A late writer is still read.
     std::fs::write(&pipe, with_spec("  containers:\n  - name: app\n    requests: {cpu: 1}\n")).unwrap();
     assert!(child.wait_with_output().unwrap().status.success());

@@ -55,7 +55,7 @@ async fn a_raised_limit_does_not_grow_the_heap() {
     let cluster = cluster_with(&workdir, "        args: [\"--max-old-space-size=64\"]\n").await;
     let planned = run(&workdir, "plan", "256Mi", &["-o", "json"]);
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
-    let want = "container app: Node.js read its limit at startup and will not use the higher limit until it restarts: the heap stays at 64Mi \
+    let want = "container app: Node.js will not use the higher limit: the heap stays at 64Mi \
                 (--max-old-space-size)";
     assert_eq!(plan["notes"], json!([want, NO_ANALYSIS]));
     cluster.assert_untouched();

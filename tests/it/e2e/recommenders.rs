@@ -135,7 +135,7 @@ fn an_injected_sidecar_is_resized_and_reported(#[values(V1_37)] version: Version
     );
 
     let exported = ns.kapr(&["export", "deploy/web", "--format=strategic"]).expect(0);
-    assert!(exported.stderr.contains("the template of deployment/web has no mesh-proxy"), "{}", exported.stderr);
+    assert!(exported.stderr.contains("service mesh sidecars: mesh-proxy"), "{}", exported.stderr);
     assert!(exported.stdout.contains("cpu: 25m") && !exported.stdout.contains("mesh-proxy"), "{}", exported.stdout);
     for kind in ["mutatingadmissionpolicybinding", "mutatingadmissionpolicy"] {
         ns.kubectl(&["delete", kind, &ns.namespace]);

@@ -7,5 +7,4 @@ pub mod eventually;
 #[cfg(test)]
 pub mod proxy;
 #[cfg(test)]
-#[cfg(test)]
 pub mod tls;

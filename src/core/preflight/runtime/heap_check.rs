@@ -107,7 +107,7 @@ impl HeapCheck {
                 let why = match source {
                     UnknownSource::Secret => "comes from a Secret, which is never read",
                     UnknownSource::ConfigMap => "comes from a ConfigMap that cannot be read",
-                    UnknownSource::Start => "depends on the limit that the container started with, which is unknown",
+                    UnknownSource::Start => "depends on the limit that the container started with",
                     UnknownSource::Unparsed => "cannot be parsed or resolved",
                 };
                 let message = format!("{setting} {why}: it is unknown whether {heap} fits limits.memory {limit}");
@@ -132,7 +132,7 @@ impl HeapCheck {
         let stays = self.heap.runtime.filter(|_| stays).map(|runtime| {
             let resource = runtime.limited_resource();
             format!(
-                "container {container}: {runtime} read its limit at startup and will not use the higher limit until it restarts: {resource} stays at {shown} ({setting})"
+                "container {container}: {runtime} will not use the higher limit: {resource} stays at {shown} ({setting})"
             )
         });
         tight.into_iter().chain(stays).chain(self.untested_heap_warning()).collect()

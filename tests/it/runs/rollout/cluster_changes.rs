@@ -98,7 +98,7 @@ async fn a_pause_without_pods_reports_its_wait() {
     });
     let started = events.iter().rposition(|(_, event)| matches!(event, Event::StepStarted { step: 0, .. })).unwrap();
     let waits = waits.collect::<Vec<_>>();
-    assert!(waits.len() == 1 && waits[0] < started, "waits {waits:?}, pods taken {started}");
+    assert!(waits.len() == 1 && waits[0] < started, "NoPods at event indexes {waits:?}, StepStarted at {started}");
 }
 
 #[tokio::test(start_paused = true)]

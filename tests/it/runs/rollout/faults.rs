@@ -1,4 +1,4 @@
-//! Network and API server faults on one request in ten. The outcome must be the same as without them.
+//! Network and API server faults: random request failures, failing watches and outages. None may change the outcome.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -104,9 +104,9 @@ async fn faults_keep_the_outcome_and_at_most_triple_the_duration() {
         slowest = slowest.max(took);
         faults += count;
     }
-    println!("{SEEDS} runs with {faults} faults: slowest {slowest:?}, calm {baseline:?}");
+    println!("{SEEDS} runs with {faults} faults: slowest {slowest:?}, without faults {baseline:?}");
     assert!(faults > 500, "only {faults} faults");
-    assert!(slowest <= baseline * 3, "{slowest:?} against {baseline:?}");
+    assert!(slowest <= baseline * 3, "slowest {slowest:?}, without faults {baseline:?}");
 }
 
 /// Injects faults into watches only, and counts the watches opened.

@@ -153,7 +153,7 @@ async fn an_active_run_is_taken_over_and_aborted() {
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::Aborted { by: "bob@test".to_owned() }));
     assert!(
         harness.cpus().iter().any(|(desired, _)| desired == "150m"),
-        "the pods keep their current values: {:?}",
+        "the pods keep their values: {:?}",
         harness.cpus()
     );
     assert!(result.pods.iter().all(|pod| pod.state != PodState::Chosen), "pod states are reported: {:?}", result.pods);

@@ -48,7 +48,7 @@ fn a_size_is_compared_with_the_new_limit() {
     assert_snapshot!(messages("-Xmx4g", "limits.memory=1Gi", "limits.memory=2Gi", None, false), @"container app: limits.memory 2Gi is below the heap of the JVM, which may grow to 4Gi (-Xmx in JAVA_TOOL_OPTIONS): with less than 5Gi it may be OOM-killed");
     assert_snapshot!(with("limits.memory=512Mi"), @"container app: limits.memory 512Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
     assert_snapshot!(with("limits.memory=640Mi"), @"");
-    assert_snapshot!(with("limits.memory=2Gi"), @"container app: the JVM read its limit at startup and will not use the higher limit until it restarts: the heap stays at 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
+    assert_snapshot!(with("limits.memory=2Gi"), @"container app: the JVM will not use the higher limit: the heap stays at 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
     assert_snapshot!(with("requests.memory=128Mi"), @"");
 }
 
@@ -78,7 +78,7 @@ fn a_heap_that_shrinks_at_the_next_start_is_reported() {
 #[test]
 fn an_unknown_startup_limit_is_reported() {
     let resized = Some("2026-12-01T13:00:00Z");
-    assert_snapshot!(messages(PERCENTAGE_OPTION, "", "limits.memory=600Mi", resized, false), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on the limit that the container started with, which is unknown: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
+    assert_snapshot!(messages(PERCENTAGE_OPTION, "", "limits.memory=600Mi", resized, false), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on the limit that the container started with: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
 }
 
 #[test]

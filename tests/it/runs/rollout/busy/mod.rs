@@ -2,7 +2,7 @@
 //! checks the outcome and the pods' final resources.
 
 mod full_nodes;
-mod restarts;
+mod memory_limits;
 
 use std::cell::Cell;
 use std::sync::Arc;
