@@ -28,8 +28,9 @@ pub(crate) async fn object(
     let mut object = api.get_opt(name).await.ok().flatten();
     if object.is_none() && namespace.is_none() {
         let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
-        let mut all = Api::<DynamicObject>::all_with(client.clone(), &resource).list(&by_name).await.ok()?.items;
-        object = all.pop().filter(|_| all.is_empty());
+        let mut found = Api::<DynamicObject>::all_with(client.clone(), &resource).list(&by_name).await.ok()?.items;
+        // Only a unique match is used.
+        object = found.pop().filter(|_| found.is_empty());
     }
     object.map(|object| {
         json!(DynamicObject {

@@ -85,7 +85,7 @@ impl KubeCluster {
         }
     }
 
-    /// Every Service of the cluster. Cached, because each workload of a fleet discovers its Prometheus.
+    /// Every Service of the cluster. Cached, because Prometheus discovery runs once per workload of a fleet.
     pub async fn services(&self, connection: &Connection) -> Result<Arc<[ServiceInfo]>, ClusterError> {
         let list = async { ServiceClient::new(connection).services().await.map(Arc::from) };
         self.services.get_or_load((), SERVICES_TTL, |services| Some(Arc::clone(services)), list).await

@@ -34,8 +34,8 @@ pub trait PolicyClient: Send + Sync {
     /// Dry-runs a template patch and returns the template after admission.
     fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources>;
 
-    /// Dry-runs the creation of a pod from the template and returns it after admission. `owner` is the UID of its
-    /// controller; `overrides` replaces the template's resources.
+    /// Dry-runs the creation of a pod from the template and returns it after admission. `owner` is the UID of the
+    /// pod's controller; `overrides` replaces the template's resources.
     fn dry_run_create_pod<'a>(
         &'a self,
         workload: &'a WorkloadRef,
@@ -43,7 +43,7 @@ pub trait PolicyClient: Send + Sync {
         overrides: Option<&'a TemplateResources>,
     ) -> AdmissionFuture<'a, TemplateResources>;
 
-    /// The kapr policies of one workload, or of all.
+    /// The kapr policies of one workload, or of all workloads.
     fn installed<'a>(
         &'a self,
         workload: Option<&'a WorkloadRef>,
@@ -66,11 +66,12 @@ const MANAGED_BY: &str = "app.kubernetes.io/managed-by=kubectl-kapr";
 
 /// The request builder for policies of this type, or for their bindings.
 fn policy_requests(policy_type: PolicyType, bindings: bool) -> RequestBuilder {
-    let kind = match policy_type {
-        PolicyType::Template | PolicyType::Pods => "mutatingadmissionpolic",
-        PolicyType::Warning => "validatingadmissionpolic",
+    let prefix = match policy_type {
+        PolicyType::Template | PolicyType::Pods => "mutating",
+        PolicyType::Warning => "validating",
     };
-    RequestBuilder::new(format!("{GROUP}/{kind}{}", if bindings { "ybindings" } else { "ies" }))
+    let resource = if bindings { "admissionpolicybindings" } else { "admissionpolicies" };
+    RequestBuilder::new(format!("{GROUP}/{prefix}{resource}"))
 }
 
 /// The request builder for a workload's kind and namespace.
@@ -196,7 +197,7 @@ impl PolicyClient for KubeCluster {
             self.has_informers(&workload.namespace)
                 && list_policies(&self.read, PolicyType::Template)
                     .await
-                    .is_ok_and(|all| all.iter().all(|policy| policy.workload != *workload))
+                    .is_ok_and(|policies| policies.iter().all(|policy| policy.workload != *workload))
         }
         .boxed()
     }
@@ -211,7 +212,8 @@ impl PolicyClient for KubeCluster {
             };
             for (index, document) in manifest.text.split("\n---\n").enumerate() {
                 let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
-                let request = policy_requests(manifest.policy_type, index > 0).patch(
+                let is_binding = index > 0;
+                let request = policy_requests(manifest.policy_type, is_binding).patch(
                     &manifest.name,
                     &params,
                     &Patch::Apply(object),

@@ -72,7 +72,9 @@ impl ServiceClient {
         let (pod, port) = self.resolve_backend(namespace, service, port).await?;
         let api = Api::<Pod>::namespaced(self.streaming.clone(), namespace);
         let mut forward = api.portforward(&pod, &[port]).await.map_err(|error| service_error(&error))?;
-        let stream = forward.take_stream(port).ok_or_else(|| ServiceError::Unreachable("no stream".to_owned()))?;
+        let stream = forward
+            .take_stream(port)
+            .ok_or_else(|| ServiceError::Unreachable("the port-forward opened no stream".to_owned()))?;
         let host = http::HeaderValue::from_str(&format!("localhost:{port}"));
         request.headers_mut().extend(host.ok().map(|host| (http::header::HOST, host)));
         let unreachable_error =
@@ -134,7 +136,8 @@ impl ServiceClient {
             .find(|pod| pod.metadata.deletion_timestamp.is_none() && pod.data["status"]["phase"] == "Running");
         let pod = running.ok_or_else(|| not_found(format!("no running pod behind service {namespace}/{name}")))?;
         let number = target_port(&pod, matching_port);
-        let number = number.ok_or_else(|| not_found(format!("no pod port for service {namespace}/{name}")))?;
+        let number =
+            number.ok_or_else(|| not_found(format!("cannot resolve the targetPort of service {namespace}/{name}")))?;
         Ok((pod.metadata.name.unwrap_or_default(), number))
     }
 }

@@ -80,7 +80,7 @@ impl KubeCluster {
         values: &ContainerResources,
         deadline: Duration,
     ) -> kube::Result<Response> {
-        // Checked again, because `resume` has no preflight.
+        // Check for blockers again, because `resume` skips this preflight check.
         let context = self.read_trial_context(workload).await?;
         if let Some(blocker) = context.blocker(workload.kind, values) {
             return Ok(Response::Rejected(blocker.message(workload)));

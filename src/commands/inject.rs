@@ -87,7 +87,7 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
     let inject =
         |(name, text): &(&str, String)| inject(text, &injections).map_err(|error| diagnostic(error, name, text));
     let results = texts.iter().map(inject).collect::<CommandResult<Vec<_>>>()?;
-    // A recommender's output may not apply at all; explicit values that apply nowhere are an error.
+    // It is an error if explicit values apply to no container, but not if a recommender's output applies to none.
     let fails_on_skip = args.strict
         || results.iter().all(|result| result.applied == 0)
             && recommendations.iter().any(|loaded| loaded.advice.is_none());

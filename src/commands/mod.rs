@@ -49,7 +49,7 @@ use crate::source::SourceScope;
     version,
     max_term_width = 100,
     subcommand_required = true,
-    // As in kubectl, the last one wins: an alias with defaults can be corrected on the command line.
+    // As in kubectl, the last value of a repeated flag wins, so the defaults in a shell alias can be overridden.
     args_override_self = true,
     arg_required_else_help = true
 )]

@@ -91,7 +91,7 @@ pub(crate) async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult>
         let mut result = progress::during(session.mode(), "querying usage history", Some(0), read).await;
         for (position, index) in indices.into_iter().enumerate() {
             histories[index] =
-                result.as_mut().map(|all| std::mem::take(&mut all[position])).map_err(|error| error.clone());
+                result.as_mut().map(|by_spec| std::mem::take(&mut by_spec[position])).map_err(|error| error.clone());
         }
     }
     inform(&notices);
@@ -118,7 +118,7 @@ pub(crate) async fn inspect(
     match history {
         Ok(history) => report.usage_history = history,
         Err(error) if args.history.is_some() => return Err(PreflightFailure::Refused(error)),
-        // Not an error: the history is required by the run, which may reach a Prometheus that this command cannot.
+        // Only a warning: the run that requires the history may reach a Prometheus that this command cannot.
         Err(error) => report.warnings.push(format!("usage history is unavailable: {error}")),
     }
     if args.dry_run != DryRun::None {

@@ -60,7 +60,7 @@ impl LeaseView {
 pub(crate) enum LeaseLiveness {
     /// Not held: acquire it.
     Free,
-    /// Held, with no renewal observed yet. It is stale after `left` without one.
+    /// Held, with no renewal observed yet. It becomes stale unless it is renewed within `left`.
     Watching { left: Duration },
     /// Renewed while observed: the holder is alive.
     Alive,

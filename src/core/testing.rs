@@ -30,7 +30,7 @@ pub(crate) fn parse_resources(text: &str) -> Resources {
     out
 }
 
-/// Containers by name, each in the form of [`block`].
+/// Containers by name, each in the format of [`parse_resources`].
 pub(crate) fn containers(list: &[(&str, &str)]) -> ContainerResources {
     list.iter().map(|(name, text)| ((*name).to_owned(), parse_resources(text))).collect()
 }

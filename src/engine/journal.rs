@@ -82,7 +82,7 @@ impl Journal {
             match resolved {
                 Ok(Some(appended)) => return Ok(appended),
                 Ok(None) => {}
-                // If the write succeeded, the retry returns a conflict.
+                // Retrying is safe: if the write succeeded, the retry returns a conflict.
                 Err(error @ StoreError::Unknown { .. }) => {
                     on_error(&error);
                     tokio::time::sleep(WRITE_RETRY_DELAY).await;
@@ -92,9 +92,9 @@ impl Journal {
         }
     }
 
-    /// Whether this write should rewrite the record to remove secrets. Bookkeeping during an active run does not,
-    /// because an older version would mistake the rewrite for a takeover. Incidental writes do not either, because they
-    /// cannot show the warning.
+    /// Whether this write should rewrite the record to remove secrets. Not for `Allowed` or `PersistenceCleared` during
+    /// an active run, because an older version would mistake the rewrite for a takeover. Not for `SupersedeRequested`
+    /// or `Persisted`, because their writers cannot show the warning.
     fn should_redact(&self, append: &Append) -> bool {
         let is_bookkeeping = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
         let is_incidental = |entry: &Entry| matches!(entry, Entry::SupersedeRequested { .. } | Entry::Persisted { .. });

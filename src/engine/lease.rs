@@ -194,7 +194,7 @@ impl HeldLease {
         }
     }
 
-    /// Releases the lease, best effort. Otherwise it expires.
+    /// Releases the lease, best effort. If that fails, the lease expires.
     pub(crate) async fn release(self, store: &impl Store) {
         let _ = tokio::time::timeout(LEASE_DURATION / 10, self.release_with_retry(store)).await;
     }
@@ -280,7 +280,7 @@ mod tests {
             holder: &str,
         ) -> Result<String, StoreError> {
             let (LeaseClaim::Acquire(version) | LeaseClaim::Renew(version)) = claim else {
-                unreachable!("it was read")
+                unreachable!("the lease always exists")
             };
             self.change(Some(version), Some(holder))
         }

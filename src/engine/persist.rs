@@ -166,7 +166,7 @@ pub(crate) async fn remove_pending_policy(
         return Ok(None);
     }
     let template = policies.template(workload).await?;
-    // The next `kubectl rollout undo` drops the opt-out, which would reactivate the policy.
+    // `OptedOut` counts as pending: a `kubectl rollout undo` would drop the opt-out and reactivate the policy.
     let is_pending = |policy: &&InstalledPolicy| {
         matches!(
             PolicyRole::of(policy, template.as_ref()),
@@ -175,7 +175,7 @@ pub(crate) async fn remove_pending_policy(
     };
     let Some(pending) = installed.iter().find(is_pending) else { return Ok(None) };
     if pending.policy_type == PolicyType::Pods {
-        // The template policy sorts first, so if there is one, it is not pending and can stay.
+        // A pending template policy would have been found first, so any template policy can stay.
         policies.remove(PolicyType::Pods, &pending.name).await?;
         return Ok(Some(pending.revision.clone()));
     }

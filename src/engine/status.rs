@@ -82,7 +82,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
         Ok(Some(self.build_status(reference, stored, &BTreeMap::new(), &observed, None, &BTreeMap::new())))
     }
 
-    /// Calls `show` with a new snapshot after every change, until it breaks.
+    /// Calls `show` with a new snapshot after every change, until `show` returns `ControlFlow::Break`.
     pub async fn watch(&self, workload: WorkloadView, show: StatusCallback<'_>) -> Result<(), EngineError> {
         let (reference, subject) = (workload.reference.clone(), RecordOwner::of(&workload));
         let mut changes = self.cluster.watch(&workload, None);

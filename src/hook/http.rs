@@ -30,7 +30,7 @@ impl Endpoint {
         if !matches!(url.scheme(), "http" | "https") {
             return Err(EndpointError::Scheme);
         }
-        // No timeout: the work may take any time, and the open connection shows that it is alive.
+        // No timeout: the hook may run indefinitely, and the open connection shows that it is still running.
         let client = Client::builder().user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION"))).build();
         Ok(Self { url, client: client.map_err(EndpointError::Client)? })
     }

@@ -33,7 +33,7 @@ pub struct TemplateLayout {
 }
 
 impl TemplateLayout {
-    /// Locates the recommended containers in the workload's manifest; `None` if the text does not contain it.
+    /// Locates the recommended containers in the workload's manifest; `None` if the workload is not in the text.
     pub fn find(text: &str, recommendation: &Recommendation, any_namespace: bool) -> Result<Option<Self>, InputError> {
         for document in parse(text)? {
             let mut candidates = workloads(&document).into_iter();
@@ -157,13 +157,13 @@ impl Export<'_> {
             let mut add = |path: &str, value: Json| {
                 operations.push(json!({"op": "add", "path": format!("{at}/resources{path}"), "value": value}));
             };
-            let all = resources_json(values);
+            let resources = resources_json(values);
             if !layout.has_resources {
-                add("", all);
+                add("", resources);
                 continue;
             }
             for (section, is_present) in [("requests", layout.has_requests), ("limits", layout.has_limits)] {
-                match all.get(section).and_then(Json::as_object) {
+                match resources.get(section).and_then(Json::as_object) {
                     None => {}
                     Some(amounts) if is_present => {
                         amounts.iter().for_each(|(key, value)| add(&format!("/{section}/{key}"), value.clone()));

@@ -158,7 +158,7 @@ fn inject_container(
     Ok((before, changed, edits))
 }
 
-/// The edits for one container. Fails if an alias refers to one of its parents.
+/// The edits for one container. Fails if a YAML alias refers to one of the container's parent nodes.
 fn edits(
     writer: &Writer<'_>,
     workload: &WorkloadNode<'_>,

@@ -24,7 +24,7 @@ const MOUNT_PATH: &str = "/fleet";
 /// Retries per workload after an unexpected failure, such as a lost node.
 const MAX_RETRIES: usize = 6;
 
-/// Exit codes for which a retry would be refused, or needs a human decision.
+/// Exit codes after which a retry would be refused or a human must decide.
 const NON_RETRYABLE_EXITS: [Exit; 7] = [
     Exit::Usage,
     Exit::RolledBack,

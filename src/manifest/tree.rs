@@ -115,7 +115,7 @@ impl Node {
 
 /// The non-empty documents of a text.
 pub(crate) fn parse(text: &str) -> Result<Vec<Document>, InputError> {
-    let mut all = Vec::new();
+    let mut parsed = Vec::new();
     for document in documents(text) {
         let mut builder = Builder { start: document.start, ..Builder::default() };
         for event in Parser::new_from_str(document.text) {
@@ -126,9 +126,9 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Document>, InputError> {
             })?;
             builder.on_event(event, span, &document)?;
         }
-        all.extend(builder.root.map(|root| Document { root, aliased_anchors: builder.aliased_anchors }));
+        parsed.extend(builder.root.map(|root| Document { root, aliased_anchors: builder.aliased_anchors }));
     }
-    Ok(all)
+    Ok(parsed)
 }
 
 #[derive(Default)]

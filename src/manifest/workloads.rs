@@ -67,10 +67,10 @@ pub(crate) fn is_resource_list(node: &Node) -> bool {
 
 /// The containers and sidecars of a workload's template.
 pub(crate) fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
-    let mut all = all_containers(workload)?;
+    let mut containers = all_containers(workload)?;
     let is_sidecar = |node: &Node| node.get("restartPolicy").and_then(Node::text) == Some("Always");
-    all.retain(|container| container.list == "containers" || is_sidecar(container.node));
-    Ok(all)
+    containers.retain(|container| container.list == "containers" || is_sidecar(container.node));
+    Ok(containers)
 }
 
 /// All containers, including ordinary init containers.
@@ -80,15 +80,15 @@ fn all_containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'
         let child = field(node, name)?;
         node = child.ok_or_else(|| InputError::at(node.place, format!("{} has no {path}", quote(workload.name))))?;
     }
-    let mut all = Vec::new();
+    let mut containers = Vec::new();
     for list in ["containers", "initContainers"] {
         for (index, item) in field(node, list)?.map(Node::items).unwrap_or_default().iter().enumerate() {
             // Only the container to be edited is parsed strictly.
             let Some(name) = item.get("name").and_then(Node::text) else { continue };
-            all.push(ContainerNode { name, list, index, node: item });
+            containers.push(ContainerNode { name, list, index, node: item });
         }
     }
-    Ok(all)
+    Ok(containers)
 }
 
 /// The container with that name, or an error that lists the others.

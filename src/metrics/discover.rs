@@ -160,7 +160,7 @@ pub(crate) async fn discover(
         return refuse("credentials are never sent to a discovered Service".to_owned());
     }
     if candidates.len() > MAX_CANDIDATES {
-        return refuse(format!("{} Services look like Prometheus", candidates.len()));
+        return refuse(format!("too many Prometheus Services to probe ({})", candidates.len()));
     }
     let queries = PROBE_METRICS.map(|metric| format!("{metric}{{{}}}", selector.matchers()));
     let probe = async |candidate: &PrometheusCandidate| {
@@ -173,22 +173,23 @@ pub(crate) async fn discover(
     choose(&candidates, &responses).map(|candidate| candidate.source(selector.source))
 }
 
-/// Services count as one server if they have the same product and namespace, and return a series in common.
+/// Returns the only server that has series. Services count as one server if they have the same product and namespace,
+/// and return a series in common.
 fn choose<'a>(
     candidates: &'a [PrometheusCandidate],
     responses: &[Result<QueryResult, String>],
 ) -> Result<&'a PrometheusCandidate, DiscoveryFailure> {
     let mut servers = Vec::<(&PrometheusCandidate, BTreeSet<_>)>::new();
-    let mut others = Vec::new();
+    let mut rejected = Vec::new();
     for (candidate, response) in candidates.iter().zip(responses) {
         let series = match response {
             Ok(result) if !result.series.is_empty() => result.series.iter().map(|series| &series.labels).collect(),
             Ok(_) => {
-                others.push(format!("{} (no series for these pods)", candidate.flags()));
+                rejected.push(format!("{} (no series for these pods)", candidate.flags()));
                 continue;
             }
             Err(error) => {
-                others.push(format!("{} ({error})", candidate.flags()));
+                rejected.push(format!("{} ({error})", candidate.flags()));
                 continue;
             }
         };
@@ -204,7 +205,7 @@ fn choose<'a>(
         [(server, _)] => Ok(server),
         [] => Err(DiscoveryFailure {
             reason: "no discovered Service has series for these pods".to_owned(),
-            candidates: others,
+            candidates: rejected,
         }),
         _ => Err(DiscoveryFailure {
             reason: format!("{} servers have series for these pods", servers.len()),

@@ -122,19 +122,19 @@ pub(super) fn authorization(source: &PrometheusSource) -> Result<HeaderMap, Metr
 /// Every secret that is sent, including file contents, for redacting responses.
 pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
     let files = source.header_files.values().chain(&source.bearer_token_file).chain(&source.basic_password_file);
-    let mut all = source.secrets();
-    all.extend(files.filter_map(|file| read_secret(file).ok()));
+    let mut secrets = source.secrets();
+    secrets.extend(files.filter_map(|file| read_secret(file).ok()));
     // The encoded form sent in the header.
     if let (Some(user), Some(file)) = (&source.basic_user, &source.basic_password_file) {
-        all.extend(read_secret(file).ok().map(|password| STANDARD.encode(format!("{user}:{password}"))));
+        secrets.extend(read_secret(file).ok().map(|password| STANDARD.encode(format!("{user}:{password}"))));
     }
     if let Some(url) = source.url.as_deref().and_then(|url| Url::parse(url).ok())
         && let Some(password) = url.password()
     {
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        all.push(STANDARD.encode(format!("{}:{}", decode(url.username()), decode(password))));
+        secrets.push(STANDARD.encode(format!("{}:{}", decode(url.username()), decode(password))));
     }
-    all
+    secrets
 }
 
 fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
@@ -147,7 +147,7 @@ fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
         .redirect(redirect::Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
         .user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION")));
-    // The image of `job` has no system CA certificates, which plain HTTP does not need.
+    // The container image that the `job` command uses has no system CA certificates, which plain HTTP does not need.
     let is_plain_http =
         source.url.as_deref().and_then(|url| Url::parse(url).ok()).is_some_and(|url| url.scheme() == "http");
     if is_plain_http && Client::builder().build().is_err() {

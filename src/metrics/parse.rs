@@ -143,7 +143,7 @@ impl<'de> Visitor<'de> for Results<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
         let mut scalar_at = None;
-        let QueryResult { series: all, points: all_points, .. } = self.0;
+        let QueryResult { series: all_series, points: all_points, .. } = self.0;
         let ParseOptions { label_names, keeps_points } = self.1;
         loop {
             let mut points = keeps_points.then(Vec::new);
@@ -151,7 +151,7 @@ impl<'de> Visitor<'de> for Results<'_> {
             match item {
                 Item::Series(series) => {
                     all_points.extend(points.filter(|_| series.is_some()));
-                    all.extend(series.map(|series| *series));
+                    all_series.extend(series.map(|series| *series));
                 }
                 Item::Number(at) => scalar_at = Some(at),
                 Item::Text(value) => {
@@ -159,10 +159,10 @@ impl<'de> Visitor<'de> for Results<'_> {
                     // A string result is treated as NaN.
                     let value = value.parse().unwrap_or(f64::NAN);
                     let summary = SeriesSummary::of([point(at, value).map_err(A::Error::custom)?]);
-                    all.extend(summary.map(|summary| Series { labels: Labels::default(), summary }));
+                    all_series.extend(summary.map(|summary| Series { labels: Labels::default(), summary }));
                 }
             }
-            if all.len() > MAX_SERIES {
+            if all_series.len() > MAX_SERIES {
                 return Err(A::Error::custom(TOO_LARGE));
             }
         }
@@ -351,7 +351,7 @@ mod tests {
             {"metric":{"pod":"web-1"},"values":[]}]}}"#,
         );
         assert_eq!(body.status, "success");
-        let [series] = body.result.series.as_slice() else { panic!("one series") };
+        let [series] = body.result.series.as_slice() else { panic!("expected exactly one series") };
         assert_eq!((&*series.labels.pod, &*series.labels.id, series.summary.samples), ("web-0", "/a", 2));
         assert_eq!((series.summary.count(), series.summary.span_ms()), (90, 30_000));
     }
@@ -367,7 +367,7 @@ mod tests {
         assert_eq!((body.result.warnings.len(), body.result.infos.len()), (1, 1));
         let body =
             parsed(r#"{"status":"success","data":{"resultType":"scalar","result":[1796006790.781,"1796006790.781"]}}"#);
-        let [series] = body.result.series.as_slice() else { panic!("one series") };
+        let [series] = body.result.series.as_slice() else { panic!("expected exactly one series") };
         assert_eq!(series.summary.last.at.as_millisecond(), 1_796_006_790_781);
         assert_eq!(series.labels, Labels::default());
     }

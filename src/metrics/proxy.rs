@@ -135,7 +135,7 @@ mod tests {
         };
         let query = QueryRequest { method: Method::Get, path: "/api/v1/query", form: String::new() };
         assert_eq!(port_forward_request(&query, &source).unwrap().headers()["authorization"], "Bearer dummy");
-        // The API server would take the header for its own credentials.
+        // The API server would treat the header as the client's Kubernetes credentials.
         assert!(http_request(&query, "/", &source).unwrap().headers().is_empty());
     }
 }

@@ -126,7 +126,7 @@ impl TrustStore {
             || self.directory.as_ref().is_some_and(|directory| directory.join(&credential_use.digest).exists())
     }
 
-    /// After an error, the use is still approved for this process.
+    /// Approves a use. If writing it to disk fails, it is still approved for this process.
     pub(crate) fn insert(&self, credential_use: &CredentialUse) -> io::Result<()> {
         if self.contains(credential_use) {
             return Ok(());
@@ -180,7 +180,7 @@ mod tests {
         let used = source("{url: 'https://good.example', headers: {X-Api-Key: secret, X-Scope-OrgID: a}}");
         assert_eq!(credential_uses(&used, None, "c"), []);
         let uses = credential_uses(&used, Some(&used), "c");
-        assert_eq!(uses.iter().map(|one| one.credential.as_str()).collect::<Vec<_>>(), ["the header X-Api-Key"]);
+        assert_eq!(uses.iter().map(|entry| &*entry.credential).collect::<Vec<_>>(), ["the header X-Api-Key"]);
     }
 
     #[test]

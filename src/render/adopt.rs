@@ -64,7 +64,7 @@ impl Reporter for AdoptReporter {
                 // `commit` is suggested only if the values did not come from a manifest.
                 if let Some(commit) = result.next.iter().find(|next| next.starts_with("kubectl kapr commit ")) {
                     self.log(
-                        "applying a manifest with the old values would replace the pods. If git does not have the new ones yet:",
+                        "applying a manifest with the old values would replace the pods. If git does not have the new values yet:",
                     );
                     self.stderr.write(&format!("    {}\n", text::sanitize(commit)));
                 }

@@ -63,7 +63,7 @@ pub struct Streams {
     pub stdout: Box<dyn Write + Send>,
     /// Progress output.
     pub stderr: Box<dyn Write + Send>,
-    /// The terminal behind stderr (`term::live::stderr_size`).
+    /// Returns the size of the terminal behind stderr (`term::live::stderr_size`).
     pub size: Size,
     /// Another process drives the run.
     pub watching: bool,

@@ -50,8 +50,8 @@ pub(crate) fn detail(view: &PersistView<'_>, columns: usize) -> String {
         let verb = if view.template.has(&started.target) { "has" } else { "does not have" };
         page.field("template", &format!("{verb} {}", wording::values(&started.target)));
     }
-    if let Some(next) = &view.pending_revision {
-        page.field("proof", &format!("a dry-run update wrote revision {} into the template", text::sanitize(next)));
+    if let Some(pending) = &view.pending_revision {
+        page.field("proof", &format!("a dry-run update wrote revision {} into the template", text::sanitize(pending)));
     }
     for PolicyWithRole { installed, role } in &view.policies {
         let age = installed.created_at.map_or_else(String::new, |at| format!(", {} ago", text::age_at(at, view.now)));

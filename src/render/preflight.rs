@@ -248,7 +248,7 @@ fn adoption_hints(error: &AdoptionError) -> Vec<String> {
             vec![format!("to validate and keep them: {}", rollout_and_adopt(workload, values))]
         }
         E::PodsLackValues { workload, values, .. } => {
-            vec![format!("this resizes them first: {}", rollout_and_adopt(workload, values))]
+            vec![format!("to resize the pods and then adopt: {}", rollout_and_adopt(workload, values))]
         }
         E::ManagedByTool { workload, managed_by } => vec![
             format!("put the validated values into {} first: {}", managed_by.source(), command("commit", workload)),
@@ -305,7 +305,7 @@ fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) ->
     let history = format!("{} --run {}", command("history", workload), denial.run);
     if denial.cause.is_static_policy() {
         // Retrying cannot help: only new pods can get the values.
-        let advice = "such pods cannot be resized in place: put the values into the template, which replaces them";
+        let advice = "such pods cannot be resized in place: put the values into the template, which replaces the pods";
         return vec![
             history,
             advice.to_owned(),
@@ -382,7 +382,7 @@ mod tests {
     use crate::core::rollout::types::cause::Cause;
     use crate::core::testing::{containers, run_started, workload};
 
-    /// Only new pods get exclusive CPUs, so retrying cannot help there.
+    /// Only new pods get exclusive CPUs, so a retry cannot help under the static CPU manager policy.
     #[rstest]
     #[case::node_too_small("Node didn't have enough capacity: cpu", "to try it again: kubectl kapr allow")]
     #[case::static_cpu_manager(

@@ -59,7 +59,7 @@ impl RecommendView {
         if self.has_namespaces { format!("{reference} in {}", reference.namespace) } else { reference.to_string() }
     }
 
-    /// A workload's notes, including what its data lacks.
+    /// A workload's notes, including gaps in its metrics.
     fn notes(&self, workload: &WorkloadRecommendation) -> Vec<String> {
         let usage = || workload.containers.iter().map(|container| container.usage);
         let covered = usage().map(|usage| usage.covered).min().filter(|covered| !is_fully_covered(*covered, self.span));

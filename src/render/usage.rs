@@ -57,15 +57,15 @@ fn chart(series: &PeakSeries, key: ResourceKey, new: u64) -> Option<[String; ROW
     };
     let new_label = if key.is_limit() { "new limit" } else { "new request" };
     let row = |row: usize| {
-        let below = (ROWS - 1 - row) * LEVELS_PER_ROW;
-        let cell = |value: &Option<u64>| match value.map(|value| level(value).saturating_sub(below).min(LEVELS_PER_ROW))
+        let floor = (ROWS - 1 - row) * LEVELS_PER_ROW;
+        let cell = |value: &Option<u64>| match value.map(|value| level(value).saturating_sub(floor).min(LEVELS_PER_ROW))
         {
-            None if below == 0 => '?',
+            None if floor == 0 => '?',
             None | Some(0) if row == 0 => '─',
             filled => BLOCKS[filled.unwrap_or(0)],
         };
-        let is_highest = (below + 1..=below + LEVELS_PER_ROW).contains(&level(peak).max(1));
-        let labels = [(row == 0, new_label, new), (is_highest, "at most", peak)];
+        let is_peak_row = (floor + 1..=floor + LEVELS_PER_ROW).contains(&level(peak).max(1));
+        let labels = [(row == 0, new_label, new), (is_peak_row, "at most", peak)];
         let labels = labels
             .iter()
             .filter(|(is_shown, ..)| *is_shown)

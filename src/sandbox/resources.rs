@@ -62,9 +62,9 @@ pub(super) fn text(resource: &str, amount: i64) -> String {
 /// Whether two `resources` blocks are numerically equal.
 pub(super) fn same(a: &Value, b: &Value) -> bool {
     ["requests", "limits"].iter().all(|section| {
-        let keys = |v: &Value| v[section].as_object().map_or(0, Map::len);
-        let all = a[section].as_object().into_iter().flatten().map(|(key, _)| key);
-        keys(a) == keys(b) && all.into_iter().all(|key| amount(a, section, key) == amount(b, section, key))
+        let key_count = |v: &Value| v[section].as_object().map_or(0, Map::len);
+        let mut keys = a[section].as_object().into_iter().flatten().map(|(key, _)| key);
+        key_count(a) == key_count(b) && keys.all(|key| amount(a, section, key) == amount(b, section, key))
     })
 }
 
@@ -106,18 +106,18 @@ pub(super) fn pod_requests(spec: &Value) -> Amounts {
 
 /// The `QoS` class, from pod-level resources if set, else from all containers and init containers.
 pub(super) fn qos(spec: &Value) -> &'static str {
-    let (mut any, mut guaranteed) = (false, true);
+    let (mut has_resources, mut guaranteed) = (false, true);
     let containers = ["containers", "initContainers"].into_iter().filter_map(|field| spec[field].as_array()).flatten();
     let pod_level = Some(spec).filter(|spec| pod_resources::is_set(spec));
     for pod_or_container in pod_level.into_iter().chain(containers.filter(|_| pod_level.is_none())) {
         for resource in ["cpu", "memory"] {
             let request = amount(&pod_or_container["resources"], "requests", resource).filter(|a| *a > 0);
             let limit = amount(&pod_or_container["resources"], "limits", resource).filter(|a| *a > 0);
-            any |= request.is_some() || limit.is_some();
+            has_resources |= request.is_some() || limit.is_some();
             guaranteed &= limit.is_some() && request == limit;
         }
     }
-    match (any, guaranteed) {
+    match (has_resources, guaranteed) {
         (false, _) => "BestEffort",
         (true, true) => "Guaranteed",
         (true, false) => "Burstable",

@@ -312,15 +312,15 @@ impl Workload {
 /// The containers' resources, and the position of each container name.
 fn resources(
     document: &Document<'_>,
-    all: Vec<Container>,
+    entries: Vec<Container>,
     place: SourceSpan,
 ) -> Result<(ContainerResources, BTreeMap<String, SourceSpan>), InputError> {
-    if all.len() > MAX_CONTAINERS {
-        let text = format!("spec.containers names {} containers: at most {MAX_CONTAINERS} are allowed", all.len());
+    if entries.len() > MAX_CONTAINERS {
+        let text = format!("spec.containers names {} containers: at most {MAX_CONTAINERS} are allowed", entries.len());
         return Err(InputError::at(place, text));
     }
     let (mut containers, mut places) = (ContainerResources::new(), BTreeMap::new());
-    for Container { name, requests, limits } in all {
+    for Container { name, requests, limits } in entries {
         let (requests, limits) = (requests.unwrap_or_default(), limits.unwrap_or_default());
         let given = [
             (ResourceKey::RequestsCpu, requests.cpu),

@@ -165,11 +165,11 @@ pub async fn load(
     sources: &Sources<'_>,
     stdin: &mut (dyn Read + Send),
 ) -> Result<Vec<LoadedRecommendation>, SourceError> {
-    let (mut all, mut names) = (SourceContents::default(), Vec::new());
+    let (mut merged, mut names) = (SourceContents::default(), Vec::new());
     let mut add = |name: &str, text: &str| {
         let contents = read_text(name, text, sources)?;
-        all.recommendations.extend(contents.recommendations);
-        all.unusable.extend(contents.unusable);
+        merged.recommendations.extend(contents.recommendations);
+        merged.unusable.extend(contents.unusable);
         names.push(clean(name));
         Ok::<_, SourceError>(())
     };
@@ -188,7 +188,7 @@ pub async fn load(
             }
         }
     }
-    let loaded = select_in_scope(all, &names.join(", "), sources)?;
+    let loaded = select_in_scope(merged, &names.join(", "), sources)?;
     reject_duplicates(&loaded)?;
     Ok(loaded)
 }
@@ -246,9 +246,8 @@ fn select_in_scope(
     }
     if !others.is_empty() && sources.named.is_none() {
         let count = others.len();
-        (sources.notice)(&format!(
-            "skipped from {name}: recommendations for other namespaces ({other_namespaces}): {count}"
-        ));
+        let noun = if count == 1 { "recommendation" } else { "recommendations" };
+        (sources.notice)(&format!("skipped from {name}: {count} {noun} for other namespaces ({other_namespaces})"));
     }
     Ok(in_scope)
 }

@@ -20,7 +20,7 @@ pub(crate) fn parse(key: ResourceKey, text: &str) -> Result<u64, String> {
     let value = value.map_err(|error| error.to_string())?;
     if key.is_cpu() && text.ends_with('i') {
         let number = text.trim_end_matches(char::is_alphabetic);
-        return Err(format!("{} of CPU is an amount of memory; did you mean {number}m?", quote(text)));
+        return Err(format!("{} has a memory unit, not a CPU unit; did you mean {number}m?", quote(text)));
     }
     if !key.is_cpu() && (1..MEMORY_PAGE_BYTES).contains(&value) {
         let number = text.trim_end_matches(char::is_alphabetic);
@@ -44,7 +44,7 @@ mod tests {
     #[case(ResourceKey::LimitsMemory, "512", Err("\"512\" of memory is 512 bytes; did you mean 512Mi?"))]
     #[case(ResourceKey::LimitsMemory, "4k", Err("\"4k\" of memory is 4000 bytes; did you mean 4Mi?"))]
     #[case(ResourceKey::LimitsMemory, "4096", Ok(4096))]
-    #[case(ResourceKey::RequestsCpu, "250Mi", Err("\"250Mi\" of CPU is an amount of memory; did you mean 250m?"))]
+    #[case(ResourceKey::RequestsCpu, "250Mi", Err("\"250Mi\" has a memory unit, not a CPU unit; did you mean 250m?"))]
     #[case(ResourceKey::RequestsMemory, "0", Ok(0))]
     #[case(ResourceKey::RequestsCpu, "-1", Err("\"-1\" is negative: an amount of CPU or memory is zero or more"))]
     fn parses_quantities_and_hints_at_unit_mistakes(

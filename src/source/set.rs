@@ -62,15 +62,15 @@ pub(crate) fn names_no_container(text: &str) -> bool {
 
 /// Parses all `--set` values, one per container.
 pub fn parse_all(texts: &[String]) -> Result<ContainerResources, SetError> {
-    let mut all = ContainerResources::new();
+    let mut containers = ContainerResources::new();
     for text in texts {
         let (container, resources) = parse(text)?;
-        if all.contains_key(&container) {
+        if containers.contains_key(&container) {
             return Err(SetError::ContainerTwice(quote(&container)));
         }
-        all.insert(container, resources);
+        containers.insert(container, resources);
     }
-    Ok(all)
+    Ok(containers)
 }
 
 fn parse_assignment(text: &str, piece: &str, column: usize) -> Result<(ResourceKey, u64), SetError> {

@@ -72,9 +72,9 @@ pub(crate) struct Document<'a> {
     /// Starts at 1 and counts empty documents.
     pub number: usize,
     pub text: &'a str,
-    /// The byte offset in the text.
+    /// The document's byte offset in the whole input.
     pub start: usize,
-    /// The line and column offsets in the text.
+    /// The number of lines and columns that precede the document in the whole input.
     before: (usize, usize),
 }
 
@@ -161,7 +161,7 @@ fn split_yaml(text: &str) -> Vec<Range<usize>> {
 }
 
 impl Document<'_> {
-    /// Like [`Self::read`], but also reports YAML syntax errors as such. Use it for the first parse.
+    /// Like [`Self::read`], but prefixes syntax errors with "not valid YAML". Use it for the first parse.
     pub(crate) fn read_first<T: DeserializeOwned>(&self) -> Result<T, InputError> {
         from_str_with_options(self.text, options()).map_err(|error| {
             let input_error = self.input_error(&error);
@@ -324,8 +324,8 @@ mod tests {
     proptest! {
         #[test]
         fn documents_never_exceed_the_text(text in "(\\.|-|---|\\.\\.\\.|\n|\r| |a: 1|\\{|\\}|%|#|ü){0,30}") {
-            let all = documents(&text).iter().map(|document| document.text.len()).sum::<usize>();
-            prop_assert!(all <= text.len());
+            let total_len = documents(&text).iter().map(|document| document.text.len()).sum::<usize>();
+            prop_assert!(total_len <= text.len());
         }
 
         #[test]

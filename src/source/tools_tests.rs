@@ -12,7 +12,7 @@ thread_local! {
     static NOTICE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Formats the recommendations and notices from loading `text` in `scope`.
+/// Formats the recommendations and notices from loading `text` in `scope`, as a file named `in`.
 fn show_in(scope: &SourceScope, text: &str, validates_containers: bool) -> String {
     let notice = |text: &str| NOTICE.with_borrow_mut(|output| *output = format!("{text}\n"));
     let sources =
@@ -20,7 +20,7 @@ fn show_in(scope: &SourceScope, text: &str, validates_containers: bool) -> Strin
     let read = read_text("in", text, &sources).and_then(|contents| select_in_scope(contents, "in", &sources));
     let read = match read {
         Err(error) => error.to_string(),
-        Ok(all) => all.iter().map(|loaded| show_one(loaded) + "\n").collect(),
+        Ok(recommendations) => recommendations.iter().map(|loaded| show_one(loaded) + "\n").collect(),
     };
     read + &NOTICE.take()
 }
@@ -82,7 +82,7 @@ const REPORT: &str = r#"{"scans": [
 fn a_krr_report_is_read() {
     assert_snapshot!(show(REPORT), @r#"
     in:2 shop/deployment/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [limits follow: ]
-    skipped from in: 2 entries: deployment/web (KRR recommends nothing); cronjob/backup (a "CronJob" is not supported in reports)
+    skipped from in: 2 entries: deployment/web (KRR has no values for a container); cronjob/backup (a "CronJob" is not supported in reports)
     "#);
     assert!(show(&REPORT.replace("\"log\"", "\"app\"").replace("\"?\"", "1e6")).contains("is duplicated"));
     assert!(show("scans: []\n").contains("contains no recommendation"));
@@ -103,8 +103,8 @@ fn an_invalid_report_entry_is_named_and_skipped() {
     in:3 shop/deployment/web app=requests.cpu=50m,limits.cpu=80m [limits follow: ]
     skipped from in: 2 entries: deployment/api (container "app": requests.cpu 120m is above limits.cpu 80m); deployment/log (container "app": requests.cpu: "x" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi)
     "#);
-    let all = show(&report(&[entry("api", "0.12")]));
-    assert!(all.contains("deployment/api (container \"app\": requests.cpu 120m is above"), "{all}");
+    let only_invalid = show(&report(&[entry("api", "0.12")]));
+    assert!(only_invalid.contains("deployment/api (container \"app\": requests.cpu 120m is above"), "{only_invalid}");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn entries_of_other_clusters_are_ignored() {
     in:2 shop/deployment/web app=requests.cpu=3 [limits follow: ]
     in covers "eu", "us"; using only "us"
     "#);
-    assert_snapshot!(show_in(&scope_of("shop", false, "eu"), &both, true), @r#"in has unusable entries: 1 entry: deployment/web (KRR recommends nothing)in covers "eu", "us"; using only "eu""#);
+    assert_snapshot!(show_in(&scope_of("shop", false, "eu"), &both, true), @r#"in has unusable entries: 1 entry: deployment/web (KRR has no values for a container)in covers "eu", "us"; using only "eu""#);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn an_explicit_namespace_filters_entries() {
     let both = report(&[entry("eu", "shop", "web", "0.8"), entry("eu", "staging", "web", "0.02")]);
     assert_snapshot!(show_in(&scope_of("shop", true, "eu"), &both, true), @r"
     in:1 shop/deployment/web app=requests.cpu=800m [limits follow: ]
-    skipped from in: recommendations for other namespaces (staging): 1
+    skipped from in: 1 recommendation for other namespaces (staging)
     ");
     assert_snapshot!(show_in(&scope_of("mail", true, "eu"), &both, true), @"in has no recommendation for namespace mail, only for shop, staging: omit -n, or use one of those");
     assert_snapshot!(show_in(&scope_of("mail", false, "eu"), &both, true), @r"

@@ -129,7 +129,7 @@ mod tests {
         // Each entry is valid and within the limit on its own.
         let half = usize::try_from(MAX_DECOMPRESSED / 2).unwrap();
         let large = pack(&Append { by: "a".repeat(half), ..append(SCHEMA) });
-        assert!(large.len() < 100_000, "{} of the 1 MiB that a ConfigMap holds", large.len());
+        assert!(large.len() < 100_000, "a compressed entry has {} bytes, too many for a bomb", large.len());
         let record = |keys: u64| (1..=keys).map(|n| (key(n), large.clone())).collect();
         assert!(decode(&record(1)).is_ok());
         assert_eq!(decode(&record(20)).unwrap_err(), "key e00000002: the record unpacks to more than 32 MiB");

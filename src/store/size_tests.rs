@@ -88,7 +88,7 @@ impl SizedRecord {
             let pods = (selected..desired).map(build_pod).collect();
             selected = desired;
             self.append(
-                "taken",
+                "selected",
                 vec![Entry::PodsSelected { step, wanted: desired, baselines: distinct_baselines(), pods }],
             );
             self.append(
@@ -110,13 +110,13 @@ fn the_largest_supported_record_fits_in_a_config_map() {
     let mut compacted = CompactedHistory::default();
     let cause = Cause::Infeasible { pod: pod(1).1, message: "Node didn't have enough capacity: cpu".into() };
     for run in 1..=10 {
-        written.append("before", vec![started(run, None)]);
+        written.append("earlier", vec![started(run, None)]);
         written.steps();
-        let denial_cause = Cause::Infeasible { pod: pod(2).1, message: format!("no room in run {run}") };
-        written.append("before", vec![Entry::Denied { revision: revision(run), cause: denial_cause }]);
+        let denial_cause = Cause::Infeasible { pod: pod(2).1, message: format!("no capacity in run {run}") };
+        written.append("earlier", vec![Entry::Denied { revision: revision(run), cause: denial_cause }]);
         let outcome = RunOutcome::RolledBack { cause: cause.clone() };
         written
-            .append("before", vec![Entry::Ended { ending: outcome, not_restored: Vec::new(), preempted: Vec::new() }]);
+            .append("earlier", vec![Entry::Ended { ending: outcome, not_restored: Vec::new(), preempted: Vec::new() }]);
         compacted = written.record.compact(run + 1, Timestamp::UNIX_EPOCH);
         written.record = Record::replay(compacted.clone(), []).unwrap();
     }
@@ -138,7 +138,7 @@ fn the_largest_supported_record_fits_in_a_config_map() {
         assert_eq!(written.record.active().unwrap().baselines(), baselines);
     }
     let foreign = (0..PODS / 10).map(|n| pod(n).0).collect();
-    written.append("left alone", vec![Entry::PodsExcluded { why: ExclusionReason::Foreign, pods: foreign }]);
+    written.append("excluded", vec![Entry::PodsExcluded { why: ExclusionReason::Foreign, pods: foreign }]);
     written.append("end", vec![Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
     let not_restored = (0..PODS / 10).map(|n| pod(n).1).collect();
     written.append(

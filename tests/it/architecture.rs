@@ -45,12 +45,12 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// Identifiers that only the listed modules may use, with the reason.
 const ONLY_IN: &[(&str, &[&str], &str)] = &[
-    ("kube::", &["cluster", "store", "sandbox"], "kube's types stay behind the ports"),
-    ("k8s_openapi", &["cluster", "store", "sandbox"], "Kubernetes' types stay behind the ports"),
-    ("clap", &["commands", "lib"], "only commands know a command line"),
-    ("anyhow", &["commands", "error"], "inside the product an error is an enum"),
-    ("reqwest", &["source", "metrics", "hook", "error"], "only ports speak HTTP"),
-    ("std::env::var", &["cluster", "commands"], "the environment is read at the edge and handed in"),
+    ("kube::", &["cluster", "store", "sandbox"], "other layers must not name kube's types"),
+    ("k8s_openapi", &["cluster", "store", "sandbox"], "other layers must not name Kubernetes API types"),
+    ("clap", &["commands", "lib"], "only commands parse arguments"),
+    ("anyhow", &["commands", "error"], "other layers return typed errors"),
+    ("reqwest", &["source", "metrics", "hook", "error"], "only the I/O layers make HTTP requests"),
+    ("std::env::var", &["cluster", "commands"], "pass environment values in as arguments"),
 ];
 
 /// Identifiers that a module must not use.
@@ -76,25 +76,25 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
             "Timestamp::now",
             "RandomState",
         ],
-        "the core decides and does nothing: no async, clock, environment, files, randomness",
+        "the core is pure: no async, clock, environment, files or randomness",
     ),
     (
         "render",
         &["tokio", "std::fs", "std::env", "std::net", "SystemTime", "Instant::now", "Timestamp::now"],
-        "render reads events only; time and surroundings are handed in",
+        "render does no I/O; pass the time and environment in as arguments",
     ),
-    ("engine", &["println", "std::fs", "std::env", "SystemTime", "Timestamp::now"], "time comes from the clock"),
+    ("engine", &["println", "std::fs", "std::env", "SystemTime", "Timestamp::now"], "no direct I/O; use `clock`"),
     ("source", &["Timestamp::now", "SystemTime"], "a recommendation does not depend on when it is read"),
 ];
 
 /// Text that is banned everywhere.
 const NEVER: &[(&str, &str)] = &[
-    ("#[allow(", "say #[expect(lint, reason = …)]"),
-    ("#![allow(", "say #![expect(lint, reason = …)]"),
-    ("todo!(", "finish it, or leave it out and say so in the documents"),
-    ("unimplemented!(", "finish it, or leave it out and say so in the documents"),
+    ("#[allow(", "use #[expect(lint, reason = …)]"),
+    ("#![allow(", "use #![expect(lint, reason = …)]"),
+    ("todo!(", "implement it, or remove it and document the limitation"),
+    ("unimplemented!(", "implement it, or remove it and document the limitation"),
     ("dbg!(", "left over from debugging"),
-    ("crate::{", "one import for each layer, so that this test can read them"),
+    ("crate::{", "use one import per layer, so that the layer check can parse it"),
 ];
 
 /// A longer file usually has more than one job.
@@ -236,7 +236,7 @@ fn files_have_a_header_a_clear_name_and_a_bounded_size() {
         }
         let stem = source.path.file_stem().unwrap().to_str().unwrap();
         if VAGUE_NAMES.contains(&stem) {
-            violations.push(source.violation(1, format!("`{stem}` says nothing: name the file after its main thing")));
+            violations.push(source.violation(1, format!("`{stem}` is too vague: name the file after its content")));
         }
     }
     assert_no_violations(&violations);

@@ -104,7 +104,7 @@ async fn stopping_a_command_sends_sigterm(#[case] script: &str) {
         assert_eq!(lines.recv().await.unwrap().text, "undone");
     };
     let joined = async { tokio::join!(work, stopping) };
-    tokio::time::timeout(Duration::from_secs(30), joined).await.expect("long before the sleep is over");
+    tokio::time::timeout(Duration::from_secs(30), joined).await.expect("SIGTERM stops the command early");
 }
 
 #[rstest]

@@ -29,7 +29,7 @@ fn render_template() -> String {
         out.push('\n');
     }
     let out = out.replace("{{ .TagName }}", TAG);
-    assert!(!out.contains("{{"), "not filled in:\n{out}");
+    assert!(!out.contains("{{"), "unrendered placeholders remain:\n{out}");
     out
 }
 
@@ -71,7 +71,7 @@ fn every_platform_is_valid() {
         let sum = text(platform, "/sha256");
         assert!(sum.len() == 64 && sum.chars().all(|c| matches!(c, 'a'..='f' | '0'..='9')), "{sum}");
         let bin = text(platform, "/bin");
-        assert!(!bin.contains(['/', '\\']), "{bin} is in the root of the archive");
+        assert!(!bin.contains(['/', '\\']), "{bin} must be in the root of the archive");
         assert!(platform.get("files").is_none(), "the default (everything) is right for a flat archive");
         let labels = platform.pointer("/selector/matchLabels").and_then(Value::as_object).unwrap();
         assert_eq!(labels.keys().map(String::as_str).collect::<Vec<_>>(), ["arch", "os"]);
@@ -120,7 +120,7 @@ struct Member {
 
 fn members(archive: &Path) -> Vec<Member> {
     let packed = std::fs::read(archive).unwrap();
-    assert_eq!(packed[..2], [0x1f, 0x8b], "gzip, by its first bytes");
+    assert_eq!(packed[..2], [0x1f, 0x8b], "the gzip magic number");
     let mut tar = Vec::new();
     flate2::read::GzDecoder::new(&packed[..]).read_to_end(&mut tar).unwrap();
     let octal = |bytes: &[u8]| {

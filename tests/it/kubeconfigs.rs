@@ -142,7 +142,7 @@ fn run_kubectl(dir: &Path, files: &[std::path::PathBuf], args: &str) -> Option<R
     command.args(["get", "--raw", "/who"]).args(args.split_whitespace()).current_dir(dir).stdin(Stdio::null());
     command.env("HOME", dir).env("KUBECONFIG", std::env::join_paths(files).unwrap());
     let skipped = |reason: &str| {
-        writeln!(std::io::stderr(), "skipped: {reason} (KAPR_TEST_KUBECTL names another one)").unwrap();
+        writeln!(std::io::stderr(), "skipped: {reason} (set KAPR_TEST_KUBECTL to choose a kubectl)").unwrap();
         None
     };
     let output = match command.output() {
@@ -177,12 +177,12 @@ async fn assert_parity(contents: &[&str], args: &str, expected: &str) {
     };
     let runs_plugin = expected.contains("of-the-plugin");
     assert_expected("kapr", &run_kapr(&files, &args).await);
-    assert_eq!(fixture.take_plugin_ran(), runs_plugin, "kapr and the plugin");
+    assert_eq!(fixture.take_plugin_ran(), runs_plugin, "whether kapr ran the plugin");
     let dir = fixture.dir.path().to_owned();
     let kubectl_result = tokio::task::spawn_blocking(move || run_kubectl(&dir, &files, &args)).await.unwrap();
     if let Some(got) = kubectl_result {
         assert_expected("kubectl", &got);
-        assert_eq!(fixture.take_plugin_ran(), runs_plugin, "kubectl and the plugin");
+        assert_eq!(fixture.take_plugin_ran(), runs_plugin, "whether kubectl ran the plugin");
     }
 }
 

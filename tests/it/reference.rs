@@ -11,7 +11,7 @@ fn generated_files_are_fresh() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let stale = reference::stale(command(), root).unwrap();
     let names = stale.iter().map(|path| path.strip_prefix(root).unwrap().display().to_string()).collect::<Vec<_>>();
-    assert!(names.is_empty(), "not fresh: {}\nrun `cargo run -- reference` and commit the result", names.join(", "));
+    assert!(names.is_empty(), "out of date: {}\nrun `cargo run -- reference` and commit the result", names.join(", "));
 }
 
 /// The Markdown pages in the repository root and under `docs/`, with their text.

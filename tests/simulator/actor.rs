@@ -141,7 +141,7 @@ impl Actor {
         self.act_on(&reference(&self.scenario), invocation, commands, report).await
     }
 
-    /// The exit code of a fleet's workload that needs no run: it is refused, or already has the values.
+    /// The exit code for a fleet workload that is refused or already has the values. `None` if it needs a run.
     pub async fn survey(&self, reference: &WorkloadRef, change: &str) -> Option<Exit> {
         let spec = self.run_spec(reference, change);
         let facts = self.preflight().check(&spec, PreflightDepth::Run).await.map_err(preflight_failure).unwrap();
@@ -279,9 +279,7 @@ impl Actor {
 
 fn preflight_failure(error: PreflightFailure) -> RunError<String> {
     match error {
-        PreflightFailure::Refused(objection) | PreflightFailure::NotFound(objection) => {
-            RunError::Declined(objection.to_string())
-        }
+        PreflightFailure::Refused(error) | PreflightFailure::NotFound(error) => RunError::Declined(error.to_string()),
         PreflightFailure::Engine(error) => RunError::Engine(error),
         PreflightFailure::Failure(failure) => {
             RunError::Engine(ClusterError::Unknown { operation: failure.operation, reason: failure.reason }.into())

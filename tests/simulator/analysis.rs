@@ -1,6 +1,7 @@
 //! Scenarios with a metric analysis: a harmless or harmful change, a fault of the metrics, and a killed process.
 //!
-//! They have their own random stream. The checks use the injected fault and the record's step times, never kapr's measurements.
+//! They have their own random stream. The checks use the injected fault and the record's step times, never kapr's
+//! measurements.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -62,7 +63,7 @@ const CHANGES: [(&str, bool, [&str; 2]); 4] = [
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum MetricsFault {
     ScrapingStops,
-    /// One pod, which the last step resizes at the latest.
+    /// One pod is not scraped. Only the last step is certain to include that pod.
     PodUnscraped,
     MetricDropped(&'static str),
     PartialResponses,
@@ -74,12 +75,12 @@ enum MetricsFault {
 struct AnalysisScenario {
     base: Scenario,
     is_harmful: bool,
-    /// The fault, and how long after preflight it begins. It lasts until the run is held.
+    /// The fault, and how long after preflight it begins. It lasts until the run stops as inconclusive.
     fault: Option<(MetricsFault, Duration)>,
     kill_after: Option<Duration>,
 }
 
-/// The client of a simulated process.
+/// The Prometheus client of a simulated process. `None` if the scenario has no analysis.
 pub fn metrics_client(connection: &Connection, scenario: &Scenario) -> Option<Box<dyn Metrics>> {
     let source = PrometheusSource { service: "monitoring/prometheus:web".parse().ok(), ..PrometheusSource::default() };
     scenario.policy.analysis.is_enabled().then(|| Box::new(connect(&source, connection, NAMESPACE).unwrap()) as _)
@@ -126,7 +127,7 @@ fn fault_for(rng: &mut SeededRng, evaluator: &str, is_auto: bool) -> MetricsFaul
         "cpu-throttling" => &["container_cpu_cfs_periods_total", "container_cpu_cfs_throttled_periods_total"],
         "latency" => &["http_server_request_duration_seconds_bucket", "http_server_request_duration_seconds_sum"],
         "errors" => &["http_server_request_duration_seconds_count"],
-        // The sandbox drops a metric's past too. For a server that never had the kill counter, `auto` judges usage and warns.
+        // Dropping a metric also drops its history. If the OOM counter never existed, `auto` warns and checks usage.
         _ if is_auto => &["container_memory_working_set_bytes"],
         _ => &["container_memory_working_set_bytes", "container_oom_events_total"],
     };
@@ -172,7 +173,7 @@ async fn record(sandbox: &Sandbox, scenario: &Scenario) -> Record {
     KubeStore::new(&connection, "checker").read(&RecordOwner::of(&workload)).await.unwrap().record
 }
 
-/// No step may pass that added pods and whose window is at least half under the fault.
+/// A step that added pods must not pass if the fault covered at least half of its window.
 fn check_no_blind_pass(record: &Record, scenario: &AnalysisScenario, fault: MetricsFault, since: Timestamp) {
     let mut previous_pods = 0;
     for step in &record.run.as_ref().unwrap().steps {

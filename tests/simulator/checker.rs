@@ -40,7 +40,7 @@ pub struct Checker {
     pub last_decision: Instant,
     /// How many writes kapr has made.
     pub writes: usize,
-    /// That number at the first record entry of each kind.
+    /// The value of `writes` at the first record entry of each kind.
     pub first_entries: BTreeMap<String, usize>,
     pub workload: Workload,
     pub startup: StartupState,
@@ -51,7 +51,7 @@ pub struct Checker {
     eligible_history: VecDeque<(Instant, usize)>,
     /// Recent history of the disruptions that the PDB allows, not counting kapr's own.
     allowed_history: VecDeque<(Instant, i64)>,
-    /// According to the PDB's status, which a change of the replica count alone does not update.
+    /// The PDB's status has `disruptionsAllowed: 0`. A change of the replica count alone does not update that status.
     pdb_allows_none: bool,
     evicted: BTreeSet<String>,
     /// Pods evicted by kapr that have no ready replacement yet.
@@ -219,14 +219,14 @@ impl Checker {
             }
         }
         if let Some(known) = known.filter(|known| known.spec != pod.spec) {
-            let writer = object["metadata"]["managedFields"].as_array().and_then(|all| all.last());
+            let writer = object["metadata"]["managedFields"].as_array().and_then(|entries| entries.last());
             let writer = writer.and_then(|last| last["manager"].as_str()).unwrap_or_default().to_owned();
             pod.resized_by_kapr = writer.starts_with(ACTOR_PREFIX);
             self.log(format!("{writer}: {} {}", pod.name, difference(&known.spec, &pod.spec)));
             if pod.resized_by_kapr && pod.owned {
                 self.on_resize(&uid, &known, &mut pod);
             } else {
-                // From now on, kapr is not the only possible cause of its state.
+                // Another client resized the pod, so its state can no longer be attributed to kapr alone.
                 (pod.resized_externally, pod.restarting, pod.unavailable) = (Some(now), false, false);
             }
         }
@@ -240,14 +240,11 @@ impl Checker {
     fn on_resize(&mut self, uid: &str, known: &Pod, pod: &mut Pod) {
         self.record_history();
         let Some(run) = self.run.clone() else {
-            self.violate(Invariant::IntentRecorded, format!("{} was patched and there is no run", pod.name));
+            self.violate(Invariant::IntentRecorded, format!("{} was patched without a run", pod.name));
             return;
         };
         if !run.intents.contains(uid) {
-            self.violate(
-                Invariant::IntentRecorded,
-                format!("{} was patched and the record does not name it", pod.name),
-            );
+            self.violate(Invariant::IntentRecorded, format!("{} was patched before the record listed it", pod.name));
         }
         if !run.before.contains_key(uid) {
             self.check_trial_comes_first(&pod.name);
@@ -292,7 +289,7 @@ impl Checker {
         let (allowed, step) = (share.of(base), run.step + 1);
         if resized > allowed {
             let message =
-                format!("{name} is resized pod {resized}, and step {step} ({share}) allows {allowed} of {base}");
+                format!("{name} makes {resized} resized pods, but step {step} ({share}) allows {allowed} of {base}");
             self.violate(Invariant::Share, message);
         }
     }
@@ -350,10 +347,10 @@ impl Checker {
         let unavailable = names.len() + self.unreplaced;
         // A rollback proceeds one pod at a time to free the capacity that replacements need.
         let rolls_back = self.run.as_ref().is_some_and(|run| run.rolls_back);
-        let most = self.scenario.policy.max_unavailable.max(if rolls_back { self.unreplaced + 1 } else { 0 });
-        if unavailable > most && !self.is_violated(Invariant::Unavailable) {
+        let limit = self.scenario.policy.max_unavailable.max(if rolls_back { self.unreplaced + 1 } else { 0 });
+        if unavailable > limit && !self.is_violated(Invariant::Unavailable) {
             let evicted = if self.unreplaced > 0 { format!(", {} evicted", self.unreplaced) } else { String::new() };
-            let message = format!("restarting: [{}]{evicted}; --max-unavailable is {most}", names.join(", "));
+            let message = format!("restarting: [{}]{evicted}; --max-unavailable is {limit}", names.join(", "));
             self.violate(Invariant::Unavailable, message);
         }
     }
@@ -396,9 +393,9 @@ impl Checker {
     }
 }
 
-fn trim_history<T>(all: &mut VecDeque<(Instant, T)>, now: Instant, keep: Duration) {
+fn trim_history<T>(history: &mut VecDeque<(Instant, T)>, now: Instant, keep: Duration) {
     // Keeps the last value before the window, which was current when the window began.
-    while all.len() > 1 && all[1].0 + keep < now {
-        all.pop_front();
+    while history.len() > 1 && history[1].0 + keep < now {
+        history.pop_front();
     }
 }

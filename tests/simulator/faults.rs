@@ -71,58 +71,59 @@ impl FaultInjector {
         self.kill_point.lock().unwrap().take_if(|kill_point| kill_point.is_dead).map(|kill_point| kill_point.name)
     }
 
-    pub fn intercept(&self, phase: Phase, seen: &LoggedRequest) -> Fault {
-        if seen.user_agent.starts_with("sandbox/") {
+    pub fn intercept(&self, phase: Phase, request: &LoggedRequest) -> Fault {
+        if request.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
-        if seen.is_write() && seen.path.ends_with("/eviction") {
-            let pod = seen.path.rsplit('/').nth(1).unwrap_or_default();
+        if request.is_write() && request.path.ends_with("/eviction") {
+            let pod = request.path.rsplit('/').nth(1).unwrap_or_default();
             match phase {
                 Phase::Before => self.checker.lock().unwrap().check_eviction(pod),
                 Phase::After(200..300) => self.checker.lock().unwrap().on_eviction(pod),
                 Phase::After(_) => {}
             }
         }
-        if phase == Phase::Before && seen.is_write() && seen.path.contains("/configmaps") {
-            self.checker.lock().unwrap().pending_writes.entry(seen.user_agent.clone()).or_insert_with(Instant::now);
+        if phase == Phase::Before && request.is_write() && request.path.contains("/configmaps") {
+            self.checker.lock().unwrap().pending_writes.entry(request.user_agent.clone()).or_insert_with(Instant::now);
         }
-        if matches!(phase, Phase::After(_)) && seen.is_write() {
+        if matches!(phase, Phase::After(_)) && request.is_write() {
             self.checker.lock().unwrap().writes += 1;
             self.on_write.notify_one();
         }
-        if self.is_kill_point(phase, seen) {
+        if self.is_kill_point(phase, request) {
             self.on_kill.notify_one();
             return Fault::Hang;
         }
         let now = Instant::now();
         let active = self.active.lock().unwrap();
         let api_fault = active.iter().filter(|(_, until)| now < *until).map(|(api_fault, _)| *api_fault).next_back();
-        let fault = api_fault.map_or(Fault::None, |api_fault| self.fault(api_fault, phase, seen));
-        let deleted_pod = seen.path.split_once("/pods/").filter(|_| phase == Phase::Before && seen.method == "DELETE");
+        let fault = api_fault.map_or(Fault::None, |api_fault| self.fault(api_fault, phase, request));
+        let deleted_pod =
+            request.path.split_once("/pods/").filter(|_| phase == Phase::Before && request.method == "DELETE");
         if let Some((_, name)) = deleted_pod {
             self.checker.lock().unwrap().on_deletion(name);
         }
         fault
     }
 
-    fn is_kill_point(&self, phase: Phase, seen: &LoggedRequest) -> bool {
+    fn is_kill_point(&self, phase: Phase, request: &LoggedRequest) -> bool {
         let mut kill_point = self.kill_point.lock().unwrap();
         let Some(kill_point) = kill_point.as_mut().filter(|kill_point| !kill_point.is_dead) else { return false };
 
-        if phase == Phase::Before && seen.is_write() && seen.user_agent == kill_point.name {
+        if phase == Phase::Before && request.is_write() && request.user_agent == kill_point.name {
             kill_point.writes = kill_point.writes.saturating_sub(1);
             if kill_point.writes == 0 {
-                kill_point.at.get_or_insert(seen.number);
+                kill_point.at.get_or_insert(request.number);
             }
         }
-        kill_point.is_dead = kill_point.at == Some(seen.number) && kill_point.after == (phase != Phase::Before);
+        kill_point.is_dead = kill_point.at == Some(request.number) && kill_point.after == (phase != Phase::Before);
         kill_point.is_dead
     }
 
     /// Deterministic: the fault depends only on the seed and the request number.
-    fn fault(&self, api_fault: ApiFault, phase: Phase, seen: &LoggedRequest) -> Fault {
+    fn fault(&self, api_fault: ApiFault, phase: Phase, request: &LoggedRequest) -> Fault {
         let before = phase == Phase::Before;
-        let mut rng = SeededRng(self.seed ^ (seen.number << 8) ^ u64::from(before));
+        let mut rng = SeededRng(self.seed ^ (request.number << 8) ^ u64::from(before));
         rng.below(2);
         match api_fault {
             ApiFault::Hang => Fault::Hang,

@@ -1,6 +1,6 @@
 //! Scenarios with several workloads: waves, a concurrency limit, a failure budget, and a killed process.
 //!
-//! The shipped scheduler starts the shipped runs. The checks use the stored records and pods, never the scheduler's state.
+//! The scheduler and the runs are production code. The checks use only the stored records and pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

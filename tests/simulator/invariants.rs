@@ -69,7 +69,7 @@ impl Invariant {
             Self::HoldBounded => "a running command holds the workload for a bounded time",
             Self::TemplateRestored => "a run that does not persist its values leaves the template as it was",
             Self::NewPodValues => "new pods get exactly the values that were persisted",
-            Self::OldManifest => "the old manifest restores the old values after adopt",
+            Self::OldManifest => "after adopt, reapplying the old manifest restores the old values",
             Self::TrialPodIsolated => "a trial pod exists only on request, and is never Ready or controlled",
             Self::TrialPodFirst => "no live pod or template changes before the trial pod has passed",
             Self::TrialPodDeleted => "no trial pod is left when a run ends",
@@ -82,7 +82,7 @@ impl Invariant {
 pub fn can_cause(checker: &Checker, cause: &str) -> bool {
     let (scenario, oom_killed_at_target) = (&checker.scenario, checker.oom_killed_at_target);
     let old_values_start = checker.run.as_ref().is_some_and(|run| can_start(scenario, &run.template_before));
-    // On 1.34 a resize cannot rescue a pod from an OOM crash loop, so only a new pod can show whether the old values start.
+    // On 1.34 a resize cannot end an OOM crash loop, so only a new pod can show whether the old values start.
     let has_no_control = scenario.minor == 34 && scenario.change.ends_with("memory=96Mi");
     // A container that restarts at a limit below its startup memory crash-loops.
     let crash_loops =
@@ -90,7 +90,7 @@ pub fn can_cause(checker: &Checker, cause: &str) -> bool {
     let behavior = |is: fn(&Behavior) -> bool| {
         scenario.has(|action| matches!(action, Action::PodBehavior(behavior) if is(behavior)))
     };
-    let silent = scenario.has(|action| matches!(action, Action::StopKubelet { .. }));
+    let kubelet_stops = scenario.has(|action| matches!(action, Action::StopKubelet { .. }));
     let restarts = scenario.has(|action| matches!(action, Action::RestartOnResize(_)));
     match cause {
         "Infeasible" | "DeferredTooLong" => true,
@@ -98,7 +98,7 @@ pub fn can_cause(checker: &Checker, cause: &str) -> bool {
         "NotReplaced" => scenario.policy.evicts(),
         "ResizeFailed" => scenario.has(|action| matches!(action, Action::MemoryUsage(_))),
         "ResizeTimeout" => {
-            silent
+            kubelet_stops
                 || behavior(|n| {
                     matches!(
                         n,
@@ -112,7 +112,9 @@ pub fn can_cause(checker: &Checker, cause: &str) -> bool {
         }
         "Diverged" => behavior(|n| matches!(n, Behavior::Diverges)),
         "NotReady" => {
-            silent || restarts || behavior(|n| matches!(n, Behavior::UnreadyAfterResize | Behavior::CrashesAfterResize))
+            kubelet_stops
+                || restarts
+                || behavior(|n| matches!(n, Behavior::UnreadyAfterResize | Behavior::CrashesAfterResize))
         }
         // An OOM kill before the resize reached the pod is unrelated.
         "Unhealthy" => oom_killed_at_target || crash_loops || behavior(|n| matches!(n, Behavior::CrashesAfterResize)),
@@ -136,9 +138,9 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
     for (uid, pod) in &undisturbed {
         let resized = run.before.contains_key(uid);
         // If status never converges, only a value that is neither the baseline nor the target is an error.
-        let is_wanted = || run.before.get(uid).is_some_and(|before| is_mix_of(&pod.spec, before, &run.target));
+        let is_expected = || run.before.get(uid).is_some_and(|before| is_mix_of(&pod.spec, before, &run.target));
         let is_meaningful =
-            !scenario.has(|action| matches!(action, Action::PodBehavior(Behavior::Diverges))) || !is_wanted();
+            !scenario.has(|action| matches!(action, Action::PodBehavior(Behavior::Diverges))) || !is_expected();
         let is_external = run.other_baselines.get(uid) == Some(&pod.spec) && pod.resized_externally.is_some();
         if resized
             && !is_external
@@ -154,7 +156,7 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
     match ending {
         RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. } => {
             for (uid, pod) in &undisturbed {
-                // A template that could not be restored keeps creating pods with the new values. That is reported separately.
+                // An unrestored template keeps creating pods with the new values. That is reported separately.
                 let is_from_template = !run.intents.contains(uid) && checker.workload.template != run.template_before;
                 // Another client has replaced the values of a pod that the run never selected.
                 let is_external =
@@ -167,7 +169,7 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
                 }
                 if (*before != pod.spec || *before != pod.status) && named(uid).is_none() {
                     let other = if *before == pod.spec { &pod.status } else { &pod.spec };
-                    let message = format!("{}: before and now {}", pod.name, difference(before, other));
+                    let message = format!("{} differs from its baseline: {}", pod.name, difference(before, other));
                     violations.push((Invariant::Restored, message));
                 }
             }
@@ -193,7 +195,8 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
 }
 
 /// How many ready pods the last step does not cover. A partial step is a share of the eligible pods, and a new pod is
-/// eligible only after `--min-ready`. A step of 100% waits for it. A pod that another client resized keeps its place in the step.
+/// eligible only after `--min-ready`. A step of 100% waits for new pods. A pod that another client resized keeps its
+/// place in the step.
 fn outside_last_step(run: &Run, pods: &[(String, Pod)], decided: Instant, scenario: &Scenario) -> usize {
     let share = run.steps.last().copied().unwrap_or(Share::Percent(100));
     let ready = pods.iter().filter_map(|(uid, pod)| Some((uid, pod.ready_since?))).collect::<Vec<_>>();
@@ -222,10 +225,10 @@ fn check_validated(
 
     let named =
         |uid: &str| result.exit_code != 0 && result.pods.iter().any(|pod| &*pod.uid == uid && reports_problem(pod));
-    let silent = lacks.iter().filter(|(uid, _)| !named(uid)).map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
-    (silent.len() > unrequired).then(|| {
+    let unreported = lacks.iter().filter(|(uid, _)| !named(uid)).map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
+    (unreported.len() > unrequired).then(|| {
         let exit = result.exit_code;
-        format!("exit {exit}, and these ready pods do not have the values: {}", silent.join(", "))
+        format!("exit {exit}; ready pods lack the values but are not reported: {}", unreported.join(", "))
     })
 }
 
@@ -254,6 +257,6 @@ fn reports_problem(pod: &PodResult) -> bool {
 
 /// How far a wait may exceed its reported deadline in this scenario.
 pub fn wait_tolerance(scenario: &Scenario) -> Duration {
-    let silent = scenario.has(|action| matches!(action, Action::ApiFault(ApiFault::Hang | ApiFault::Errors, _)));
-    Duration::from_secs(if silent { 40 } else { 10 }) + scenario.blackout()
+    let api_fails = scenario.has(|action| matches!(action, Action::ApiFault(ApiFault::Hang | ApiFault::Errors, _)));
+    Duration::from_secs(if api_fails { 40 } else { 10 }) + scenario.blackout()
 }

@@ -24,7 +24,7 @@ pub struct Workload {
     pub template: Value,
     /// `paused` and `updateStrategy` at creation.
     initial_strategy: Option<Value>,
-    /// Since when those fields have had other values.
+    /// Since when `paused` or `updateStrategy` has differed from its initial value.
     pub held_since: Option<Instant>,
     /// When the current process took over the run.
     pub attended_since: Instant,
@@ -160,7 +160,7 @@ impl Checker {
         }
     }
 
-    /// A command returns. `api_is_faulty`: the API server may be keeping it from releasing the workload.
+    /// Checks the workload when a command returns. `api_is_faulty` excuses a stopped run that could not release it.
     pub fn check_return(&mut self, result: &RunResult, api_is_faulty: bool) {
         let is_excused = match &result.conclusion {
             Conclusion::Ended(_) => false,

@@ -24,7 +24,7 @@ pub struct Probe<'a> {
     pub sandbox: &'a Sandbox,
     pub scenario: &'a Scenario,
     pub checker: &'a Mutex<Checker>,
-    /// Of the command that ended the run, unless it was killed.
+    /// The exit code of the command that ended the run. `None` if that command was killed.
     pub exit_code: Option<u8>,
 }
 

@@ -23,14 +23,14 @@ pub struct Run {
     pub intents: BTreeSet<String>,
     /// Each pod's resources before this run and the runs that it superseded.
     pub before: BTreeMap<String, Value>,
-    /// Resources that a pod may be restored to instead: the template's before a superseded adoption, an earlier policy's, or
-    /// those of another client's pending resize.
+    /// Resources that a pod may be restored to instead: the template's before a superseded adoption, an earlier
+    /// policy's, or those of another client's pending resize.
     pub other_baselines: BTreeMap<String, Value>,
     /// Pods that the record excludes because another client resized them.
     foreign: BTreeSet<String>,
-    /// The template's resources before those runs.
+    /// The template's resources before this run and the runs that it superseded.
     pub template_before: Value,
-    /// The values that an admission policy was waiting to persist at that time.
+    /// The values that an admission policy was waiting to persist before this run.
     pub policy_before: Option<Value>,
     pub resized: BTreeSet<String>,
     pub ended: bool,

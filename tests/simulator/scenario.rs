@@ -49,7 +49,7 @@ pub struct Scenario {
     pub actions: Vec<TimedAction>,
 }
 
-/// An initial condition (`at` is `None`), or an event that long after the start or after its trigger.
+/// An initial condition if `at` is `None`. Otherwise an event, delayed by `at` from the start or from its trigger.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
 pub struct TimedAction {

@@ -33,8 +33,8 @@ fn is_notable(line: &str) -> bool {
 
 pub fn format_trace(scenario: &Scenario, verdict: &Verdict, invariant: Invariant) -> String {
     let mut text = String::new();
-    let violations = verdict.violations.iter().find(|violation| violation.invariant == invariant);
-    let message = violations.map_or("", |violation| &violation.message);
+    let violation = verdict.violations.iter().find(|violation| violation.invariant == invariant);
+    let message = violation.map_or("", |violation| &violation.message);
     let _ = writeln!(text, "seed {}: violated: {}\n  {message}\n{scenario}", scenario.seed, invariant.description());
     let end = verdict
         .trace

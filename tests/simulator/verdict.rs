@@ -28,7 +28,7 @@ pub fn evaluate(scenario: &Scenario) -> Verdict {
         let mut undisturbed = scenario.clone();
         undisturbed.actions.retain(|timed| timed.at.is_none());
         let other = simulate(&undisturbed).end;
-        // A resumed run restarts the deferred timeouts, which decide whether a pod is evicted or gets the capacity of another.
+        // A resumed run restarts the deferred timeouts, which can change which pods are evicted.
         let may_evict_other_pods = scenario.policy.on_deferred == OnDeferred::Evict;
         if other.0 != end.0 || other.1 != end.1 && !may_evict_other_pods {
             let message = format!("{} with {:?}; without interruptions {} with {:?}", end.0, end.1, other.0, other.1);

@@ -24,14 +24,14 @@ pub(crate) async fn list<K, V>(
 where
     K: Clone + DeserializeOwned + Debug,
 {
-    let mut all = Vec::new();
+    let mut objects = Vec::new();
     loop {
         let page =
             api.list(&params).await.map_err(|error| ClusterError::of(format!("cannot list {resource}"), &error))?;
-        all.extend(page.items.iter().filter_map(&view));
+        objects.extend(page.items.iter().filter_map(&view));
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),
-            None => return Ok(all),
+            None => return Ok(objects),
         }
     }
 }
@@ -47,7 +47,7 @@ where
     V: Send + 'static,
 {
     let mut listed = Vec::new();
-    let change = move |event: watcher::Result<watcher::Event<K>>| match event {
+    let convert = move |event: watcher::Result<watcher::Event<K>>| match event {
         Ok(watcher::Event::Init) => {
             listed = Vec::new();
             None
@@ -61,7 +61,7 @@ where
         Ok(watcher::Event::Delete(object)) => Some(WatchEvent::Deleted(object.meta().uid.clone()?.into())),
         Err(error) => Some(disconnected(&error)),
     };
-    let stream = watcher(api, config).backoff(WatchBackoff::default()).map(change);
+    let stream = watcher(api, config).backoff(WatchBackoff::default()).map(convert);
     stream.filter_map(|change| async move { change }).boxed()
 }
 

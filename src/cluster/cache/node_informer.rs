@@ -29,7 +29,7 @@ pub(crate) struct NodeInformer {
     pods: OnceLock<Reflector<ScheduledPod>>,
 }
 
-/// A pod and its node. `None` if it uses no node capacity.
+/// A node name and a pod on that node. `None` if the pod uses no node capacity.
 type ScheduledPod = Option<Arc<(Arc<str>, NodePod)>>;
 
 impl NodeInformer {

@@ -119,9 +119,9 @@ impl Store for PodIndex {
 
     fn apply(&mut self, event: WatchEvent<LabelledPod>) {
         match event {
-            WatchEvent::Listed(all) => {
+            WatchEvent::Listed(pods) => {
                 self.by_labels.clear();
-                self.pods = all.into_iter().map(|labelled| self.index(labelled)).collect();
+                self.pods = pods.into_iter().map(|labelled| self.index(labelled)).collect();
                 self.broadcast(|index, subscriber| Some(WatchEvent::Listed(index.matching(&subscriber.selector))));
             }
             WatchEvent::Applied(labelled) => {
@@ -207,7 +207,7 @@ mod tests {
             WatchEvent::Deleted(uid) => format!("-{uid}"),
             WatchEvent::Disconnected(_) => "disconnected".to_owned(),
             WatchEvent::Connected => "connected".to_owned(),
-            WatchEvent::Forbidden(_) => "refused".to_owned(),
+            WatchEvent::Forbidden(_) => "forbidden".to_owned(),
         }
     }
 

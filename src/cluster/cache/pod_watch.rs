@@ -63,7 +63,7 @@ struct Watch<P> {
     queue: VecDeque<WatchEvent<P>>,
 }
 
-/// Watches the pods that match `selector`. The first event is a complete list: `from`, or a new one.
+/// Watches the pods that match `selector`. Starts with a complete list: `from` if given, else a new list.
 pub(crate) fn watch<P: Send + 'static>(
     api: PodsApi,
     selector: String,

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     async fn lookup(cache: &TtlCache<&'static str, u32>, value: Result<u32, ()>) -> Result<u32, ()> {
-        cache.get_or_load("how full", DEFAULT_TTL, |value| Some(*value), ready(value)).await
+        cache.get_or_load("key", DEFAULT_TTL, |value| Some(*value), ready(value)).await
     }
 
     #[tokio::test(start_paused = true)]
@@ -77,11 +77,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_hung_load_blocks_other_callers_only_briefly() {
         let (cache, started) = (TtlCache::default(), Instant::now());
-        let hung_load = cache.get_or_load("how full", DEFAULT_TTL, |value| Some(*value), pending::<Result<u32, ()>>());
+        let hung_load = cache.get_or_load("key", DEFAULT_TTL, |value| Some(*value), pending::<Result<u32, ()>>());
         let others = async { tokio::join!(lookup(&cache, Ok(1)), lookup(&cache, Ok(2))) };
         tokio::select! {
             biased;
-            _ = hung_load => unreachable!("it is silent"),
+            _ = hung_load => unreachable!("the hung load never completes"),
             results = others => assert_eq!(results, (Ok(1), Ok(2))),
         }
         assert_eq!(started.elapsed(), COALESCE_TIMEOUT);

@@ -93,9 +93,9 @@ pub(crate) fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError
             Ok(token) if !token.trim().is_empty() => user.token = Some(token.trim().into()),
             _ if user.token.is_some() => {}
             Ok(_) => {
-                return Err(ConnectError::File { field: "token in", path, source: ErrorKind::UnexpectedEof.into() });
+                return Err(ConnectError::File { field: "token file", path, source: ErrorKind::UnexpectedEof.into() });
             }
-            Err(source) => return Err(ConnectError::File { field: "token in", path, source }),
+            Err(source) => return Err(ConnectError::File { field: "token file", path, source }),
         }
     }
     if user.username.is_some() {

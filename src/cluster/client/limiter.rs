@@ -17,8 +17,8 @@ const MAX_IN_FLIGHT: usize = 100;
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(32);
 /// Backoff between the attempts of a read, which share one deadline (30 s by default).
 const READ_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(5) };
-/// How long reads are limited to two at a time after a 429. If all retried together, API Priority and Fairness would
-/// keep rejecting them and increase its delay.
+/// How long reads are limited to two at a time after a 429. If all reads were retried at once, API Priority and
+/// Fairness would keep rejecting them and increase its delay.
 const THROTTLE_PERIOD: Duration = Duration::from_mins(1);
 
 pub(crate) struct ConcurrencyLimiter {

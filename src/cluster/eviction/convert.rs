@@ -107,9 +107,9 @@ fn last_termination_time(pod: &Pod) -> Option<Timestamp> {
     terminations.collect::<Option<Vec<_>>>()?.into_iter().max()
 }
 
-fn conditions(all: Option<&Vec<KubeCondition>>) -> Conditions {
+fn conditions(list: Option<&Vec<KubeCondition>>) -> Conditions {
     let find = |kind: &str| {
-        let condition = all.into_iter().flatten().find(|condition| condition.type_ == kind)?;
+        let condition = list.into_iter().flatten().find(|condition| condition.type_ == kind)?;
         Some(Condition {
             is_true: condition.status == "True",
             reason: condition.reason.as_str().into(),
@@ -204,7 +204,7 @@ fn drivers(eviction_uid: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<Driver
         let status = entry.fields_v1.as_ref().and_then(|fields| fields.0.get("f:status"));
         let Some(status) = status else { return false };
         status.get("f:targetResponders").is_some()
-            || status.get("f:responders").and_then(|all| all.get(&evictor)?.get("f:message")).is_some()
+            || status.get("f:responders").and_then(|entries| entries.get(&evictor)?.get("f:message")).is_some()
     };
     let driver = |entry: &ManagedFieldsEntry| Driver {
         eviction: eviction_uid.into(),

@@ -12,8 +12,8 @@ const ALL_FEATURES: [RbacFeature; 6] = [
 ];
 
 fn permission_named(text: &str) -> Permission {
-    let mut all = ALL_FEATURES.into_iter().flat_map(permissions_for);
-    all.find(|permission| permission.to_string() == text).unwrap()
+    let mut permissions = ALL_FEATURES.into_iter().flat_map(permissions_for);
+    permissions.find(|permission| permission.to_string() == text).unwrap()
 }
 
 #[test]

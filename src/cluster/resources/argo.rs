@@ -62,7 +62,7 @@ fn decode(mut rollout: Value) -> kube::Result<PartialWorkload<Status>> {
 /// The lowest `collisionCount` at which the Rollout no longer computes this ReplicaSet's hash. `None` unless the
 /// ReplicaSet's resources were edited.
 pub(crate) fn min_collision_count(set: &ObjectMeta) -> Option<i64> {
-    if let Some(count) = set.annotations.as_ref().and_then(|all| all.get(MIN_COLLISION_COUNT)) {
+    if let Some(count) = set.annotations.as_ref().and_then(|annotations| annotations.get(MIN_COLLISION_COUNT)) {
         return count.parse().ok();
     }
     // Earlier kapr versions left no annotation. Their edit shows as a field manager that owns the resources but not the

@@ -24,9 +24,9 @@ fn mutator_names(policies: &Value, webhooks: &Value) -> String {
     let name = |kind: &str, object: &Value| format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or("?"));
     let policies = list(&policies["items"]).filter(|object| policy(object));
     let webhooks = list(&webhooks["items"]).filter(|object| webhook(object));
-    let all = policies.map(|object| name("MutatingAdmissionPolicy", object));
-    let all = all.chain(webhooks.map(|object| name("MutatingWebhookConfiguration", object))).collect::<Vec<_>>();
-    if all.is_empty() { "an admission controller".to_owned() } else { all.join(" or ") }
+    let names = policies.map(|object| name("MutatingAdmissionPolicy", object));
+    let names = names.chain(webhooks.map(|object| name("MutatingWebhookConfiguration", object))).collect::<Vec<_>>();
+    if names.is_empty() { "an admission controller".to_owned() } else { names.join(" or ") }
 }
 
 fn matches_resize(rules: &Value) -> bool {

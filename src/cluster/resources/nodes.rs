@@ -35,7 +35,7 @@ pub struct NodeCapacityCache {
     pub(crate) informer: Arc<OnceLock<NodeInformer>>,
 }
 
-/// The cache key. Preemption reads include the namespace, because the user may be able to read only its PDBs.
+/// The cache key. Preemption reads add the namespace, because the user may be able to list PDBs only in that one.
 type CacheKey = (Arc<str>, NodeDetail, Option<String>);
 
 impl NodeCapacityCache {
@@ -88,10 +88,10 @@ impl NodeCapacityCache {
 
 /// Lists PDBs in all namespaces, falling back to `namespace`.
 async fn budgets(client: &Client, namespace: &str) -> Vec<PodDisruptionBudget> {
-    let all = ListParams::default();
-    let budgets = match Api::<PodDisruptionBudget>::all(client.clone()).list(&all).await {
+    let params = ListParams::default();
+    let budgets = match Api::<PodDisruptionBudget>::all(client.clone()).list(&params).await {
         Ok(budgets) => Ok(budgets),
-        Err(_) => Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace).list(&all).await,
+        Err(_) => Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace).list(&params).await,
     };
     budgets.map(|budgets| budgets.items).unwrap_or_default()
 }
@@ -110,8 +110,8 @@ async fn read_node(
         return node.await;
     }
     let on_node = ListParams::default().fields(&format!("spec.nodeName={name}"));
-    let all = PodsApi::all_namespaces(client);
-    let (node, cluster_wide) = tokio::join!(node, all.list(&on_node));
+    let pods_api = PodsApi::all_namespaces(client);
+    let (node, cluster_wide) = tokio::join!(node, pods_api.list(&on_node));
     let node = node?;
     let has_all_pods = cluster_wide.is_ok();
     let pods = match cluster_wide {
@@ -122,7 +122,7 @@ async fn read_node(
     let mut node_pods = pods.items.iter().flatten().filter_map(|pod| node_pod(pod, budgets)).collect::<Vec<_>>();
     if detail == NodeDetail::Preemption {
         let nominated = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
-        let nominated = all.list(&nominated).await.ok().and_then(|page| page.items).unwrap_or_default();
+        let nominated = pods_api.list(&nominated).await.ok().and_then(|page| page.items).unwrap_or_default();
         let nominated = nominated.iter().filter_map(|pod| node_pod(pod, &[]));
         node_pods.extend(nominated.map(|pod| NodePod { is_nominated: true, ..pod }));
     }
@@ -167,8 +167,8 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
     let requests = |partial: &Option<PartialResources>| {
         partial.as_ref().map(|partial| partial.resources().requests).unwrap_or_default()
     };
-    let container_resources = |container: &Container, all: Option<&Vec<ContainerStatus>>| {
-        let status = all.into_iter().flatten().find(|status| status.name == container.name);
+    let container_resources = |container: &Container, statuses: Option<&Vec<ContainerStatus>>| {
+        let status = statuses.into_iter().flatten().find(|status| status.name == container.name);
         let requested = requests(&container.resources);
         let admitted = status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts);
         let actual = status.map(|status| requests(&status.resources));

@@ -55,11 +55,11 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
 /// Adds a ReplicaSet's owning workload to its view.
 async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> WorkloadView {
     let owners = meta.owner_references.iter().flatten().filter(|owner| owner.controller == Some(true));
-    let owner = owners.filter_map(|owner| {
+    let owners = owners.filter_map(|owner| {
         let kind = WorkloadKind::from_kind(&owner.kind).filter(|kind| kind.has_replica_sets())?;
         Some(related_workload(&view.reference, kind, owner.name.clone(), owner.uid.clone()))
     });
-    let related = owner.collect::<Vec<_>>();
+    let related = owners.collect::<Vec<_>>();
     let mut conflicting_controllers = view.conflicting_controllers;
     if let [RelatedWorkload { reference: deployment, .. }] = &*related
         && deployment.kind == WorkloadKind::Deployment
@@ -223,7 +223,7 @@ fn is_owned_by(meta: &ObjectMeta, uid: &str) -> bool {
 }
 
 fn revision_number(meta: &ObjectMeta) -> u64 {
-    let text = meta.annotations.as_ref().and_then(|all| all.get("deployment.kubernetes.io/revision"));
+    let text = meta.annotations.as_ref().and_then(|annotations| annotations.get("deployment.kubernetes.io/revision"));
     text.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
@@ -274,11 +274,11 @@ pub(crate) fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String
 
 fn parse_selector(selector: &LabelSelector) -> Option<Selector> {
     let equals = selector.match_labels.clone().unwrap_or_default().into_iter();
-    let mut all = equals.map(|(key, value)| Expression::Equal(key, value)).collect::<Vec<_>>();
+    let mut expressions = equals.map(|(key, value)| Expression::Equal(key, value)).collect::<Vec<_>>();
     for requirement in selector.match_expressions.as_deref().unwrap_or_default() {
         let (key, values) =
             (requirement.key.clone(), requirement.values.clone().unwrap_or_default().into_iter().collect());
-        all.push(match requirement.operator.as_str() {
+        expressions.push(match requirement.operator.as_str() {
             "In" => Expression::In(key, values),
             "NotIn" => Expression::NotIn(key, values),
             "Exists" => Expression::Exists(key),
@@ -286,7 +286,7 @@ fn parse_selector(selector: &LabelSelector) -> Option<Selector> {
             _ => return None,
         });
     }
-    Some(all.into_iter().collect())
+    Some(expressions.into_iter().collect())
 }
 
 /// Other controllers that act on the same resources. Kinds that are unreadable or not installed are skipped.

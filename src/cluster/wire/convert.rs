@@ -96,7 +96,7 @@ fn resize_condition(condition: &Condition) -> ResizeCondition {
 
 fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
     let Some(spec) = &pod.spec else { return Containers::default() };
-    let boosted = pod.metadata.annotations.as_ref().map(|all| &*all.boosted).unwrap_or_default();
+    let boosted = pod.metadata.annotations.as_ref().map(|annotations| &*annotations.boosted).unwrap_or_default();
     let status = pod.status.as_ref();
     let regular_statuses = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
     let init_statuses = status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
@@ -180,8 +180,9 @@ pub(crate) fn amounts(map: &BTreeMap<String, Quantity>) -> Amounts {
 /// The resources of a template's containers and sidecars.
 pub(crate) fn template_resources(spec: &Spec) -> ContainerResources {
     let sidecars = spec.init_containers.iter().flatten().filter(|container| container.is_sidecar());
-    let all = spec.containers.iter().flatten().chain(sidecars);
-    all.map(|c| (c.name.to_string(), c.resources.as_ref().map(PartialResources::resources).unwrap_or_default()))
+    let containers = spec.containers.iter().flatten().chain(sidecars);
+    containers
+        .map(|c| (c.name.to_string(), c.resources.as_ref().map(PartialResources::resources).unwrap_or_default()))
         .collect()
 }
 

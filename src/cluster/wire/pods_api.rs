@@ -126,6 +126,7 @@ impl RawResponse {
         status
     }
 
+    /// The size of the body in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.0.body().len()
     }

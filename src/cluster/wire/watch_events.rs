@@ -116,10 +116,10 @@ mod tests {
     #[rstest]
     #[tokio::test]
     async fn events_are_decoded_at_any_chunk_size(#[values(1, 700, 100_000)] chunk_size: usize) {
-        let all = ["+one", "+one", "-one", "version", "410"];
+        let expected = ["+one", "+one", "-one", "version", "410"];
         for (bytes, is_protobuf) in [(FRAMES, true), (LINES, false)] {
-            assert_eq!(decode_all(bytes, chunk_size, is_protobuf).await, all);
-            assert_eq!(decode_all(&bytes[..bytes.len() - 1], chunk_size, is_protobuf).await, all[..4]);
+            assert_eq!(decode_all(bytes, chunk_size, is_protobuf).await, expected);
+            assert_eq!(decode_all(&bytes[..bytes.len() - 1], chunk_size, is_protobuf).await, expected[..4]);
             assert_eq!(decode_all(bytes, chunk_size, !is_protobuf).await, ["unreadable"]);
         }
     }

@@ -26,7 +26,7 @@ pub(crate) struct DeployCommand<'a> {
     command: &'a [String],
     command_line: String,
     is_running: watch::Sender<bool>,
-    /// The signal that releases all workloads.
+    /// The number of the signal that stopped the adoption. Setting it releases all workloads.
     stop: watch::Sender<Option<i32>>,
 }
 
@@ -123,10 +123,10 @@ impl<'a> DeployCommand<'a> {
         }
         let mut exit = Exit::Done;
         for (session, reference, pods_before) in unchanged.iter().filter(|_| !self.command.is_empty()) {
-            let workload = session.find(reference).await?.filter(|now| !now.new_pods_have(pods_before));
+            let workload = session.find(reference).await?.filter(|live| !live.new_pods_have(pods_before));
             let Some(workload) = workload else { continue };
-            let now = restrict_to_keys(&workload.template, pods_before);
-            let changes = changes(&now, std::slice::from_ref(pods_before), "→").join("; ");
+            let template_values = restrict_to_keys(&workload.template, pods_before);
+            let changes = changes(&template_values, std::slice::from_ref(pods_before), "→").join("; ");
             warn(&[format!(
                 "`{argv}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
             )]);

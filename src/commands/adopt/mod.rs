@@ -168,7 +168,8 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     Ok(worst.max(deployed?).max(min_exit))
 }
 
-/// Checks every selected workload before any is changed. Returns those to adopt, and those whose template has the values already.
+/// Checks every selected workload before any is changed. Returns those to adopt, and those whose template already has
+/// the values.
 async fn preflight<'a>(
     args: &AdoptArgs,
     sessions: &'a [Session],
@@ -180,7 +181,7 @@ async fn preflight<'a>(
         }
         let label = label(args, session, &reference);
         let checked = checked.map_err(|error| match CommandError::from(error) {
-            error if args.clusters.is_set() => error.hint(format!("this is about {label}")),
+            error if args.clusters.is_set() => error.hint(format!("the affected workload is {label}")),
             error => error,
         })?;
         Ok::<_, CommandError>(AdoptTarget { session, label, checked })
@@ -269,7 +270,8 @@ async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<Wor
     Ok(validated.map(|row| row.workload).filter(|workload| labelled.contains(workload)).collect())
 }
 
-/// The named workloads that have a run in this cluster. A fleet rollout may have skipped some, and not every cluster has them all.
+/// The named workloads that have a run in this cluster. A fleet rollout may have skipped a workload, or the workload
+/// may not exist in this cluster.
 async fn workloads_with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
     let named = if args.filename.is_empty() {
         parse_all(&args.workload, &session.connection.namespace)?

@@ -164,8 +164,8 @@ impl OutputFlags {
 }
 
 /// A parser for one of the named values.
-fn one_of<T: Copy + Send + Sync + 'static>(all: &'static [(&'static str, T)]) -> impl TypedValueParser<Value = T> {
-    choice(all.iter().map(|(name, value)| (PossibleValue::new(*name), *value)))
+fn one_of<T: Copy + Send + Sync + 'static>(choices: &'static [(&'static str, T)]) -> impl TypedValueParser<Value = T> {
+    choice(choices.iter().map(|(name, value)| (PossibleValue::new(*name), *value)))
 }
 
 /// A parser that maps each possible value to a `T`.
@@ -193,7 +193,7 @@ pub enum OutputFormat {
     Name,
     /// The template after `jsonpath=`.
     JsonPath(String),
-    /// Like `Markdown`, supported only by `report`.
+    /// Only `report` supports `Html` and `Markdown`.
     Html,
     Markdown,
 }

@@ -265,15 +265,15 @@ pub(crate) async fn fit(loaded: &mut LoadedRecommendation, session: &Session, no
     if recommended.keys().any(|name| !current.contains_key(name)) {
         current.extend(injected(session, &workload).await?);
     }
-    let recommended_names = |is_present: bool, all: &ContainerResources| {
-        let names = recommended.keys().filter(|name| all.contains_key(*name) == is_present).cloned();
+    let names_missing_from = |containers: &ContainerResources| {
+        let names = recommended.keys().filter(|name| !containers.contains_key(*name)).cloned();
         names.collect::<Vec<_>>()
     };
-    let missing = recommended_names(false, &current);
+    let missing = names_missing_from(&current);
     if !missing.is_empty() {
         notify(&format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")));
     }
-    let mut injected_names = recommended_names(false, &workload.template);
+    let mut injected_names = names_missing_from(&workload.template);
     injected_names.retain(|name| current.contains_key(name));
     if !injected_names.is_empty() {
         let injected_names = injected_names.join(", ");

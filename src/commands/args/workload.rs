@@ -16,7 +16,7 @@ pub struct WorkloadArg {
     pub workload: Vec<String>,
 }
 
-/// An optional workload. Omitting it selects all.
+/// An optional workload. Omitting it selects all workloads.
 #[derive(Args, Clone, Debug, Default)]
 pub struct OptionalWorkloadArg {
     /// The workload, as TYPE/NAME or TYPE NAME; defaults to all in the namespace

@@ -86,8 +86,8 @@ fn feature_checks(feature: RbacFeature, denied: &[Permission], namespace: &str) 
     let id = format!("rights-{name}");
     let required: Vec<Permission> = denied.iter().copied().filter(|permission| permission.required).collect();
     if feature == RbacFeature::Rollout {
-        let all = format!("every permission that a rollout in namespace {namespace} needs");
-        let mut checks: Vec<Check> = required.is_empty().then(|| Check::pass(id, all)).into_iter().collect();
+        let text = format!("you have every permission that a rollout in namespace {namespace} needs");
+        let mut checks: Vec<Check> = required.is_empty().then(|| Check::pass(id, text)).into_iter().collect();
         checks.extend(by_resource(denied).into_iter().map(|(text, permission)| missing_check(&text, permission)));
         return checks;
     }

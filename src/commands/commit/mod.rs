@@ -89,7 +89,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let git = Git::open(&args.repo).await.map_err(|error| {
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
-    let choice = choice(args, &git)?;
+    let options = placement_options(args, &git)?;
     let (mut items, some_refused) = selected_items(args, session).await?;
     if items.is_empty() && some_refused {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
@@ -103,7 +103,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
     let mut signals = Signals::listen()?;
     let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..Tools::default() };
-    let opening = Planner::open(session, &git, choice, tools, &mut signals);
+    let opening = Planner::open(session, &git, options, tools, &mut signals);
     let planner = progress::during(session.mode(), "reading the repository", None, opening).await?;
     let total = Some(items.len());
     let planning = plan(args, session, &git, &planner, &mut items, &mut signals);
@@ -145,7 +145,7 @@ async fn prompt(question: String, signals: &mut Signals) -> CommandResult<bool> 
 }
 
 /// Resolves the path flags, which are relative to `--repo`, against the root of the work tree.
-fn choice(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOptions> {
+fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOptions> {
     let path = |given: &PathBuf| {
         let failed = |error: std::io::Error| {
             let error = anyhow::Error::new(error).context(format!("cannot find {}", given.display()));

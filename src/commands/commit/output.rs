@@ -109,7 +109,8 @@ pub(crate) fn diff(git: &Git, items: &[CommitItem]) -> String {
     out
 }
 
-/// The commands that deploy the commits without a restart. Whatever triggers a sync must run while `adopt` holds the workloads.
+/// The commands that deploy the commits without a restart. The push or merge that triggers a sync must run while
+/// `adopt` holds the workloads.
 pub(crate) fn next(items: &[CommitItem], repo: &Path, branch: Option<&str>, default_branch: Option<&str>) -> String {
     let directory =
         (repo != Path::new(".")).then(|| format!(" -C {}", shell_quote(&sanitize(&repo.to_string_lossy()))));
@@ -139,8 +140,8 @@ pub(crate) fn next(items: &[CommitItem], repo: &Path, branch: Option<&str>, defa
     format!("next  {}\n", lines.join("\n      "))
 }
 
-/// The `adopt` commands for the items, with those that Argo CD or Flux syncs first. `trigger` is the command that
-/// updates the deployed branch.
+/// The `adopt` commands for the items. Workloads that Argo CD or Flux syncs are listed first. `trigger` is the command
+/// that updates the deployed branch.
 fn deploy_commands(items: &[&CommitItem], trigger: &str) -> Vec<String> {
     let is_synced = |delivery| matches!(delivery, Some(ManagedBy::ArgoCd | ManagedBy::Flux));
     let mut workloads_by_command = BTreeMap::<(bool, &str, &str), Vec<String>>::new();

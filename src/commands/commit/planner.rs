@@ -1,4 +1,5 @@
-//! The planning phase of `commit`: reads each workload's live owner and runs the search for its edit off the async runtime.
+//! The planning phase of `commit`: reads each workload's owner from the cluster, then searches for the edit on a
+//! blocking thread.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,7 +21,7 @@ use crate::repository::{Placement, PlacementOptions, Renderer, Repository, Tools
 
 pub(crate) struct Planner {
     repository: Arc<Mutex<Repository>>,
-    choice: PlacementOptions,
+    options: PlacementOptions,
     tools: Tools,
     cluster: Option<String>,
 }
@@ -61,7 +62,7 @@ impl Planner {
     pub(crate) async fn open(
         session: &Session,
         git: &Git,
-        choice: PlacementOptions,
+        options: PlacementOptions,
         tools: Tools,
         signals: &mut Signals,
     ) -> CommandResult<Self> {
@@ -72,7 +73,7 @@ impl Planner {
         let build_index = move || Repository::new(Files::read(&root, names).with_deleted(deleted), renderer, &remotes);
         let repository = blocking(&tools, signals, build_index).await?;
         let cluster = gitops::cluster_id(&session.connection).await;
-        Ok(Self { repository: Arc::new(Mutex::new(repository)), choice, tools, cluster })
+        Ok(Self { repository: Arc::new(Mutex::new(repository)), options, tools, cluster })
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut Repository)) {
@@ -91,10 +92,11 @@ impl Planner {
             live = self.live_source(session, &item.recommendation.workload) => live?,
         };
         item.synced_branch = live.synced_branch().map(str::to_owned);
-        let (repository, desired, choice) = (self.repository.clone(), item.recommendation.clone(), self.choice.clone());
+        let (repository, desired, options) =
+            (self.repository.clone(), item.recommendation.clone(), self.options.clone());
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
-            repository.place(&desired.workload, &live, desired.containers(), &choice)
+            repository.place(&desired.workload, &live, desired.containers(), &options)
         };
         blocking(&self.tools, signals, work).await
     }
@@ -113,7 +115,7 @@ impl Planner {
                 live.owners.extend(owner_object(session, &parent).await);
             }
         }
-        // Flux stores a release in the namespace of its HelmRelease, and Helm in the release's own.
+        // By default, Flux stores a release in the HelmRelease's namespace, and Helm in the release's namespace.
         let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
         let release_namespace = live.workload["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str();
         let owner_namespace = owner

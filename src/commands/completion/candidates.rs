@@ -93,9 +93,7 @@ fn matching_prefix(names: Vec<String>, prefix: &str) -> Vec<CompletionCandidate>
         None => full == "pod" && ["po", "pods"].contains(&kind),
     };
     let with_typed_kind = |name: String| match name.split_once('/') {
-        Some((full, rest))
-            if !full.starts_with(kind) && is_alias_of(full) || prefix.contains('/') && is_alias_of(full) =>
-        {
+        Some((full, rest)) if is_alias_of(full) && (!full.starts_with(kind) || prefix.contains('/')) => {
             format!("{kind}/{rest}")
         }
         _ => name,
@@ -152,8 +150,8 @@ fn only_flags_of(command: &Command, mut args: impl Iterator<Item = String>) -> V
             .get_arguments()
             .find(|arg| (long.is_some() && arg.get_long() == long) || (short.is_some() && arg.get_short() == short));
         let Some(arg) = known else { continue };
-        let complete = has_value || arg.is_require_equals_set() || (short.is_some() && name.len() > 2);
-        let value = if complete { None } else { args.next() };
+        let needs_no_value = has_value || arg.is_require_equals_set() || (short.is_some() && name.len() > 2);
+        let value = if needs_no_value { None } else { args.next() };
         flags.push(argument);
         flags.extend(value);
     }

@@ -41,18 +41,18 @@ impl<S: EnvCompleter> EnvCompleter for NamesFirst<S> {
         folder: Option<&Path>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
-        let mut all = Vec::new();
-        self.0.write_complete(command, args, folder, &mut all)?;
-        out.write_all(names_first(&String::from_utf8_lossy(&all)).as_bytes())
+        let mut output = Vec::new();
+        self.0.write_complete(command, args, folder, &mut output)?;
+        out.write_all(names_first(&String::from_utf8_lossy(&output)).as_bytes())
     }
 }
 
 /// Drops flags if there are other candidates. bash separates candidates with a vertical tab, other shells with
 /// newlines.
-fn names_first(all: &str) -> String {
-    let candidates = all.split_inclusive(['\n', '\u{b}']);
+fn names_first(output: &str) -> String {
+    let candidates = output.split_inclusive(['\n', '\u{b}']);
     let names = candidates.filter(|candidate| !candidate.starts_with('-')).collect::<String>();
-    if names.trim().is_empty() { all.to_owned() } else { names }
+    if names.trim().is_empty() { output.to_owned() } else { names }
 }
 
 /// kubectl's protocol: lines of `value<TAB>description`, then a directive for the shell.
@@ -83,10 +83,10 @@ impl EnvCompleter for Kubectl {
         folder: Option<&Path>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
-        let mut all = Vec::new();
-        NamesFirst(Fish).write_complete(command, args, folder, &mut all)?;
-        let all = String::from_utf8_lossy(&all);
-        writeln!(out, "{all}:{}", directive(&all))
+        let mut output = Vec::new();
+        NamesFirst(Fish).write_complete(command, args, folder, &mut output)?;
+        let output = String::from_utf8_lossy(&output);
+        writeln!(out, "{output}:{}", directive(&output))
     }
 }
 
@@ -108,8 +108,8 @@ mod tests {
     #[case::bash("web\u{b}api\u{b}--set", "web\u{b}api\u{b}")]
     #[case::a_flag_is_typed("--set\n--steps\n", "--set\n--steps\n")]
     #[case::nothing("", "")]
-    fn flags_are_offered_only_without_other_candidates(#[case] all: &str, #[case] want: &str) {
-        assert_eq!(names_first(all), want);
+    fn flags_are_offered_only_without_other_candidates(#[case] output: &str, #[case] want: &str) {
+        assert_eq!(names_first(output), want);
     }
 
     #[rstest]

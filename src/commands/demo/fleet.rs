@@ -47,7 +47,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
         ..RolloutArgs::default()
     };
     let exit = Box::pin(crate::commands::rollout::run_in(&args, &Clusters::single(session))).await?;
-    let epilogue = "The one that crashed was rolled back, and its values are denied until you allow them. The others continued, and \
+    let epilogue = "The workload that crashed was rolled back, and its values are denied until you allow them. The others continued, and \
                     rerunning the command would skip them.";
     finish_demo("rollout", epilogue, exit, Exit::PartiallyDone)
 }

@@ -83,7 +83,7 @@ impl Scenario {
             Self::Evict | Self::Fleet | Self::Recommend => return None,
             Self::Healthy => Script {
                 intro: "A recommender reports that the 11 pods request too little CPU: 100m should be 250m. \
-                        Their memory limit may grow with it.",
+                        Their memory limit is raised as well.",
                 values: "app=requests.cpu=250m,limits.memory=256Mi",
                 epilogue: "Every pod's status shows the new values, no pod was restarted, and no \
                            template was touched.",
@@ -145,8 +145,8 @@ impl Scenario {
         Script {
             intro: "The 11 pods need 250m of CPU, and so does every pod created later. \
                     But the manifest in Git says 100m, and changing it would replace every pod.",
-            epilogue: "No controller was installed: an admission policy in the API server did this. `kubectl kapr \
-                       persist status` explains it, `persist clear` removes it, and `kubectl kapr export` \
+            epilogue: "No controller was installed: an admission policy in the API server set the values. `kubectl kapr \
+                       persist status` shows the policy, `persist clear` removes it, and `kubectl kapr export` \
                        prints the values for the manifest in Git.",
             ..defaults
         }

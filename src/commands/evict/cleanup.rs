@@ -7,7 +7,7 @@ use crate::core::eviction::objects::{RequestView, Target};
 use crate::core::eviction::selection::orphaned_requests;
 use crate::core::eviction::write::{EvictionObjectRef, Write};
 
-/// Deletes this operator's orphaned requests whose pod is gone, except for `targets`, which the eviction handles.
+/// Deletes this user's orphaned requests whose pod is gone. Requests for `targets` are left to the eviction itself.
 /// Errors are ignored; the next `evict` retries.
 pub(crate) async fn delete_orphaned_requests(session: &Session, lifecycle: &KubeLifecycle, targets: &[Target]) {
     let namespace = &session.connection.namespace;

@@ -140,7 +140,7 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     execute(args, session, &lifecycle, resolved, selected).await
 }
 
-/// The initial mode, and whether drive mode is available as a fallback.
+/// The initial mode. `fallback` is `Ok` if drive mode is available as a fallback, and otherwise says why it is not.
 struct ResolvedEvictMode {
     mode: Mode,
     fallback: Result<(), String>,

@@ -128,7 +128,7 @@ async fn by_name(
         let name = &pod.name;
         format!("pod {name} was replaced since the interrupted eviction, so the new pod is skipped: run the command again to evict it")
     }));
-    Ok(SelectedPods::new(targets, pods, format!("{} named", names.len()), warnings))
+    Ok(SelectedPods::new(targets, pods, format!("the {} specified", names.len()), warnings))
 }
 
 async fn by_workload(
@@ -200,8 +200,8 @@ async fn warnings(session: &Session, workload: &WorkloadView, selected: &[Target
     let mut pods = pods.map(|listing| listing.pods).unwrap_or_default();
     let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     pods.retain(|pod| uids.contains(&pod.uid));
-    let operator = LeaseHolder::of(lease.unwrap_or_default(), session.clock.now());
-    stored.map(|stored| replacements::warnings(workload, &stored.record, &operator, &pods)).unwrap_or_default()
+    let holder = LeaseHolder::of(lease.unwrap_or_default(), session.clock.now());
+    stored.map(|stored| replacements::warnings(workload, &stored.record, &holder, &pods)).unwrap_or_default()
 }
 
 #[cfg(test)]

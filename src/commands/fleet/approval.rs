@@ -15,14 +15,16 @@ use crate::render::control;
 
 /// If any workload uses manual approval, refuses those whose rollout is incomplete. Returns whether any run is rolling
 /// back. Such a run is resumed, but must not count as a success.
-pub(super) async fn check(all: &mut [Surveyed<'_>]) -> bool {
-    if !all.iter().any(|surveyed| surveyed.member.uses_approval) {
+pub(super) async fn check(workloads: &mut [Surveyed<'_>]) -> bool {
+    if !workloads.iter().any(|surveyed| surveyed.member.uses_approval) {
         return false;
     }
     let assessments =
-        iter(&*all).map(|surveyed| assess(&surveyed.target)).buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
+        iter(&*workloads).map(|surveyed| assess(&surveyed.target)).buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
     let mut is_rolling_back = false;
-    for (surveyed, assessment) in all.iter_mut().zip(assessments).filter(|(surveyed, _)| surveyed.refusal().is_none()) {
+    for (surveyed, assessment) in
+        workloads.iter_mut().zip(assessments).filter(|(surveyed, _)| surveyed.refusal().is_none())
+    {
         match assessment {
             Err(error) => surveyed.outcome = Some(failed(&error)),
             Ok(None) => {}

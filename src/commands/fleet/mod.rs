@@ -122,29 +122,29 @@ impl<'a> Options<'a> {
     }
 
     /// The first event of the fleet.
-    fn started(self, all: &[Surveyed<'_>]) -> FleetStarted {
+    fn started(self, workloads: &[Surveyed<'_>]) -> FleetStarted {
         FleetStarted {
-            members: all.iter().map(|surveyed| surveyed.member.clone()).collect(),
-            parallel: self.parallel.of(all.iter().filter(|surveyed| surveyed.is_pending()).count()),
+            members: workloads.iter().map(|surveyed| surveyed.member.clone()).collect(),
+            parallel: self.parallel.of(workloads.iter().filter(|surveyed| surveyed.is_pending()).count()),
             max_failed: self.max_failed,
         }
     }
 }
 
 pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
-    let mut all = survey(targets, clusters).await;
-    let is_partial = approval::check(&mut all).await || options.is_partial || clusters.is_partial;
-    sort_for_execution(&mut all);
+    let mut workloads = survey(targets, clusters).await;
+    let is_partial = approval::check(&mut workloads).await || options.is_partial || clusters.is_partial;
+    sort_for_execution(&mut workloads);
     if let Some(Waves::Shares(_)) = options.waves {
-        // A rerun puts the same workloads in its first waves, except failed ones, so that each wave still tests
-        // something.
-        all.sort_by_key(|surveyed| !surveyed.member.is_started);
+        // Workloads that have already started go first, so that a rerun has the same first waves. Failed workloads are
+        // the exception, so that each wave still tests something.
+        workloads.sort_by_key(|surveyed| !surveyed.member.is_started);
     }
-    let has_work = !options.is_dry_run && all.iter().any(Surveyed::is_pending);
-    if has_work && !confirm(prompt(&all, options), options.yes)? {
+    let has_work = !options.is_dry_run && workloads.iter().any(Surveyed::is_pending);
+    if has_work && !confirm(prompt(&workloads, options), options.yes)? {
         return Ok(Exit::Done);
     }
-    execute(all, Options { is_partial, ..options }).await
+    execute(workloads, Options { is_partial, ..options }).await
 }
 
 /// Prints the plans as one table, highest risk first.
@@ -153,47 +153,48 @@ pub(crate) async fn plan(
     clusters: &Clusters,
     options: Options<'_>,
 ) -> CommandResult<PlanSummary> {
-    let mut all = survey(targets, clusters).await;
-    all.sort_by_key(|surveyed| Reverse(surveyed.member.risk()));
+    let mut workloads = survey(targets, clusters).await;
+    workloads.sort_by_key(|surveyed| Reverse(surveyed.member.risk()));
     let summary = PlanSummary {
-        is_refused: options.is_partial || all.iter().any(|surveyed| surveyed.refusal().is_some()),
-        has_changes: all.iter().any(Surveyed::is_pending),
+        is_refused: options.is_partial || workloads.iter().any(|surveyed| surveyed.refusal().is_some()),
+        has_changes: workloads.iter().any(Surveyed::is_pending),
     };
-    execute(all, options).await?;
+    execute(workloads, options).await?;
     Ok(summary)
 }
 
 /// The recommendations that change something, in execution order, and a warning for each refused one.
 pub(crate) async fn pending(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
-    let mut all = survey(targets, clusters).await;
-    sort_for_execution(&mut all);
-    let warnings = all.iter().filter_map(|surveyed| {
+    let mut workloads = survey(targets, clusters).await;
+    sort_for_execution(&mut workloads);
+    let warnings = workloads.iter().filter_map(|surveyed| {
         let workload = &surveyed.member.workload;
         Some(format!("skipped: {workload} in {}: {}", workload.namespace, surveyed.refusal()?))
     });
     let warnings = warnings.collect();
-    let specs = all.into_iter().filter(Surveyed::is_pending).filter_map(|surveyed| match surveyed.target.operation {
-        Operation::Rollout(_, spec) => Some(*spec),
-        Operation::Control(..) => None,
-    });
+    let specs =
+        workloads.into_iter().filter(Surveyed::is_pending).filter_map(|surveyed| match surveyed.target.operation {
+            Operation::Rollout(_, spec) => Some(*spec),
+            Operation::Control(..) => None,
+        });
     (specs.collect(), warnings)
 }
 
-fn sort_for_execution(all: &mut [Surveyed<'_>]) {
-    all.sort_by(|a, b| (!a.is_pending(), a.member.order()).cmp(&(!b.is_pending(), b.member.order())));
+fn sort_for_execution(workloads: &mut [Surveyed<'_>]) {
+    workloads.sort_by(|a, b| (!a.is_pending(), a.member.order()).cmp(&(!b.is_pending(), b.member.order())));
 }
 
-fn prompt(all: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
+fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
     let pending =
-        all.iter().filter(|surveyed| surveyed.is_pending()).map(|surveyed| &surveyed.member).collect::<Vec<_>>();
+        workloads.iter().filter(|surveyed| surveyed.is_pending()).map(|surveyed| &surveyed.member).collect::<Vec<_>>();
     let distinct = |of: fn(&FleetMember) -> Option<&str>| {
         let names = pending.iter().filter_map(|member| of(member)).collect::<BTreeSet<_>>();
         names.into_iter().collect::<Vec<_>>().join(", ")
     };
     let refused =
-        all.iter().filter_map(|surveyed| Some(format!("{}: {}", surveyed.member.workload, surveyed.refusal()?)));
+        workloads.iter().filter_map(|surveyed| Some(format!("{}: {}", surveyed.member.workload, surveyed.refusal()?)));
     let refused = refused.collect::<Vec<_>>();
-    let unchanged = all.len() - pending.len() - refused.len();
+    let unchanged = workloads.len() - pending.len() - refused.len();
     let budget = match options.max_failed {
         MaxFailed::Percent(100) => String::new(),
         max_failed => format!("; no further workload starts once more than {max_failed} have failed"),

@@ -68,12 +68,12 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
         };
         Some(Surveyed { target, member, outcome })
     };
-    let all = iter(targets.into_iter().zip(histories))
+    let surveyed = iter(targets.into_iter().zip(histories))
         .map(inspect)
         .buffered(CONCURRENT_READS)
         .inspect(|_| progress::advance());
     let mode = clusters.sessions[0].mode();
-    progress::during(mode, "planning", Some(total), all.filter_map(std::future::ready).collect()).await
+    progress::during(mode, "planning", Some(total), surveyed.filter_map(std::future::ready).collect()).await
 }
 
 async fn rollout_status(

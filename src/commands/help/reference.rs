@@ -126,10 +126,10 @@ fn add_section(command: &Command, level: usize, text: &mut String) {
     }
     let usage = command.clone().render_usage().to_string();
     push(text, format_args!("```\n{}\n```\n", usage.trim_start_matches("Usage: ")));
-    let own: Vec<&Arg> = visible_arguments(command).filter(|arg| !arg.is_global_set()).collect();
-    if !own.is_empty() {
+    let local_args: Vec<&Arg> = visible_arguments(command).filter(|arg| !arg.is_global_set()).collect();
+    if !local_args.is_empty() {
         text.push('\n');
-        for arg in own {
+        for arg in local_args {
             add_argument(arg, text);
         }
     }

@@ -94,10 +94,10 @@ mod tests {
     #[case("undo", "tip: `kubectl kapr rollback` reverts the last run", "sandbox")]
     #[case("pause", "tip: Ctrl-C pauses a run, and `kubectl kapr resume` continues it", "status")]
     #[case("rolout", "'rollout'", "rollback")]
-    fn foreign_verbs_suggest_the_kapr_equivalent(#[case] word: &str, #[case] want: &str, #[case] not: &str) {
+    fn foreign_verbs_suggest_the_kapr_equivalent(#[case] word: &str, #[case] want: &str, #[case] unwanted: &str) {
         let error = crate::commands::command().try_get_matches_from(["kubectl-kapr", word]).unwrap_err();
         let shown = with_tip(error).to_string();
-        assert!(shown.contains(want) && !shown.contains(not), "{shown}");
+        assert!(shown.contains(want) && !shown.contains(unwanted), "{shown}");
     }
 
     #[rstest]

@@ -45,10 +45,10 @@ impl CredentialGuard<'_> {
     /// Passes if the user has named or confirmed each credential together with its destination, now or earlier.
     pub(crate) fn authorize(self, source: &PrometheusSource, origin: &str) -> CommandResult<()> {
         let uses = |source| credential_uses(source, self.named, &self.session.connection.server_url);
-        let (all, explicit) = (uses(source), self.named.map(uses).unwrap_or_default());
-        let untrusted = all.iter().filter(|usage| !explicit.contains(usage) && !TRUSTED.contains(usage));
+        let (required, explicit) = (uses(source), self.named.map(uses).unwrap_or_default());
+        let untrusted = required.iter().filter(|usage| !explicit.contains(usage) && !TRUSTED.contains(usage));
         let credentials = untrusted.map(|usage| usage.credential.as_str()).collect::<Vec<_>>().join(", ");
-        if let Some(first) = all.first().filter(|_| !credentials.is_empty()) {
+        if let Some(first) = required.first().filter(|_| !credentials.is_empty()) {
             let unverified = if source.insecure_skip_tls_verify { " without TLS verification" } else { "" };
             let transfer = format!("{credentials} from this machine to {}{unverified}", first.destination);
             let prompt = format!("Send {transfer}? The settings come from {origin}, which others may be able to edit.");
@@ -60,7 +60,7 @@ impl CredentialGuard<'_> {
                 .hint(format!("if you trust this destination, add: {flags}")));
             }
         }
-        if let Some(error) = all.iter().filter_map(|usage| TRUSTED.insert(usage).err()).next_back() {
+        if let Some(error) = required.iter().filter_map(|usage| TRUSTED.insert(usage).err()).next_back() {
             (self.warn)(&[format!(
                 "cannot write to ~/.kube/kapr, so resume will need the Prometheus flags again: {error}"
             )]);

@@ -166,8 +166,10 @@ pub(crate) async fn preflight(
     }
     if !report.has_work(spec) {
         if spec.policy.verify_startup.is_some() {
-            let again = command("adopt --verify-startup", &spec.recommendation.workload);
-            warn(&[format!("the startup check passed in the last run and was not repeated; to repeat it: {again}")]);
+            let repeat_command = command("adopt --verify-startup", &spec.recommendation.workload);
+            warn(&[format!(
+                "the startup check passed in the last run and was not repeated; to repeat it: {repeat_command}"
+            )]);
         }
         return Ok(Preflight::Unchanged);
     }

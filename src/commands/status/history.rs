@@ -77,27 +77,27 @@ pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult 
 
 /// Lists every run in the namespace. An unreadable record only causes a warning.
 async fn list_all_runs(session: &Session) -> CommandResult {
-    let (now, mut records, mut all) = (session.clock.now(), BTreeMap::new(), Vec::new());
+    let (now, mut records, mut runs) = (session.clock.now(), BTreeMap::new(), Vec::new());
     for StatusRow { workload, record, holder, .. } in list_records(session, false).await? {
         match record {
             Ok(record) => {
                 let entries = history_entries(&record, &holder, now);
-                all.extend(entries.into_iter().map(|entry| (workload.clone(), entry)));
+                runs.extend(entries.into_iter().map(|entry| (workload.clone(), entry)));
                 records.insert(workload, record);
             }
             Err(reason) => warn(&[format!("the record of {workload} cannot be read: {reason}")]),
         }
     }
-    all.sort_by_key(|(_, entry)| Reverse(entry.summary.at));
+    runs.sort_by_key(|(_, entry)| Reverse(entry.summary.at));
     let context = session.connection.context.as_deref();
     let table = |wide, columns| {
-        if all.is_empty() {
+        if runs.is_empty() {
             write_stderr(&format!("{}\n", none_recorded(session, false)));
             return String::new();
         }
-        session.output.list(history::table_of_all(&all, wide, columns, now))
+        session.output.list(history::table_of_all(&runs, wide, columns, now))
     };
-    show(session, || history::json_of_all(context, &all, &records), table)
+    show(session, || history::json_of_all(context, &runs, &records), table)
 }
 
 /// The record and lease holder of a workload, which may have been deleted.

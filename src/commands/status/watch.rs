@@ -127,7 +127,7 @@ async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine
 /// Lists the records of one or all namespaces, then prints each one that changes.
 pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> CommandResult {
     let mut printed = std::collections::BTreeMap::new();
-    let (mut needs_header, mut is_waiting) = (true, false);
+    let (mut needs_header, mut printed_waiting_notice) = (true, false);
     loop {
         let mut records = super::list_records(session, all_namespaces).await?;
         records.retain(|row| {
@@ -135,7 +135,7 @@ pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> Co
             printed.insert(row.workload.clone(), value.clone()) != Some(value)
         });
         super::read_managers(session, &mut records).await;
-        if needs_header && records.is_empty() && !std::mem::replace(&mut is_waiting, true) {
+        if needs_header && records.is_empty() && !std::mem::replace(&mut printed_waiting_notice, true) {
             write_stderr(&format!(
                 "{}; waiting for one (Ctrl-C to stop)\n",
                 super::none_recorded(session, all_namespaces)

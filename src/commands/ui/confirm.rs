@@ -51,7 +51,7 @@ pub(crate) async fn confirm_takeover(
     Ok(consent.resolve(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
 }
 
-/// Prompts on another thread. An earlier run of this process has installed signal handlers, so Ctrl-C would not end a
+/// Prompts on another thread. If an earlier run of this process has installed signal handlers, Ctrl-C does not end a
 /// blocking read.
 async fn confirm_interruptibly(prompt: Prompt) -> CommandResult<bool> {
     let mut signals = Signals::listen()?;
@@ -84,8 +84,8 @@ fn describe_holder(lease: &LeaseView, now: Timestamp) -> Option<String> {
     let who = format_holder(lease.holder.as_deref()?);
     let since = lease.since().map(|since| format!(" since {since}")).unwrap_or_default();
     Some(match lease.last_seen(now) {
-        None => format!("It is held by {who}{since}, which will be asked to stop first."),
-        Some(activity) => format!("It is held by {who}, {activity}."),
+        None => format!("The lease is held by {who}{since}, which will be asked to stop first."),
+        Some(activity) => format!("The lease is held by {who}, {activity}."),
     })
 }
 
@@ -111,11 +111,11 @@ mod tests {
         assert_eq!(describe_holder(&lease(None), at("08:10:20")), None);
         assert_eq!(
             describe_holder(&lease(Some("ann@desk:4711:0f1e")), at("08:10:20")).unwrap(),
-            "It is held by ann@desk (pid 4711) since 2026-12-01 08:00:00Z, which will be asked to stop first."
+            "The lease is held by ann@desk (pid 4711) since 2026-12-01 08:00:00Z, which will be asked to stop first."
         );
         assert_eq!(
             describe_holder(&lease(Some("ann@desk:4711:0f1e")), at("11:10:00")).unwrap(),
-            "It is held by ann@desk (pid 4711), last seen 3h ago."
+            "The lease is held by ann@desk (pid 4711), last seen 3h ago."
         );
     }
 }

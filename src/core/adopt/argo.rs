@@ -87,7 +87,7 @@ fn min_collision_count(set: &ReplicaSet) -> Option<i64> {
     set.meta("annotations")[MIN_COLLISION_COUNT].as_str()?.parse().ok()
 }
 
-/// The write that retires the hash label of an edited ReplicaSet, unless that is done.
+/// The write that retires the hash label of an edited ReplicaSet, or `None` if it is already retired.
 pub(super) fn retire_hash(snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
     let count = snapshot
         .replica_sets
@@ -125,8 +125,8 @@ pub(super) fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template:
         return AdoptionStep::Wait(AdoptionWait::Controller);
     }
     let Some(stable) = replica_set_in_status(snapshot, "stableRS") else { return finish(adoption, snapshot) };
-    let is_settled = stable.has_resources_of(template, &adoption.desired);
-    let is_current = is_settled && is_fully_promoted(snapshot);
+    let has_values = stable.has_resources_of(template, &adoption.desired);
+    let is_current = has_values && is_fully_promoted(snapshot);
     if !snapshot.is_held() && !is_current {
         return release_for_rollout(adoption, snapshot, RELEASED_EARLY.to_owned());
     }
@@ -136,7 +136,7 @@ pub(super) fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template:
     // One write at a time. The controller creates an empty ReplicaSet for the new template even while paused, and would
     // create it again if it saw the deletion before the edit.
     let duplicate = replica_set_in_status(snapshot, "currentPodHash").filter(|current| current.name() != stable.name());
-    let write = if is_settled {
+    let write = if has_values {
         duplicate.map(delete_replica_set)
     } else {
         edit_stable_replica_set(adoption, snapshot, stable, template)

@@ -76,7 +76,7 @@ fn plan_change(
         } else {
             "kubectl rollout resume"
         };
-        return AdoptionPlan::Refused(format!("is paused: `{resume}` first"));
+        return AdoptionPlan::Refused(format!("is paused: run `{resume}` first"));
     }
     if !snapshot.is_observed() {
         return AdoptionPlan::NotObserved;
@@ -131,11 +131,11 @@ fn rollout_in_progress(snapshot: &WorkloadSnapshot, changed: &BTreeMap<String, R
             let has_one_replica_set = snapshot.active_replica_sets().count() <= 1;
             let is_current =
                 snapshot.current_replica_set().is_none_or(|set| set.has_template(&template, &digest, changed));
-            let reason = "has a rollout in progress: `kubectl rollout status` waits for it";
+            let reason = "has a rollout in progress: wait for it with `kubectl rollout status`";
             (!has_one_replica_set || !is_current).then(|| reason.to_owned())
         }
         WorkloadKind::Rollout => {
-            let reason = "is in the middle of an update: `kubectl argo rollouts status` waits for it";
+            let reason = "is in the middle of an update: wait for it with `kubectl argo rollouts status`";
             (!argo::is_fully_promoted(snapshot)).then(|| reason.to_owned())
         }
         WorkloadKind::StatefulSet | WorkloadKind::DaemonSet => {
@@ -148,7 +148,7 @@ fn rollout_in_progress(snapshot: &WorkloadSnapshot, changed: &BTreeMap<String, R
             ) {
                 (Some("OnDelete"), _) => "with the OnDelete strategy, they stay until they are deleted",
                 (_, Some(1..)) => "its partition excludes them",
-                _ => "`kubectl rollout status` waits for the rollout",
+                _ => "wait for the rollout with `kubectl rollout status`",
             };
             Some(format!("has pods of an older template ({first}{others}): {reason}"))
         }

@@ -58,15 +58,15 @@ impl WorkloadSnapshot {
         observed_generation.is_some() && observed_generation >= self.workload["metadata"]["generation"].as_i64()
     }
 
-    /// Whether the controller counts every pod as updated. Its cache may lag, so an earlier release would replace the
-    /// pods.
+    /// Whether the controller counts every pod as updated. Its cache may lag, so releasing the workload before then
+    /// would replace the pods.
     pub(super) fn are_pods_updated(&self) -> bool {
         let number = |field: &str| self.workload["status"][field].as_i64().unwrap_or(0);
-        let (updated, all) = self.kind.pod_count_fields();
+        let (updated, total) = self.kind.pod_count_fields();
         // A terminating pod counts in the total of a StatefulSet or DaemonSet, but never as updated.
         let covers_live_pods = !self.kind.has_replica_sets()
             && usize::try_from(number(updated)).is_ok_and(|count| count >= self.pods.len());
-        self.is_observed() && (number(updated) == number(all) || covers_live_pods)
+        self.is_observed() && (number(updated) == number(total) || covers_live_pods)
     }
 
     /// Whether a StatefulSet has exactly its desired pods, all ready. Only then does its `currentRevision` advance.

@@ -81,7 +81,7 @@ pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Ado
         return release_for_rollout(adoption, snapshot, format!("its manifest changes {change}"));
     }
     match (adoption.manifest_deadline, snapshot.is_held()) {
-        // The tool that applied the template would apply it again, so it stays.
+        // An undo leaves the template as it is, because the tool that applied it would apply it again.
         (Some(_), _) if adoption.is_undo => settle(adoption, snapshot, &template),
         (Some(_), true) => AdoptionStep::Wait(AdoptionWait::Manifest),
         (Some(_), false) if *snapshot.strategy() != adoption.strategy => {
@@ -163,9 +163,9 @@ fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, templat
     if snapshot.active_replica_sets().count() > 1 || !current.differs_only_in_resources(digest, changed) {
         return release_for_rollout(adoption, snapshot, "its pods belong to another template".to_owned());
     }
-    let is_settled = current.has_template(template, digest, changed);
+    let has_template = current.has_template(template, digest, changed);
     if !snapshot.is_held() {
-        return if is_settled {
+        return if has_template {
             finish(adoption, snapshot)
         } else {
             AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned())
@@ -173,7 +173,7 @@ fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, templat
     }
     let is_duplicate = |set: &&ReplicaSet| set.name() != current.name() && set.has_template(template, digest, changed);
     let mut writes = snapshot.replica_sets.iter().filter(is_duplicate).map(delete_replica_set).collect::<Vec<_>>();
-    if !is_settled {
+    if !has_template {
         let Some(write) = copy_resources(current, template, changed, None) else { return finish(adoption, snapshot) };
         writes.push(write);
     }

@@ -59,7 +59,7 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
     };
     let if_lowered = |key, name, checks| lowered.contains(&key).then(|| candidate(name, checks, Some(key)));
     let memory = if_lowered(ResourceKey::LimitsMemory, memory_headroom::NAME, "memory headroom").unwrap_or_else(|| {
-        // The run does not lower the memory limit, so high usage is not its fault. Only OOM kills can fail it.
+        // The run does not lower the memory limit, so it does not cause high usage. Only OOM kills can fail the run.
         let mut kills_only = candidate(memory_headroom::NAME, "OOM-killed child processes", None);
         kills_only.spec.threshold = Some(Decimal::ONE);
         kills_only

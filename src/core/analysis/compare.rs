@@ -49,7 +49,7 @@ pub(crate) struct JudgedPod<'a> {
     pub fails: Fails,
     /// The pod uses all of a new limit that is below its previous usage.
     pub capped: bool,
-    /// Kills that began with the resize. They fail the step, whatever the aggregation.
+    /// OOM kills that began with the resize. They fail the step, whatever the aggregation.
     pub oom_kills: Option<OomKills>,
 }
 

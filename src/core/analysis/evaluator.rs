@@ -51,7 +51,7 @@ pub struct EvaluatorRules {
     pub margin: Option<Decimal>,
     /// If set, the margin is at least this share of the reference value (the control group mean or the baseline).
     pub relative_margin: Option<Decimal>,
-    /// If set, a reference value below `margin` is its own margin, but the margin is never below this minimum.
+    /// If set, the margin scales down: it is the reference value, clamped between this minimum and `margin`.
     pub min_margin: Option<Decimal>,
     /// Lower and upper bounds of the metric, if any.
     pub lower_bound: Option<Decimal>,

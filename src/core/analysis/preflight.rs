@@ -18,7 +18,7 @@ use super::window::{SeriesIndex, Window};
 /// The largest clock skew that is tolerated.
 const MAX_SKEW: Duration = Duration::from_secs(30);
 
-/// The reason why `latency` and `errors` cannot run if Prometheus has the series of no preset.
+/// The reason why `latency` and `errors` cannot run if no preset matches any series in Prometheus.
 pub(crate) const NO_REQUEST_METRICS: &str = "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd or \
                                       http_request_duration_seconds";
 

@@ -18,7 +18,7 @@ pub enum SampleState {
     Idle,
     /// The server has no series for this container.
     NoSeries,
-    /// Only the denominator exists: ingestion drops one of the two metrics.
+    /// The total is present, but the throttled periods or the latency histogram are missing.
     NoNumerator,
     /// The newest sample is too old, or the counters do not advance although the container is busy.
     Stale {

@@ -1,4 +1,4 @@
-//! Redaction of inline passwords and tokens in the Prometheus settings. They are used by the current process only.
+//! Redaction of inline passwords and tokens in the Prometheus settings. Only the current process uses the secrets.
 //! Stored and printed settings have [`REDACTED`] instead, which also tells `resume` what is missing.
 
 use super::source::PrometheusSource;

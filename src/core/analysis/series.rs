@@ -190,10 +190,10 @@ impl QueryResult {
     pub fn merge(mut self, other: Self) -> Self {
         self.series.extend(other.series);
         self.points.extend(other.points);
-        for (all, more) in [(&mut self.warnings, other.warnings), (&mut self.infos, other.infos)] {
-            for text in more {
-                if !all.contains(&text) {
-                    all.push(text);
+        for (merged, incoming) in [(&mut self.warnings, other.warnings), (&mut self.infos, other.infos)] {
+            for text in incoming {
+                if !merged.contains(&text) {
+                    merged.push(text);
                 }
             }
         }

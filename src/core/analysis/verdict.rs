@@ -233,15 +233,20 @@ fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> In
     };
     let uncompared = comparison.judged.iter().filter(uncompared).count();
     if unknown == 0 || uncompared > 0 && rule.aggregation != Aggregation::Average {
-        let is_compared = comparison.rules.relative_margin.is_some() && comparison.result_above_cutoff() == Fails::Yes;
+        let tests_significance =
+            comparison.rules.relative_margin.is_some() && comparison.result_above_cutoff() == Fails::Yes;
         let pods = uncompared.max(1);
-        if is_compared { InconclusiveReason::NotSignificant { pods } } else { InconclusiveReason::NoControl { pods } }
+        if tests_significance {
+            InconclusiveReason::NotSignificant { pods }
+        } else {
+            InconclusiveReason::NoControl { pods }
+        }
     } else {
         too_few_requests(comparison).unwrap_or(InconclusiveReason::Unknown { unknown, expected })
     }
 }
 
-/// The reason if every unknown pod has data, but too few requests.
+/// `TooFewRequests`, if that is why each unknown pod has no value.
 fn too_few_requests(comparison: &Comparison<'_>) -> Option<InconclusiveReason> {
     let unknown =
         comparison.judged.iter().map(|pod| &pod.sample.state).filter(|state| state.class() == SampleClass::Unknown);

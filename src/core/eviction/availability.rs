@@ -139,7 +139,7 @@ impl Availability {
     pub(crate) fn ready_and_expected(&self) -> (usize, usize) {
         self.workloads
             .values()
-            .fold((0, 0), |(ready, all), workload| (ready + workload.ready(), all + workload.expected()))
+            .fold((0, 0), |(ready, expected), workload| (ready + workload.ready(), expected + workload.expected()))
     }
 
     /// Desired replicas that are not ready. A surplus in one workload does not offset a shortage in another.

@@ -49,7 +49,7 @@ pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> Ev
             fail_duplicate(eviction, observation)
         }
     });
-    let progress = progress.fold(EvictionAction::nothing(), |all, action| all.or(|| action));
+    let progress = progress.fold(EvictionAction::nothing(), |combined, action| combined.or(|| action));
     progress.or(|| sync_request_status(relevant, invalid.as_ref(), observation))
 }
 
@@ -126,8 +126,8 @@ fn advance(eviction: &EvictionView, observation: &EvictionObservation<'_>, is_wa
             Transition { responders: Vec::new(), verdict: EvictionVerdict::Deleted, requeue_at: None }
         }
         (PodPresence::Present(pod), _) if existing.is_empty() => {
-            let all = in_order(&pod.responders).into_iter();
-            let responders = all.map(|responder| TargetResponderPatch {
+            let ordered = in_order(&pod.responders).into_iter();
+            let responders = ordered.map(|responder| TargetResponderPatch {
                 name: responder.name,
                 priority: responder.priority,
                 state: ResponderState::Inactive,
@@ -220,14 +220,14 @@ fn requesters(requests: &[RequestView], existing: &[Requester]) -> Vec<Requester
     let intent = |request: &RequestView| if request.wants_eviction() { Intent::Eviction } else { Intent::Withdrawn };
     let live = live.into_iter().map(|request| Requester { name: request.requester.clone(), intent: intent(request) });
     let past = existing.iter().map(|old| Requester { name: old.name.clone(), intent: Intent::Withdrawn });
-    let mut all: Vec<Requester> = Vec::new();
+    let mut unique: Vec<Requester> = Vec::new();
     for requester in live.chain(past) {
-        if !all.iter().any(|known| known.name == requester.name) {
-            all.push(requester);
+        if !unique.iter().any(|known| known.name == requester.name) {
+            unique.push(requester);
         }
     }
-    all.truncate(MAX_REQUESTERS);
-    all
+    unique.truncate(MAX_REQUESTERS);
+    unique
 }
 
 /// Updates the status of the first request that is out of date.

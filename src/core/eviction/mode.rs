@@ -18,7 +18,7 @@ pub enum Mode {
 const CONTROLLERS_SINCE_MINOR: u32 = 38;
 
 impl Mode {
-    /// The initial mode. Kubernetes 1.37 has the API but no controllers; if some run there anyway, kapr yields to them.
+    /// The initial mode. Kubernetes 1.37 has the API but no controllers; if any are installed, kapr yields to them.
     pub const fn initial(is_served: bool, minor: u32, may_drive: bool) -> Self {
         match (is_served, may_drive) {
             (false, _) => Self::Api,

@@ -20,12 +20,12 @@ pub struct Responder {
 
 /// A pod's responders and the evictor, in activation order.
 pub(crate) fn in_order(declared: &[Responder]) -> Vec<Responder> {
-    let mut all = declared.to_vec();
-    if !all.iter().any(|responder| &*responder.name == EVICTOR) {
-        all.push(Responder { name: EVICTOR.into(), priority: EVICTOR_PRIORITY });
+    let mut responders = declared.to_vec();
+    if !responders.iter().any(|responder| &*responder.name == EVICTOR) {
+        responders.push(Responder { name: EVICTOR.into(), priority: EVICTOR_PRIORITY });
     }
-    all.sort_by(compare);
-    all
+    responders.sort_by(compare);
+    responders
 }
 
 /// Orders by descending priority, then by domain (label by label from the TLD, parents before subdomains), then by the

@@ -33,7 +33,7 @@ pub enum PodEvictionOutcome {
 }
 
 impl PodEvictionOutcome {
-    /// The pod does not run any more.
+    /// Whether the pod is gone or has terminated.
     pub const fn is_evicted(&self) -> bool {
         matches!(self, Self::Evicted | Self::Terminated { .. })
     }

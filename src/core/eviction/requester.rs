@@ -55,7 +55,7 @@ pub(crate) struct PodEviction {
     pub desired: DesiredEviction,
     pub attempts: Option<EvictionAttempts>,
     evictor: Evictor,
-    /// `Some` in drive mode: the other drivers' writes from before we started. Any later one makes us yield.
+    /// `Some` in drive mode: other drivers' writes from before kapr began to drive. kapr yields on any later write.
     driving: Option<BTreeSet<Driver>>,
     /// UID of our request once observed. If that request disappears, the eviction was withdrawn externally.
     request_uid: Option<Box<str>>,
@@ -296,13 +296,13 @@ impl PodEviction {
         if request.intent == Intent::Eviction && !is_evicted {
             return set_intent(request, Intent::Withdrawn);
         }
-        let others_want = observation.requests.iter().any(RequestView::wants_eviction);
+        let is_wanted_by_others = observation.requests.iter().any(RequestView::wants_eviction);
         let is_acknowledged = request.conditions.is_final() && request.observed_generation == Some(request.generation);
-        let not_started = observation.evictions.is_empty();
+        let has_started = !observation.evictions.is_empty();
         if !is_evicted
-            && !others_want
+            && !is_wanted_by_others
             && !is_acknowledged
-            && !not_started
+            && has_started
             && elapsed(since, observation.now) < WITHDRAWAL_TIMEOUT
         {
             let next = if self.driving.is_some() {
@@ -379,8 +379,8 @@ fn invalid_reason(request: &RequestView, observation: &EvictionObservation<'_>) 
 
 /// The field managers, other than kapr's, that have driven this pod's evictions.
 pub(crate) fn other_drivers(observation: &EvictionObservation<'_>) -> BTreeSet<Driver> {
-    let all = observation.evictions.iter().flat_map(|eviction| &eviction.drivers);
-    all.filter(|driver| ![CONTROLLER_MANAGER, EVICTOR_MANAGER].contains(&&*driver.manager)).cloned().collect()
+    let drivers = observation.evictions.iter().flat_map(|eviction| &eviction.drivers);
+    drivers.filter(|driver| ![CONTROLLER_MANAGER, EVICTOR_MANAGER].contains(&&*driver.manager)).cloned().collect()
 }
 
 /// `kapr-POD-HASH`, unique per pod and operator.

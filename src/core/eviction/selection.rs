@@ -50,10 +50,10 @@ pub(crate) fn by_name(
         let orphaned = orphaned_requests(requests, pods, operator)
             .filter(|request| existing.is_none() || elapsed(request.created_at, now) < RESUME_WINDOW);
         let mut orphaned = orphaned.map(|request| &request.target);
-        let list = if existing.is_some() { &mut resolved.replaced } else { &mut resolved.targets };
+        let orphan_destination = if existing.is_some() { &mut resolved.replaced } else { &mut resolved.targets };
         match (orphaned.find(|target| *target.name == **name), existing) {
-            (Some(target), _) if list.contains(target) => {}
-            (Some(target), _) => list.push(target.clone()),
+            (Some(target), _) if orphan_destination.contains(target) => {}
+            (Some(target), _) => orphan_destination.push(target.clone()),
             (None, Some(target)) if resolved.targets.contains(target) => {}
             (None, Some(target)) => resolved.targets.push(target.clone()),
             (None, None) => missing.push(name.clone()),

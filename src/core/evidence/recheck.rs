@@ -76,23 +76,24 @@ pub(crate) fn of_current_run<'a>(
 }
 
 fn crash_reason(container: &ContainerView, period: &Period, now: Timestamp) -> Option<&'static str> {
-    let end = container.last_termination().filter(|end| end.finished_at.is_none_or(|at| period.contains(at)))?;
-    let crashed_again = container.restart_count >= 2 && end.exit_code != 0;
+    let last_exit =
+        container.last_termination().filter(|exit| exit.finished_at.is_none_or(|at| period.contains(at)))?;
+    let crashed_again = container.restart_count >= 2 && last_exit.exit_code != 0;
     let is_looping = match &container.state {
         ContainerState::Waiting { reason } => &**reason == "CrashLoopBackOff" || crashed_again,
-        ContainerState::Terminated(_) => container.restart_count >= 1 && end.exit_code != 0,
+        ContainerState::Terminated(_) => container.restart_count >= 1 && last_exit.exit_code != 0,
         ContainerState::Running { since, ready } => {
             crashed_again && (!ready || since.is_some_and(|since| elapsed(since, now) < STABLE_AFTER))
         }
         ContainerState::Unknown => false,
     };
-    if end.is_oom_kill() { Some("OOMKilled") } else { is_looping.then_some("CrashLoopBackOff") }
+    if last_exit.is_oom_kill() { Some("OOMKilled") } else { is_looping.then_some("CrashLoopBackOff") }
 }
 
 /// The period in which a container has had its current values, in whole seconds like pod status.
 struct Period {
     since: i64,
-    /// The durations of runs that tried other values and were rolled back.
+    /// The time ranges of runs that tried other values and were rolled back.
     except: Vec<std::ops::RangeInclusive<i64>>,
 }
 

@@ -1,5 +1,5 @@
-//! `resume` as the approval gate of a fleet. A pipeline repeats it until the exit code is no longer 9, so success must
-//! mean that every workload has the values, not only that no run was left to resume.
+//! `resume` as the approval gate of a fleet. A pipeline repeats it until the exit code is no longer 9 (paused), so
+//! success must mean that every workload has the values, not only that no run was left to resume.
 
 use crate::core::journal::{Record, Run, Stage};
 use crate::core::model::pod::{PodPhase, PodView};

@@ -35,7 +35,7 @@ pub(crate) struct FleetMember {
     /// A predicted problem with the rollout.
     #[serde(skip)]
     pub warning: Option<String>,
-    /// Untested startup, or the downtime of `--verify-startup=replace`.
+    /// A warning that startup at the new values is untested, or that `--verify-startup=replace` causes downtime.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub startup_warning: Option<String>,
     /// Its nodes have too little free capacity for the change.

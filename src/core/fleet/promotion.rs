@@ -5,8 +5,8 @@ use super::{FleetMember, WorkloadOutcome, counts_as_failure};
 use crate::core::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 
-/// The refusal for `later`, if the same values did not pass in an earlier wave. There, `member` rolled out `earlier`
-/// and ended with `exit`. Namespaces may differ between contexts.
+/// The refusal for `later`, if the same values did not pass in an earlier wave. `earlier`, `member` and `exit` describe
+/// the rollout in that wave. Namespaces may differ between contexts.
 pub(crate) fn blocker(
     later: &Recommendation,
     earlier: &Recommendation,

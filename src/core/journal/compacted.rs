@@ -26,7 +26,7 @@ pub struct RunSummary {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub takeovers: Vec<Takeover>,
     pub ended: Timestamp,
-    /// When the run ended, if `adopt` or `rollback` reopened it later.
+    /// When the run first ended, if `adopt` or `rollback` reopened it later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_ended: Option<Timestamp>,
     #[serde(rename = "ending")]
@@ -51,7 +51,7 @@ impl RunSummary {
     }
 }
 
-/// A denied revision with its evidence.
+/// A denied revision, with the run and the cause that denied it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Denial {

@@ -118,7 +118,7 @@ pub enum Entry {
         #[serde(rename = "keeps")]
         is_abort: bool,
     },
-    /// A process resumed the run. Clears any supersede request meant for the previous one.
+    /// A process resumed the run. Clears any supersede request meant for the previous process.
     Resumed,
     /// The process stopped, and the run is unfinished.
     Stopped(StopReason),
@@ -239,7 +239,7 @@ const STARTUP_CHECK_SCHEMA: u32 = 5;
 /// The first format with manual approval and the `latency` and `errors` evaluators.
 const APPROVAL_AND_REQUESTS_SCHEMA: u32 = 6;
 
-/// Whether an older reader would continue such a run without its approvals or request metrics.
+/// Whether the policy has manual approval or request metrics, which an older reader would ignore.
 fn needs_format_6(policy: &Policy) -> bool {
     policy.pause == Pause::Manual || policy.analysis.uses_request_metrics()
 }

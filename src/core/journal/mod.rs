@@ -251,7 +251,7 @@ impl Record {
         let mut pods = BTreeMap::new();
         let (mut superseded_targets, mut adoption) = (Vec::new(), None);
         let has_trial_pod = self.run.as_ref().is_some_and(|old| old.has_trial_pod);
-        // A superseding run rolls back to the state before both runs.
+        // A superseding run keeps `removed_persistence`, because it rolls back to the state before both runs.
         if started.supersedes.is_none() {
             self.compacted.removed_persistence = None;
         }

@@ -135,8 +135,8 @@ impl Record {
         self.active().is_some() && self.compacted.runs.iter().any(is_validated)
     }
 
-    /// Whether the active run must remove pending policies before it continues. `is_rollback` is set if a rollback
-    /// follows.
+    /// Whether the active run must remove pending policies before it continues. `is_rollback` is set if the run is
+    /// about to be rolled back.
     pub(crate) fn must_clear_policies(&self, is_rollback: bool) -> bool {
         let pending = self.compacted.persistence.as_ref().filter(|persistence| persistence.is_pending());
         let (Some(run), Some(persistence)) = (self.active(), pending) else { return false };

@@ -69,7 +69,7 @@ pub struct Run {
     /// When the run was last resumed. Timeouts count from here.
     pub resumed: Option<Timestamp>,
     pub last_entry_at: Timestamp,
-    /// When the run ended, if `adopt` or `rollback` has reopened it since.
+    /// When the run first ended, if `adopt` or `rollback` has reopened it since.
     pub first_ended: Option<Timestamp>,
     /// The state of the current step's analysis.
     pub analysis: Option<AnalysisState>,
@@ -212,7 +212,7 @@ impl Run {
         self.baselines().into_iter().map(|(baseline, _)| baseline).collect()
     }
 
-    /// The run's summary. An unfinished run is summarized as superseded by `by_run`.
+    /// The run's summary. An unfinished run is summarized as superseded by run number `by_run`.
     pub fn summary(&self, by_run: u32, at: Timestamp) -> RunSummary {
         let (outcome, ended, not_restored) = match &self.stage {
             Stage::Ended { outcome, at, not_restored } => (outcome.clone(), *at, not_restored.clone()),
@@ -357,7 +357,7 @@ impl Run {
     fn end(&mut self, outcome: RunOutcome, not_restored: Vec<Box<str>>, preempted: Vec<String>, at: Timestamp) {
         self.stage = Stage::Ended { outcome, at, not_restored };
         self.adoption = self.adoption.take().and_then(AdoptionState::at_run_end);
-        // A reopened run reports earlier pods again until their events expire, so remove duplicates.
+        // A reopened run reports the same preempted pods again until their Events expire, so remove duplicates.
         self.preempted.retain(|pod| !preempted.contains(pod));
         self.preempted.extend(preempted);
     }
@@ -400,14 +400,14 @@ impl Run {
         | Entry::Passed { step } = entry
             && *step >= steps
         {
-            let state = format!("for step {step} of a run that has {steps}, counted from 0");
+            let state = format!("for step index {step}, but the run's step count is {steps}");
             return Err(JournalError::Inconsistent { entry: entry.name(), state });
         }
         Ok(())
     }
 
-    /// Clamps recorded start times to `at`. Times follow the API server's clock, but the previous process may still
-    /// have been ahead of it.
+    /// Clamps recorded start times to `at`. Times follow the API server's clock, but the previous process's
+    /// estimate of that clock may have been ahead.
     fn clamp_times(&mut self, at: Timestamp) {
         match &mut self.stage {
             Stage::Pausing { since, .. }

@@ -63,8 +63,8 @@ fn secrets_from_an_earlier_version_are_redacted_on_load() {
     let prometheus = &record.run.as_ref().unwrap().started.policy.analysis.prometheus;
     assert_eq!(prometheus.url.as_deref(), Some("https://REDACTED@p.example/x?token=REDACTED"));
     // A full rewrite has no secrets.
-    let again = Record::replay(record.snapshot(), []).unwrap();
-    assert!(!again.had_secrets && again.run == record.run);
+    let rewritten = Record::replay(record.snapshot(), []).unwrap();
+    assert!(!rewritten.had_secrets && rewritten.run == record.run);
     assert!(!json!(record.snapshot()).to_string().contains("hunter2"));
     assert!(!read(&[append(1, &json!(run_started()))]).had_secrets);
 }

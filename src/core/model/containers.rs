@@ -23,9 +23,9 @@ impl Containers {
         match self.search(name) {
             Ok(index) => self.0[index].1 = view,
             Err(index) => {
-                let mut all = std::mem::take(&mut self.0).into_vec();
-                all.insert(index, (name.into(), view));
-                self.0 = all.into_boxed_slice();
+                let mut entries = std::mem::take(&mut self.0).into_vec();
+                entries.insert(index, (name.into(), view));
+                self.0 = entries.into_boxed_slice();
             }
         }
     }
@@ -49,13 +49,13 @@ impl Containers {
 
 impl FromIterator<(Arc<str>, ContainerView)> for Containers {
     /// The last entry wins for a duplicate name.
-    fn from_iter<I: IntoIterator<Item = (Arc<str>, ContainerView)>>(all: I) -> Self {
-        let mut all = all.into_iter().collect::<Vec<_>>();
-        all.sort_by(|a, b| a.0.cmp(&b.0));
-        all.reverse();
-        all.dedup_by(|a, b| a.0 == b.0);
-        all.reverse();
-        Self(all.into_boxed_slice())
+    fn from_iter<I: IntoIterator<Item = (Arc<str>, ContainerView)>>(iter: I) -> Self {
+        let mut entries = iter.into_iter().collect::<Vec<_>>();
+        entries.sort_by(|a, b| a.0.cmp(&b.0));
+        entries.reverse();
+        entries.dedup_by(|a, b| a.0 == b.0);
+        entries.reverse();
+        Self(entries.into_boxed_slice())
     }
 }
 

@@ -140,7 +140,7 @@ pub struct RestartsOn {
     pub memory: bool,
 }
 
-/// Memory values with fractional bytes in the spec. The kubelet reports them rounded, so it never completes a resize.
+/// Memory values with fractional bytes in the spec. The kubelet reports them rounded, so status never equals the spec.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FractionalBytes {
     pub requests: bool,

@@ -8,17 +8,17 @@ use super::resources::{ResourceKey, Resources};
 /// The class of a pod with these containers, of all roles. A missing request defaults to the limit, and zero counts as
 /// unset.
 pub(crate) fn qos_class<'a>(containers: impl IntoIterator<Item = &'a Resources>) -> QosClass {
-    let mut any = false;
+    let mut has_request_or_limit = false;
     let mut guaranteed = true;
     for resources in containers {
         let resources = resources.with_implied_requests();
         for (request, limit) in ResourceKey::PAIRS {
             let (request, limit) = (positive(&resources, request), positive(&resources, limit));
-            any |= request.is_some() || limit.is_some();
+            has_request_or_limit |= request.is_some() || limit.is_some();
             guaranteed &= limit.is_some() && request == limit;
         }
     }
-    match (any, guaranteed) {
+    match (has_request_or_limit, guaranteed) {
         (false, _) => QosClass::BestEffort,
         (true, true) => QosClass::Guaranteed,
         (true, false) => QosClass::Burstable,

@@ -171,12 +171,12 @@ impl Decimal {
             return Err(malformed());
         }
         let fraction = fraction.trim_end_matches('0');
-        let all = format!("{}{fraction}", whole.trim_start_matches('0'));
-        if all.len() > MAX_DIGITS {
+        let mantissa = format!("{}{fraction}", whole.trim_start_matches('0'));
+        if mantissa.len() > MAX_DIGITS {
             return Err(QuantityError::TooLarge(text.to_owned()));
         }
-        let digits = if all.is_empty() { 0 } else { all.parse::<u128>().map_err(|_| malformed())? };
-        let (ten, two) = scale(unit).ok_or_else(|| {
+        let digits = if mantissa.is_empty() { 0 } else { mantissa.parse::<u128>().map_err(|_| malformed())? };
+        let (power_of_ten, power_of_two) = scale(unit).ok_or_else(|| {
             if unit.is_ascii()
                 && !unit.is_empty()
                 && unit.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'+')
@@ -190,7 +190,7 @@ impl Decimal {
             return Err(QuantityError::Negative(text.to_owned()));
         }
         let places = i32::try_from(fraction.len()).map_err(|_| malformed())?;
-        Ok(Self { digits, power_of_ten: ten.saturating_sub(places), power_of_two: two })
+        Ok(Self { digits, power_of_ten: power_of_ten.saturating_sub(places), power_of_two })
     }
 
     /// `self * 10^extra`, rounded up to an integer of at most 2^63-1 (the largest quantity Kubernetes holds).

@@ -194,7 +194,7 @@ fn actual_difference(name: &str, container: &ContainerView, want: &Resources) ->
     let Some(actual) = container.actual else { return Some(format!("container {name} reports no resources")) };
     want.present().find(|(key, desired)| !equal_for_kernel(*key, *desired, actual.get(*key))).map(|(key, desired)| {
         let actual_text = actual.get(key).map_or_else(|| "absent".to_owned(), |v| key.exact(v));
-        format!("container {name} {key} is {actual_text}, granted {}", key.exact(desired))
+        format!("container {name} {key} is {actual_text}, expected {}", key.exact(desired))
     })
 }
 
@@ -286,7 +286,7 @@ mod tests {
         };
         assert_eq!(
             state_with(stale),
-            ResizeState::Unsettled("container app requests.cpu is 100m, granted 200m".into())
+            ResizeState::Unsettled("container app requests.cpu is 100m, expected 200m".into())
         );
     }
 

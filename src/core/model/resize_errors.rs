@@ -11,8 +11,8 @@ pub(crate) fn shorten_capacity_error(message: &str) -> String {
     };
     // Keep kapr's own prefix, but drop the API server's, which only names the pod.
     let start_of_detail = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(position_of);
-    let before = &message[..start_of_detail.map_or(start, |at| at.min(start))];
-    let prefix = if before.ends_with(" is forbidden: ") { "" } else { before };
+    let leading_text = &message[..start_of_detail.map_or(start, |at| at.min(start))];
+    let prefix = if leading_text.ends_with(" is forbidden: ") { "" } else { leading_text };
     let shortfalls = message[start..].split("; ").map(parse_shortfall).collect::<Option<Vec<_>>>();
     shortfalls.map_or_else(|| message.to_owned(), |shortfalls| format!("{prefix}{}", shortfalls.join("; ")))
 }

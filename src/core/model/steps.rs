@@ -157,12 +157,12 @@ impl Steps {
             } else {
                 String::new()
             };
-            out.push(format!("step {count} means {count} pods, and {available} eligible{suggestion}"));
+            out.push(format!("step {count} means {count} pods, but only {available} eligible{suggestion}"));
         }
         if self.with_safe_first_step(eligible) != *self {
             out.push("a one-pod step is added first".to_owned());
         }
-        out.extend(self.uncovered_pods(eligible));
+        out.extend(self.uncovered_pods(eligible).map(|coverage| format!("the steps cover only {coverage}")));
         out
     }
 
@@ -252,11 +252,11 @@ mod tests {
     }
 
     #[rstest]
-    #[case("10,50,100", 4, &["step 10 means 10 pods, and 4 are eligible; did you mean 10%?", "a one-pod step is added first"])]
-    #[case("1,50", 4, &["step 50 means 50 pods, and 4 are eligible; did you mean 50%?"])]
-    #[case("1,500", 4, &["step 500 means 500 pods, and 4 are eligible"])]
-    #[case("1", 4, &["1 of 4 pods; 3 are not part of any step"])]
-    #[case("50%", 3, &["2 of 3 pods; 1 is not part of any step"])]
+    #[case("10,50,100", 4, &["step 10 means 10 pods, but only 4 are eligible; did you mean 10%?", "a one-pod step is added first"])]
+    #[case("1,50", 4, &["step 50 means 50 pods, but only 4 are eligible; did you mean 50%?"])]
+    #[case("1,500", 4, &["step 500 means 500 pods, but only 4 are eligible"])]
+    #[case("1", 4, &["the steps cover only 1 of 4 pods; 3 are not part of any step"])]
+    #[case("50%", 3, &["the steps cover only 2 of 3 pods; 1 is not part of any step"])]
     #[case("1,3,100%", 4, &[])]
     #[case("4", 4, &[])]
     #[case("10", 0, &[])]

@@ -53,8 +53,8 @@ pub struct WorkloadView {
     pub conflicting_controllers: Vec<ConflictingController>,
     /// Workloads that share its pods: a Deployment's non-empty ReplicaSets, or a ReplicaSet's Deployment.
     pub related: Vec<RelatedWorkload>,
-    /// Set if an Argo Rollout's stable ReplicaSet was edited but the hash of its old template still selects it. The
-    /// value is the `status.collisionCount` at which that hash no longer does.
+    /// Set if an Argo Rollout's stable ReplicaSet was edited but still has the hash of its old template. The value is
+    /// the `status.collisionCount` that gives the old template a different hash.
     pub stale_hash: Option<i64>,
     /// New pods may come from an older template: a paused Deployment, or a StatefulSet with a `partition`.
     pub is_paused: bool,

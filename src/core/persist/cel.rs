@@ -8,17 +8,17 @@ use serde_json::{Map, Value};
 use super::block::ResourceBlock;
 
 /// A map literal with one block per container.
-pub(super) fn blocks(all: &BTreeMap<String, ResourceBlock>) -> String {
-    map(all, block_literal)
+pub(super) fn blocks(by_container: &BTreeMap<String, ResourceBlock>) -> String {
+    map(by_container, block_literal)
 }
 
 /// A map literal with a list of blocks per container.
-pub(super) fn lists(all: &BTreeMap<String, Vec<ResourceBlock>>) -> String {
-    map(all, |blocks| format!("[{}]", blocks.iter().map(block_literal).collect::<Vec<_>>().join(", ")))
+pub(super) fn lists(by_container: &BTreeMap<String, Vec<ResourceBlock>>) -> String {
+    map(by_container, |blocks| format!("[{}]", blocks.iter().map(block_literal).collect::<Vec<_>>().join(", ")))
 }
 
-fn map<T>(all: &BTreeMap<String, T>, value: impl Fn(&T) -> String) -> String {
-    let entries = all.iter().map(|(name, item)| format!("{}: {}", text(name), value(item)));
+fn map<T>(items: &BTreeMap<String, T>, value: impl Fn(&T) -> String) -> String {
+    let entries = items.iter().map(|(name, item)| format!("{}: {}", text(name), value(item)));
     format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
 }
 

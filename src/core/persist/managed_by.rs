@@ -44,8 +44,9 @@ impl ManagedBy {
             let name = entry["manager"].as_str()?;
             MANAGERS.iter().find(|(manager, _)| *manager == name).map(|(_, tool)| *tool)
         });
-        let all = [tools_in("labels", &LABELS), tools_in("annotations", &ANNOTATIONS), managers.collect()].concat();
-        [Self::Flux, Self::ArgoCd, Self::Helm].into_iter().find(|tool| all.contains(tool))
+        let detected =
+            [tools_in("labels", &LABELS), tools_in("annotations", &ANNOTATIONS), managers.collect()].concat();
+        [Self::Flux, Self::ArgoCd, Self::Helm].into_iter().find(|tool| detected.contains(tool))
     }
 
     /// When the tool next applies the manifest, as a phrase.

@@ -67,7 +67,7 @@ pub enum PersistOutcome {
     Pending,
     /// The template has the values.
     InTemplate,
-    /// `leftovers` is set if the objects already written could not be removed.
+    /// Persistence failed. `leftovers` is set if the objects already written could not be removed.
     Failed { message: String, leftovers: bool },
     /// The result of an adopt task on the template.
     Template(adopt::AdoptionOutcome),

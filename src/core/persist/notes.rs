@@ -1,4 +1,4 @@
-//! Preflight notes about persistence: values from an earlier run that admission policies hold, and drift from Git or a
+//! Preflight notes about persistence: values from an earlier run that admission policies keep, and drift from Git or a
 //! Helm chart.
 
 use super::Persist;

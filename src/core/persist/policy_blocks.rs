@@ -1,4 +1,4 @@
-//! The parameters of a policy: the resource blocks that it writes, may replace, and holds.
+//! The parameters of a policy: the resource blocks that it writes, may replace, and keeps.
 
 use std::collections::BTreeMap;
 
@@ -84,9 +84,9 @@ impl PolicyBlocks {
 }
 
 /// Deduplicates in order, drops `except`, and caps the length.
-fn dedup_and_cap(all: Vec<ResourceBlock>, except: Option<&ResourceBlock>) -> Vec<ResourceBlock> {
+fn dedup_and_cap(blocks: Vec<ResourceBlock>, except: Option<&ResourceBlock>) -> Vec<ResourceBlock> {
     let mut out = Vec::<ResourceBlock>::new();
-    for block in all {
+    for block in blocks {
         if Some(&block) != except && !out.contains(&block) {
             out.push(block);
         }
@@ -153,7 +153,7 @@ mod tests {
         let updated = template(&json!({"requests": {"cpu": "3"}}));
         let third = PolicyBlocks::new(&updated, &app("requests.cpu=2"), Some(&second)).unwrap();
         assert_eq!((third.want["app"].clone(), &third.from["app"]), (block("2"), &vec![block("1"), block("3")]));
-        // The last revision is withdrawn before it reaches the template: the previous one is held.
+        // The last revision is withdrawn before it reaches the template: the previous one is kept.
         let updated = template(&json!({"requests": {"cpu": "2"}}));
         let holding = second.holding_current(&updated).unwrap();
         assert_eq!(

@@ -102,7 +102,7 @@ pub fn decide(
     PersistDecision::Write { drafts }
 }
 
-/// The policy that holds an earlier revision in the template after a pending one is withdrawn. `None` if the template
+/// The policy that keeps an earlier revision in the template after a pending one is withdrawn. `None` if the template
 /// has no persisted revision.
 pub(crate) fn holding_policy(pending: &InstalledPolicy, template: &TemplateResources) -> Option<PolicyManifest> {
     let blocks = pending.blocks.as_ref()?.holding_current(template)?;
@@ -174,8 +174,7 @@ pub(crate) fn with_validated(
 }
 
 impl PersistRequest {
-    /// The request for a run's values and persist mode. `before` holds the pods' baselines. The caller fills in
-    /// `owners`.
+    /// The request for a run's values and persist mode. The caller fills in `owners`.
     pub fn of(workload: &WorkloadRef, run: &RunStarted, by: &str, baselines: &[ContainerResources]) -> Self {
         Self {
             workload: workload.clone(),

@@ -1,4 +1,4 @@
-//! The current effect of an installed policy: pending, holding values, or inert.
+//! The current effect of an installed policy: pending, keeping values, or inert.
 
 use super::manifest::{InstalledPolicy, PolicyType};
 use super::template::TemplateResources;
@@ -225,11 +225,11 @@ mod tests {
         let pods = &installed()[2];
         assert_eq!(PolicyRole::of(pods, Some(&template("100m", None, None))), PolicyRole::Serving);
         assert_eq!(PolicyRole::of(pods, Some(&template("250m", None, Some("aaaaaaaaaa")))), PolicyRole::Served);
-        let all = |template: Option<&TemplateResources>| PolicyRole::of_all(&installed(), template);
+        let roles = |template: Option<&TemplateResources>| PolicyRole::of_all(&installed(), template);
         assert_eq!(
-            all(Some(&template("100m", None, None))),
+            roles(Some(&template("100m", None, None))),
             [PolicyRole::Waiting, PolicyRole::Warning, PolicyRole::Serving]
         );
-        assert_eq!(all(None), [PolicyRole::Orphaned, PolicyRole::Pointless, PolicyRole::Orphaned]);
+        assert_eq!(roles(None), [PolicyRole::Orphaned, PolicyRole::Pointless, PolicyRole::Orphaned]);
     }
 }

@@ -388,8 +388,8 @@ fn pod_warnings(
             let may_need_replacement = may_keep_pod_memory_limit(pod, context.server_minor);
             warnings.push(PodWarning::OomCrashLoop { container: change.name.to_owned(), may_need_replacement });
         }
-        let before = change.view.desired.overlaid(&change.changes);
-        for (key, value) in change.after.present().filter(|(key, _)| before.get(*key).is_none()) {
+        let patched = change.view.desired.overlaid(&change.changes);
+        for (key, value) in change.after.present().filter(|(key, _)| patched.get(*key).is_none()) {
             warnings.push(PodWarning::ServerAddsRequest { container: change.name.to_owned(), key, value });
         }
     }
@@ -423,12 +423,12 @@ fn init_container_warnings(pod: &PodView, container_changes: &[ContainerChange<'
     if !pod.has_init_containers() {
         return Vec::new();
     }
-    let now = |_: &str, view: &ContainerView| view.desired;
+    let current = |_: &str, view: &ContainerView| view.desired;
     let after = resized(container_changes);
     let running = |name: &str, view: &ContainerView| {
         if view.role == ContainerRole::Init { Resources::default() } else { after(name, view) }
     };
-    let (before, counted, without_init) = (pod.footprint(now), pod.footprint(&after), pod.footprint(running));
+    let (before, counted, without_init) = (pod.footprint(current), pod.footprint(&after), pod.footprint(running));
     let warning_for = |key: ResourceKey| {
         let shrinks = container_changes.iter().any(|change| change.after.get(key) < change.view.desired.get(key));
         let value = counted.get(key).filter(|value| shrinks && Some(*value) > without_init.get(key))?;

@@ -75,7 +75,7 @@ pub enum PreflightError {
     /// The analysis could not reach a verdict, for this reason.
     AnalysisUnusable(String),
 
-    /// The API server has no admission policies. `version` is its version.
+    /// The API server, at `version`, does not serve `MutatingAdmissionPolicy`.
     PersistUnsupported {
         workload: WorkloadRef,
         version: String,

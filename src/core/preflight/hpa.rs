@@ -243,8 +243,8 @@ mod tests {
         let mut recommended = containers(&[("app", app), ("log", "requests.cpu=50m")]);
         let hpas = [hpa_with_target(ResourceKey::RequestsCpu, container, None)];
         let excluded = exclude_autoscaled(&hpas, &mut recommended).unwrap();
-        let display = |all: &ContainerResources| {
-            all.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" ")
+        let display = |values: &ContainerResources| {
+            values.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(display(&excluded.values), want);
         assert_eq!(display(&recommended), remaining);

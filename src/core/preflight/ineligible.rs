@@ -235,7 +235,7 @@ impl fmt::Display for IneligibleReason {
             Self::ExceedsPodLevel { container, key, wanted, own_key, own } => {
                 write_exceeds_pod_level(f, container.as_deref(), (*key, *wanted), (*own_key, *own))
             }
-            Self::SelectedByOtherRun { run } => write!(f, "is held by run {run}, which is not finished"),
+            Self::SelectedByOtherRun { run } => write!(f, "is selected by run {run}, which is not finished"),
             Self::ManagedByVpa { name, mode } => {
                 write!(f, "VerticalPodAutoscaler {name:?} in mode {mode} {VPA_ADVICE}")
             }
@@ -341,7 +341,7 @@ pub enum PodWarning {
     /// The scheduler counts the pod-level request, which exceeds the containers' sum.
     #[serde(rename = "pod-counts")]
     PodLevelRequest { key: ResourceKey, value: u64 },
-    /// The scheduler counts an init container's request, so the decrease frees less capacity or none.
+    /// The scheduler counts an init container's request, so the decrease frees less capacity (`gives_back`) or none.
     #[serde(rename = "init-container-counts")]
     InitContainerRequest { key: ResourceKey, value: u64, gives_back: bool },
     /// The pod is not ready, and is eligible because the change raises the memory limit of its OOM-killed container.

@@ -152,8 +152,8 @@ impl PreflightReport {
         matches!(self.start_decision(spec), StartDecision::Resume(_))
     }
 
-    /// Whether to check that the values can be adopted. Skipped if an interrupted adoption has paused the workload,
-    /// because the new run releases it.
+    /// Whether to check that the values can be adopted. Skipped if an interrupted adoption still holds the workload,
+    /// because the new run releases that hold.
     pub(crate) fn needs_adopt_check(&self, spec: &RunSpec) -> bool {
         spec.policy.persist == Persist::Adopt && self.record.active().is_none_or(|run| run.adoption.is_none())
     }

@@ -134,8 +134,8 @@ fn effective_resources(
 /// Interner for container resources.
 #[derive(Default)]
 struct ResourcesInterner {
-    all: BTreeSet<Arc<ContainerResources>>,
-    /// Most pods equal the previous one.
+    interned: BTreeSet<Arc<ContainerResources>>,
+    /// The previous pod's resources, which most pods share.
     last: Option<Arc<ContainerResources>>,
 }
 
@@ -153,10 +153,10 @@ impl ResourcesInterner {
     }
 
     fn shared(&mut self, resources: Arc<ContainerResources>) -> Arc<ContainerResources> {
-        if let Some(same) = self.all.get(&resources) {
+        if let Some(same) = self.interned.get(&resources) {
             return Arc::clone(same);
         }
-        self.all.insert(Arc::clone(&resources));
+        self.interned.insert(Arc::clone(&resources));
         resources
     }
 }

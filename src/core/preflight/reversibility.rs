@@ -105,7 +105,7 @@ mod tests {
     use crate::core::testing::{any_resources, containers};
 
     fn context(server_minor: u32) -> ReversibilityContext {
-        ReversibilityContext { server_minor, memory_restarts: BTreeSet::from(["patient".to_owned()]) }
+        ReversibilityContext { server_minor, memory_restarts: BTreeSet::from(["restarts-on-memory".to_owned()]) }
     }
 
     #[rstest]
@@ -121,7 +121,7 @@ mod tests {
     #[case(34, "app", "requests.memory=1,limits.memory=64Mi", "limits.memory=128Mi", &[])]
     #[case(33, "app", "requests.memory=1,limits.memory=64Mi", "limits.memory=128Mi",
         &["container \"app\": raising limits.memory from 64Mi to 128Mi cannot be undone in place on Kubernetes 1.33: lowering a memory limit requires resizePolicy RestartContainer"])]
-    #[case(33, "patient", "requests.memory=1,limits.memory=64Mi", "limits.memory=128Mi", &[])]
+    #[case(33, "restarts-on-memory", "requests.memory=1,limits.memory=64Mi", "limits.memory=128Mi", &[])]
     #[case(33, "app", "requests.memory=1,limits.memory=64Mi", "limits.memory=32Mi", &[])]
     fn messages(
         #[case] minor: u32,

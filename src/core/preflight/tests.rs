@@ -63,7 +63,7 @@ fn a_pending_resize_needs_a_run(#[case] pending: Option<&str>, #[case] want: boo
     let mut pod = testing::pod(&[("app", "requests.cpu=20m")]);
     pod.resize_pending = pending.map(|reason| ResizeCondition {
         reason: reason.into(),
-        message: "no room".into(),
+        message: "insufficient capacity".into(),
         observed_generation: Some(1),
         since: None,
     });
@@ -123,7 +123,7 @@ fn the_prompt_has_the_plans_warnings() {
     workload.conflicting_controllers = vec![testing::hpa_on("web", &[ResourceKey::RequestsCpu])];
     let preflight = testing::preflight_report(workload, &pods, &spec);
     let want = [
-        "step 50 means 50 pods, and 3 are eligible; did you mean 50%?",
+        "step 50 means 50 pods, but only 3 are eligible; did you mean 50%?",
         "a one-pod step is added first",
         "3 pods: HorizontalPodAutoscaler \"web\" targets 80% of requests.cpu: 16m per pod now, 32m after the resize; the same load scales to fewer pods",
         "3 pods: container app restarts because of its resizePolicy",

@@ -88,14 +88,14 @@ impl Candidate {
 
     /// The queries that the sizing rules need. `has_charts` adds those for [`WorkloadRecommendation::histories`].
     pub(crate) fn usage_target(&self, has_charts: bool) -> UsageTarget {
-        let has = |key| self.current().values().any(|resources| resources.get(key).is_some());
+        let is_set = |key| self.current().values().any(|resources| resources.get(key).is_some());
         let queries = [
             (UsageQuery::Memory, true),
             (UsageQuery::CpuPercentile, true),
             (UsageQuery::CpuCoverage, true),
             (UsageQuery::OomReason, true),
-            (UsageQuery::ChildOomKills, has(ResourceKey::LimitsMemory)),
-            (UsageQuery::Throttling, has(ResourceKey::LimitsCpu)),
+            (UsageQuery::ChildOomKills, is_set(ResourceKey::LimitsMemory)),
+            (UsageQuery::Throttling, is_set(ResourceKey::LimitsCpu)),
             (UsageQuery::CpuPeak, self.is_guaranteed()),
             (UsageQuery::CpuSamples, has_charts),
         ];
@@ -264,7 +264,7 @@ impl Candidate {
             }
         }
         let changes = self.containers(&name).map(|(_, view)| values.changes_from(&view.desired));
-        let recommended = changes.fold(Resources::default(), |all, changes| all.overlaid(&changes));
+        let recommended = changes.fold(Resources::default(), |merged, changes| merged.overlaid(&changes));
         ContainerRecommendation { risks: sizing.risks(), name, usage, current, recommended, reasons }
     }
 

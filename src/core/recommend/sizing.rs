@@ -210,13 +210,13 @@ impl Sizing {
         drop_small_change(key, proposal, current, required)
     }
 
-    /// `limit` is the new limit.
+    /// The proposed request. `limit` is the proposed limit.
     fn request(&self, demand: &Demand, current: u64, limit: Option<u64>) -> Proposal {
         let key = demand.request_key;
         // A request that reaches its limit could make the pod Guaranteed.
         let ceiling = limit.map(|limit| {
-            let may_stay = current < limit || self.current.get(demand.limit_key) == Some(current);
-            limit.saturating_sub(demand.unit()).max(if may_stay { current.min(limit) } else { 1 })
+            let may_keep_current = current < limit || self.current.get(demand.limit_key) == Some(current);
+            limit.saturating_sub(demand.unit()).max(if may_keep_current { current.min(limit) } else { 1 })
         });
         let ratio_min = limit.and_then(|limit| self.limit_range.min_request(demand.limit_key, limit));
         let min = self.limit_range.bounds(demand.limit_key).0.max(ratio_min);

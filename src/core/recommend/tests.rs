@@ -264,9 +264,9 @@ fn any_container(is_guaranteed: bool) -> impl Strategy<Value = (Resources, Usage
 fn tight_range(containers: &[Resources], [has_min, has_max, has_ratio]: [bool; 3]) -> LimitRange {
     let (mut min, mut max, mut max_ratio) = (Resources::default(), Resources::default(), [None; 2]);
     for (index, (request, limit)) in ResourceKey::PAIRS.into_iter().enumerate() {
-        let all =
+        let values =
             |key| containers.iter().map(|resources| resources.get(key)).collect::<Option<Vec<_>>>().unwrap_or_default();
-        let (requests, limits) = (all(request), all(limit));
+        let (requests, limits) = (values(request), values(limit));
         min.set(limit, requests.iter().copied().min().filter(|_| has_min));
         max.set(limit, limits.iter().copied().max().filter(|_| has_max));
         let ratios = limits.iter().zip(&requests).map(|(limit, request)| (limit * 1000).div_ceil(*request).max(2000));
@@ -303,8 +303,8 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
                 let view = fixture.candidate.pods[1].containers.get_mut("app").unwrap();
                 *view = testing::container(view.desired.combine(&view.desired, u64::saturating_add));
             }
-            let all = fixture.candidate.pods.iter().flat_map(|pod| pod.containers.values()).map(|view| view.desired);
-            fixture.limit_ranges.container = tight_range(&all.collect::<Vec<_>>(), [has_min, has_max, has_ratio]);
+            let specs = fixture.candidate.pods.iter().flat_map(|pod| pod.containers.values()).map(|view| view.desired);
+            fixture.limit_ranges.container = tight_range(&specs.collect::<Vec<_>>(), [has_min, has_max, has_ratio]);
             if let Some(limit) = denied {
                 fixture.deny(
                     "revision",

@@ -110,7 +110,7 @@ impl RunEffect {
     }
 }
 
-/// Whether the pod has the values and occupies a node.
+/// Whether the pod's spec has the target values and the pod occupies a node.
 fn reserves_values(pod: &PodView, target: &ContainerResources) -> bool {
     let has_values = target.iter().all(|(name, values)| {
         pod.containers.get(name.as_str()).is_some_and(|container| values.changes_from(&container.desired).is_empty())
@@ -124,7 +124,7 @@ fn change_at_target(run: &RunSummary) -> RunEffect {
     if at_target == 0 {
         return RunEffect::Unchanged;
     }
-    let touched = run.baselines.iter().fold(0_usize, |all, (_, pods)| all.saturating_add(*pods));
+    let touched = run.baselines.iter().fold(0_usize, |sum, (_, pods)| sum.saturating_add(*pods));
     let change = |baseline: &ContainerResources, pods| RequestsChange::of(baseline, &run.started.target, pods);
     match &run.baselines[..] {
         // All pods had the same baseline, so it does not matter which ones remain.
@@ -199,8 +199,8 @@ fn difference(before: Option<u64>, after: Option<u64>) -> Option<i64> {
 
 /// The total requests of `pods` pods with these containers.
 fn total_requests(containers: &ContainerResources, pods: usize) -> Amounts {
-    let per_pod = containers.values().fold(Amounts::default(), |all, resources| {
-        all.combine(resources.with_implied_requests().requests, u64::saturating_add)
+    let per_pod = containers.values().fold(Amounts::default(), |sum, resources| {
+        sum.combine(resources.with_implied_requests().requests, u64::saturating_add)
     });
     let pods = u64::try_from(pods).unwrap_or(u64::MAX);
     per_pod.combine(per_pod, |amount, _| amount.saturating_mul(pods))

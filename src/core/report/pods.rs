@@ -22,7 +22,7 @@ pub(crate) enum LiveWorkload {
     },
     /// The workload was deleted.
     Gone,
-    /// The read error.
+    /// The workload or its pods could not be read; holds the error message.
     Unreadable(String),
 }
 
@@ -84,7 +84,7 @@ const fn step(disposition: PodDisposition) -> usize {
 }
 
 fn current_pod(pod: &PodView, before: &Restarts, targets: &[TargetValue]) -> CurrentPod {
-    let count = |restarts: &Restarts| restarts.values().fold(0_u32, |all, count| all.saturating_add(*count));
+    let count = |restarts: &Restarts| restarts.values().fold(0_u32, |sum, count| sum.saturating_add(*count));
     CurrentPod::Present {
         values: actual_values(pod, targets),
         restarts: count(&restarts(pod)).saturating_sub(count(before)),

@@ -120,9 +120,9 @@ pub(crate) enum NewPodValues {
     NotApplicable,
     NotKnown,
     InTemplate,
-    /// An admission policy writes them at the next template update.
+    /// An admission policy writes the values at the next template update.
     WithNextDeploy,
-    /// New pods get the old values; the command persists the new ones.
+    /// New pods get the old values. `keep` is the command that persists the new ones.
     OnThesePodsOnly {
         template_values: ContainerResources,
         keep: String,
@@ -217,7 +217,7 @@ fn target_values(history_entry: &HistoryEntry) -> Vec<TargetValue> {
         for (containers, pods) in &run.baselines {
             let baseline = containers.get(container).and_then(|resources| resources.get(key));
             match before.iter_mut().find(|(known, _)| *known == baseline) {
-                Some((_, all)) => *all = all.saturating_add(*pods),
+                Some((_, count)) => *count = count.saturating_add(*pods),
                 None => before.push((baseline, *pods)),
             }
         }
@@ -322,7 +322,7 @@ fn new_pod_values(run: &Run, status: ReportStatus, source: ReportInputs<'_>) -> 
                 .compacted
                 .persistence
                 .as_ref()
-                .is_some_and(|known| known.run == run.started.run && known.is_pending());
+                .is_some_and(|persistence| persistence.run == run.started.run && persistence.is_pending());
             let template_values = resources::template_differences(&run.started.target, template);
             if resources::contains_values(template, &run.started.target) {
                 NewPodValues::InTemplate

@@ -34,8 +34,8 @@ fn started(target: &str) -> Entry {
 
 /// One step that selects the given number of pods for each baseline.
 fn pods_selected(baselines: &[(&str, usize)]) -> Entry {
-    let all = baselines.iter().enumerate().flat_map(|(baseline, (_, pods))| (0..*pods).map(move |_| baseline));
-    let pods = all.enumerate().map(|(n, baseline)| {
+    let indexes = baselines.iter().enumerate().flat_map(|(baseline, (_, pods))| (0..*pods).map(move |_| baseline));
+    let pods = indexes.enumerate().map(|(n, baseline)| {
         let (uid, name) = (PodUid::new(&format!("uid-{n}")), format!("web-{n}").into());
         SelectedPod { uid, name, baseline, restarts: BTreeMap::new() }
     });
@@ -129,7 +129,7 @@ fn requests_are_summed_before_and_after(
         .overlaid(&testing::parse_resources(target))
         .to_string();
     let report = report_of(&record, &live_workload(OLD, &vec![resized.as_str(); pods_at_target]));
-    let RunEffect::Changed(change) = report.effect else { panic!("it is known") };
+    let RunEffect::Changed(change) = report.effect else { panic!("expected a known change") };
     assert_eq!((change.pods, sums(&change)), (pods_at_target, want));
     assert_eq!(RunEffect::at_end(&report.history_entry), report.effect);
 }
@@ -235,11 +235,11 @@ fn gaps_in_observation_are_listed() {
 #[test]
 fn pod_rows_have_previous_and_current_values() {
     let mut live = live_workload(OLD, &["requests.cpu=100m"]);
-    let LiveWorkload::Present { pods, .. } = &mut live else { panic!("it was seen") };
+    let LiveWorkload::Present { pods, .. } = &mut live else { panic!("expected a live workload") };
     for pod in pods.values_mut() {
         pod.containers.get_mut("app").unwrap().restart_count = 2;
     }
-    let ReportPods::Listed(rows) = report_of(&done(), &live).pods else { panic!("of the last run they are kept") };
+    let ReportPods::Listed(rows) = report_of(&done(), &live).pods else { panic!("expected the last run's pods") };
     let before = rows.iter().map(|row| row.before.clone()).collect::<Vec<_>>();
     assert_eq!(before, [vec![Some(400)], vec![Some(400)]]);
     assert_eq!(
@@ -282,7 +282,7 @@ fn add_init_container(pod: &mut PodView) {
 #[case::unscheduled(|pod: &mut PodView| pod.node = None, None)]
 fn only_capacity_that_is_still_free_is_saved(#[case] change: fn(&mut PodView), #[case] freed: Option<i64>) {
     let mut live = live_workload(OLD, &["requests.cpu=100m"; 2]);
-    let LiveWorkload::Present { pods, .. } = &mut live else { panic!("the workload exists") };
+    let LiveWorkload::Present { pods, .. } = &mut live else { panic!("expected a live workload") };
     pods.values_mut().for_each(change);
     let effect = report_of(&done(), &live).effect;
     assert_eq!(effect.change().and_then(RequestsChange::cpu), freed.map(|freed| -freed));

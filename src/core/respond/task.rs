@@ -71,7 +71,7 @@ pub enum ResponderAction {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ResponderTask {
     responder: Box<str>,
-    /// `None` once it was deleted.
+    /// `None` after the Eviction was deleted.
     eviction: Option<EvictionView>,
     hook: HookState,
     attempt: u32,

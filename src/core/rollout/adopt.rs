@@ -106,7 +106,7 @@ impl Rollout {
         let resizing = self.adopting.resizing.clone();
         let (since, uids) = resizing.unwrap_or_else(|| {
             self.select_outdated_pods(observation, out);
-            // This includes pods that a killed process selected.
+            // This includes pods that an earlier process selected before it was killed.
             let selected = self.pods.iter().filter(|(_, pod)| pod.goal == PodGoal::Target && is_resize_pending(pod));
             (observation.connected_now, selected.map(|(uid, _)| uid.clone()).collect())
         });
@@ -266,14 +266,14 @@ impl Rollout {
                 } else {
                     self.adopting.is_restored = true;
                     format!(
-                        "the template of {workload} is back at its old values. Applying a manifest with the new ones would \
-                         replace the pods: revert it first"
+                        "the template of {workload} is back at its old values. If the manifest has the new values, \
+                         revert it: applying it would replace the pods"
                     )
                 };
                 out.events.push(Event::Notice { level: Level::Info, message });
                 self.roll_back_new_pods(&adoption, observation, out);
             }
-            // A stopping process does not retry failed requests, so it leaves the undo to the next one.
+            // A stopping process does not retry failed requests, so it leaves the undo to the next process.
             AdoptionOutcome::Released { has_values: false, .. } if self.adopting.deferred_stop.is_some() => {}
             AdoptionOutcome::Released { why, has_values } => {
                 out.events.push(forced_release_warning(&self.workload, &why));
@@ -318,7 +318,7 @@ impl Rollout {
         }
     }
 
-    /// Requests the next task, and returns its result once there is one.
+    /// Requests the next adoption task. Returns `None` until its result arrives.
     fn poll_adoption_task(
         &mut self,
         is_rollback: bool,

@@ -76,7 +76,7 @@ pub(crate) fn inspect_run(
         }
         if is_aborted && recorded.is_some_and(|recorded| recorded.disposition != PodDisposition::Foreign) {
             if pod.observed.spec == SpecMatches::Baseline && matches!(pod.progress, PodProgress::Foreign(_)) {
-                // The abort reverted it, not another client.
+                // The abort reverted the resize; no other client did.
                 pod.progress = PodProgress::NeedsPatch { tries: 0, retry_at: None };
             }
             pod.freeze();
@@ -111,8 +111,8 @@ pub(crate) fn inspect_run(
     }
 }
 
-/// Dates a wait with no recorded start from the last entry, and drops its deadline. Otherwise it would restart at every
-/// inspection, and its countdown would never move.
+/// If a wait has no recorded start, uses the time of the last entry and drops the deadline. Otherwise the wait would
+/// restart at every inspection, and its countdown would never move.
 fn without_unknown_start(waiting: WaitingOn, run: &Run, now: Timestamp) -> WaitingOn {
     if waiting.since == now && run.last_entry_at < now {
         WaitingOn { since: run.last_entry_at, until: None, ..waiting }
@@ -174,8 +174,8 @@ fn with_recorded_times(
     let age = elapsed(condition.filter(|_| is_deferred).unwrap_or(start), observation.now);
     pod.since = observation.connected_now.before(age);
     pod.deadline = if let PodProgress::AtTarget { ready_since, .. } = pod.progress {
-        // The end of the resize is not recorded, so this is the earliest end of the wait. Once that has passed, the end
-        // is unknown.
+        // The time at which the resize completed is not recorded, so use the earliest possible deadline. Once that has
+        // passed, report no deadline.
         let policy = &run.started.policy;
         let became_ready = observation.pods.get(uid).and_then(|view| view.ready_since).unwrap_or(start).max(start);
         let timeout = if ready_since.is_some() { Duration::ZERO } else { policy.resize_timeout };
@@ -268,7 +268,7 @@ mod tests {
     fn inspect_at(run: &Run, pod: PodView, second: u64, ready_since: &BTreeMap<PodUid, Timestamp>) -> RunInspection {
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
         let pods = BTreeMap::from([(pod.uid.clone(), pod)]);
-        let observed = ObservedWorkload::Gone("not looked at".into());
+        let observed = ObservedWorkload::Gone("not read".into());
         let observation = Observation::new(after(START, Duration::from_secs(second)), &pods, &observed);
         inspect_run(workload, run, &Record::default(), 37, &observation, ready_since)
     }
@@ -331,7 +331,7 @@ mod tests {
         let deferred_at = after(START, Duration::from_secs(40));
         pod.resize_pending = Some(ResizeCondition {
             reason: "Deferred".into(),
-            message: "no room".into(),
+            message: "insufficient cpu".into(),
             observed_generation: Some(1),
             since: Some(deferred_at),
         });

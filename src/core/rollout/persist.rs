@@ -106,7 +106,7 @@ pub(super) fn restore_removed_policy(
             }
             return false;
         }
-        // If the values reached the template meanwhile, the next command that observes this records it.
+        // `InTemplate` is not recorded here: the next command that reads the template records it.
         Some(PersistOutcome::Pending | PersistOutcome::InTemplate) => {
             out.entries.push(Entry::PersistenceRestored);
             let message = format!("restored the admission policy of revision {revision}");

@@ -149,7 +149,7 @@ impl FakeCluster {
     fn check(&self) {
         let run = self.record().run.unwrap();
         for (uid, pod) in &self.pods {
-            assert!(pod.generation == 1 || run.pods.contains_key(uid), "{} was patched without an intent", pod.name);
+            assert!(pod.generation == 1 || run.pods.contains_key(uid), "{} was patched but not recorded", pod.name);
             let in_flight = pod.observed_generation != Some(pod.generation);
             assert!(!in_flight || run.pods.contains_key(uid));
         }

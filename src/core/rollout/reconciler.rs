@@ -286,7 +286,7 @@ impl Rollout {
             responded.insert(uid.clone());
         }
         if observation.outage.is_some() && !responded.is_empty() {
-            // Reconcile them as soon as the connection is back.
+            // Reconcile these pods as soon as the connection is back.
             self.counts.deadline = Some(observation.connected_now);
         }
         responded
@@ -424,7 +424,7 @@ impl Rollout {
             pod.unavailable |= resize.restarts;
             pod.attempt_started.get_or_insert(now);
         }
-        // Record the restart counts again, so that restarts from before the resize are not attributed to it.
+        // Record the restart counts again, so that the resize is not blamed for earlier restarts.
         let candidates = if self.counts.restarted > 0 { Some(&self.pods) } else { None };
         let restarted = candidates.into_iter().flatten();
         let restarted = restarted

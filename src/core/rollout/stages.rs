@@ -206,7 +206,7 @@ impl Rollout {
         out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });
     }
 
-    /// Selects substitutes for pods that a step lost after reaching its target. Selecting any restarts the step.
+    /// Selects substitutes for pods that a step lost after reaching its target. Selecting a pod restarts the step.
     /// Returns `None` if there is nothing to do.
     fn refill(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         if let Some(changed) = self.await_replacements(observation, out) {
@@ -230,7 +230,7 @@ impl Rollout {
     fn await_replacements(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         match evictions::eviction_progress(&self.run, &self.pods, observation, &mut out.deadlines) {
             evictions::EvictionProgress::None => {
-                // All are replaced. If a replacement disappears later, its timeout starts then.
+                // Every evicted pod is replaced. If a replacement disappears later, its timeout starts then.
                 self.restart_replacement_timeouts(observation);
                 None
             }
@@ -259,8 +259,8 @@ impl Rollout {
         timed_out
     }
 
-    /// After the last step, resizes pods created since and waits for pods that are starting. Ineligible pods are listed
-    /// in the result.
+    /// After the last step, resizes any pods that were created in the meantime and waits for pods that are starting.
+    /// Ineligible pods are listed in the result.
     fn finish(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         let last = self.run.started.policy.steps.shares().len() - 1;
         let slots = StepSlots::of(&self.run, last, &self.counts);

@@ -63,7 +63,7 @@ impl StartupMonitor {
             return Some(StartupVerdict::Blocked(format!("pod {} was deleted", pod.name)));
         }
         let crashes = pod.containers.iter().filter_map(|(name, container)| Some(failure(pod, name, crash(container)?)));
-        // An OOM kill explains the exit of the other containers.
+        // Report an OOM kill first, because it explains the exit of the other containers.
         if let Some(failure) = crashes.min_by_key(|failure| !failure.is_oom_kill()) {
             return Some(StartupVerdict::Failed(failure));
         }
@@ -132,8 +132,8 @@ fn waiting_reason(container: &ContainerView) -> Option<&str> {
 
 /// How the container crashed, if it did. Even exit code 0 counts: a server exits cleanly when a failed probe stops it.
 fn crash(container: &ContainerView) -> Option<String> {
-    let end = container.last_termination()?;
-    match (end.is_oom_kill(), end.exit_code) {
+    let termination = container.last_termination()?;
+    match (termination.is_oom_kill(), termination.exit_code) {
         (true, _) => Some("ran out of memory while starting (OOMKilled)".to_owned()),
         (false, 0) if container.role == ContainerRole::Init => None,
         (false, code @ (137 | 143)) => Some(format!(

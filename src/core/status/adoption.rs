@@ -34,14 +34,14 @@ pub(super) fn pods_blocker(
 }
 
 impl Status {
-    /// The values that `adopt` would write to the template, if it lacks them and no other tool manages it.
+    /// The values that `adopt` would write. `None` if the template has them or another tool manages the workload.
     pub(crate) fn values_to_adopt(&self) -> Option<ContainerResources> {
         let validated =
             adoptable_values(&self.record, &self.workload).ok().filter(|validated| !validated.is_persisted)?;
         (super::persist_verb(&self.workload, self.managed_by) == "adopt").then_some(validated.target)
     }
 
-    /// Adds the workload's own reason to refuse an adoption, which takes precedence over that of its pods.
+    /// Sets the blocker if the workload itself prevents an adoption. This replaces any `AdoptionBlocker::Pods`.
     pub fn check_adoption(&mut self, snapshot: &WorkloadSnapshot, values: &ContainerResources) {
         if let Some(refusal) = check_workload(snapshot, &self.workload, values, None) {
             self.adoption_blocker = Some(AdoptionBlocker::Workload(Box::new(refusal)));

@@ -32,7 +32,7 @@ pub fn history_entries(record: &Record, holder: &LeaseHolder, now: Timestamp) ->
 impl HistoryEntry {
     /// The number of pods that the run selected.
     pub fn pods(&self) -> usize {
-        self.summary.baselines.iter().fold(0, |all, (_, pods)| all.saturating_add(*pods))
+        self.summary.baselines.iter().fold(0, |sum, (_, pods)| sum.saturating_add(*pods))
     }
 
     /// When the run ended, not counting a later `adopt` or `rollback`.

@@ -390,7 +390,7 @@ pub(crate) fn step_of(run: &Run) -> Option<usize> {
 /// When the run entered the state that `state_name` reports.
 pub(crate) fn state_since(run: &Run, holder: &LeaseHolder) -> Timestamp {
     match &run.stage {
-        // The stop is the process's last entry.
+        // A stopped process writes nothing further, so the last entry has the time of the stop.
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
             if !holder.is_alive() && run.stopped.is_some() =>
         {

@@ -195,15 +195,15 @@ fn started(watched: &WatchedWorkload, run: &Run) -> Started {
 
 fn notice(stop: &StopReason) -> Event {
     let why = match stop {
-        StopReason::Interrupted { signal } => format!("by signal {signal}"),
-        StopReason::TimedOut => "by --timeout".to_owned(),
+        StopReason::Interrupted { signal } => format!("on signal {signal}"),
+        StopReason::TimedOut => "because --timeout expired".to_owned(),
         StopReason::AwaitingApproval { step } => format!("for approval after step {}", step + 1),
         StopReason::Inconclusive { evaluator, message } => format!("because {evaluator} was inconclusive: {message}"),
         StopReason::SupersedeRequested { by } => format!("because {by} is taking over"),
-        StopReason::LostLease { holder, .. } => format!("because {holder} holds the workload"),
-        StopReason::Refused { message } => format!("because the cluster refused it: {message}"),
+        StopReason::LostLease { holder, .. } => format!("because it lost the lease to {holder}"),
+        StopReason::Refused { message } => format!("on an error: {message}"),
     };
-    Event::Notice { level: Level::Warning, message: format!("its process stopped {why}; the run can be resumed") }
+    Event::Notice { level: Level::Warning, message: format!("the process stopped {why}; the run can be resumed") }
 }
 
 #[cfg(test)]
@@ -347,7 +347,7 @@ mod tests {
         let record = write(started_record(), 3, vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
         let _ = reported(&mut watcher, &started_record(), &in_progress, 2);
         let stopped = [
-            "4: its process stopped by signal 2; the run can be resumed",
+            "4: the process stopped on signal 2; the run can be resumed",
             "4: waits for the run to be resumed: no process is running it",
         ];
         assert_eq!(reported(&mut watcher, &record, &in_progress, 4), stopped);
@@ -366,7 +366,7 @@ mod tests {
         assert_eq!(
             reported(&mut watcher, &started_record(), &first, 5)[2],
             "2: web-0 Ready",
-            "dated from the state change"
+            "the event has the time of the state change"
         );
         assert_eq!(reported(&mut watcher, &started_record(), &inspection_of(&[PodState::Chosen]), 6), [""; 0]);
         let cause = crate::core::rollout::types::cause::Cause::Requested { by: "ana@laptop".into() };

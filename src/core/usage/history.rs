@@ -62,7 +62,7 @@ pub struct UsageHistory {
     /// Why data may be missing, such as a server's warning about a partial result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incomplete: Option<String>,
-    /// Number of CPU usage samples, each of the busiest pod at its time.
+    /// Number of CPU usage samples. Each is the usage of the busiest pod at that time.
     pub samples: Option<u64>,
     pub above_request: Option<u64>,
     pub above_limit: Option<u64>,

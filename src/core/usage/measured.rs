@@ -208,7 +208,7 @@ impl WorkloadUsage {
             memory: usage.memory.peak().cloned(),
             memory_line: usage.memory.chart(&self.period),
             restarts: usage.restarts,
-            // Pods that are gone have restart counts, but no current series.
+            // Restart counts show that kube-state-metrics is present, so a missing OOM series means no OOM kills.
             oom_kills: summary.oom_kills.or(usage.restarts.map(|_| 0)),
             wanted: *target,
         }

@@ -99,8 +99,8 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                 if !adoption.strategy.is_null()
                     && !matches!(outcome, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied)
                 {
-                    // Best effort: after a failure, a later apply reports a field conflict whose message says how to
-                    // resolve it.
+                    // Best effort: if this write fails, a later apply reports a field conflict whose message says how
+                    // to resolve it.
                     let _ = self
                         .write_until_done(request, |snapshot| {
                             disown_strategy(snapshot, self.cluster.workload_manager())

@@ -37,6 +37,7 @@ pub(super) struct PodSlot {
     pub budgets: Vec<BudgetView>,
     /// When the PDBs were last requested.
     pub budgets_polled_at: Option<Timestamp>,
+    /// The last event that was emitted for the pod.
     pub last: Option<PodEvent>,
 }
 
@@ -126,7 +127,9 @@ impl PodSlot {
                 let request = &self.eviction.request_name;
                 let withdraw = match mode {
                     Mode::Api => String::new(),
-                    Mode::Request | Mode::Drive => format!(": kubectl delete evictionrequest {request} -n {namespace}"),
+                    Mode::Request | Mode::Drive => {
+                        format!("; to withdraw it, run: kubectl delete evictionrequest {request} -n {namespace}")
+                    }
                 };
                 PodEvictionOutcome::NotEvicted {
                     message: format!("the withdrawal was not confirmed, so the pod may still be evicted{withdraw}"),

@@ -30,8 +30,8 @@ impl PreflightRunner<'_> {
         Ok(Some(Box::new(connect(&policy.prometheus, self.connection, namespace)?)))
     }
 
-    /// The Prometheus to use for these pods: the one that `source` names, or else the only discovered one that has
-    /// their series. A discovered one is named in `notices`.
+    /// The Prometheus to use for these pods: `source` if it is configured, or else the only discovered server that has
+    /// their series. A discovered server is reported in `notices`.
     pub(crate) async fn find_prometheus(
         &self,
         source: &PrometheusSource,
@@ -59,7 +59,7 @@ impl PreflightRunner<'_> {
         Ok(source)
     }
 
-    /// A copy of `spec` that names its Prometheus.
+    /// A copy of `spec` with its Prometheus source set, by discovery if none is configured.
     pub(crate) async fn with_prometheus(
         &self,
         spec: &RunSpec,

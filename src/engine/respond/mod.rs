@@ -111,11 +111,12 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
             }
         };
         match change {
-            WatchEvent::Listed(all) => {
+            WatchEvent::Listed(assignments) => {
                 *last_error = None;
-                let listed: BTreeSet<Box<str>> = all.iter().map(|assignment| assignment.eviction.uid.clone()).collect();
+                let listed: BTreeSet<Box<str>> =
+                    assignments.iter().map(|assignment| assignment.eviction.uid.clone()).collect();
                 handled.retain(|uid| listed.contains(uid));
-                for assignment in all {
+                for assignment in assignments {
                     dispatch(assignment, handled);
                 }
                 for (_, view) in views.iter().filter(|(uid, _)| !listed.contains(*uid)) {

@@ -15,8 +15,8 @@ pub struct InFlightByNode(Mutex<BTreeMap<WorkloadRef, ResizesPerNode>>);
 impl InFlightByNode {
     /// The resizes in flight for other workloads.
     pub fn others(&self, workload: &WorkloadRef) -> ResizesPerNode {
-        let all = self.lock();
-        let others = all.iter().filter(|(run, _)| *run != workload).flat_map(|(_, in_flight)| in_flight);
+        let workloads = self.lock();
+        let others = workloads.iter().filter(|(run, _)| *run != workload).flat_map(|(_, in_flight)| in_flight);
         others.fold(ResizesPerNode::new(), |mut sum, (node, count)| {
             *sum.entry(Arc::clone(node)).or_default() += count;
             sum

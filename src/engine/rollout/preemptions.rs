@@ -9,14 +9,14 @@ use crate::cluster::Cluster;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::Rollout;
 
-/// Timeout for the final count.
+/// Timeout for the last read of preempted pods, when the run ends.
 const FINAL_COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub(crate) struct PreemptionTracker {
     /// Pods preempted before this process resized anything; `None` until that has been read.
     before: Option<BTreeSet<PodUid>>,
-    /// Earlier events belong to other runs.
+    /// Preemption events before this time belong to other runs.
     pub since: Timestamp,
     /// The pods that the run has resized.
     pub resized: Vec<PodUid>,

@@ -57,8 +57,8 @@ fn a_value_is_replaced_in_place() {
 
 #[test]
 fn missing_fields_are_inserted() {
-    let all = &["app=requests.cpu=250m,requests.memory=96Mi,limits.memory=256Mi"];
-    assert_snapshot!(injected_fields("image: web:1 # pinned\nports: []", all), @r"
+    let values = &["app=requests.cpu=250m,requests.memory=96Mi,limits.memory=256Mi"];
+    assert_snapshot!(injected_fields("image: web:1 # pinned\nports: []", values), @r"
     image: web:1 # pinned
     resources:
       requests:
@@ -68,7 +68,7 @@ fn missing_fields_are_inserted() {
         memory: 256Mi
     ports: []
     ");
-    assert_snapshot!(injected_fields("resources:\n  requests:\n    cpu: 100m # why\n\n# end", all), @r"
+    assert_snapshot!(injected_fields("resources:\n  requests:\n    cpu: 100m # why\n\n# end", values), @r"
     resources:
       requests:
         cpu: 250m # why
@@ -78,7 +78,7 @@ fn missing_fields_are_inserted() {
 
     # end
     ");
-    assert_snapshot!(injected_fields("resources:\n  limits: {cpu: 1}\nimage: x", all), @r"
+    assert_snapshot!(injected_fields("resources:\n  limits: {cpu: 1}\nimage: x", values), @r"
     resources:
       limits: {cpu: 1, memory: 256Mi}
       requests:
@@ -86,15 +86,15 @@ fn missing_fields_are_inserted() {
         memory: 96Mi
     image: x
     ");
-    assert_snapshot!(injected_fields("resources: {}\nimage: x", all), @r"
+    assert_snapshot!(injected_fields("resources: {}\nimage: x", values), @r"
     resources: {requests: {cpu: 250m, memory: 96Mi}, limits: {memory: 256Mi}}
     image: x
     ");
-    assert_snapshot!(injected_fields("resources:\nimage: x", all), @r"
+    assert_snapshot!(injected_fields("resources:\nimage: x", values), @r"
     resources: {requests: {cpu: 250m, memory: 96Mi}, limits: {memory: 256Mi}}
     image: x
     ");
-    assert_snapshot!(injected_fields("resources:\n  requests:\n  limits:\n    memory:\n    cpu: ~", all), @r"
+    assert_snapshot!(injected_fields("resources:\n  requests:\n  limits:\n    memory:\n    cpu: ~", values), @r"
     resources:
       requests: {cpu: 250m, memory: 96Mi}
       limits:
@@ -105,12 +105,12 @@ fn missing_fields_are_inserted() {
 
 #[test]
 fn a_key_without_a_value_gets_one() {
-    let cpu = &["app=limits.cpu=1,limits.memory=1Gi"];
-    assert_snapshot!(injected_fields("resources:\n  limits: {memory: }", cpu), @r"
+    let limits = &["app=limits.cpu=1,limits.memory=1Gi"];
+    assert_snapshot!(injected_fields("resources:\n  limits: {memory: }", limits), @r"
     resources:
       limits: {memory: 1Gi, cpu: 1 }
     ");
-    assert_snapshot!(injected_fields("resources:\n  limits:\n    memory:", cpu), @r"
+    assert_snapshot!(injected_fields("resources:\n  limits:\n    memory:", limits), @r"
     resources:
       limits:
         memory: 1Gi
@@ -153,9 +153,9 @@ fn sidecars_and_lists() {
     4 | - apiVersion: apps/v1
       |   ^
     "#);
-    let other_container = recommendation(&["proxy=requests.cpu=1"]);
+    let other_namespace = recommendation(&["proxy=requests.cpu=1"]);
     let injected =
-        inject(text, &[Injection { recommendation: &other_container, any_namespace: false, advice: None }]).unwrap();
+        inject(text, &[Injection { recommendation: &other_namespace, any_namespace: false, advice: None }]).unwrap();
     assert_eq!((injected.text.as_str(), injected.found), (text, vec![false]));
 }
 
@@ -242,15 +242,18 @@ fn a_json_stream_stays_json() {
 /// Container fields in many YAML styles.
 fn any_entries() -> impl Strategy<Value = String> {
     let quantity = prop::sample::select(vec!["100m", "'0.25'", "\"250m\"", "1", "64Mi", "0.25 # why", "~", "", "&a 1"]);
-    let amounts = (quantity.clone(), quantity, any::<[bool; 3]>()).prop_map(|(cpu, memory, [flow, a, b])| {
-        let plain = |text: &str| text.split(" #").next().unwrap_or_default().to_owned();
-        let entries = [("cpu", cpu, a), ("memory", memory, b)].into_iter().filter(|(.., is_present)| *is_present);
-        if flow {
-            let entries = entries.map(|(key, value, _)| format!("{key}: {}", plain(value))).collect::<Vec<_>>();
-            return format!(" {{{}}}\n", entries.join(", "));
-        }
-        entries.fold("\n".to_owned(), |text, (key, value, _)| text + &format!("    {key}: {value}\n"))
-    });
+    let amounts =
+        (quantity.clone(), quantity, any::<[bool; 3]>()).prop_map(|(cpu, memory, [flow, has_cpu, has_memory])| {
+            let plain = |text: &str| text.split(" #").next().unwrap_or_default().to_owned();
+            let entries = [("cpu", cpu, has_cpu), ("memory", memory, has_memory)]
+                .into_iter()
+                .filter(|(.., is_present)| *is_present);
+            if flow {
+                let entries = entries.map(|(key, value, _)| format!("{key}: {}", plain(value))).collect::<Vec<_>>();
+                return format!(" {{{}}}\n", entries.join(", "));
+            }
+            entries.fold("\n".to_owned(), |text, (key, value, _)| text + &format!("    {key}: {value}\n"))
+        });
     (amounts.clone(), amounts, 0..6, any::<bool>()).prop_map(|(requests, limits, style, crlf)| {
         let text = match style {
             0 => "image: x".to_owned(),

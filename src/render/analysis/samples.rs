@@ -10,6 +10,7 @@ use crate::render::term::text;
 
 /// Width of a bar.
 const CELLS: u64 = 20;
+/// `CELLS` as a format width.
 const CELL_COLUMNS: usize = 20;
 
 /// Lines for every analyzed step; empty without an analysis.

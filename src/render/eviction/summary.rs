@@ -131,20 +131,20 @@ fn pod_line(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Li
 
 /// The headline of the result.
 pub(super) fn headline(result: &EvictResult) -> String {
-    let all = result.pods.len();
+    let total = result.pods.len();
     let terminating = result.pods.iter().filter(|pod| pod.outcome.is_terminating()).count();
     let evicted = terminating + result.pods.iter().filter(|pod| pod.outcome.is_evicted()).count();
     let mut out = match evicted {
-        _ if evicted == all => format!("{} evicted", text::plural(all, "pod")),
+        _ if evicted == total => format!("{} evicted", text::plural(total, "pod")),
         0 => "no pod was evicted".to_owned(),
-        _ => format!("{evicted} of {} evicted", text::plural(all, "pod")),
+        _ => format!("{evicted} of {} evicted", text::plural(total, "pod")),
     };
     if terminating > 0 {
         let _ = write!(out, ", {terminating} still terminating");
     }
     let action = match terminating {
         0 => "withdrawn",
-        _ if evicted == all => "stopped waiting",
+        _ if evicted == total => "stopped waiting",
         _ => "the rest withdrawn",
     };
     match &result.stopped {

@@ -77,12 +77,12 @@ impl Row {
 impl Board {
     /// `██████░░░░ 120 of 200 workloads · 10 running · 3 not done · about 12m left`.
     fn bar(&self, started: &FleetStarted) -> Line {
-        let (all, ended) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
-        let filled = (BAR_WIDTH * ended).checked_div(all).unwrap_or(BAR_WIDTH);
+        let (total, ended) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
+        let filled = (BAR_WIDTH * ended).checked_div(total).unwrap_or(BAR_WIDTH);
         let mut line = Line::new()
             .with(TextStyle::Good, "█".repeat(filled))
             .with(TextStyle::Faint, "░".repeat(BAR_WIDTH - filled));
-        line.add(TextStyle::Strong, format!(" {ended} of {}", text::plural(all, "workload")));
+        line.add(TextStyle::Strong, format!(" {ended} of {}", text::plural(total, "workload")));
         let running = self.rows.iter().filter(|row| row.is_running()).count();
         line.add(TextStyle::Plain, format!(" · {running} running"));
         let failed = self.unsuccessful().count();

@@ -81,12 +81,12 @@ impl Reporter<FleetEvent> for Plain {
             FleetEvent::Started(started) => {
                 self.members.clone_from(&started.members);
                 self.steps = vec![0; started.members.len()];
-                let all = text::plural(started.members.len(), "workload");
+                let workloads = text::plural(started.members.len(), "workload");
                 (
                     None,
                     Some((
                         "fleet",
-                        format!("{all}, {} at a time; failure budget {}", started.parallel, started.max_failed),
+                        format!("{workloads}, {} at a time; failure budget {}", started.parallel, started.max_failed),
                     )),
                 )
             }

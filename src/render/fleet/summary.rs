@@ -85,7 +85,7 @@ impl Summary {
 
     fn totals_line(&self, total: &FleetTotals) -> String {
         let succeeded = total.items.iter().filter(|item| item.outcome.exit_code == 0).count();
-        let all = text::plural(total.items.len(), "workload");
+        let workloads = text::plural(total.items.len(), "workload");
         let (symbol, style) = match total.exit_code {
             0 => (state_style::GOOD, TextStyle::Good),
             code if code == Exit::PartiallyDone.code() || code == Exit::Paused.code() => {
@@ -94,9 +94,9 @@ impl Summary {
             _ => (state_style::BAD, TextStyle::Bad),
         };
         let mut message = match succeeded {
-            _ if total.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{all} checked"),
-            _ if succeeded == total.items.len() => format!("{all} done"),
-            _ => format!("{succeeded} of {all} done"),
+            _ if total.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{workloads} checked"),
+            _ if succeeded == total.items.len() => format!("{workloads} done"),
+            _ => format!("{succeeded} of {workloads} done"),
         };
         let mut counts = Vec::<(&str, usize)>::new();
         for item in total.items.iter().filter(|item| item.outcome.exit_code != 0) {

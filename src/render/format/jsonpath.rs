@@ -51,7 +51,7 @@ enum TemplateToken {
 fn tokenize(template: &str) -> Result<Vec<TemplateToken>, String> {
     let (mut tokens, mut rest) = (Vec::new(), template);
     while let Some((text, remainder)) = rest.split_once('{') {
-        let end = find_unquoted(remainder, '}').ok_or_else(|| format!("{{{remainder:?} has no closing brace"))?;
+        let end = find_unquoted(remainder, '}').ok_or_else(|| format!("no closing brace after {remainder:?}"))?;
         tokens
             .extend([TemplateToken::Text(text.to_owned()), TemplateToken::Braces(remainder[..end].trim().to_owned())]);
         rest = &remainder[end + 1..];
@@ -175,10 +175,11 @@ fn select<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
         PathSegment::Field(name) => value.get(name).into_iter().collect(),
         PathSegment::All => children(),
         PathSegment::Index(index) => {
-            let all = children();
+            let items = children();
             let distance = usize::try_from(index.unsigned_abs()).ok();
-            let at = if *index < 0 { distance.and_then(|distance| all.len().checked_sub(distance)) } else { distance };
-            at.and_then(|at| all.get(at).copied()).into_iter().collect()
+            let at =
+                if *index < 0 { distance.and_then(|distance| items.len().checked_sub(distance)) } else { distance };
+            at.and_then(|at| items.get(at).copied()).into_iter().collect()
         }
         PathSegment::Filter { path, equal, value } => {
             let is_match =

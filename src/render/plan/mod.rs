@@ -157,12 +157,12 @@ fn current_values(plan: &Plan, container: &str, key: ResourceKey) -> BTreeSet<Op
 
 /// The rows to show and the number omitted. In a large workload, ineligible pods only appear in the notes.
 fn rows(plan: &Plan, wide: bool) -> (Vec<(usize, &PodPlan)>, usize) {
-    let all = plan.pods.iter().enumerate();
+    let pods = plan.pods.iter().enumerate();
     if wide || plan.pods.len() <= MAX_ROWS {
-        return (all.collect(), 0);
+        return (pods.collect(), 0);
     }
     let eligible = plan.eligible().count();
-    (all.take(eligible.min(MAX_ROWS)).collect(), eligible.saturating_sub(MAX_ROWS))
+    (pods.take(eligible.min(MAX_ROWS)).collect(), eligible.saturating_sub(MAX_ROWS))
 }
 
 fn row(view: &PlanView<'_>, pod: &PodPlan, verdict: &str, wide: bool) -> [String; 7] {
@@ -207,8 +207,8 @@ fn change(pod: &PodPlan, changes: &ContainerResources) -> String {
 /// The codes of the pod's notes, or their full messages with `-o wide`.
 fn note(pod: &PodPlan, wide: bool) -> String {
     if wide {
-        let all = pod_notes(pod).into_iter().filter(|(kind, _)| *kind != NoteKind::Restarts);
-        return all.map(|(_, message)| message).collect::<Vec<_>>().join("; ");
+        let notes = pod_notes(pod).into_iter().filter(|(kind, _)| *kind != NoteKind::Restarts);
+        return notes.map(|(_, message)| message).collect::<Vec<_>>().join("; ");
     }
     let mut codes = pod_notes(pod).into_iter().map(|(kind, _)| kind.code()).collect::<Vec<_>>();
     codes.dedup();
@@ -320,9 +320,9 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
 }
 
 /// `all 11 pods`, or `2 pods, web-1 and …`.
-fn describe_pods(pods: &[&str], all: usize) -> String {
-    if pods.len() == all && all > 1 {
-        return format!("all {all} pods");
+fn describe_pods(pods: &[&str], total: usize) -> String {
+    if pods.len() == total && total > 1 {
+        return format!("all {total} pods");
     }
     format!("{}, {}", text::plural(pods.len(), "pod"), text::list(pods.iter().copied(), MAX_NAMED_PODS))
 }
@@ -354,7 +354,7 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     if server_rejected > 0 {
         let _ = write!(line, "; the API server would refuse {server_rejected} of those to change");
     } else if !view.preflight.errors(view.spec).is_empty() {
-        line.push_str("; a rollout of this is refused");
+        line.push_str("; the rollout would be refused");
     }
     line
 }

@@ -115,9 +115,9 @@ impl Chart {
         let pod_values = measurements.iter().flat_map(|(_, measurement)| {
             measurement.pods.iter().filter_map(move |pod| Some((measurement.at, pod.sample.state.measured()?.value)))
         });
-        let all =
+        let values =
             means.chain(pod_values.clone().map(|(_, value)| value)).chain([threshold]).map(Decimal::get_millionths);
-        let (low, high) = all.fold((0, 0), |(low, high), value| (value.min(low), value.max(high)));
+        let (low, high) = values.fold((0, 0), |(low, high), value| (value.min(low), value.max(high)));
         let scale = Scale { low, high: high.saturating_add((high - low) / 8).max(low + 10_000) };
         let dots = |value: fn(&GroupStats) -> Option<Decimal>, is_canary: bool| {
             let stats = measurements.iter().map(move |(_, measurement)| {
@@ -230,7 +230,7 @@ fn alt_text(series: &EvaluatorMeasurements, title: &str) -> String {
     let failed =
         series.measurements.iter().filter(|(_, measurement)| measurement::verdict(measurement) == "Fail").count();
     format!(
-        "{title} in {}. In the last one, pods with the new values: {}; unchanged pods: {}; threshold: {}. {failed} of them failed. The table below lists them all.",
+        "{title} in {}, {failed} failed. Last measurement: pods with the new values: {}; unchanged pods: {}; threshold: {}. The table below lists every measurement.",
         plural(series.measurements.len(), "measurement"),
         value(series, &last.canary),
         value(series, &last.control),

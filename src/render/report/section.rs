@@ -86,6 +86,7 @@ pub(crate) struct OtherRunRow {
 impl Section {
     pub(crate) fn new(id: usize, run_report: &RunReport, report: &Report, wording: ReportWording) -> Self {
         let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| (wording.quote)(&crashes));
+        // Unhealthy pods get the "Needs attention" badge of an incomplete rollback.
         let status = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
         let (symbol, word) = status_badge(status);
         let run = &run_report.history_entry.summary;
@@ -125,9 +126,9 @@ impl Section {
     }
 
     /// Adds the total number of steps if not all were started.
-    fn with_step_count(mut self, all: usize) -> Self {
-        if self.bars.len() < all {
-            self.facts.push(("Steps", format!("{} of {all} started", self.bars.len())));
+    fn with_step_count(mut self, total: usize) -> Self {
+        if self.bars.len() < total {
+            self.facts.push(("Steps", format!("{} of {total} started", self.bars.len())));
         }
         self
     }

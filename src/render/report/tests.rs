@@ -130,7 +130,7 @@ fn untrusted_text_is_escaped_in_html() {
     for report in hostile_reports() {
         let page = html(&report).unwrap();
         assert_eq!((page.matches("<script").count(), page.matches("<img").count()), (1, 0), "{:?}", report.scope);
-        assert!(page.contains("&#60;script&#62;alert(1)"), "the text itself is shown");
+        assert!(page.contains("&#60;script&#62;alert(1)"), "the escaped text must appear in the page");
         // Quotes are escaped, so the text cannot close an attribute.
         assert!(!page.contains("\"><img") && !page.contains("onerror=alert(1)>"));
         let control_char = page.chars().find(|c| c.is_control() && *c != '\n' || *c == '\u{202e}');

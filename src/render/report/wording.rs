@@ -141,8 +141,8 @@ impl ReportWording {
             return self.outcome(run);
         }
         let totals = report.totals();
-        let all = report.runs.len() + report.unread.len();
-        let mut out = format!("{} of {} new values.", totals.changed, workloads_have(all));
+        let workloads = report.runs.len() + report.unread.len();
+        let mut out = format!("{} of {} new values.", totals.changed, workloads_have(workloads));
         if let Some(requests) = requests_text(&totals.change) {
             out = format!("{out} The cluster now reserves {requests} for their {}.", plural(totals.change.pods, "pod"));
         }
@@ -247,9 +247,9 @@ impl ReportWording {
 
     /// The first few names, and a count of the rest.
     fn name_list<'a>(self, names: impl ExactSizeIterator<Item = &'a str>) -> String {
-        let all = names.len();
+        let total = names.len();
         let named = names.take(MAX_PODS).map(self.quote).collect::<Vec<_>>().join(", ");
-        if all > MAX_PODS { format!("{named} and {} more", all - MAX_PODS) } else { named }
+        if total > MAX_PODS { format!("{named} and {} more", total - MAX_PODS) } else { named }
     }
 }
 
@@ -320,8 +320,8 @@ fn progress(run_report: &RunReport) -> String {
     format!("{passed} of {} passed", plural(run.started.policy.steps.shares().len(), "step"))
 }
 
-fn workloads_have(all: usize) -> String {
-    if all == 1 { "1 workload has".to_owned() } else { format!("{all} workloads have") }
+fn workloads_have(count: usize) -> String {
+    if count == 1 { "1 workload has".to_owned() } else { format!("{count} workloads have") }
 }
 
 fn pods_were(pods: usize) -> String {
@@ -331,7 +331,7 @@ fn pods_were(pods: usize) -> String {
 /// `a, b and c`.
 fn join_with_and(parts: &[String]) -> String {
     match parts {
-        [all @ .., last] if !all.is_empty() => format!("{} and {last}", all.join(", ")),
+        [leading @ .., last] if !leading.is_empty() => format!("{} and {last}", leading.join(", ")),
         _ => parts.concat(),
     }
 }

@@ -163,15 +163,15 @@ impl RunViewModel {
     /// `… 37 more ok, 450 not started`.
     fn hidden_summary(&self, hidden: StateCounts) -> String {
         let priority = |state| StateStyle::of(state, false).priority;
-        let (ok, all) = STATE_ORDER.into_iter().fold((0, 0), |(ok, all), state| {
+        let (ok, total) = STATE_ORDER.into_iter().fold((0, 0), |(ok, total), state| {
             let count = hidden.get(state);
-            (if priority(state) == DisplayPriority::Ok { ok + count } else { ok }, all + count)
+            (if priority(state) == DisplayPriority::Ok { ok + count } else { ok }, total + count)
         });
         let mut parts = Vec::new();
-        if all > 0 && ok == all {
-            parts.push(format!("{} {all} more ok", text::ELLIPSIS));
-        } else if all > 0 {
-            parts.push(format!("{} {all} more: {}", text::ELLIPSIS, hidden.summary_for(self.rollback.is_some())));
+        if total > 0 && ok == total {
+            parts.push(format!("{} {total} more ok", text::ELLIPSIS));
+        } else if total > 0 {
+            parts.push(format!("{} {total} more: {}", text::ELLIPSIS, hidden.summary_for(self.rollback.is_some())));
         }
         match self.not_started {
             0 => {}
@@ -400,7 +400,7 @@ mod tests {
     #[test]
     fn a_resumed_run_shows_its_earlier_steps() {
         let mut script = EventScript::begin(5, "10%,25%,50%,100%");
-        let Event::Started(started) = &mut script.events[0].1 else { panic!("a story begins with its run") };
+        let Event::Started(started) = &mut script.events[0].1 else { panic!("the first event must be Started") };
         started.resumed_steps = vec![ResumedStep { pods: 1, passed: true }, ResumedStep { pods: 2, passed: false }];
         let (view, now) = at(&script, 0);
         let lines = view.lines(79, 23, now, false).join("\n");

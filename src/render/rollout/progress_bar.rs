@@ -15,16 +15,16 @@ impl RunViewModel {
     pub(crate) fn progress_line(&self, now: Timestamp) -> Line {
         let excluded =
             self.counts.get(PodState::Foreign) + self.counts.get(PodState::Skipped) + self.counts.get(PodState::Gone);
-        let (done, all) = match &self.rollback {
+        let (done, total) = match &self.rollback {
             Some(rollback) => (self.counts.get(PodState::Restored), rollback.pods),
             None => (self.counts.get(PodState::Ready), (self.rows.len() + self.not_started).saturating_sub(excluded)),
         };
-        let filled = (BAR_WIDTH * done.min(all)).checked_div(all).unwrap_or(0);
+        let filled = (BAR_WIDTH * done.min(total)).checked_div(total).unwrap_or(0);
         let style = if self.rollback.is_some() { TextStyle::Attention } else { TextStyle::Good };
         let mut line =
             Line::new().with(style, "█".repeat(filled)).with(TextStyle::Faint, "░".repeat(BAR_WIDTH - filled));
         let suffix = if self.rollback.is_some() { " restored" } else { "" };
-        line.add(TextStyle::Strong, format!(" {done}/{}{suffix}", text::plural(all, "pod")));
+        line.add(TextStyle::Strong, format!(" {done}/{}{suffix}", text::plural(total, "pod")));
         if self.rollback.is_none()
             && let Some((step, _)) = self.current_step()
         {

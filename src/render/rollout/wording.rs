@@ -163,10 +163,10 @@ fn restored_summary(result: &RunResult) -> String {
 
 /// The restored values that differ from the template.
 fn old_values(result: &RunResult) -> String {
-    let all = result.pods.iter().filter(|pod| pod.counts_as_restored()).count();
+    let restored = result.pods.iter().filter(|pod| pod.counts_as_restored()).count();
     let describe = |old: &OldValues| {
         let from = old.left_by.map_or("not those of the template".to_owned(), |run| format!("as run {run} left it"));
-        let on = if old.pods == all { String::new() } else { format!(" on {}", text::plural(old.pods, "pod")) };
+        let on = if old.pods == restored { String::new() } else { format!(" on {}", text::plural(old.pods, "pod")) };
         format!("{}{on}, {from}", values(&old.values))
     };
     let parts = result.old_values.iter().map(describe).collect::<Vec<_>>();
@@ -199,7 +199,7 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
     }
     let pods = result.pods.iter().filter(|pod| pod.state == PodState::Ready).count();
     if pods == 0 {
-        return "every step passed, but none of those pods exists any more".to_owned();
+        return "every step passed, but the resized pods no longer exist".to_owned();
     }
     let verb = if pods == 1 { "has" } else { "have" };
     let except = except(result, EXCLUDED);
@@ -317,7 +317,7 @@ fn stopped(stop: &StopReason) -> String {
         StopReason::SupersedeRequested { by } => format!("stopped: {} is taking over", text::sanitize(by)),
         StopReason::LostLease { takeover: Some(takeover), .. } => format!("stopped: {}", text::sanitize(takeover)),
         StopReason::LostLease { holder, takeover: None } => {
-            format!("stopped: {} holds the workload now", text::sanitize(holder))
+            format!("stopped: {} now holds the workload's lease", text::sanitize(holder))
         }
         StopReason::Refused { message } => format!("stopped: {}; {unfinished}", text::sanitize(message)),
     }

@@ -46,19 +46,19 @@ pub(crate) fn table(entries: &[HistoryEntry], wide: bool, columns: usize, now: T
 }
 
 /// The runs of several workloads, in the given order.
-pub(crate) fn table_of_all(all: &[(WorkloadRef, HistoryEntry)], wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn table_of_all(runs: &[(WorkloadRef, HistoryEntry)], wide: bool, columns: usize, now: Timestamp) -> String {
     let table = Table::new(ALL_COLUMNS, wide);
-    render_rows(table, all.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, columns, now)
+    render_rows(table, runs.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, columns, now)
 }
 
 fn render_rows<'a>(
     mut table: Table,
-    all: impl Iterator<Item = (String, &'a HistoryEntry)>,
+    runs: impl Iterator<Item = (String, &'a HistoryEntry)>,
     wide: bool,
     columns: usize,
     now: Timestamp,
 ) -> String {
-    for (workload, entry) in all {
+    for (workload, entry) in runs {
         let RunSummary { started, at, by, baselines, .. } = &entry.summary;
         table.row([
             workload,
@@ -189,10 +189,10 @@ pub(crate) fn json(context: Option<&str>, workload: &WorkloadRef, entries: &[His
 /// The runs of several workloads, in the given order.
 pub(crate) fn json_of_all(
     context: Option<&str>,
-    all: &[(WorkloadRef, HistoryEntry)],
+    runs: &[(WorkloadRef, HistoryEntry)],
     records: &BTreeMap<WorkloadRef, Record>,
 ) -> Value {
-    let items = all.iter().filter_map(|(workload, entry)| {
+    let items = runs.iter().filter_map(|(workload, entry)| {
         let mut item = run_json(entry, records.get(workload)?);
         item["workload"] = json!(workload);
         Some(item)
@@ -265,10 +265,10 @@ pub(crate) fn denied_table(record: &Record, wide: bool, columns: usize, now: Tim
 }
 
 fn denials(record: &Record) -> Vec<(&str, &Denial)> {
-    let mut all =
+    let mut denials =
         record.compacted.denied.iter().map(|(revision, denial)| (revision.as_str(), denial)).collect::<Vec<_>>();
-    all.sort_by_key(|(_, denial)| denial.at);
-    all
+    denials.sort_by_key(|(_, denial)| denial.at);
+    denials
 }
 
 pub(crate) fn denied_json(workload: &WorkloadRef, record: &Record) -> Value {

@@ -337,10 +337,10 @@ fn rows(pods: &[PodStatus], wide: bool) -> (Vec<&PodStatus>, Vec<&PodStatus>) {
             .as_ref()
             .map_or(DisplayPriority::Queued, |event| StateStyle::of(event.state, event.restoring).priority)
     };
-    let mut all = pods.iter().collect::<Vec<_>>();
-    all.sort_by_key(priority);
-    let hidden = all.split_off(MAX_ROWS);
-    (all, hidden)
+    let mut shown = pods.iter().collect::<Vec<_>>();
+    shown.sort_by_key(priority);
+    let hidden = shown.split_off(MAX_ROWS);
+    (shown, hidden)
 }
 
 fn hidden_summary(pods: &[&PodStatus]) -> String {

@@ -25,7 +25,7 @@ pub(crate) enum ColumnVisibility {
     Always,
     /// With `-o wide` only.
     Wide,
-    /// Only if some row has a value.
+    /// Only if some row has a value other than the placeholder `-`.
     NonEmpty,
 }
 

@@ -24,9 +24,9 @@ pub(crate) fn expand(files: &Files, set: &Value) -> Vec<Value> {
     let template = &set["spec"]["template"];
     let mut application = json!({"apiVersion": set["apiVersion"], "kind": "Application", "spec": template["spec"]});
     application["metadata"] = json!({"name": template["metadata"]["name"], "namespace": set["metadata"]["namespace"]});
-    let applications = items(&set["spec"]["generators"]).iter().flat_map(|generator| generate(files, generator));
+    let parameter_sets = items(&set["spec"]["generators"]).iter().flat_map(|generator| generate(files, generator));
     // Owners are identified by name, so each stand-in cluster gets a unique one.
-    let applications = applications.enumerate().map(|(index, mut parameters)| {
+    let applications = parameter_sets.enumerate().map(|(index, mut parameters)| {
         let names = parameters.values_mut().filter(|value| index > 0 && *value == OTHER_CLUSTER);
         names.for_each(|name| *name = format!("{OTHER_CLUSTER}-{index}"));
         substitute(&application, &parameters)
@@ -83,17 +83,17 @@ fn merged(files: &Files, merge: &Value) -> Vec<Parameters> {
     let mut seen = BTreeSet::new();
     let shared =
         overrides.iter().map(without_keys).filter(|entry| !seen.insert(entry.clone())).collect::<BTreeSet<_>>();
-    let mut all = Vec::new();
+    let mut result = Vec::new();
     for base in bases {
         if keys.iter().any(|key| base.get(*key).is_some_and(|value| value == OTHER_CLUSTER)) {
-            all.extend(shared.iter().map(|entry| base.clone().into_iter().chain(entry.clone()).collect()));
-            all.push(base);
+            result.extend(shared.iter().map(|entry| base.clone().into_iter().chain(entry.clone()).collect()));
+            result.push(base);
         } else {
             let matching = overrides.iter().filter(|entry| keys.iter().all(|key| entry.get(*key) == base.get(*key)));
-            all.push(base.clone().into_iter().chain(matching.flat_map(Parameters::clone)).collect());
+            result.push(base.clone().into_iter().chain(matching.flat_map(Parameters::clone)).collect());
         }
     }
-    all
+    result
 }
 
 /// The paths that match an entry of a git generator and none of its exclusions.

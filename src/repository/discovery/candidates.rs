@@ -137,10 +137,11 @@ impl Lookup<'_> {
         if selected.hops.is_empty() && !self.live.owners.is_empty() {
             return None;
         }
-        let is_complete = failures.iter().all(|failure| failure.pipeline != *selected);
+        let is_selected_complete = failures.iter().all(|failure| failure.pipeline != *selected);
         let mut others = failures.iter().filter(|failure| failure.pipeline != *selected);
-        others
-            .find(|failure| failure.pipeline.source() == selected.source() && (is_complete || !failure.is_approximated))
+        others.find(|failure| {
+            failure.pipeline.source() == selected.source() && (is_selected_complete || !failure.is_approximated)
+        })
     }
 
     /// The distance of a pipeline's builds from the live owners and the installed release.
@@ -148,11 +149,11 @@ impl Lookup<'_> {
         let builds = |owner| self.catalog.sources.builds(self.snapshot.files, owner, &[]);
         let live = self.live.owners.iter().flat_map(builds).flatten();
         let closest = |live: Build| resolved.builds().map(|build| build_distance(build, &live)).min();
-        let stored = match (&resolved.leaf, &self.live.release) {
+        let release_distance = match (&resolved.leaf, &self.live.release) {
             (Build::Helm(helm), Some(release)) => distance(&user_values(self.snapshot, helm), &release["config"]),
             _ => 0,
         };
-        live.filter_map(closest).sum::<usize>() + stored
+        live.filter_map(closest).sum::<usize>() + release_distance
     }
 }
 

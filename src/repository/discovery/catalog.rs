@@ -74,6 +74,7 @@ impl Catalog {
                 charts.extend(declares_owner.then(|| chart.to_owned()));
             } else {
                 manifests.extend(declares_owner.then(|| file.to_owned()));
+                // "ontainers" matches both `containers` and `initContainers`.
                 let is_relevant = text.contains("ontainers") || text.contains("HelmRelease");
                 for object in objects(if is_relevant { json_documents(text) } else { Vec::new() }) {
                     let key = (string(&object["kind"]).to_owned(), json::name(&object).to_owned());

@@ -31,8 +31,8 @@ impl<'a> InstalledValues<'a> {
 
     /// The files that may be the release's only values file.
     pub(crate) fn matching_files(&self) -> Vec<&'a str> {
-        let (stable, all) = (self.stable_paths(), leaves(self.config).into_keys().collect::<Vec<_>>());
-        let required = if stable.is_empty() { &all } else { &stable };
+        let (stable, all_paths) = (self.stable_paths(), leaves(self.config).into_keys().collect::<Vec<_>>());
+        let required = if stable.is_empty() { &all_paths } else { &stable };
         let overlaps = |values: &Value| required.iter().any(|path| !json::get(values, path).is_null());
         self.files(required, |values| overlaps(values) && self.matches(values))
     }

@@ -43,7 +43,7 @@ impl<'a> Lookup<'a> {
         let owner = self.live.owner();
         let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
         let is_declared = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
-        let has_flags = self.choice.path().is_some();
+        let has_explicit_path = self.choice.path().is_some();
         let unverified_reason = match self.select_among(owned) {
             Ok(selected) => {
                 return Ok(SelectedSource {
@@ -52,8 +52,8 @@ impl<'a> Lookup<'a> {
                 });
             }
             // With --file or --values-file, continue even if the source cannot be traced from the owner.
-            Err(PlacementError::Unrenderable { reason, .. }) if has_flags => Some(reason),
-            Err(PlacementError::Absent { .. }) if has_flags || !is_declared => {
+            Err(PlacementError::Unrenderable { reason, .. }) if has_explicit_path => Some(reason),
+            Err(PlacementError::Absent { .. }) if has_explicit_path || !is_declared => {
                 owner.map(|owner| format!("the source of {owner} was not found"))
             }
             Err(error) => return Err(error),
@@ -63,7 +63,7 @@ impl<'a> Lookup<'a> {
             error => error,
         })?;
         if let (Build::Helm(_), Some(rendered), None, false) =
-            (&selected.resolved.leaf, &selected.rendered, &self.live.release, has_flags)
+            (&selected.resolved.leaf, &selected.rendered, &self.live.release, has_explicit_path)
         {
             // Without the installed values, only equal resources suggest that nothing overrides the files of this
             // chart.
@@ -79,7 +79,7 @@ impl<'a> Lookup<'a> {
             return Ok(SelectedSource { unverified_reason: unverified_reason.or(Some(reason)), ..selected });
         }
         let mismatch = self.values_mismatch(&selected.resolved.leaf);
-        if has_flags {
+        if has_explicit_path {
             return Ok(SelectedSource { unverified_reason: unverified_reason.or(mismatch), ..selected });
         }
         if let Some(reason) = mismatch.or_else(|| self.closer_base(&selected)) {

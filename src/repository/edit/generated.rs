@@ -65,12 +65,12 @@ impl Generators {
 
 /// Whether a comment at the top of the text forbids edits.
 pub(crate) fn has_generated_header(text: &str) -> bool {
-    let first = text.lines().take(HEADER_LINES).filter(|line| line.starts_with('#')).map(str::to_lowercase);
+    let header = text.lines().take(HEADER_LINES).filter(|line| line.starts_with('#')).map(str::to_lowercase);
     // The notice may follow a license. Below `HEADER_LINES`, a comment may describe the first key instead, so only an
     // explicit notice counts there.
     let leading = text.lines().take_while(|line| line.starts_with('#') || ["", "---"].contains(&line.trim()));
     let is_notice = |comment: &String| comment.contains("this file") || comment.contains("do not edit");
-    let mut comments = first.chain(leading.map(str::to_lowercase).filter(is_notice));
+    let mut comments = header.chain(leading.map(str::to_lowercase).filter(is_notice));
     let markers = [
         "do not edit",
         "do not modify",
@@ -129,7 +129,7 @@ fn output_paths(line: &str) -> Vec<String> {
         token == ">" || is_generator && ["-o", "-m", "--output", "--output-dir", "--output-files"].contains(&token)
     };
     let target = |pair: &[&str]| match pair[1].split_once(['$', '{', '%']) {
-        // A variable name stands for any file in the directory before it.
+        // A path with a variable stands for any file in the directory that precedes the variable.
         Some((start, _)) => is_generator.then(|| folder(start).to_owned()),
         None => Some(pair[1].to_owned()),
     };

@@ -65,7 +65,7 @@ impl SourceDocument {
     }
 }
 
-/// The documents in the files that a pipeline's manifest builds read, highest precedence first.
+/// The documents in those inputs of the manifest builds that contain one of `keywords`, highest precedence first.
 fn documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<SourceDocument> {
     let manifests = builds.iter().filter(|build| matches!(build, Build::Manifests(_)));
     let files =
@@ -133,6 +133,7 @@ pub(crate) fn in_manifests(
 ) -> Vec<EditLocation> {
     let leaf = narrow(lookup.catalog, &resolved.leaf, &lookup.definitions());
     let builds = resolved.parents.last().map(|stage| &stage.build).into_iter().chain([&leaf]).collect::<Vec<_>>();
+    // "ontainers" matches both `containers` and `initContainers`.
     let documents = documents(lookup, &builds, &["ontainers"]);
     let is_match = |(_, entry): &(JsonPath, &Value)| entry["name"] == container;
     let target = json::resources_path(workload, container);
@@ -162,11 +163,12 @@ pub(crate) fn in_manifests(
         // Kustomize moves patched containers to the front. To keep the order, the patch also lists the earlier ones.
         let mut spec = json!({});
         for list in ["containers", "initContainers"] {
-            let all = items(&workload["spec"]["template"]["spec"][list]);
-            let Some(last) = all.iter().rposition(|entry| desired.contains_key(string(&entry["name"]))) else {
+            let containers = items(&workload["spec"]["template"]["spec"][list]);
+            let Some(last) = containers.iter().rposition(|entry| desired.contains_key(string(&entry["name"]))) else {
                 continue;
             };
-            spec["template"]["spec"][list] = all[..=last].iter().map(|entry| json!({"name": entry["name"]})).collect();
+            spec["template"]["spec"][list] =
+                containers[..=last].iter().map(|entry| json!({"name": entry["name"]})).collect();
         }
         let path = target.as_ref().map(|path| &path[..path.len() - 1]).unwrap_or_default();
         locations.extend(new_patches(lookup, &leaf, &documents, workload, &spec, path, Shape::Container));
@@ -310,6 +312,7 @@ impl Layers<'_> {
         let (owner, lookup) = (&parent.owner, self.lookup);
         let has_values_from = owner["spec"]["valuesFrom"].is_array();
         let builds = upstream.into_iter().chain([parent]).map(|stage| &stage.build).collect::<Vec<_>>();
+        // With `valuesFrom`, any file may hold values. The empty keyword matches all files.
         let documents =
             documents(lookup, &builds, &[if has_values_from { "" } else { string(&owner["kind"]) }, "/spec/"]);
         let prefixes = values_prefixes(owner);
@@ -407,8 +410,9 @@ fn values_prefixes(owner: &Value) -> Vec<JsonPath> {
     if OwnerKind::of(owner) == Some(OwnerKind::HelmRelease) {
         return vec![segments("spec.values")];
     }
-    let several = (0..items(&owner["spec"]["sources"]).len()).map(|index| segments(&format!("spec.sources[{index}]")));
-    let sources = several.chain([segments("spec.source")]).filter(|path| json::get(owner, path).is_object());
+    let multi_source =
+        (0..items(&owner["spec"]["sources"]).len()).map(|index| segments(&format!("spec.sources[{index}]")));
+    let sources = multi_source.chain([segments("spec.source")]).filter(|path| json::get(owner, path).is_object());
     let prefix = |source: JsonPath| {
         let helm = &json::get(owner, &source)["helm"];
         // `valuesObject` replaces `values` entirely.

@@ -36,13 +36,13 @@ pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desi
         template_texts(lookup.snapshot, &inputs.ordered, release).iter().flat_map(|text| candidates_in_template(text)),
     );
     declared.retain(|(path, shape)| *shape != Shape::Block || is_map_or_absent(&values, path));
-    let all = declared
+    let with_conventional = declared
         .iter()
         .cloned()
         .chain(conventional_candidates(&values, &lookup.workload.name))
         .collect::<BTreeSet<_>>();
     let singles = declared.iter().take(MAX_SINGLE_PROBES).map(|candidate| BTreeSet::from([candidate.clone()]));
-    let mut attempts = [all, declared.clone()].into_iter().chain(singles);
+    let mut attempts = [with_conventional, declared.clone()].into_iter().chain(singles);
     let effective = attempts.find_map(|candidates| {
         let candidates = candidates.into_iter().collect::<Vec<_>>();
         let build = Build::Helm(with_markers(helm, &values, &candidates));
@@ -90,9 +90,9 @@ pub(crate) fn is_block(value: &Value) -> bool {
 }
 
 fn is_map_or_absent(values: &Value, path: &[Segment]) -> bool {
-    let is_container =
+    let is_traversable =
         |depth| matches!(json::get(values, &path[..depth]), Value::Object(_) | Value::Array(_) | Value::Null);
-    (0..path.len()).all(is_container) && matches!(json::get(values, path), Value::Object(_) | Value::Null)
+    (0..path.len()).all(is_traversable) && matches!(json::get(values, path), Value::Object(_) | Value::Null)
 }
 
 fn names_block(key: &str) -> bool {
@@ -177,11 +177,11 @@ pub(crate) fn matching_block(
     json::walk(values, &mut Vec::new(), &mut |path, value| {
         let block = json::resources(value);
         let agrees = block.present().all(|(key, value)| [live.get(key), desired.get(key)].contains(&Some(value)));
-        let names_other = path
+        let is_other_container = path
             .windows(2)
             .any(|pair| last_key(&pair[..1]).ends_with("ontainers") && !["", container].contains(&last_key(pair)));
         let is_specific = || own_tokens.iter().all(|token| dotted(path).to_lowercase().contains(token));
-        if !block.is_empty() && agrees && !names_other && is_specific() {
+        if !block.is_empty() && agrees && !is_other_container && is_specific() {
             blocks.push(path.to_vec());
         }
     });

@@ -365,7 +365,7 @@ impl Search<'_> {
 
     /// Compares the values to be replaced with those of the installed release, whose other files and `--set` flags are
     /// unknown. If they differ, a later layer may override the edit. That is an error, unless the user named the file
-    /// and no other file has the installed values: then the reason to mark the edit as unverified is returned.
+    /// and no other file has the installed values. In that case, returns why the edit is unverified.
     fn reject_overridden(&self, location: &EditLocation, values: &Resources) -> Result<Option<String>, PlacementError> {
         let Verifier { lookup, selected, .. } = &self.verifier;
         let (Some(installed), Build::Helm(helm)) = (lookup.installed_values(), &selected.resolved.leaf) else {
@@ -388,7 +388,7 @@ impl Search<'_> {
             None if lookup.choice.values_file.is_some() => {
                 return Ok(Some(format!("the resources of the installed release differ from {file}")));
             }
-            None => "the installed release has other resources".to_owned(),
+            None => "the installed release has different requests or limits".to_owned(),
         };
         Err(PlacementError::Unconfirmed { workload: lookup.workload.clone(), origin: file.clone(), reason })
     }

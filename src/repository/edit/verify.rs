@@ -224,10 +224,10 @@ impl Verifier<'_> {
                 candidates.extend(catalog.values_outside_chart(chart));
             }
         }
-        let names = |build: &Build, values: &str| matches!(build, Build::Helm(helm) if helm.files.iter().any(|file| file == values));
+        let uses_values = |build: &Build, values: &str| matches!(build, Build::Helm(helm) if helm.files.iter().any(|file| file == values));
         let is_declared = |values: &&str| {
             let declared = catalog.owners.iter().flat_map(|owner| [&owner.pipeline.root, &owner.leaf]);
-            self.selected.resolved.builds().chain(declared).any(|build| names(build, values))
+            self.selected.resolved.builds().chain(declared).any(|build| uses_values(build, values))
         };
         let build = |layers: &[&str]| {
             let (chart, release, namespace) = (chart.clone(), release.clone(), namespace.clone());

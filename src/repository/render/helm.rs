@@ -100,7 +100,8 @@ impl Renderer {
         Ok(Output { objects, incomplete_reason: incomplete_reasons.into_iter().next(), transient_failure })
     }
 
-    /// Copies a chart and its dependencies. An unavailable dependency is replaced by an empty chart and added to `incomplete_reasons`.
+    /// Copies a chart and its dependencies. An unavailable dependency is replaced by an empty chart, and the reason is
+    /// added to `incomplete_reasons`.
     fn copy_chart(
         &self,
         snapshot: Snapshot<'_>,

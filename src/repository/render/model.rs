@@ -39,22 +39,22 @@ fn load(snapshot: Snapshot<'_>, file: &str, stack: &mut Vec<String>) -> Vec<Reso
 }
 
 fn transform(snapshot: Snapshot<'_>, file: &str, resources: &mut Vec<Resource>, stack: &mut Vec<String>) {
-    let read = kustomization::read(&snapshot.yaml(file));
-    let Some(read) = read.ok().filter(|_| !stack.iter().any(|open| open == file)) else { return };
+    let parsed = kustomization::read(&snapshot.yaml(file));
+    let Some(parsed) = parsed.ok().filter(|_| !stack.iter().any(|open| open == file)) else { return };
     stack.push(file.to_owned());
     let entry =
         |path: &String| join(folder(file), path).map(|path| snapshot.files.kustomization(&path).unwrap_or(path));
-    for entry in read.resources.iter().filter_map(entry) {
+    for entry in parsed.resources.iter().filter_map(entry) {
         resources.extend(load(snapshot, &entry, stack));
     }
-    for component in read.components.iter().filter_map(entry) {
+    for component in parsed.components.iter().filter_map(entry) {
         transform(snapshot, &component, resources, stack);
     }
-    read.patches.iter().for_each(|patch| apply(snapshot, folder(file), patch, resources));
+    parsed.patches.iter().for_each(|patch| apply(snapshot, folder(file), patch, resources));
     for Resource { object, names } in resources {
-        names.push(format!("{}{}{}", read.prefix, json::name(object), read.suffix));
+        names.push(format!("{}{}{}", parsed.prefix, json::name(object), parsed.suffix));
         object["metadata"]["name"] = json!(names.last());
-        if let Some(namespace) = &read.namespace {
+        if let Some(namespace) = &parsed.namespace {
             object["metadata"]["namespace"] = json!(namespace);
         }
     }

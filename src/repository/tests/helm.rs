@@ -246,7 +246,7 @@ fn a_values_file_is_matched_despite_a_tag_from_the_command_line() {
 
 #[rstest]
 #[case::only_a_tag(&[("prod.yaml", "image: {tag: v1}\n")], "image: {tag: abc}\n", "differ from prod.yaml")]
-#[case::resources_from_a_flag(&[("a.yaml", "env: a\n")], "env: a\nresources: {requests: {cpu: 1}}\n", "other resources")]
+#[case::resources_from_a_flag(&[("a.yaml", "env: a\n")], "env: a\nresources: {requests: {cpu: 1}}\n", "different requests or limits")]
 #[case::volatile_layer(&[("a.yaml", "team: a\nreplicas: 9\n"), ("b.yaml", "replicas: 2\n")], "team: a\nreplicas: 2\n", "may be shared")]
 #[case::common_layer(&[("a.yaml", "team: a\n"), ("b.yaml", "replicas: 2\n")], "team: a\nreplicas: 2\n", "may be shared")]
 #[ignore = "needs helm"]

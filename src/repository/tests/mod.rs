@@ -123,7 +123,7 @@ impl WorkTree {
         self.place().unwrap_err().to_string()
     }
 
-    /// Writes the placement, which must be in exactly these files, and checks that a second one is empty.
+    /// Writes the placement, which must be in exactly these files, and checks that placing again edits nothing.
     #[track_caller]
     fn edit(&mut self, files: &[&str]) -> Placement {
         let placement = self.place().unwrap();
@@ -144,14 +144,14 @@ impl WorkTree {
     /// Edits `files`. `ours` must then render the new CPU request and nothing else new; `others` must not change.
     #[track_caller]
     fn assert_edit(&mut self, files: &[&str], ours: impl Fn(&Self) -> Vec<Value>, others: &[&str]) {
-        let rest = |tree: &Self| others.iter().map(|line| tree.render(line)).collect::<Vec<_>>();
-        let (mut want, unchanged) = (ours(self), rest(self));
+        let render_others = |tree: &Self| others.iter().map(|line| tree.render(line)).collect::<Vec<_>>();
+        let (mut want, unchanged) = (ours(self), render_others(self));
         let workload = want.iter_mut().find(|object| object["metadata"]["name"] == self.name).unwrap();
-        let all = workload["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap();
-        all.iter_mut().find(|container| container["name"] == "app").unwrap()["resources"]["requests"]["cpu"] =
+        let list = workload["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap();
+        list.iter_mut().find(|container| container["name"] == "app").unwrap()["resources"]["requests"]["cpu"] =
             json!("250m");
         assert_eq!(self.edit(files).unverified, None);
-        assert_eq!((ours(self), rest(self)), (want, unchanged));
+        assert_eq!((ours(self), render_others(self)), (want, unchanged));
     }
 }
 

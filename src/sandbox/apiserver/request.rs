@@ -59,7 +59,8 @@ impl ApiRequest {
         }
     }
 
-    /// Whether this is a dry run. Values other than `All` are rejected.
+    /// Whether this is a dry run. Values other than `All` are rejected with an error that names the `options` kind,
+    /// such as `PatchOptions`.
     pub(crate) fn dry_run(&self, options: &str) -> Result<bool, StatusError> {
         match self.param("dryRun") {
             None => Ok(false),

@@ -105,10 +105,10 @@ fn columns(kind: &Kind) -> Vec<(&'static str, Cell)> {
         }
         _ => Vec::new(),
     };
-    let mut all: Vec<(&'static str, Cell)> = vec![("Name", |o| o["metadata"]["name"].clone())];
-    all.extend(specific);
-    all.push(("Age", |o| o["metadata"]["creationTimestamp"].clone()));
-    all
+    let mut columns: Vec<(&'static str, Cell)> = vec![("Name", |o| o["metadata"]["name"].clone())];
+    columns.extend(specific);
+    columns.push(("Age", |o| o["metadata"]["creationTimestamp"].clone()));
+    columns
 }
 
 fn eviction_status(object: &Value) -> Value {
@@ -116,6 +116,7 @@ fn eviction_status(object: &Value) -> Value {
         let condition = condition(object, kind).filter(|c| c["status"] == "True")?;
         Some(format!("{kind} ({})", condition["reason"].as_str().unwrap_or_default()))
     });
+    // A `Failed` condition that is present but not true means that the eviction is in progress.
     let phase = if condition(object, "Failed").is_some() { "Progressing" } else { "Pending" };
     ended.unwrap_or_else(|| phase.to_owned()).into()
 }

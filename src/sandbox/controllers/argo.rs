@@ -1,5 +1,5 @@
 //! A minimal Argo Rollouts controller, modeled on version 1.10.2. It creates a ReplicaSet per template, even while
-//! paused, and holds a one-pod canary for as long as the Rollout has steps.
+//! paused, and keeps a one-pod canary for as long as the Rollout has steps.
 
 use std::sync::Arc;
 

@@ -42,8 +42,8 @@ pub(crate) struct EvictionTargetState {
 impl EvictionTargetState {
     fn of(state: &SandboxState, key: &Key) -> Option<Self> {
         let objects_for_pod = |kind: &Kind| -> Vec<Arc<Value>> {
-            let all = state.store.list(kind.id, Some(&key.0)).map(|(_, object)| object);
-            all.filter(|o| o["spec"]["target"]["pod"]["uid"] == *key.1).cloned().collect()
+            let objects = state.store.list(kind.id, Some(&key.0)).map(|(_, object)| object);
+            objects.filter(|o| o["spec"]["target"]["pod"]["uid"] == *key.1).cloned().collect()
         };
         let (requests, evictions) = (objects_for_pod(&EVICTION_REQUESTS), objects_for_pod(&EVICTIONS));
         let first = evictions.first().or(requests.first())?;
@@ -208,8 +208,9 @@ fn target_responders(target_state: &EvictionTargetState, eviction: &Value) -> Ve
         && let Some(pod) = &target_state.pod
     {
         let declared = pod["spec"]["evictionResponders"].as_array().cloned().unwrap_or_default();
-        let all: Vec<Value> = declared.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
-        targets = in_activation_order(&all)
+        let responders: Vec<Value> =
+            declared.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
+        targets = in_activation_order(&responders)
             .into_iter()
             .map(|r| json!({"name": r["name"], "priority": r["priority"], "state": "Inactive"}))
             .collect();
@@ -270,11 +271,11 @@ fn write_status(
 /// Copies the Eviction's conditions to each request.
 fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTargetState) {
     let succeeded = target_state.evictions.iter().find(|eviction| is_true(eviction, "TargetEvicted"));
-    let relevant =
+    let eviction =
         succeeded.or_else(|| target_state.evictions.iter().find(|e| !is_final(e))).or(target_state.evictions.last());
     for request in &target_state.requests {
         let condition_of = |kind: &str| -> Option<(String, String, String)> {
-            let c = condition(relevant?, kind)?;
+            let c = condition(eviction?, kind)?;
             let text = |field: &str| c[field].as_str().unwrap_or_default().to_owned();
             Some((text("status"), text("reason"), text("message")))
         };
@@ -282,7 +283,7 @@ fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTargetSt
         let missing_pod = missing_pod_reason(state, target_state, request);
         let condition_states = match (&failed, &evicted, &missing_pod) {
             (Some(f), Some(e), _) => [(&*f.0, &*f.1, &*f.2), (&*e.0, &*e.1, &*e.2)],
-            (_, _, Some(reason)) if relevant.is_none() => {
+            (_, _, Some(reason)) if eviction.is_none() => {
                 [("True", "EvictionInvalid", reason.as_str()), ("False", "EvictionFailed", "")]
             }
             _ => [("False", "AwaitingEviction", "waiting for an Eviction to report on progress"); 2],

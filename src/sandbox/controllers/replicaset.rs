@@ -15,18 +15,18 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&REPLICA_SETS, key).filter(|s| !is_deleting(s)) else { return };
     let uid = set["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
     let (desired, alive) = (number(&set["spec"]["replicas"], 1), state.pod_counts(&uid).alive);
-    let mut failed = None;
+    let mut create_error = None;
     if alive < desired {
         for _ in 0..(desired - alive).min(BURST) {
             let name = free_pod_name(state, &set);
             if let Err(failure) = create_pod(state, &REPLICA_SETS, &set, &name, |pod| {
                 pod["metadata"]["generateName"] = format!("{}-", name_of(&set)).into();
             }) {
-                failed = Some(failure.message);
+                create_error = Some(failure.message);
                 break;
             }
         }
-        if failed.is_some() {
+        if create_error.is_some() {
             state.after(std::time::Duration::from_secs(5), Timer::Queue(Work::ReplicaSet(key.clone())));
         } else if desired - alive > BURST {
             state.queue(Work::ReplicaSet(key.clone()));
@@ -43,7 +43,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
             status[field] = n.into();
         }
     }
-    if let Some(message) = failed {
+    if let Some(message) = create_error {
         status["conditions"] = json!([{"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
             "message": message, "lastTransitionTime": state.clock.stamp()}]);
     }

@@ -184,8 +184,8 @@ fn needs_restart(kubelet_pod: &KubeletPod, pod: &Value, index: usize) -> bool {
     let spec = spec_of(pod, &container.name);
     ["cpu", "memory"].iter().any(|resource| {
         let is_changed = ["requests", "limits"].iter().any(|section| {
-            let of = |values| resources::amount(values, section, resource);
-            of(&container.allocated) != of(&container.actual)
+            let amount_of = |values| resources::amount(values, section, resource);
+            amount_of(&container.allocated) != amount_of(&container.actual)
         });
         is_changed && restarts_for(spec, resource)
     })
@@ -198,10 +198,10 @@ fn memory_limit_error(kubelet_pod: &KubeletPod, pod: &Value, usage: i64, minor: 
         messages.extend(pod_memory_limit_error(kubelet_pod, usage));
     }
     for container in &kubelet_pod.containers {
-        let of = |values| resources::amount(values, "limits", "memory");
-        let (Some(new), old) = (of(&container.allocated), of(&container.actual)) else { continue };
-        let lower = old.is_none_or(|old| new < old);
-        if lower && new <= usage && !restarts_for(spec_of(pod, &container.name), "memory") {
+        let amount_of = |values| resources::amount(values, "limits", "memory");
+        let (Some(new), old) = (amount_of(&container.allocated), amount_of(&container.actual)) else { continue };
+        let is_decrease = old.is_none_or(|old| new < old);
+        if is_decrease && new <= usage && !restarts_for(spec_of(pod, &container.name), "memory") {
             messages.push(format!(
                 "attempting to set container {:?} memory limit ({new}) below current usage ({usage})",
                 container.name
@@ -216,7 +216,7 @@ fn memory_limit_error(kubelet_pod: &KubeletPod, pod: &Value, usage: i64, minor: 
 }
 
 /// The pod-level part of `memory_limit_error`, possible if every container has a limit. Real 1.34 and 1.37 kubelets
-/// report the error both with and without it; the sandbox uses one form per version so that both are tested.
+/// sometimes omit this part. The sandbox includes it only before 1.36, so that both forms are tested.
 fn pod_memory_limit_error(kubelet_pod: &KubeletPod, usage: i64) -> Option<String> {
     let total = |of: fn(&KubeletContainer) -> &Value| -> Option<i64> {
         kubelet_pod.containers.iter().map(|c| resources::amount(of(c), "limits", "memory")).sum()

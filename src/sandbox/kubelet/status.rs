@@ -98,8 +98,9 @@ fn pod_ip(uid: &str) -> String {
 }
 
 fn finished_init_containers(spec: &Value, at: &str) -> Vec<Value> {
-    let all = spec["initContainers"].as_array().into_iter().flatten();
-    all.filter(|c| c["restartPolicy"] != "Always")
+    let containers = spec["initContainers"].as_array().into_iter().flatten();
+    containers
+        .filter(|c| c["restartPolicy"] != "Always")
         .map(|c| {
             json!({"name": c["name"], "image": c["image"], "imageID": "", "ready": true, "started": false,
                 "restartCount": 0, "lastState": {}, "state": {"terminated":

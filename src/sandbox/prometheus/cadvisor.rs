@@ -185,7 +185,7 @@ impl Meter {
     }
 
     /// The sample at `at` for the instance running then. Counters are delayed by the kubelet's lag.
-    #[expect(clippy::cast_precision_loss, reason = "milliseconds of a test have few digits")]
+    #[expect(clippy::cast_precision_loss, reason = "simulated durations and amounts are far below 2^53")]
     pub(crate) fn scrape(&self, at: Timestamp) -> Option<CadvisorSample> {
         let current = self.intervals.iter().find(|s| s.from <= at && s.to.is_none_or(|to| to > at))?;
         if current.load.unscraped {
@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     fn at(second: i64) -> Timestamp {
-        Timestamp::from_second(second).expect("a second")
+        Timestamp::from_second(second).expect("a valid timestamp")
     }
 
     fn load(limit: Option<i64>, demand: i64) -> ContainerLoad {
@@ -256,12 +256,12 @@ mod tests {
         let mut meter = meter();
         meter.record(Some(("a".into(), load(Some(60), 75))), at(0));
         meter.record(Some(("a".into(), load(Some(30), 75))), at(100));
-        let before = meter.scrape(at(100)).expect("it runs");
+        let before = meter.scrape(at(100)).expect("the container is running");
         assert_eq!(before.periods, Some((900.0, 180.0)));
         // Because of the lag, the counters do not reflect the new limit yet.
-        let after = meter.scrape(at(110)).expect("it runs");
+        let after = meter.scrape(at(110)).expect("the container is running");
         assert_eq!(after.periods, Some((1000.0, 200.0)));
-        let later = meter.scrape(at(210)).expect("it runs");
+        let later = meter.scrape(at(210)).expect("the container is running");
         assert_eq!(later.periods, Some((2000.0, 800.0)));
         assert!((later.usage_seconds - 9.0).abs() < 1e-9, "{}", later.usage_seconds);
     }
@@ -273,7 +273,7 @@ mod tests {
         meter.record(None, at(50));
         assert_eq!(meter.scrape(at(55)), None);
         meter.record(Some(("b".into(), load(Some(60), 30))), at(60));
-        let second = meter.scrape(at(80)).expect("it runs");
+        let second = meter.scrape(at(80)).expect("the container is running");
         assert_eq!((second.id.as_str(), second.periods), ("b", Some((100.0, 0.0))));
     }
 
@@ -281,7 +281,7 @@ mod tests {
     fn without_a_limit_there_are_no_periods_and_a_starved_container_is_not_throttled() {
         let mut meter = meter();
         meter.record(Some(("a".into(), load(None, 75))), at(0));
-        assert_eq!(meter.scrape(at(60)).expect("it runs").periods, None);
+        assert_eq!(meter.scrape(at(60)).expect("the container is running").periods, None);
         let starved = ContainerLoad { granted: Some(20), ..load(Some(60), 75) };
         assert_eq!((starved.usage(), starved.throttled()), (20, 0.0));
     }

@@ -116,7 +116,7 @@ fn map(mut matrix: Matrix, function: impl Fn(f64) -> f64) -> Matrix {
 
 /// The per-second rate. It extrapolates to each end of the range, or by half a scrape interval if the series starts or
 /// ends inside the range. Counter resets are not handled, because a restart starts a new series in the sandbox.
-#[expect(clippy::cast_precision_loss, reason = "milliseconds of weeks have few digits")]
+#[expect(clippy::cast_precision_loss, reason = "ranges in milliseconds are far below 2^53")]
 fn rate(points: &[(i64, f64)], start: i64, end: i64) -> Option<f64> {
     let [(first_at, first), .., (last_at, last)] = points else { return None };
     let sampled = (last_at - first_at) as f64;

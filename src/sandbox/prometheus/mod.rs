@@ -239,7 +239,7 @@ fn parse_time(text: &str) -> Option<Timestamp> {
 }
 
 /// A JSON number: an integer, or up to three decimals.
-#[expect(clippy::cast_precision_loss, reason = "milliseconds since 1970 have few digits")]
+#[expect(clippy::cast_precision_loss, reason = "Unix milliseconds fit in an f64 mantissa")]
 fn seconds(at: Timestamp) -> serde_json::Number {
     let ms = at.as_millisecond();
     if ms % 1000 == 0 {
@@ -403,16 +403,16 @@ const METRICS: [(&str, Accessor); 6] = [
 ];
 
 fn labels(state: &SandboxState, meter: &Meter, id: &str, metric: &str) -> Labels {
-    let bare = id.rsplit('/').next().unwrap_or_default();
+    let runtime_id = id.rsplit('/').next().unwrap_or_default();
     let mut labels = Labels::from(
         [
             ("__name__", metric),
             ("container", &meter.container),
-            ("id", &format!("/kubepods/burstable/pod{}/{bare}", meter.uid)),
+            ("id", &format!("/kubepods/burstable/pod{}/{runtime_id}", meter.uid)),
             ("image", &meter.image),
             ("instance", &meter.node),
             ("job", "kubelet"),
-            ("name", bare),
+            ("name", runtime_id),
             ("namespace", &meter.namespace),
             ("pod", &meter.pod),
         ]

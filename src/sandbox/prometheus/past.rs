@@ -30,7 +30,7 @@ pub(crate) struct PastUsage {
     startup_memory: Option<f64>,
 }
 
-#[expect(clippy::cast_precision_loss, reason = "millicores, bytes and milliseconds of weeks have few digits")]
+#[expect(clippy::cast_precision_loss, reason = "millicores, bytes and milliseconds fit in an f64 mantissa")]
 impl PastUsage {
     pub(crate) fn of(pod: &str, behaviour: &Behaviour, now: Timestamp) -> Option<Self> {
         let scrapes = i64::try_from(behaviour.history.as_millis()).ok()? / SCRAPE_INTERVAL_MS;

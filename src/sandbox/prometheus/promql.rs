@@ -277,7 +277,7 @@ mod tests {
     fn selectors_are_parsed() {
         let Ok(Expression::Select(selector)) = parse(r#"{__name__=~"a|b",namespace="shop",container!=""}[300s]"#)
         else {
-            panic!("not read");
+            panic!("expected a selector");
         };
         assert_eq!((selector.matchers.len(), selector.range), (3, Some(Duration::from_mins(5))));
         assert!(matches!(parse("time()"), Ok(Expression::Time)));

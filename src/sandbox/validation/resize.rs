@@ -100,12 +100,12 @@ fn pairs<'a>(old: &'a Value, new: &'a Value, field: &'a str) -> impl Iterator<It
 fn check_removals(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
     for field in ["containers", "initContainers"] {
         for (index, before, after) in pairs(old, new, field) {
-            for (section, label) in [("requests", "requests"), ("limits", "limits")] {
+            for section in ["requests", "limits"] {
                 let keys = before["resources"][section].as_object().into_iter().flatten().map(|(key, _)| key);
                 let has_removal = keys.into_iter().any(|key| after["resources"][section].get(key).is_none());
                 if has_removal {
                     let at = format!("spec.{field}[{index}].resources.{section}");
-                    causes.push(Cause::forbidden(at, &format!("resource {label} cannot be removed")));
+                    causes.push(Cause::forbidden(at, &format!("resource {section} cannot be removed")));
                 }
             }
         }

@@ -27,7 +27,7 @@ spec:
 fn show(content: &str) -> String {
     match read("web.yaml", content, "default") {
         Err(diagnostic) => diagnostic.to_string(),
-        Ok(all) => all.recommendations.iter().map(show_one).collect::<Vec<_>>().join("\n"),
+        Ok(contents) => contents.recommendations.iter().map(show_one).collect::<Vec<_>>().join("\n"),
     }
 }
 

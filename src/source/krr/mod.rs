@@ -66,7 +66,7 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
         };
         // A totals row, a footer, or a continuation row displaced by sorting.
         if scan.container.is_empty() || scan.name.is_empty() {
-            result.unusable.push(unusable(format!("line {line} names no workload and container")));
+            result.unusable.push(unusable(format!("line {line} is missing the workload or container name")));
             continue;
         }
         if !scan.is_named && !sources.validates_containers {
@@ -86,7 +86,7 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
         }
         let values = match parse_values(&scan.values) {
             Ok(values) if values.is_empty() => {
-                result.unusable.push(unusable("KRR recommends nothing".to_owned()));
+                result.unusable.push(unusable("KRR has no values for a container".to_owned()));
                 continue;
             }
             Ok(values) => values,
@@ -128,16 +128,18 @@ fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources
         }
         // Only warn: the context may have another name here, or the report may have been generated in-cluster.
         Some(context) if clusters.len() == 1 => {
-            (sources.notice)(&format!("{name} covers the cluster {names}, but the current context is {context:?}"));
+            (sources.notice)(&format!(
+                "{name} covers the cluster {names}, not the current context {context:?}; using it anyway"
+            ));
             return Ok(());
         }
         _ if clusters.len() < 2 => return Ok(()),
         _ => {}
     }
     let first = clusters.first().copied().unwrap_or_default();
-    let all = clusters.iter().map(|cluster| clean(cluster)).collect::<Vec<_>>().join(",");
+    let contexts = clusters.iter().map(|cluster| clean(cluster)).collect::<Vec<_>>().join(",");
     let text = format!(
-        "this report covers several clusters ({names}): choose one with --context (or, for a rollout, several with --contexts {all}), or report on one with krr simple -c {first}"
+        "this report covers several clusters ({names}): choose one with --context (or, for a rollout, several with --contexts {contexts}), or report on one with krr simple -c {first}"
     );
     Err(InputError { place: None, text })
 }

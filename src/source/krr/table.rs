@@ -73,13 +73,13 @@ fn is_blank(record: &StringRecord) -> bool {
 fn header(content: &str) -> Option<(usize, u8)> {
     let mut at = 0;
     for line in content.split_inclusive('\n') {
-        let has_all = |delimiter: &u8| {
+        let has_required_columns = |delimiter: &u8| {
             let cells = line.split(char::from(*delimiter)).map(|cell| cell.trim().trim_matches('"').trim());
             let cells = cells.collect::<Vec<_>>();
             REQUIRED_COLUMNS.iter().all(|name| cells.iter().any(|cell| cell.eq_ignore_ascii_case(name)))
         };
         if line.len() < 4096
-            && let Some(delimiter) = [b',', b';', b'\t'].into_iter().find(has_all)
+            && let Some(delimiter) = [b',', b';', b'\t'].into_iter().find(has_required_columns)
         {
             return Some((at, delimiter));
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::process::{Cluster, CommandOutput, TestDir};
 use crate::support::eventually::eventually;
 
-/// The deploy command: creates the file `runs`, then waits for the file `go`.
-const DEPLOY: &str = "touch runs; while [ ! -e go ]; do sleep 0.05; done";
+/// The deploy command: creates the file `started`, then waits for the file `go`.
+const DEPLOY: &str = "touch started; while [ ! -e go ]; do sleep 0.05; done";
 const QUICK: [&str; 4] = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
 
 /// A running `adopt` whose deploy command is blocked.
@@ -22,7 +22,7 @@ impl<'a> AdoptProcess<'a> {
     async fn start(workdir: &'a TestDir, cluster: &'a Cluster) -> Self {
         let args = ["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
         let child = workdir.command(&args).spawn().unwrap();
-        eventually("the command to run", async || workdir.dir.path().join("runs").exists().then_some(())).await;
+        eventually("the command to run", async || workdir.dir.path().join("started").exists().then_some(())).await;
         Self { workdir, cluster, child }
     }
 
@@ -42,7 +42,7 @@ fn uids(cluster: &Cluster) -> Vec<String> {
     view.list("pods", "shop").iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
 }
 
-/// A forgotten revert: the template matches the pods, but git has other values.
+/// The template already matches the pods, so nothing is held, but the deploy command applies other values.
 #[tokio::test(flavor = "multi_thread")]
 async fn other_values_for_a_workload_that_is_not_held_are_reported() {
     let workdir = TestDir::new();

@@ -47,7 +47,7 @@ async fn a_rollout_is_resized_adopted_and_rolled_back() {
         assert_eq!((template, &web["spec"]["paused"]), (&json!(cpu), &Value::Null));
         assert_eq!(view.list("replicasets", "shop").len(), 1);
         let want = before.keys().map(|uid| (uid.clone(), cpu.to_owned())).collect::<BTreeMap<_, _>>();
-        assert_eq!(pods(&cluster), want, "the same pods");
+        assert_eq!(pods(&cluster), want, "the original pods must have the values");
     };
     let output = run(&workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m", "--persist=adopt", "-o=json"]].concat());
     assert_eq!(output.code, Some(0), "{}{}", output.stdout, output.stderr);

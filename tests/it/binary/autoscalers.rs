@@ -114,8 +114,8 @@ async fn preempted_pods_are_in_the_result_and_the_report() {
         format!("{namespace}---{PRIORITY_CLASS_AND_SPARE_POD}{rest}")
     };
     let cluster = Cluster::with_config(&workdir, config, change).await;
-    let all = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == 4).await;
-    all.unwrap_or_else(|_| panic!("all run"));
+    let ready = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == 4).await;
+    ready.unwrap_or_else(|_| panic!("timed out waiting for 4 ready pods"));
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes", "-n", "shop"];
     let rollout = [&["rollout", "deploy/web", "--set=app=requests.cpu=200m"], &quick[..]].concat();
     workdir.run(&rollout).assert_error(7, &["shop/spare", "--allow-preemption"]);
@@ -154,7 +154,7 @@ async fn a_node_autoscaler_is_reported_once() {
     };
     cluster.sandbox.apply_yaml("{apiVersion: v1, kind: Namespace, metadata: {name: kube-system}}").await.unwrap();
     cluster.sandbox.apply_yaml(&status("2026-01-01 10:00:00")).await.unwrap();
-    assert_eq!(notes(&[]), json!([]), "it is not there any more");
+    assert_eq!(notes(&[]), json!([]), "a stale status ConfigMap must be ignored");
     let now = jiff::Timestamp::now().strftime("%Y-%m-%d %H:%M:%S").to_string();
     cluster.sandbox.apply_yaml(&status(&now)).await.unwrap();
     let reported = |subject: &str| {

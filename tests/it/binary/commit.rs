@@ -86,12 +86,12 @@ fn manifest(name: &str) -> String {
 
 /// Parses YAML documents. Returns them without the first container's CPU request, and the removed requests.
 fn documents(text: &str) -> (Vec<Value>, Vec<Value>) {
-    let mut all = serde_saphyr::from_multiple::<Value>(text).unwrap();
-    let cpu = all
+    let mut parsed = serde_saphyr::from_multiple::<Value>(text).unwrap();
+    let cpu = parsed
         .iter_mut()
         .map(|document| document["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"].take());
     let cpu = cpu.collect();
-    (all, cpu)
+    (parsed, cpu)
 }
 
 /// Validates 150m of CPU for every deployment.

@@ -108,11 +108,11 @@ async fn a_prompt_during_a_run_suspends_the_live_view() {
     let mut command = workdir.command(&line);
     command.env("TERM", "xterm").stdin(terminal.child_end()).stderr(terminal.child_end());
     let mut child = command.spawn().unwrap();
-    wait_for("the first question", || terminal.text().contains("Password for ann:"));
+    wait_for("the first password prompt", || terminal.text().contains("Password for ann:"));
     terminal.test_end.write_all(b"one\n").unwrap();
     wait_for("the live view", || terminal.text().contains("deployment/web  namespace shop"));
     *accepted.lock().unwrap() = "Bearer two";
-    wait_for("the second question", || terminal.text().trim_end().ends_with("Password for ann:"));
+    wait_for("the second password prompt", || terminal.text().trim_end().ends_with("Password for ann:"));
     assert!(!terminal.text().contains("namespace shop"), "{}", terminal.text());
     terminal.test_end.write_all(b"two\n").unwrap();
     wait_for("the live view again", || terminal.text().contains("deployment/web  namespace shop"));

@@ -53,7 +53,7 @@ async fn two_clusters(workdir: &TestDir) -> [Cluster; 2] {
     }
     let merged = std::env::join_paths(configs).unwrap().into_string().unwrap();
     workdir.put("merged", merged);
-    clusters.try_into().unwrap_or_else(|_| panic!("there are two"))
+    clusters.try_into().unwrap_or_else(|_| panic!("expected two clusters"))
 }
 
 fn rollout_in_both(workdir: &TestDir, flags: &[&str]) -> CommandOutput {
@@ -77,8 +77,8 @@ fn outcomes(output: &CommandOutput) -> Vec<(String, usize)> {
     counts.into_iter().collect()
 }
 
-fn counts(all: &[(&str, usize)]) -> Vec<(String, usize)> {
-    all.iter().map(|(outcome, count)| ((*outcome).to_owned(), *count)).collect()
+fn counts(pairs: &[(&str, usize)]) -> Vec<(String, usize)> {
+    pairs.iter().map(|(outcome, count)| ((*outcome).to_owned(), *count)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,10 +110,10 @@ async fn cluster_wide_reads_are_shared() {
     }
     let reviews = log.iter().filter(|request| request.path.ends_with("/selfsubjectaccessreviews"));
     let mut reviews = reviews.map(|request| request.body.clone()).collect::<Vec<_>>();
-    let all = reviews.len();
+    let total = reviews.len();
     reviews.sort();
     reviews.dedup();
-    assert!(all <= reviews.len() * max_reads, "{all} reviews for {} permissions", reviews.len());
+    assert!(total <= reviews.len() * max_reads, "{total} reviews for {} permissions", reviews.len());
 }
 
 /// A list by label makes the API server scan every pod in the namespace, so a fleet lists only once.
@@ -216,14 +216,14 @@ async fn resume_rollback_and_abort_work_on_a_fleet() {
     let cluster = fleet(&workdir, 3, &[]).await;
     let output = rollout(&workdir, &["--parallel=3"]);
     assert_eq!((output.code, outcomes(&output)), (Some(0), counts(&[("validated", 3)])), "{output:?}");
-    let all = |verb: &str| workdir.run(&[verb, "-n", "shop", "-f", "all.yaml", "-o", "json", "--yes"]);
+    let run_on_fleet = |verb: &str| workdir.run(&[verb, "-n", "shop", "-f", "all.yaml", "-o", "json", "--yes"]);
 
-    let nothing = all("resume");
+    let nothing = run_on_fleet("resume");
     assert_eq!((nothing.code, outcomes(&nothing)), (Some(0), counts(&[("nothing to do", 3)])), "{nothing:?}");
-    let undone = all("rollback");
+    let undone = run_on_fleet("rollback");
     assert_eq!((undone.code, outcomes(&undone)), (Some(0), counts(&[("rolled back", 3)])), "{undone:?}");
     let last: Value = serde_json::from_str(undone.stdout.lines().last().unwrap()).unwrap();
-    assert_eq!(last["asks"]["millicores"], 300, "six pods each request 50m more again");
+    assert_eq!(last["asks"]["millicores"], 300, "the rollback adds 50m to each of six pods");
     let view = cluster.sandbox.view();
     let cpu_requests = view.list("pods", "shop").into_iter().filter_map(|pod| {
         let is_ours = pod["metadata"]["name"].as_str()?.starts_with('w');
@@ -358,7 +358,7 @@ async fn a_job_keeps_its_settings_and_can_be_applied() {
     assert!(printed.contains("requireHistory") && printed.contains("maxFailedIndexes: 1\n"), "{printed}");
     assert_ne!(printed.lines().next(), job("--max-failed=0").lines().next(), "an immutable field changes the name");
 
-    // As in the image, there are no CA certificates.
+    // Simulate the Job's container image, which has no CA certificates.
     workdir.put("none.pem", "");
     let mut plan = workdir.command(&["plan", "-n", "shop", "-f", "all.yaml", "--history=1h", &url]);
     let plan = CommandOutput::from(plan.env("SSL_CERT_FILE", "none.pem").env("SSL_CERT_DIR", "none").output().unwrap());

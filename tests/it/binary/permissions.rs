@@ -78,7 +78,7 @@ async fn missing_permissions_are_listed_with_rbac_manifests() {
             7,
             &["you may not patch pods/resize, create leases", "in namespace \"shop\"", "kind: RoleBinding"],
         );
-        assert!(!refused.stderr.contains("poddisruptionbudgets"), "optional: {}", refused.stderr);
+        assert!(!refused.stderr.contains("poddisruptionbudgets"), "lists an optional permission: {}", refused.stderr);
     }
     cluster.assert_untouched();
 }

@@ -98,17 +98,17 @@ async fn the_deploy_command_runs_only_if_adopt_paused_the_workload() {
     let held = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
         view.list("deployments", "shop").iter().any(|web| web["spec"]["paused"] == true)
     });
-    assert!(held.await.is_ok(), "the other process pauses it");
-    let late = run(&["adopt", "deploy/web", "--yes", "--", "touch", "delivered"]);
+    assert!(held.await.is_ok(), "the other process did not pause the Deployment");
+    let late = run(&["adopt", "deploy/web", "--yes", "--", "touch", "deployed"]);
     assert!(!matches!(late.code, Some(0)), "{late:?}");
-    assert!(!workdir.dir.path().join("delivered").exists(), "{late:?}");
+    assert!(!workdir.dir.path().join("deployed").exists(), "{late:?}");
     let interrupt = format!("kill -INT {}", other.id());
     assert!(std::process::Command::new("sh").args(["-c", &interrupt]).status().unwrap().success());
     assert_eq!(other.wait().unwrap().code(), Some(130));
     assert!(cluster.sandbox.view().list("deployments", "shop").iter().all(|web| web["spec"]["paused"] != true));
 
     // Once the workload is free, the command runs.
-    let args = ["adopt", "deploy/web", "--yes", "--hold-timeout=2s", "--", "touch", "delivered"];
-    assert_eq!(run(&args).code, Some(5), "it deploys nothing");
-    assert!(workdir.dir.path().join("delivered").exists());
+    let args = ["adopt", "deploy/web", "--yes", "--hold-timeout=2s", "--", "touch", "deployed"];
+    assert_eq!(run(&args).code, Some(5), "`touch` deploys nothing, so the hold times out");
+    assert!(workdir.dir.path().join("deployed").exists());
 }

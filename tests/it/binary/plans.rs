@@ -8,7 +8,7 @@ async fn a_missing_percent_sign_and_a_full_node_are_reported_before_the_run() {
     let cluster = Cluster::start(&workdir).await;
     let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     let warnings = [
-        "step 10 means 10 pods, and 3 are eligible; did you mean 10%?",
+        "step 10 means 10 pods, but only 3 are eligible; did you mean 10%?",
         "a one-pod step is added first",
         "has capacity for at most 2 of 3 pods",
     ];

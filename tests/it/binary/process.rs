@@ -63,7 +63,7 @@ impl TestDir {
             child.kill().unwrap();
         }
         let code = child.wait().unwrap().code();
-        assert!(!timed_out, "{args:?} still waited after {COMMAND_TIMEOUT:?}: {}", err.join().unwrap());
+        assert!(!timed_out, "{args:?} timed out after {COMMAND_TIMEOUT:?}: {}", err.join().unwrap());
         CommandOutput { code, stdout: out.join().unwrap(), stderr: err.join().unwrap() }
     }
 }
@@ -134,7 +134,7 @@ impl Cluster {
         sandbox
             .wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 3)
             .await
-            .unwrap_or_else(|_| panic!("the pods are ready"));
+            .unwrap_or_else(|_| panic!("timed out waiting for 3 ready pods"));
         let served = sandbox.serve("127.0.0.1:0".parse().unwrap()).await.unwrap();
         workdir.put("config", served.kubeconfig());
         Self { sandbox, served }

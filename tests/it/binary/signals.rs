@@ -17,7 +17,7 @@ async fn two_rapid_signals_stop_gracefully() {
         let pods = view.list("pods", "shop");
         pods.iter().any(|pod| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "150m")
     });
-    assert!(has_started.await.is_ok(), "the run has begun");
+    assert!(has_started.await.is_ok(), "no pod was resized");
     let kill_twice = format!("kill -INT {0}; kill -TERM {0}", child.id());
     assert!(Command::new("sh").args(["-c", &kill_twice]).status().unwrap().success());
     let output = CommandOutput::from(child.wait_with_output().unwrap());
@@ -26,5 +26,5 @@ async fn two_rapid_signals_stop_gracefully() {
     assert!(output.stdout.lines().last().unwrap().contains("\"outcome\":\"Interrupted\""), "{}", output.stdout);
     let view = cluster.sandbox.view();
     let holders = view.list("leases", "shop").into_iter().filter_map(|lease| lease["spec"]["holderIdentity"].as_str());
-    assert!(holders.into_iter().all(str::is_empty), "the workload is held");
+    assert!(holders.into_iter().all(str::is_empty), "the lease was not released");
 }

@@ -83,10 +83,10 @@ async fn follow_supersedes_a_run_when_the_source_changes() {
             pods.iter().any(|pod| pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"] == cpu)
         })
     };
-    assert!(wait_for_cpu("150m").await.is_ok(), "the first step was made");
+    assert!(wait_for_cpu("150m").await.is_ok(), "no pod got the first recommendation");
     workdir.put("web.yaml", "half: [writ");
     workdir.put("web.yaml", file("170m"));
-    assert!(wait_for_cpu("170m").await.is_ok(), "the new recommendation was taken up");
+    assert!(wait_for_cpu("170m").await.is_ok(), "no pod got the new recommendation");
     let kill = std::process::Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap();
     assert!(kill.success());
     let output = super::process::CommandOutput::from(child.wait_with_output().unwrap());

@@ -19,8 +19,8 @@ async fn kubectl_style_commands_inspect_a_run() {
     assert_eq!(stdout_of(run("rollout status deploy/web -o name")), "deployment.apps/web\n");
     assert_eq!(stdout_of(run("status deploy/web -o jsonpath={.workload.name}")), "web");
     assert!(stdout_of(run("history deploy/web")).contains("Failed   cpu 100m→500  "));
-    let all = stdout_of(run("history"));
-    assert!(all.starts_with("WORKLOAD        RUN  ") && all.contains("\ndeployment/web  1    "), "{all}");
+    let table = stdout_of(run("history"));
+    assert!(table.starts_with("WORKLOAD        RUN  ") && table.contains("\ndeployment/web  1    "), "{table}");
     for list in ["status", "history", "history deploy/web", "denied deploy/web", "evict deploy/web --dry-run=client"] {
         let (with_header, without) = (stdout_of(run(list)), stdout_of(run(&format!("{list} --no-headers"))));
         assert_eq!(without.lines().count() + 1, with_header.lines().count(), "{list}: {without}");
@@ -29,7 +29,7 @@ async fn kubectl_style_commands_inspect_a_run() {
     assert_eq!(stdout_of(run("history -o jsonpath={.items[*].run}")), "1");
 
     let choices = run("allow deploy/web");
-    assert_eq!(choices.code, Some(2), "nothing is allowed yet: {choices:?}");
+    assert_eq!(choices.code, Some(2), "`allow` requires a revision: {choices:?}");
     assert!(choices.stdout.contains("cpu 100m→500") && choices.stderr.contains("kubectl kapr allow deployment/web "));
     let revision = choices.stdout.lines().nth(1).and_then(|line| line.split(' ').next()).unwrap();
     stdout_of(run(&format!("allow deploy/web {revision}")));
@@ -68,11 +68,11 @@ mod embedded {
 
     use super::super::process::TestDir;
 
-    /// Waits for `words` on stderr, runs `meanwhile`, then sends SIGINT. Returns stderr and the exit code.
+    /// Waits for `marker` on stderr, runs `meanwhile`, then sends SIGINT. Returns stderr and the exit code.
     fn interrupted(mut child: Child, marker: &str, meanwhile: impl FnOnce()) -> (String, Option<i32>) {
         let (mut output, mut stderr) = (String::new(), BufReader::new(child.stderr.take().unwrap()));
         while !output.contains(marker) {
-            assert!(stderr.read_line(&mut output).unwrap() > 0, "it ended without {marker:?}: {output}");
+            assert!(stderr.read_line(&mut output).unwrap() > 0, "exited before {marker:?}: {output}");
         }
         meanwhile();
         let id = child.id().to_string();

@@ -149,7 +149,7 @@ fn collect(path: &Path, collector: &mut Collector) {
     }
 }
 
-/// The groups that no group of `within` contains, one per line.
+/// The `groups` that are not a subset of any group in `within`, one per line.
 fn missing(groups: &BTreeSet<Names>, within: &BTreeSet<Names>) -> String {
     let missing = groups.iter().filter(|group| !group.is_empty() && !within.iter().any(|other| group.is_subset(other)));
     missing.map(|group| group.iter().cloned().collect::<Vec<_>>().join(" ") + "\n").collect()

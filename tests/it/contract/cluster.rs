@@ -67,7 +67,7 @@ impl Cluster {
         let prefix = format!("c-{}-", case.replace('_', "-"));
         let new = serde_json::from_value(json!({"metadata": {"generateName": prefix}})).expect("a namespace");
         let created = namespaces.create(&PostParams::default(), &new).await.expect("a namespace is created");
-        let namespace = created.metadata.name.expect("the server named it");
+        let namespace = created.metadata.name.expect("a generated name");
         let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), &namespace);
         eventually("the default service account", async || accounts.get_opt("default").await.expect("an answer")).await;
         Self { client, namespace, minor, clock, sandbox }
@@ -155,7 +155,7 @@ impl Cluster {
     }
 
     pub async fn get(&self, name: &str) -> Value {
-        serde_json::to_value(self.pods().get(name).await.expect("the pod is there")).expect("JSON")
+        serde_json::to_value(self.pods().get(name).await.expect("the pod exists")).expect("JSON")
     }
 
     /// Waits until a pod satisfies the predicate.

@@ -36,8 +36,8 @@ pub async fn budget_counts_down(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
     cluster.pod("b", burstable()).await;
     create_budget(cluster, 1, 1).await;
-    evict(cluster, "a", json!({})).await.expect("one may go");
-    let refusal = evict(cluster, "b", json!({})).await.expect_err("not the other");
+    evict(cluster, "a", json!({})).await.expect("the budget allows one eviction");
+    let refusal = evict(cluster, "b", json!({})).await.expect_err("the budget is exhausted");
     assert_eq!((refusal.code, refusal.cause()), (429, "DisruptionBudget"));
 }
 
@@ -53,13 +53,13 @@ pub async fn uid_precondition(cluster: &Cluster) {
         (&response["kind"], &response["status"], &response["code"]),
         (&json!("Status"), &json!("Success"), &json!(201))
     );
-    let refusal = evict(cluster, "nobody", json!({})).await.expect_err("there is none");
+    let refusal = evict(cluster, "nobody", json!({})).await.expect_err("the pod does not exist");
     assert_eq!(refusal.all(), (404, "NotFound", "pods \"nobody\" not found"));
 }
 
 pub async fn dry_run_of_an_eviction(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
-    evict(cluster, "a", json!({"dryRun": ["All"]})).await.expect("it would go");
+    evict(cluster, "a", json!({"dryRun": ["All"]})).await.expect("the dry run succeeds");
     let pod = cluster.get("a").await;
     assert_eq!(pod["metadata"].get("deletionTimestamp"), None);
 }

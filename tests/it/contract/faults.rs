@@ -15,9 +15,9 @@ pub async fn memory_limit_below_usage(cluster: &Cluster) {
         json!({"exec": {"command": ["test", "-e", "/tmp/full"]}, "periodSeconds": 1});
     cluster.create_ready_pod(new).await;
     let (pod, observed) = lower_until_refused(cluster).await;
-    let first = observed.iter().find_map(|p| condition(p, "PodResizeInProgress")).expect("it was in progress");
-    assert_eq!(first.get("reason"), None, "there is no reason at first");
-    let progress = condition(&pod, "PodResizeInProgress").expect("just seen");
+    let first = observed.iter().find_map(|p| condition(p, "PodResizeInProgress")).expect("a resize condition");
+    assert_eq!(first.get("reason"), None, "the initial condition has no reason");
+    let progress = condition(&pod, "PodResizeInProgress").expect("the resize is still in progress");
     assert_eq!(progress["reason"], "Error");
     let message = progress["message"].as_str().expect("a message");
     let container_error = "attempting to set container \"app\" memory limit (33554432) below current usage (";
@@ -58,7 +58,7 @@ async fn lower_until_refused(cluster: &Cluster) -> (Value, Vec<Value>) {
         let is_restored = |p: &Value| app_status(p)["resources"]["limits"]["memory"] == "100Mi" && applied(p, "10m");
         cluster.follow("a", version(&restored), is_restored).await;
     }
-    panic!("the kubelet never saw the usage");
+    panic!("the kubelet applied a limit below usage 10 times");
 }
 
 pub async fn watch_too_old(cluster: &Cluster) {

@@ -84,7 +84,7 @@ async fn start_eviction(cluster: &Cluster) -> String {
 fn assert_refused(response: Result<Value, ApiErrorResponse>, code: u16, expected: &str) {
     let refusal = response.expect_err(expected);
     assert_eq!(refusal.code, code, "{refusal:?}");
-    assert!(refusal.message().ends_with(expected), "expected the end\n{expected}\nin\n{}", refusal.message());
+    assert!(refusal.message().ends_with(expected), "expected the suffix\n{expected}\nin\n{}", refusal.message());
 }
 
 pub async fn lifecycle_discovery(cluster: &Cluster) {
@@ -93,7 +93,7 @@ pub async fn lifecycle_discovery(cluster: &Cluster) {
     with_responders["spec"]["evictionResponders"] = json!([{"name": A, "priority": 1000}]);
     let created = cluster.create(with_responders.clone()).await.expect("a pod");
     if cluster.minor < 37 {
-        assert_eq!(discovery.expect_err("there is none").code, 404);
+        assert_eq!(discovery.expect_err("the API is not served before 1.37").code, 404);
         assert_eq!(created["spec"].get("evictionResponders"), None);
         return;
     }
@@ -134,7 +134,7 @@ pub async fn eviction_requests(cluster: &Cluster) {
     let other = cluster.send("PATCH", &at, merge, &json!({"spec": {"requester": "b.io/c"}})).await;
     assert_refused(other, 422, "spec.requester: Invalid value: null: field is immutable");
     let withdrawn = cluster.send("PATCH", &at, merge, &json!({"spec": {"intent": "Withdrawn"}})).await;
-    assert_eq!(withdrawn.expect("it may be withdrawn")["metadata"]["generation"], 2);
+    assert_eq!(withdrawn.expect("the intent is mutable")["metadata"]["generation"], 2);
     let status = |generation: Value, failed: &str| {
         let status = json!({"observedGeneration": generation, "conditions": conditions(failed, "AwaitingEviction")});
         named("EvictionRequest", "r", json!({"status": status}))
@@ -142,7 +142,7 @@ pub async fn eviction_requests(cluster: &Cluster) {
     let at = path(cluster, "evictionrequests/r/status?fieldManager=driver");
     for failed in ["True", "False"] {
         let body = status(json!(2), failed);
-        cluster.send("PATCH", &at, APPLY, &body).await.expect("the conditions of a request go both ways");
+        cluster.send("PATCH", &at, APPLY, &body).await.expect("a request's conditions can be reverted");
     }
     let expected = "status.observedGeneration: Invalid value: 1: may not be decreased from 2";
     assert_refused(cluster.send("PATCH", &at, APPLY, &status(json!(1), "False")).await, 422, expected);
@@ -211,7 +211,7 @@ pub async fn reports_of_a_responder(cluster: &Cluster) {
     );
     let trimmed = report_as(A, json!({"heartbeatTime": now})).await.expect("omitted fields are removed");
     assert_eq!(trimmed["status"]["responders"][0], json!({"name": A, "startTime": start, "heartbeatTime": now}));
-    let done = report_as(A, json!({"heartbeatTime": now, "completionTime": now})).await.expect("the end");
+    let done = report_as(A, json!({"heartbeatTime": now, "completionTime": now})).await.expect("a completion");
     assert_eq!(done["status"]["targetResponders"][0]["state"], "Active", "the server does not advance responders");
     let expected = "completionTime: Invalid value: null: field cannot be cleared once set";
     assert_refused(report_as(A, json!({"heartbeatTime": now})).await, 422, expected);
@@ -231,13 +231,14 @@ pub async fn responder_state_transitions(cluster: &Cluster) {
         request has finished processing";
     assert_refused(failed_while_active, 422, expected);
     let done = report(A, json!({"completionTime": now}));
-    apply(cluster, "e/status", "mine", done.clone()).await.expect("the end of the first");
-    let moved = drive(["Completed", "Active", "Inactive"], [first, Some(&now), None], "False").await.expect("its turn");
+    apply(cluster, "e/status", "mine", done.clone()).await.expect("the first responder completes");
+    let moved = drive(["Completed", "Active", "Inactive"], [first, Some(&now), None], "False").await;
+    let moved = moved.expect("the second responder becomes active");
     let first_report = json!({"name": A, "startTime": start, "completionTime": now});
     assert_eq!(moved["status"]["responders"][0], first_report, "the responder's fields are kept");
     let late = report(A, json!({"completionTime": now, "message": "late"}));
     assert_refused(apply(cluster, "e/status", "mine", late).await, 422, "field is immutable");
-    apply(cluster, "e/status", "mine", done).await.expect("the same again is no change");
+    apply(cluster, "e/status", "mine", done).await.expect("repeating a report is a no-op");
     let canceled = ["Completed", "Canceled", "Inactive"];
     drive(canceled, [first, Some(&now), None], "True").await.expect("canceled in one write");
     let reverted = drive(canceled, [first, Some(&now), None], "False").await;
@@ -253,7 +254,7 @@ pub async fn field_managers(cluster: &Cluster) {
     let expected = format!("conflict with \"driver\" with subresource \"status\": {at}.startTime");
     assert_refused(apply(cluster, "e/status", "mine", other).await, 409, &expected);
     let now = time(0);
-    apply(cluster, "e/status", "mine", report(A, json!({"heartbeatTime": now}))).await.expect("mine");
+    apply(cluster, "e/status", "mine", report(A, json!({"heartbeatTime": now}))).await.expect("a heartbeat");
     let expected = format!("conflict with \"mine\" with subresource \"status\": {at}.heartbeatTime");
     let foreign = report(A, json!({"heartbeatTime": time(9)}));
     assert_refused(apply(cluster, "e/status", "other", foreign.clone()).await, 409, &expected);
@@ -268,7 +269,7 @@ pub async fn field_managers(cluster: &Cluster) {
     assert_refused(apply(cluster, "nobody", "driver", guarded).await, 409, &expected);
     let managers = apply(cluster, "e", "driver", json!({"spec": target()})).await.expect("no change");
     let managers = managers["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
-    let forced_entry = managers.iter().find(|m| m["manager"] == "other").expect("the forced one");
+    let forced_entry = managers.iter().find(|m| m["manager"] == "other").expect("the forcing manager");
     let owned = json!({".": {}, "f:heartbeatTime": {}, "f:name": {}});
     let item = format!("k:{{\"name\":\"{A}\"}}");
     assert_eq!(forced_entry["fieldsV1"], json!({"f:status": {"f:responders": {item: owned}}}));

@@ -55,7 +55,7 @@ fn bursts(thousands: u32) -> String {
 }
 
 fn throttling() -> Box<dyn Evaluator> {
-    let selected = vec!["cpu-throttling".parse().expect("it is known")];
+    let selected = vec!["cpu-throttling".parse().expect("a known evaluator")];
     evaluators(&AnalysisPolicy { evaluators: selected, ..AnalysisPolicy::default() }).remove(0)
 }
 
@@ -129,7 +129,7 @@ pub async fn prometheus_errors(cluster: &Cluster) {
     let prometheus = prometheus(cluster);
     let at = now(&prometheus).await;
     for query in ["up{", "", "up[300s"] {
-        let problem = prometheus.instant_query(query, at).await.expect_err("no query").kind;
+        let problem = prometheus.instant_query(query, at).await.expect_err("an invalid query").kind;
         assert!(
             matches!(&problem, MetricsErrorKind::BadQuery(text) if text.contains("invalid parameter \"query\"")),
             "{problem}"
@@ -205,12 +205,12 @@ pub async fn prometheus_after_a_restart(cluster: &Cluster) {
 pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
     let url = real_url();
     let port: u16 = url.rsplit(':').next().and_then(|port| port.trim_end_matches('/').parse().ok()).expect("a port");
-    let mut pod = worker("way-0", "exec sleep 100000", "0", &json!({"memory": "16Mi"}));
-    pod["metadata"]["labels"] = json!({"app": "way"});
+    let mut pod = worker("relay-0", "exec sleep 100000", "0", &json!({"memory": "16Mi"}));
+    pod["metadata"]["labels"] = json!({"app": "relay"});
     pod["spec"]["hostNetwork"] = true.into();
     cluster.create_ready_pod(pod).await;
-    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "way"},
-        "spec": {"selector": {"app": "way"}, "ports": [{"name": "web", "port": 80, "targetPort": port}]}});
+    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "relay"},
+        "spec": {"selector": {"app": "relay"}, "ports": [{"name": "web", "port": 80, "targetPort": port}]}});
     cluster.create(service).await.expect("the service is created");
     let connection = Connection::from_client(cluster.client.clone(), cluster.namespace.as_str());
     let source = |text: String| PrometheusSource {
@@ -218,13 +218,13 @@ pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
         via: ServiceTransport::PortForward,
         ..PrometheusSource::default()
     };
-    let prometheus = connect(&source(format!("{}/way:web", cluster.namespace)), &connection, &cluster.namespace)
-        .expect("settings that work");
+    let prometheus = connect(&source(format!("{}/relay:web", cluster.namespace)), &connection, &cluster.namespace)
+        .expect("valid settings");
     let server_time = now(&prometheus).await;
     let result = prometheus.instant_query("up", server_time).await.expect("an answer");
     assert!(!result.series.is_empty());
-    let wrong = connect(&source(format!("{}/way:grpc", cluster.namespace)), &connection, &cluster.namespace)
-        .expect("settings that work");
+    let wrong = connect(&source(format!("{}/relay:grpc", cluster.namespace)), &connection, &cluster.namespace)
+        .expect("valid settings");
     let problem = wrong.time().await.expect_err("no such port").kind;
     assert!(matches!(&problem, MetricsErrorKind::Settings(text) if text.contains("has no such port")), "{problem}");
 }

@@ -30,7 +30,7 @@ pub async fn config_map_compare_and_swap(cluster: &Cluster) {
     assert_eq!(refusal.all(), (409, "Conflict", expected));
     let unchanged = cluster.patch_config_map("c", json!({"data": {"k": "2"}})).await.expect("no change");
     assert_eq!(version(&unchanged), version(&second), "a patch that changes nothing writes nothing");
-    let refusal = cluster.create(config_map("c", "5")).await.expect_err("it is there");
+    let refusal = cluster.create(config_map("c", "5")).await.expect_err("the name is in use");
     assert_eq!(refusal.all(), (409, "AlreadyExists", "configmaps \"c\" already exists"));
 }
 
@@ -43,25 +43,25 @@ pub async fn lease_conflict(cluster: &Cluster) {
         "spec": {"holderIdentity": "a", "leaseDurationSeconds": 60, "renewTime": "2026-01-01T00:00:00.123456Z"}});
     let created = cluster.create(lease.clone()).await.expect("a Lease");
     assert_eq!(created["spec"]["renewTime"], "2026-01-01T00:00:00.123456Z");
-    let refusal = cluster.create(lease).await.expect_err("it is there");
+    let refusal = cluster.create(lease).await.expect_err("the name is in use");
     assert_eq!(refusal.all(), (409, "AlreadyExists", "leases.coordination.k8s.io \"l\" already exists"));
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases/l", cluster.namespace);
     let patch = json!({"metadata": {"resourceVersion": version(&created)}, "spec": {"holderIdentity": "b"}});
     let acquired = cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect("taken over");
     assert_eq!(acquired["spec"]["holderIdentity"], "b");
-    let refusal = cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect_err("too late");
+    let refusal = cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect_err("stale");
     assert_eq!((refusal.code, refusal.reason()), (409, "Conflict"));
 
     // Acquire without a prior read: a `test` for null passes on a missing field.
     let acquire_if_free = json!([{"op": "test", "path": "/spec/holderIdentity", "value": null},
         {"op": "add", "path": "/spec/holderIdentity", "value": "c"}]);
     let refusal =
-        cluster.send("PATCH", &path, "application/json-patch+json", &acquire_if_free).await.expect_err("b holds it");
+        cluster.send("PATCH", &path, "application/json-patch+json", &acquire_if_free).await.expect_err("lease held");
     assert_eq!((refusal.code, refusal.reason()), (422, "Invalid"));
     let release = json!({"spec": {"holderIdentity": null}});
-    cluster.send("PATCH", &path, "application/merge-patch+json", &release).await.expect("given back");
+    cluster.send("PATCH", &path, "application/merge-patch+json", &release).await.expect("the lease is released");
     let acquired =
-        cluster.send("PATCH", &path, "application/json-patch+json", &acquire_if_free).await.expect("it is free");
+        cluster.send("PATCH", &path, "application/json-patch+json", &acquire_if_free).await.expect("lease free");
     assert_eq!(acquired["spec"]["holderIdentity"], "c");
 }
 
@@ -85,7 +85,7 @@ pub async fn pagination(cluster: &Cluster) {
     names.retain(|n| n.starts_with("page-"));
     assert_eq!(names, ["page-0", "page-1", "page-2", "page-3", "page-4"]);
     let path = format!("{}?limit=1&continue=abc", cluster.collection(&object_of_kind("ConfigMap")));
-    let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("no token");
+    let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("an invalid token");
     assert_eq!(refusal.code, 400);
 }
 
@@ -168,7 +168,7 @@ pub async fn deployment_generations(cluster: &Cluster) {
     assert_eq!(object["status"]["observedGeneration"], 1);
     let labels = json!({"metadata": {"labels": {"x": "y"}}});
     let response = cluster.send("PATCH", &path, "application/merge-patch+json", &labels).await.expect("a patch");
-    assert_eq!(response["metadata"]["generation"], 1, "labels do not count");
+    assert_eq!(response["metadata"]["generation"], 1, "a label change does not bump the generation");
     let scale = json!({"spec": {"replicas": 1}});
     let response = cluster.send("PATCH", &format!("{path}/scale"), "application/merge-patch+json", &scale).await;
     let response = response.expect("a scale");
@@ -176,7 +176,7 @@ pub async fn deployment_generations(cluster: &Cluster) {
     let object = wait_for(cluster, &path, |d| d["status"]["observedGeneration"] == 2 && has_ready(1)(d)).await;
     assert_eq!(object["metadata"]["generation"], 2);
     let pods = cluster.pods().list(&ListParams::default().labels("app=web")).await.expect("pods");
-    let pod = pods.items.iter().find(|p| p.metadata.deletion_timestamp.is_none()).expect("one is left");
+    let pod = pods.items.iter().find(|p| p.metadata.deletion_timestamp.is_none()).expect("a live pod");
     let labels = pod.metadata.labels.as_ref().expect("labels");
     let hash = labels.get("pod-template-hash").expect("the hash of the template");
     let owner = &pod.metadata.owner_references.as_ref().expect("an owner")[0];
@@ -199,7 +199,7 @@ pub async fn stateful_set_reuses_pod_names(cluster: &Cluster) {
     let recreated = cluster.wait("web-0", |p| p["metadata"]["uid"] != uid && super::cluster::ready(p)).await;
     let mut patch = cpu("20m");
     patch["metadata"] = json!({"uid": uid});
-    let refusal = cluster.resize("web-0", &patch).await.expect_err("the name is another pod's now");
+    let refusal = cluster.resize("web-0", &patch).await.expect_err("the patch has the deleted pod's UID");
     assert!(refusal.message().contains("metadata.uid: Invalid value"), "{refusal:?}");
     assert_eq!(recreated["metadata"]["generation"], 1);
 }
@@ -259,12 +259,12 @@ pub async fn not_found_errors(cluster: &Cluster) {
         (format!("/api/v1/namespaces/{ns}/pods/x"), "pods \"x\" not found"),
         (format!("/api/v1/namespaces/{ns}/nope"), "the server could not find the requested resource"),
     ] {
-        let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("nothing there");
+        let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("not found");
         assert_eq!(refusal.all(), (404, "NotFound", expected));
     }
     let refusal = cluster.send("GET", "/apis/nope.example/v1", "application/json", &Value::Null).await;
-    assert_eq!(refusal.expect_err("nothing there").code, 404);
+    assert_eq!(refusal.expect_err("not found").code, 404);
     let path = "/api/v1/namespaces/no-such-namespace/configmaps";
-    let refusal = cluster.send("POST", path, "application/json", &config_map("x", "")).await.expect_err("nowhere");
+    let refusal = cluster.send("POST", path, "application/json", &config_map("x", "")).await.expect_err("not found");
     assert_eq!(refusal.all(), (404, "NotFound", "namespaces \"no-such-namespace\" not found"));
 }

@@ -68,7 +68,7 @@ async fn create(cluster: &Cluster, draft: &PolicyManifest) {
     let documents: Vec<Value> = serde_saphyr::from_multiple(&draft.text).unwrap();
     for (path, document) in [POLICIES.to_owned(), POLICIES.replace("policies", "policybindings")].iter().zip(&documents)
     {
-        cluster.send("POST", path, "application/json", document).await.expect("it is valid");
+        cluster.send("POST", path, "application/json", document).await.expect("a valid policy or binding");
     }
 }
 
@@ -117,9 +117,9 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
         (target_resources(), revision),
         "an old manifest does not revert the values"
     );
-    assert_eq!(stale["metadata"]["generation"], image["metadata"]["generation"], "and rolls nothing out");
+    assert_eq!(stale["metadata"]["generation"], image["metadata"]["generation"], "an old manifest starts no rollout");
     let stale = patch(STRATEGIC, &app_patch(base_resources(), "kapr.test/busybox:1")).await;
-    assert_eq!(resources_and_revision(&stale), (target_resources(), revision), "with another change it is the same");
+    assert_eq!(resources_and_revision(&stale), (target_resources(), revision), "a new image keeps the values too");
     let mut declared = base_resources();
     declared["requests"]["cpu"] = "70m".into();
     assert_eq!(
@@ -130,7 +130,7 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     assert_eq!(
         resources_and_revision(&patch(STRATEGIC, &app_patch(base_resources(), "")).await),
         (target_resources(), revision),
-        "the old ones do not"
+        "the old values are replaced with the target"
     );
     patch(MERGE, &json!({"metadata": {"annotations": {"kapr.dev/persist": "off"}}})).await;
     assert_eq!(
@@ -139,10 +139,10 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
         "opted out"
     );
 
-    cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("it is deleted");
+    cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("the Deployment is deleted");
     eventually("the name to be free", async || cluster.create(web(0, base_resources())).await.ok()).await;
     let image = patch(STRATEGIC, &app_patch(json!({}), "kapr.test/busybox:2")).await;
-    assert_eq!(resources_and_revision(&image), (base_resources(), None), "another workload of this name is not ours");
+    assert_eq!(resources_and_revision(&image), (base_resources(), None), "the policy ignores a recreated workload");
     remove(cluster, &draft).await;
 }
 

@@ -25,12 +25,12 @@ pub async fn refused_by_validation(cluster: &Cluster) {
         (json!({"spec": {"containers": [{"name": "nope", "resources": {"requests": {"cpu": "10m"}}}]}}), "FieldValueRequired",
             "[spec.containers[0].image: Required value, spec.containers: Forbidden: containers may not be added or removed on resize]".to_owned()),
     ] {
-        let refusal = cluster.resize("a", &patch).await.expect_err("it is refused");
+        let refusal = cluster.resize("a", &patch).await.expect_err("the resize is refused");
         assert_eq!(refusal.all(), (422, "Invalid", format!("Pod \"a\" is invalid: {expected}").as_str()));
         assert_eq!(refusal.cause(), cause);
     }
     cluster.pod("best", json!({})).await;
-    let refusal = cluster.resize("best", &cpu("10m")).await.expect_err("it is refused");
+    let refusal = cluster.resize("best", &cpu("10m")).await.expect_err("the resize is refused");
     assert!(refusal.message().contains("Invalid value: \"BestEffort\": Pod QOS Class may not change"), "{refusal:?}");
 }
 
@@ -38,7 +38,7 @@ pub async fn refused_by_the_main_endpoint(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
     let path = cluster.pod_path("a");
     let response = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &cpu("20m")).await;
-    let refusal = response.expect_err("it is refused");
+    let refusal = response.expect_err("the resize is refused");
     assert_eq!((refusal.code, refusal.reason()), (422, "Invalid"));
     assert!(refusal.message().starts_with(
         "Pod \"a\" is invalid: spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`"
@@ -52,7 +52,7 @@ pub async fn refused_patches(cluster: &Cluster) {
         json!([{"op": op, "path": "/spec/containers/0/resources/requests/cpu", "value": value}])
     };
     let response = cluster.send("PATCH", &path, "application/json-patch+json", &json_patch("test", "99m")).await;
-    let refusal = response.expect_err("the test fails");
+    let refusal = response.expect_err("the JSON patch test operation fails");
     let expected = "the server rejected our request due to an error in our request";
     assert_eq!(refusal.all(), (422, "Invalid", expected));
     let response = cluster.send("PATCH", &path, "application/merge-patch+json", &cpu("20m")).await;
@@ -68,7 +68,7 @@ pub async fn refused_patches(cluster: &Cluster) {
     assert_eq!(cluster.get("a").await["metadata"]["generation"], before["metadata"]["generation"]);
     let response = cluster.send("PATCH", &path, "application/json-patch+json", &json_patch("replace", "20m")).await;
     assert_eq!(response.expect("a JSON patch works")["metadata"]["generation"], 2);
-    let refusal = cluster.resize("nobody", &cpu("20m")).await.expect_err("there is none");
+    let refusal = cluster.resize("nobody", &cpu("20m")).await.expect_err("the pod does not exist");
     assert_eq!(refusal.all(), (404, "NotFound", "pods \"nobody\" not found"));
 }
 
@@ -88,7 +88,7 @@ pub async fn node_capacity(cluster: &Cluster) {
     }
     let response = cluster.resize("a", &patch).await.expect("an older server accepts it");
     let pod = cluster.wait("a", |p| super::cluster::condition(p, "PodResizePending").is_some()).await;
-    let pending = super::cluster::condition(&pod, "PodResizePending").expect("just seen");
+    let pending = super::cluster::condition(&pod, "PodResizePending").expect("the resize is pending");
     assert_eq!(pending["reason"], "Infeasible");
     assert_eq!(pending["message"], "Node didn't have enough capacity: cpu, requested: 200000, capacity: 2000");
     assert_eq!(pending["observedGeneration"], response["metadata"]["generation"]);
@@ -124,7 +124,7 @@ async fn eventually_refused(cluster: &Cluster, path: &str, patch: &Value) -> sup
     let dry_run = async || cluster.send("PATCH", &dry, "application/strategic-merge-patch+json", patch).await.err();
     eventually("a refusal", dry_run).await;
     let response = cluster.send("PATCH", path, "application/strategic-merge-patch+json", patch).await;
-    response.expect_err("it is refused")
+    response.expect_err("the resize is refused")
 }
 
 pub async fn quota(cluster: &Cluster) {
@@ -158,7 +158,7 @@ pub async fn order_of_containers(cluster: &Cluster) {
     cluster.create_ready_pod(new).await;
     let cpu = |name: &str| json!({"name": name, "resources": {"requests": {"cpu": "20m"}}});
     let patch = json!({"spec": {"containers": [cpu("other"), cpu("app")]}});
-    let refusal = cluster.resize("a", &patch).await.expect_err("the patch's order becomes the pod's");
+    let refusal = cluster.resize("a", &patch).await.expect_err("the patch would reorder the containers");
     let expected = "containers may not be renamed or reordered on resize";
     let expected = format!(
         "Pod \"a\" is invalid: [spec.containers[0].name: Forbidden: {expected}, spec.containers[1].name: Forbidden: {expected}]"
@@ -169,7 +169,7 @@ pub async fn order_of_containers(cluster: &Cluster) {
         assert_eq!(refusal.code, 422);
     }
     let patch = json!({"spec": {"containers": [cpu("other")]}});
-    cluster.resize("a", &patch).await.expect("one container alone keeps its place");
+    cluster.resize("a", &patch).await.expect("a patch of one container does not reorder");
 }
 
 pub async fn stale_version(cluster: &Cluster) {
@@ -178,7 +178,7 @@ pub async fn stale_version(cluster: &Cluster) {
     cluster.resize("a", &cpu("20m")).await.expect("a resize");
     let mut patch = cpu("30m");
     patch["metadata"] = json!({"resourceVersion": old});
-    let refusal = cluster.resize("a", &patch).await.expect_err("the pod was changed since");
+    let refusal = cluster.resize("a", &patch).await.expect_err("the resourceVersion is stale");
     let expected = "Operation cannot be fulfilled on pods \"a\": the object has been modified; please apply your changes to the latest version and try again";
     assert_eq!(refusal.all(), (409, "Conflict", expected));
 }

@@ -20,13 +20,13 @@ pub async fn status_order(cluster: &Cluster) {
     for state in observed.iter().filter(is_new_generation).filter(|p| actual_cpu(p) == "10m") {
         // New generation, old resources: only the condition shows that the resize is in progress.
         assert_eq!(app_status(state)["allocatedResources"]["cpu"], "20m");
-        let progress = condition(state, "PodResizeInProgress").expect("it is in progress");
+        let progress = condition(state, "PodResizeInProgress").expect("the resize is in progress");
         assert_eq!((&progress["status"], &progress["observedGeneration"]), (&json!("True"), &json!(2)));
         assert_eq!(progress.get("reason"), None);
     }
     if cluster.sandbox.is_some() {
         // A real kubelet under load may write both steps as one.
-        let first = observed.iter().find(is_new_generation).expect("the kubelet saw it");
+        let first = observed.iter().find(is_new_generation).expect("a status for generation 2");
         assert_eq!(actual_cpu(first), "10m");
     }
     assert_eq!(app_status(&last)["restartCount"], 0);
@@ -56,7 +56,7 @@ pub async fn dry_run(cluster: &Cluster) {
     assert_eq!(stored["spec"]["containers"][0]["resources"]["requests"]["cpu"], "10m");
     let path = cluster.pod_path("a/resize?dryRun=wrong");
     let response = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &json!({})).await;
-    assert_eq!(response.expect_err("no such dry run").code, 422);
+    assert_eq!(response.expect_err("an invalid dryRun value").code, 422);
 }
 
 /// Creates two pods on a 2-CPU node, and resizes the first so that it is deferred.
@@ -67,7 +67,7 @@ async fn defer_a_resize(cluster: &Cluster) -> Value {
     // A busy kubelet may write the condition before it updates observedGeneration.
     let reported = |p: &Value| condition(p, "PodResizePending").is_some() && p["status"]["observedGeneration"] == 2;
     let (pod, observed) = cluster.follow("a", version(&response), reported).await;
-    let pending = condition(&pod, "PodResizePending").expect("just seen");
+    let pending = condition(&pod, "PodResizePending").expect("the resize is pending");
     assert_eq!(pending["reason"], "Deferred");
     let message = pending["message"].as_str().expect("a message");
     assert!(message.starts_with("Node didn't have enough resource: cpu, requested: 1300, used: "), "{message}");
@@ -84,9 +84,9 @@ pub async fn deferred_until_capacity_is_free(cluster: &Cluster) {
     // Restoring the old values cancels a deferred resize.
     let restored = cluster.resize("a", &cpu("10m")).await.expect("the resize is reverted");
     cluster.follow("a", version(&restored), |p| p["status"]["observedGeneration"] == 3 && applied(p, "10m")).await;
-    let response = cluster.resize("a", &cpu("1300m")).await.expect("once more");
+    let response = cluster.resize("a", &cpu("1300m")).await.expect("the resize is accepted again");
     let (pod, _) = cluster.follow("a", version(&response), |p| condition(p, "PodResizePending").is_some()).await;
-    cluster.resize("big", &cpu("10m")).await.expect("it shrinks");
+    cluster.resize("big", &cpu("10m")).await.expect("the other pod is resized down");
     let (done, _) = cluster.follow("a", version(&pod), |p| applied(p, "1300m")).await;
     assert_eq!(done["metadata"]["generation"], 4);
 }
@@ -98,7 +98,7 @@ pub async fn restart_container(cluster: &Cluster) {
     let before = cluster.create_ready_pod(new).await;
     let response = cluster.resize("a", &cpu("20m")).await.expect("a resize of CPU");
     let (pod, _) = cluster.follow("a", version(&response), |p| applied(p, "20m")).await;
-    assert_eq!(app_status(&pod)["restartCount"], 0, "only memory restarts");
+    assert_eq!(app_status(&pod)["restartCount"], 0, "a CPU resize must not restart the container");
     let patch = to(json!({"requests": {"memory": "20Mi"}, "limits": {"memory": "40Mi"}}));
     let response = cluster.resize("a", &patch).await.expect("a resize of memory");
     let done = |p: &Value| app_status(p)["restartCount"] == 1 && applied(p, "20m");
@@ -136,7 +136,7 @@ pub async fn adds_a_limit(cluster: &Cluster) {
     let response = cluster.resize("a", &to(json!({"limits": {"cpu": "50m"}}))).await.expect("a limit is added");
     let done = |p: &Value| app_status(p)["resources"]["limits"]["cpu"] == "50m" && applied(p, "10m");
     cluster.follow("a", version(&response), done).await;
-    let refusal = cluster.resize("a", &to(json!({"limits": {"cpu": null}}))).await.expect_err("it stays");
+    let refusal = cluster.resize("a", &to(json!({"limits": {"cpu": null}}))).await.expect_err("cannot be removed");
     assert!(refusal.message().contains("resource limits cannot be removed"));
 }
 
@@ -146,7 +146,7 @@ pub async fn pod_level_resources(cluster: &Cluster) {
     new["spec"]["resources"] = json!({"limits": {"cpu": "100m", "memory": "64Mi"}});
     let before = cluster.create_ready_pod(new).await;
     if cluster.minor < 35 {
-        let refusal = cluster.resize("a", &cpu("20m")).await.expect_err("not yet");
+        let refusal = cluster.resize("a", &cpu("20m")).await.expect_err("unsupported before 1.35");
         assert!(refusal.message().contains("pods with pod-level resources cannot be resized"), "{}", refusal.message());
         return;
     }
@@ -169,7 +169,7 @@ pub async fn pod_level_resources(cluster: &Cluster) {
     }
     let mut combined = cpu("20m");
     combined["spec"]["resources"] = json!({"requests": {"cpu": "20m"}});
-    let response = cluster.resize("a", &combined).await.expect("both together");
+    let response = cluster.resize("a", &combined).await.expect("a container and pod-level resize");
     let done = |p: &Value| applied(p, "20m") && p["status"]["resources"] == pod_level("20m");
     cluster.follow("a", version(&response), done).await;
 }
@@ -187,7 +187,7 @@ pub async fn events(cluster: &Cluster) {
     for (reason, prefix) in expected {
         let find = |list: &Value| list["items"].as_array()?.iter().find(|event| event["reason"] == *reason).cloned();
         let list = wait_for(cluster, &path, |list| find(list).is_some()).await;
-        let event = find(&list).expect("it was there");
+        let event = find(&list).expect("the event exists");
         let message = event["message"].as_str().expect("a message");
         let details: Value =
             serde_json::from_str(message.strip_prefix(prefix).expect("the expected prefix")).expect("JSON");
@@ -208,7 +208,7 @@ pub async fn managed_fields(cluster: &Cluster) {
     let response = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &cpu("20m")).await;
     let response = response.expect("a resize");
     let entries = response["metadata"]["managedFields"].as_array().expect("entries");
-    let entry = entries.iter().find(|e| e["manager"] == "contract").expect("ours");
+    let entry = entries.iter().find(|e| e["manager"] == "contract").expect("an entry for this field manager");
     assert_eq!((&entry["operation"], &entry["subresource"]), (&json!("Update"), &json!("resize")));
     assert_eq!(entry["apiVersion"], "v1");
 }

@@ -27,7 +27,7 @@ impl<'a> Web<'a> {
             _ => {}
         }
         let path = format!("{}/web", cluster.collection(&object));
-        cluster.create(object).await.expect("it is created");
+        cluster.create(object).await.expect("the workload is created");
         let web = Self { cluster, path };
         web.rolled_out().await;
         web
@@ -111,7 +111,7 @@ impl<'a> Web<'a> {
         self.cluster
             .send("DELETE", &self.cluster.pod_path(name), "application/json", &Value::Null)
             .await
-            .expect("gone");
+            .expect("the pod is deleted");
         let is_new = |(_, [uid, ..]): &(String, [String; 3])| before.values().all(|[old, ..]| old != uid);
         let (name, [_, cpu, _]) = eventually("a new pod", async || self.pods().await.into_iter().find(is_new)).await;
         (cpu, self.cluster.wait(&name, ready).await["metadata"]["labels"].clone())
@@ -124,9 +124,9 @@ impl<'a> Web<'a> {
 
     /// The distinct CPU requests and images of the pods.
     async fn distinct_specs(&self) -> Vec<[String; 2]> {
-        let mut all: Vec<_> = self.pods().await.into_values().map(|[_, cpu, image]| [cpu, image]).collect();
-        all.dedup();
-        all
+        let mut specs: Vec<_> = self.pods().await.into_values().map(|[_, cpu, image]| [cpu, image]).collect();
+        specs.dedup();
+        specs
     }
 }
 
@@ -146,16 +146,16 @@ pub async fn a_deployment_matches_replica_sets_by_template(cluster: &Cluster) {
     let held = json!({"paused": true, "template": template("20m", IMAGE_1)});
     let held = web.patch(json!({"metadata": {"resourceVersion": version(&read)}, "spec": held})).await;
     let late = json!({"metadata": {"resourceVersion": version(&read)}, "spec": {"paused": null}});
-    assert_eq!(web.try_patch(&late).await.expect_err("it was changed since").code, 409);
+    assert_eq!(web.try_patch(&late).await.expect_err("the resourceVersion is stale").code, 409);
     assert_eq!((&held["status"]["updatedReplicas"], &held["status"]["readyReplicas"]), (&Value::Null, &json!(2)));
     let progress = condition(&held, "Progressing").expect("a condition");
     assert_eq!((&progress["status"], &progress["reason"]), (&json!("Unknown"), &json!("DeploymentPaused")));
-    assert_eq!(web.templates("replicasets").await.len(), 1, "none for the new template");
+    assert_eq!(web.templates("replicasets").await.len(), 1, "a paused Deployment creates no ReplicaSet");
 
     web.patch(json!({"spec": {"replicas": 3}})).await;
     web.until(|web| web["status"]["readyReplicas"] == 3).await;
-    let new_pod = web.pods().await.into_iter().find(|(name, _)| !old.contains_key(name)).expect("a third");
-    assert_eq!(new_pod.1[1], "10m", "of the template that there is");
+    let new_pod = web.pods().await.into_iter().find(|(name, _)| !old.contains_key(name)).expect("a new pod");
+    assert_eq!(new_pod.1[1], "10m", "a new pod uses the existing ReplicaSet's template");
     let pods = web.resize().await;
 
     let set = web.templates("replicasets").await.remove(0);
@@ -181,12 +181,12 @@ pub async fn a_deployment_matches_replica_sets_by_template(cluster: &Cluster) {
     web.rolled_out().await;
     assert_eq!(web.distinct_specs().await, [["20m", IMAGE_1]]);
     let sets = web.templates("replicasets").await;
-    assert_eq!((sets.len(), &sets[1]["metadata"]["name"]), (2, &set["metadata"]["name"]), "the first is the newest");
+    assert_eq!((sets.len(), &sets[1]["metadata"]["name"]), (2, &set["metadata"]["name"]), "undo reuses the old set");
 
     web.patch(json!({"spec": {"template": template("10m", IMAGE_1)}})).await;
     let done = web.rolled_out().await;
     assert_eq!(web.distinct_specs().await, [["10m", IMAGE_1]]);
-    assert_eq!(done["status"]["collisionCount"], 1, "the name of its ReplicaSet was taken");
+    assert_eq!(done["status"]["collisionCount"], 1, "the patched ReplicaSet still has the original hash");
 }
 
 pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
@@ -199,19 +199,19 @@ pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
     assert_eq!(held["status"]["currentReplicas"], 2);
     web.patch(json!({"spec": {"replicas": 3}})).await;
     web.until(|web| web["status"]["readyReplicas"] == 3).await;
-    assert_eq!(web.pods().await["web-2"][1], "10m", "below the partition");
+    assert_eq!(web.pods().await["web-2"][1], "10m", "a new pod below the partition uses the old revision");
     let pods = web.resize().await;
     web.label("web-0", update).await;
     let partial = web.until(|web| web["status"]["updatedReplicas"] == 1).await;
     assert_eq!(partial["status"]["currentReplicas"], 2);
     let (cpu, labels) = web.replace("web-1").await;
-    assert_eq!((cpu.as_str(), &labels[HASH]), ("10m", current), "still below the partition");
+    assert_eq!((cpu.as_str(), &labels[HASH]), ("10m", current), "a replacement below the partition is not updated");
     web.resize().await;
     for name in ["web-1", "web-2"] {
         web.label(name, update).await;
     }
     let done = web.rolled_out().await;
-    assert_eq!(&done["status"]["currentRevision"], update, "whatever the partition");
+    assert_eq!(&done["status"]["currentRevision"], update, "relabeling completes the update despite the partition");
     assert_eq!(done["status"]["currentReplicas"], 3);
     web.patch(json!({"spec": {"updateStrategy": {"rollingUpdate": {"partition": 0}}}})).await;
     web.rolled_out().await;
@@ -223,16 +223,16 @@ pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
     web.rolled_out().await;
     assert_eq!(web.distinct_specs().await, [["20m", IMAGE_2]]);
     web.patch(json!({"spec": {"template": template("20m", IMAGE_1)}})).await;
-    assert_eq!(&web.rolled_out().await["status"]["updateRevision"], update, "it came back");
+    assert_eq!(&web.rolled_out().await["status"]["updateRevision"], update, "the earlier revision is reused");
     let numbers: Vec<Value> =
         web.templates("controllerrevisions").await.iter().map(|revision| revision["revision"].clone()).collect();
-    assert_eq!(numbers, [1, 3, 4], "with the highest number");
+    assert_eq!(numbers, [1, 3, 4], "a reused revision gets the highest number");
 
     web.patch(json!({"spec": {"updateStrategy": {"$retainKeys": ["type"], "type": "OnDelete"}}})).await;
     let held = web.patch(json!({"spec": {"template": template("20m", IMAGE_2)}})).await;
     assert_eq!(&held["status"]["currentRevision"], update);
     assert_eq!(web.replace("web-1").await.1[HASH], held["status"]["updateRevision"]);
-    assert_eq!(web.pods().await["web-2"][2], IMAGE_1, "it was not replaced");
+    assert_eq!(web.pods().await["web-2"][2], IMAGE_1, "OnDelete does not replace the other pods");
 }
 
 pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
@@ -263,6 +263,6 @@ pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
     let pods = web.pods().await;
     let (cpu, labels) = web.replace(pods.keys().next().expect("one pod")).await;
     let newest = web.templates("controllerrevisions").await.pop().expect("revisions");
-    assert_eq!((&newest["revision"], cpu.as_str()), (&json!(4), "10m"), "the first template came back");
+    assert_eq!((&newest["revision"], cpu.as_str()), (&json!(4), "10m"), "the first revision is reused and renumbered");
     assert_eq!(labels[HASH], newest["metadata"]["labels"][HASH]);
 }

@@ -81,7 +81,7 @@ fn a_template_is_adopted_and_rolled_back(
     assert_eq!(restarts_by_uid(&ns), before);
     let deleted = ns.pods("web").remove(0);
     ns.kubectl(&["delete", "pod", &deleted.name, "--wait=false"]);
-    wait_for("its end", || ns.pods("web").iter().all(|pod| pod.uid != deleted.uid).then_some(()));
+    wait_for("the deleted pod to disappear", || ns.pods("web").iter().all(|pod| pod.uid != deleted.uid).then_some(()));
     ns.ready_pods("web", pods);
     ns.assert_all_at("web", "requests.cpu", "25m");
     ns.kubectl(&["set", "image", &web.name, "app=kapr.test/busybox:2"]);
@@ -189,6 +189,6 @@ fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
     ns.kubectl(&["rollout", "pause", "deployment/web"]);
     let output =
         ns.spawn(&["rollout", "deployment/web", "--set=app=requests.cpu=30m", "--persist=adopt", "--yes"]).wait();
-    assert!(output.expect(7).stderr.contains("deployment/web is paused: `kubectl rollout resume` first"));
+    assert!(output.expect(7).stderr.contains("deployment/web is paused: run `kubectl rollout resume` first"));
     assert_eq!(ns.get(&["deployment/web"])["spec"]["paused"], json!(true));
 }

@@ -85,7 +85,7 @@ fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) 
     let measurements = measurements_in(&output.events());
     assert_eq!(verdicts(&measurements), ["Fail", "Fail"], "{measurements:#?}");
     let at = measurements.iter().map(|measurement| time(&measurement["at"])).collect::<Vec<_>>();
-    assert!(at[1].duration_since(at[0]).as_secs() >= i64::from(LOOKBACK_SECONDS), "disjoint: {at:?}");
+    assert!(at[1].duration_since(at[0]).as_secs() >= i64::from(LOOKBACK_SECONDS), "windows overlap: {at:?}");
     for measurement in &measurements {
         assert_eq!(
             (&measurement["canary"]["pods"], &measurement["control"]["pods"]),
@@ -94,7 +94,7 @@ fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) 
         );
         assert!(number(&measurement["canary"]["mean"]) > 0.4, "{measurement:#}");
         assert!(number(&measurement["control"]["mean"]) < 0.1, "{measurement:#}");
-        assert!(number(&measurement["canary"]["past"]) < 0.1, "the past was measured: {measurement:#}");
+        assert!(number(&measurement["canary"]["past"]) < 0.1, "wrong baseline: {measurement:#}");
         assert_eq!(measurement["threshold"], json!(0.25), "{measurement}");
     }
     let result = output.result();
@@ -246,8 +246,8 @@ fn resume_after_a_kill_repeats_no_wait(
     let at_target = time(&killed.of_kind("StepAtTarget")[0]["at"]);
 
     let mut running = ns.spawn(&["resume", "deployment/web", "--yes", "-o=json"]);
-    let taken_over = time(&running.wait_event("taken over", |event| event["kind"] == "Started")["at"]);
-    let first = time(&running.wait_event("a look", |event| event["kind"] == "Looked")["look"]["at"]);
+    let taken_over = time(&running.wait_event("the takeover", |event| event["kind"] == "Started")["at"]);
+    let first = time(&running.wait_event("a measurement", |event| event["kind"] == "Looked")["look"]["at"]);
     match kill_point {
         // The pause ends on its original schedule. The settle gate ran concurrently and is open by then.
         KillPoint::Pause => {
@@ -272,7 +272,7 @@ fn resume_after_a_kill_repeats_no_wait(
             assert_eq!(verdicts(&before), ["Fail"]);
             let resumed = running.wait().expect(3);
             let after = measurements_in(&resumed.events());
-            assert_eq!(verdicts(&after), ["Fail"], "the first one counts");
+            assert_eq!(verdicts(&after), ["Fail"], "the measurement from before the kill is not repeated");
             let seen = &resumed.result()["cause"]["seen"];
             assert_eq!(*seen, json!([before[0]["at"], after[0]["at"]]));
             assert_eq!(ns.last_run("web").steps[0].measurements.len(), 2);
@@ -286,13 +286,13 @@ fn relay(ns: &TestNamespace) -> String {
     let prometheus = ns.prometheus().rsplit(':').next().unwrap().parse::<u16>().unwrap();
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let relay = script("app", &format!("exec nc -ll -p {port} -e nc 127.0.0.1 {prometheus}"));
-    let mut relay_deployment = workload("Deployment", "way", 1, vec![relay]);
+    let mut relay_deployment = workload("Deployment", "relay", 1, vec![relay]);
     relay_deployment["spec"]["template"]["spec"]["hostNetwork"] = true.into();
     ns.start(&relay_deployment, 1);
     let ports = json!([{"name": "relay", "port": 80, "targetPort": port}, {"name": "web", "port": 81, "targetPort": prometheus}]);
-    ns.apply(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "way"},
-        "spec": {"selector": {"app": "way"}, "ports": ports}}));
-    format!("{}/way", ns.namespace)
+    ns.apply(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "relay"},
+        "spec": {"selector": {"app": "relay"}, "ports": ports}}));
+    format!("{}/relay", ns.namespace)
 }
 
 #[rstest]
@@ -304,7 +304,7 @@ fn prometheus_is_reached_through_the_api_server(
     #[case] port: &str,
     #[values(V1_38)] version: Version,
 ) {
-    let ns = TestNamespace::open(version, "way");
+    let ns = TestNamespace::open(version, "relay");
     let service = format!("--prometheus-service={}:{port}", relay(&ns));
     start(&ns, &busy_deployment(2, "400m"), 2, 8);
     let via = format!("--prometheus-via={via}");

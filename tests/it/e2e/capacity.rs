@@ -72,7 +72,7 @@ fn deferred_for_too_long_can_be_skipped(#[values(V1_38, V1_34)] version: Version
     assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
     let skipped = output.result()["pods"].as_array().unwrap().iter().filter(|pod| pod["state"] == "Skipped").count();
     assert_eq!((skipped, ns.count_at("web", "requests.cpu", "700m")), (1, 1));
-    wait_for("the pod that was left out at its old values", || {
+    wait_for("the skipped pod to return to its old values", || {
         (ns.count_at("web", "requests.cpu", CPU) == 1).then_some(())
     });
 }
@@ -105,7 +105,7 @@ fn a_memory_limit_below_usage_fails_with_the_kubelets_message(#[values(V1_38, V1
     app["resources"]["limits"] = json!({"memory": "96Mi"});
     ns.start(&workload("Deployment", "web", 3, vec![app]), 3);
     // The kubelet only sees the usage after its next stats collection.
-    wait_for("40 MiB held", || {
+    wait_for("every pod to use 40 MiB", || {
         let pods = ns.pods("web");
         pods.iter()
             .all(|pod| ns.kubectl(&["exec", &pod.name, "--", "du", "-m", "/dev/shm/held"]).starts_with("40"))

@@ -66,7 +66,7 @@ impl TestNamespace {
     /// Like `open`, but also waits for earlier namespaces to terminate, so the test has the node to itself.
     pub fn open_exclusive(version: Version, subject: &str) -> Self {
         let ns = Self::open(version, subject);
-        wait_for("the end of earlier namespaces", || {
+        wait_for("earlier namespaces to terminate", || {
             let phases = ns.kubectl(&["get", "namespaces", "-o", "jsonpath={.items[*].status.phase}"]);
             (!phases.contains("Terminating")).then_some(())
         });
@@ -213,7 +213,7 @@ impl Drop for TestNamespace {
     fn drop(&mut self) {
         let delete = ["delete", "namespace", &self.namespace, "--wait=false", "--ignore-not-found"];
         if let Err(error) = self.try_kubectl(&delete, "") {
-            let _ = writeln!(std::io::stderr(), "namespace {} stays: {error}", self.namespace);
+            let _ = writeln!(std::io::stderr(), "cannot delete namespace {}: {error}", self.namespace);
         }
     }
 }
@@ -228,8 +228,8 @@ impl Pod {
     }
 
     fn find(lists: [&Value; 2], container: &str) -> Value {
-        let all = lists.into_iter().filter_map(Value::as_array).flatten();
-        all.into_iter().find(|entry| entry["name"] == container).cloned().unwrap_or_default()
+        let mut entries = lists.into_iter().filter_map(Value::as_array).flatten();
+        entries.find(|entry| entry["name"] == container).cloned().unwrap_or_default()
     }
 
     /// The spec and status values for a key such as `limits.memory`.

@@ -97,7 +97,7 @@ async fn forward(
     if matches!(state.crash_point, WriteCrashPoint::Before(at) if at == number) {
         return signal_and_hang(&state).await;
     }
-    *request.uri_mut() = format!("http://{}{path}", state.upstream).parse().expect("a path is one");
+    *request.uri_mut() = format!("http://{}{path}", state.upstream).parse().expect("the upstream URL is valid");
     let response = client.request(request).await?;
     if matches!(state.crash_point, WriteCrashPoint::After(at) if at == number) {
         return signal_and_hang(&state).await;

@@ -26,7 +26,7 @@ fn recommendation(name: &str) -> Value {
 fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "job");
     let Some(image) = std::env::var_os("KAPR_E2E_IMAGE") else {
-        panic!("KAPR_E2E_IMAGE names no archive: tests/e2e.sh makes it");
+        panic!("KAPR_E2E_IMAGE is not set: run tests/e2e.sh, which builds the image archive");
     };
     ns.cluster(&["load", image.to_str().unwrap()]);
     ns.start(&deployment("slow", 2), 2);
@@ -43,7 +43,7 @@ fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
     ns.try_kubectl(&["apply", "-f", "-"], &printed.stdout).unwrap();
 
     // Delete the Job pod that runs `slow` during its first pause.
-    let worker = wait_for("the first pod of `slow` at its value", || {
+    let worker = wait_for("the first pod of `slow` to be resized", || {
         (ns.count_at("slow", "requests.cpu", "25m") == 1).then(|| ns.holder("slow"))?
     });
     let index =

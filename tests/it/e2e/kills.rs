@@ -36,7 +36,7 @@ fn small_deployment(name: &str) -> serde_json::Value {
 fn kill_rollout_after(ns: &TestNamespace, name: &str, delay: Duration) -> bool {
     let running = ns.spawn_rollout(name, SET, &["--steps=1,2,100%"]);
     let started = Instant::now();
-    wait_for("the moment", || (started.elapsed() >= delay).then_some(()));
+    wait_for("the kill delay to elapse", || (started.elapsed() >= delay).then_some(()));
     running.kill().code.is_none()
 }
 
@@ -94,7 +94,7 @@ fn killed_at_random_moments_and_resumed(#[values(V1_38)] version: Version) {
     let threads = threads.collect::<Vec<_>>();
     let killed = threads.into_iter().map(|thread| thread.join().unwrap()).filter(|killed| *killed).count();
     println!("{killed} of {KILL_COUNT} processes were killed before their end");
-    assert!(killed >= 8, "only {killed}");
+    assert!(killed >= 8, "only {killed} processes were killed before they finished");
 }
 
 /// Runs `adopt` and kills it at the crash point. Returns `false` if the process ended first.
@@ -102,7 +102,7 @@ fn kill_adoption_at(ns: &TestNamespace, workload: &str, crash_point: WriteCrashP
     let proxy = CrashProxy::open(ns, crash_point);
     let args = ["adopt", workload, "--yes", "-o=json", "--kubeconfig", proxy.kubeconfig.to_str().unwrap()];
     let mut adopting = ns.spawn(&args);
-    let is_reached = wait_for("the moment, or the end", || {
+    let is_reached = wait_for("the crash point or the process to exit", || {
         let reached = proxy.reached.try_recv().is_ok();
         (reached || adopting.has_ended()).then_some(reached)
     });

@@ -52,8 +52,8 @@ fn the_run_waits_out_an_api_server_or_etcd_outage(
     let mut running = run_until_second_step(&ns, &[]);
     ns.cluster(&["stop", process, "--kill"]);
     let since = Instant::now();
-    let reported = running.wait_event("told of it", is_api_server_wait);
-    assert!(since.elapsed() <= Duration::from_secs(5), "told after {:?}", since.elapsed());
+    let reported = running.wait_event("the outage to be reported", is_api_server_wait);
+    assert!(since.elapsed() <= Duration::from_secs(5), "the outage was reported after {:?}", since.elapsed());
     assert!(!reported["on"]["message"].as_str().unwrap().is_empty(), "{reported}");
     wait_until_elapsed(since, 20);
     ns.cluster(&["start", process]);
@@ -78,9 +78,7 @@ fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
     });
     assert!(waiting["on"]["until"].is_string(), "{waiting}");
     wait_until_elapsed(since, 60);
-    wait_for("the pods of a node that is not ready are not ready", || {
-        ns.pods("web").iter().all(|pod| !pod.ready).then_some(())
-    });
+    wait_for("the node's pods to become unready", || ns.pods("web").iter().all(|pod| !pod.ready).then_some(()));
     ns.cluster(&["start", "kubelet"]);
     assert_validated(&ns, running);
 }
@@ -95,7 +93,7 @@ fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] versio
     let url = format!("--prometheus-url={}", ns.prometheus());
     let flags = ["--steps=1", "--analyze=cpu-throttling", "--lookback=30s", "--collection-lag=3s", &url];
     let set = "app=limits.memory=28Mi";
-    let mut running = wait_for("series of the pods", || {
+    let mut running = wait_for("Prometheus to have series for the pods", || {
         let mut running = ns.spawn_rollout("web", set, &flags);
         running.has_event(|event| event["kind"] == "AnalysisStarted").then_some(running)
     });

@@ -38,7 +38,7 @@ fn bind(ns: &TestNamespace, user: &str) {
 /// Waits for an RBAC change to reach the authorizer.
 fn wait_allowed(ns: &TestNamespace, user: &str, allowed: bool, can_i_args: &[&str]) {
     let user = format!("--as={user}");
-    super::wait_for("the authorizer to know", || {
+    super::wait_for("the RBAC change to take effect", || {
         let response = ns.try_kubectl(&[&["auth", "can-i"], can_i_args, &[user.as_str()]].concat(), "");
         (response.is_ok() == allowed).then_some(())
     });

@@ -30,8 +30,9 @@ impl PersistFixture<'_> {
 
     fn requests(template: &Value, container: &str) -> Value {
         let lists = [&template["spec"]["containers"], &template["spec"]["initContainers"]];
-        let mut all = lists.into_iter().filter_map(Value::as_array).flatten();
-        all.find(|entry| entry["name"] == container)
+        let mut containers = lists.into_iter().filter_map(Value::as_array).flatten();
+        containers
+            .find(|entry| entry["name"] == container)
             .map(|entry| entry["resources"]["requests"]["cpu"].clone())
             .unwrap_or_default()
     }
@@ -49,7 +50,7 @@ impl PersistFixture<'_> {
             has_revision,
             "{label}: annotation"
         );
-        assert_eq!(before != after, changes, "{label}: whether anything rolls out");
+        assert_eq!(before != after, changes, "{label}: whether the template changed");
     }
 
     fn kubectl(&self, verb: &[&str], rest: &[&str]) {
@@ -133,13 +134,7 @@ fn what_each_write_does_to_the_template(
     let record = ns.record(&format!("{}-web", kind.to_lowercase()));
     assert!(record.compacted.persistence.unwrap().persisted.is_some());
     if kind != "DaemonSet" {
-        fixture.expect(
-            "scale to nothing",
-            || fixture.kubectl(&["scale"], &["--replicas=0"]),
-            PERSISTED_CPU,
-            true,
-            false,
-        );
+        fixture.expect("scale to zero", || fixture.kubectl(&["scale"], &["--replicas=0"]), PERSISTED_CPU, true, false);
     }
 
     check_old_manifest_is_overridden(&fixture);
@@ -169,7 +164,7 @@ fn check_old_manifest_is_overridden(fixture: &PersistFixture<'_>) {
     );
     fixture.expect("restart", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED_CPU, true, true);
     fixture.expect("undo", || fixture.kubectl(&["rollout", "undo"], &["--to-revision=1"]), PERSISTED_CPU, true, true);
-    assert_eq!(fixture.template()["spec"]["containers"][0]["image"], "kapr.test/busybox:1", "the image goes back");
+    assert_eq!(fixture.template()["spec"]["containers"][0]["image"], "kapr.test/busybox:1", "undo restores the image");
 }
 
 /// User-set values win; the other containers keep the persisted ones.
@@ -178,24 +173,24 @@ fn check_user_values_win(fixture: &PersistFixture<'_>) {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = json!("30m");
     };
     fixture.expect(
-        "own values",
+        "user-set values",
         || fixture.send(&["apply"], set_values),
         ["30m", PERSISTED_CPU[1], PERSISTED_CPU[2]],
         false,
         true,
     );
-    fixture.expect("the old ones again", || fixture.send(&["apply"], |_| {}), PERSISTED_CPU, true, true);
+    fixture.expect("the old values again", || fixture.send(&["apply"], |_| {}), PERSISTED_CPU, true, true);
     let reordered = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap().reverse();
     };
-    fixture.expect("another order", || fixture.send(&["replace"], reordered), PERSISTED_CPU, true, true);
+    fixture.expect("reordered containers", || fixture.send(&["replace"], reordered), PERSISTED_CPU, true, true);
     assert_eq!(fixture.template()["spec"]["containers"][0]["name"], "side", "the order is the user's");
     let storage = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["ephemeral-storage"] =
             json!("1Mi");
     };
     fixture.expect(
-        "one more key",
+        "an additional resource key",
         || fixture.send(&["replace"], storage),
         [ORIGINAL_CPU[0], PERSISTED_CPU[1], PERSISTED_CPU[2]],
         false,
@@ -215,15 +210,15 @@ fn check_opt_out_and_recreation(fixture: &PersistFixture<'_>) {
     fixture.kubectl(&["annotate"], &["kapr.dev/persist=off"]);
     fixture.expect("opted out", || fixture.send(&["apply"], |_| {}), ORIGINAL_CPU, true, true);
     fixture.kubectl(&["annotate"], &["kapr.dev/persist-"]);
-    fixture.expect("back in", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED_CPU, true, true);
+    fixture.expect("opted back in", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED_CPU, true, true);
     fixture.expect(
-        "made again",
+        "recreated",
         || fixture.send(&["replace", "--force", "--grace-period=0"], |_| {}),
         ORIGINAL_CPU,
         false,
         true,
     );
-    fixture.expect("its next image", || fixture.send(&["apply"], set_image(2)), ORIGINAL_CPU, false, true);
+    fixture.expect("recreated, new image", || fixture.send(&["apply"], set_image(2)), ORIGINAL_CPU, false, true);
 
     let listed = ns.kapr(&["persist", "status", "-o=json"]).expect(0);
     let listed = serde_json::from_str::<Value>(&listed.stdout).unwrap();
@@ -257,7 +252,7 @@ fn new_pods_get_the_values_before_the_template_has_them(
     );
 
     ns.kubectl(&["delete", "pod", &old.name, "--grace-period=0", "--force"]);
-    let pods = super::wait_for("a pod in its place", || {
+    let pods = super::wait_for("the replacement pod", || {
         Some(ns.pods("web")).filter(|pods| pods.len() == 1 && pods[0].uid != old.uid)
     });
     assert_eq!(pods[0].values("app", "requests.cpu").0.unwrap(), "25m");
@@ -316,7 +311,10 @@ fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values
     ns.assert_all_at("web", "requests.cpu", "25m");
     ns.apply(&deployment("web", 1));
     let template = ns.get(&["deployment/web"])["spec"]["template"].clone();
-    assert_eq!(template["spec"]["containers"][0]["resources"]["requests"]["cpu"], "25m", "still held");
+    assert_eq!(
+        template["spec"]["containers"][0]["resources"]["requests"]["cpu"], "25m",
+        "revision 1 is still persisted"
+    );
 }
 
 #[rstest]

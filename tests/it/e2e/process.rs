@@ -95,7 +95,7 @@ impl Running {
             let event = self.events().into_iter().find(&predicate);
             assert!(
                 event.is_some() || ended.is_none(),
-                "ended ({ended:?}) before {description}:\n{}{}",
+                "exited ({ended:?}) while waiting for {description}:\n{}{}",
                 self.read_output("stdout"),
                 self.read_output("stderr")
             );
@@ -145,7 +145,7 @@ impl Running {
                 }
                 assert!(
                     std::time::Instant::now() < deadline,
-                    "still at work after {TIMEOUT:?}:\n{}{}",
+                    "still running after {TIMEOUT:?}:\n{}{}",
                     self.read_output("stdout"),
                     self.read_output("stderr")
                 );

@@ -30,7 +30,7 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
     let run = record.run.clone().unwrap();
     let revision = run.started.revision.clone();
     assert!(matches!(record.denial(&revision).unwrap().cause, Cause::Infeasible { .. }));
-    assert_eq!(run.pods.len(), 1, "the first step found it out");
+    assert_eq!(run.pods.len(), 1, "the run failed in its first step");
 
     // The denial persists: a retry is refused with the original evidence.
     let rerun = ns.rollout("web", HUGE, &[]).expect(7);

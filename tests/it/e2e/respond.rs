@@ -24,7 +24,7 @@ fn start_web(ns: &TestNamespace, replicas: usize) {
 
 fn respond(ns: &TestNamespace, name: &str, command: &str) -> Running {
     let mut running = ns.spawn(&["respond", "--name", name, "--exec", command, "-o=json"]);
-    running.wait_event("it listens", |event| event["kind"] == "Listening");
+    running.wait_event("the responder to listen", |event| event["kind"] == "Listening");
     running
 }
 
@@ -80,7 +80,7 @@ fn a_new_process_continues_after_a_killed_responder(#[values(V1_38)] version: Ve
     let mut killed = respond(&ns, FIRST, "sleep 1000");
     let second = respond(&ns, SECOND, "true");
     let evicting = ns.spawn(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]);
-    killed.wait_event("its turn", |event| event["state"] == "Begun");
+    killed.wait_event("the responder to start its task", |event| event["state"] == "Begun");
     killed.kill();
     let successor = respond(&ns, FIRST, "true");
     evicting.wait().expect(0);

@@ -171,11 +171,11 @@ async fn usage_history_matches_the_known_week() {
     // An hour has twelve samples; the averages at its edges are partial.
     assert!(matches!(report.above_limit, Some(11..=13)), "{report:?}");
     assert!(matches!(report.above_request, Some(12..=14)), "{report:?}");
-    assert!(matches!(report.samples, Some(1700..=1760)), "six days of samples, each pod and copy once: {report:?}");
+    assert!(matches!(report.samples, Some(1700..=1760)), "six days of samples, without duplicates: {report:?}");
     assert!(matches!(report.cpu.as_ref().map(|peak| peak.value), Some(395..=405)), "{report:?}");
     let missing = SignedDuration::try_from(report.span.saturating_sub(report.covered)).unwrap();
     assert!((SignedDuration::from_hours(23)..=SignedDuration::from_hours(25)).contains(&missing), "{report:?}");
-    assert_eq!((report.restarts, report.oom_kills), (Some(1), Some(1)), "each copy of a series once");
+    assert_eq!((report.restarts, report.oom_kills), (Some(1), Some(1)), "duplicate series count once");
 
     let summary = usage.summary("app");
     assert_eq!((summary.cpu_p95, summary.cpu_peak, summary.memory_steady), (Some(100), Some(400), Some(60 << 20)));

@@ -47,10 +47,10 @@ impl LargeTransport {
 
 impl Transport for LargeTransport {
     fn send(&self, _call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
-        let all = PODS * CONTAINERS * METRICS.len();
+        let total = PODS * CONTAINERS * METRICS.len();
         let head = r#"{"status":"success","data":{"resultType":"matrix","result":["#.to_owned();
         let points = Arc::clone(&self.points);
-        let series = (0..all).map(move |i| series(i, &points) + if i + 1 < all { "," } else { "" });
+        let series = (0..total).map(move |i| series(i, &points) + if i + 1 < total { "," } else { "" });
         let parts = std::iter::once(head).chain(series).chain(std::iter::once("]}}".to_owned()));
         let body = stream::iter(parts.map(|part| Ok(Bytes::from(part))));
         Box::pin(async {
@@ -95,14 +95,14 @@ async fn check_memory_and_time() {
     let large = LargeTransport::new();
     let response_bytes = (0..6).map(|i| series(i, &large.points).len()).sum::<usize>() * PODS;
     let prometheus = Prometheus::new("large".to_owned(), Box::new(large));
-    assert!(response_bytes > 60 << 20, "the answer is too small to show anything: {response_bytes} bytes");
+    assert!(response_bytes > 60 << 20, "the response must exceed the memory limit: {response_bytes} bytes");
     let (before, start) = (memory("VmHWM:"), Instant::now());
     let result = prometheus.instant_query("…", Timestamp::UNIX_EPOCH).await.unwrap();
     assert_eq!(result.series.len(), PODS * CONTAINERS * METRICS.len());
     assert_eq!((result.series[7].summary.samples, result.series[7].summary.count()), (75, 74 * 150));
     eprintln!("{} MB of text in {:?}", response_bytes >> 20, start.elapsed());
     if let (Some(before), Some(after)) = (before, memory("VmHWM:")) {
-        eprintln!("{} KB more at the highest", after - before);
+        eprintln!("peak memory grew by {} KB", after - before);
         assert!(after - before < 60 << 10, "{} KB", after - before);
     }
     check_measurement_time(&result);

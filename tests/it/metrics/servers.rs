@@ -196,7 +196,7 @@ async fn secrets_are_sent_and_redacted_in_errors() {
     let echo_secrets: RejectionRule = |query| {
         assert_eq!((query.header)("authorization"), "Basic YW5hOmh1bnRlcjI=");
         assert_eq!((query.url["token"].as_str(), (query.header)("x-api-key").as_str()), ("hunter2b", "hunter2c"));
-        Some((403, "no right for hunter2, hunter2b, hunter2c"))
+        Some((403, "access denied for hunter2, hunter2b, hunter2c"))
     };
     let server = server(echo_secrets, "").await;
     let url = server.uri().replace("http://", "http://ana:hunter2@") + "?token=hunter2b";
@@ -205,7 +205,7 @@ async fn secrets_are_sent_and_redacted_in_errors() {
     });
     let output = error.await.unwrap_err().to_string();
     assert!(
-        output.contains("refused the request (403): no right for REDACTED, ") && !output.contains("hunter2"),
+        output.contains("refused the request (403): access denied for REDACTED, ") && !output.contains("hunter2"),
         "{output}"
     );
 }

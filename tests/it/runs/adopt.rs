@@ -55,7 +55,7 @@ fn uids(harness: &RunHarness) -> BTreeSet<String> {
 fn assert_settled(harness: &RunHarness, cpu: &str, pods: &BTreeSet<String>) {
     let (web, view) = (deployment(harness), harness.sandbox.view());
     let replica_sets = view.list("replicasets", NAMESPACE);
-    assert_ne!(web["spec"]["paused"], true, "it is held");
+    assert_ne!(web["spec"]["paused"], true, "the Deployment is still paused");
     assert_eq!(cpu_of(&web["spec"]["template"]), cpu);
     assert_eq!(replica_sets.iter().map(|set| cpu_of(&set["spec"]["template"])).collect::<Vec<_>>(), [cpu]);
     assert_eq!(&uids(harness), pods);
@@ -276,7 +276,7 @@ async fn reverted_writes_end_with_the_workload_released() {
     };
     let result = tokio::select! {
         result = tokio::time::timeout(Duration::from_mins(5), adopt(&harness)) => result.expect("the adoption ends"),
-        () = revert => unreachable!("it reverts forever"),
+        () = revert => unreachable!("the revert loop never ends"),
     };
     assert_eq!((result.conclusion, result.exit_code), (Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 8));
     let web = deployment(&harness);

@@ -183,7 +183,7 @@ async fn an_inconclusive_analysis_follows_the_policy(#[case] action: OnInconclus
 async fn kill_on_event(harness: &RunHarness, values: &'static str, kind: &str) -> Timestamp {
     let process = harness.process("ann");
     tokio::select! {
-        result = process.execute(TestCommand::Rollout(values, analysis_policy())) => panic!("it ended: {result:?}"),
+        result = process.execute(TestCommand::Rollout(values, analysis_policy())) => panic!("not killed: {result:?}"),
         () = async {
             while events_of_kind(&process, kind).is_empty() {
                 tokio::time::sleep(Duration::from_millis(100)).await;

@@ -82,14 +82,14 @@ async fn preemptions_are_counted_across_a_resume() {
     let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
     let harness = RunHarness::with(config, &manifest, 2).await;
     let ready = harness.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 4).await;
-    ready.unwrap_or_else(|_| panic!("all run"));
+    ready.unwrap_or_else(|_| panic!("not all four pods became ready"));
     let policy = Policy { steps: "1,100%".parse().unwrap(), allow_preemption: true, ..policy() };
 
     let ann = harness.process("ann");
     let (sandbox, commands) = (harness.sandbox.clone(), ann.commands.clone());
     tokio::spawn(async move {
         let preempted = sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 3).await;
-        preempted.unwrap_or_else(|_| panic!("one leaves"));
+        preempted.unwrap_or_else(|_| panic!("no pod was preempted"));
         commands.send(Command::Interrupt { signal: 2 }).unwrap();
     });
     let stopped = ann.execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();

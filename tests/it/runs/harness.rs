@@ -176,7 +176,7 @@ impl RunHarness {
     }
 
     pub async fn record_owner(&self, process: &TestProcess) -> RecordOwner {
-        let workload = process.cluster.workload(&web()).await.unwrap().expect("the workload is there");
+        let workload = process.cluster.workload(&web()).await.unwrap().expect("the workload exists");
         RecordOwner { workload: web(), uid: workload.uid }
     }
 
@@ -194,7 +194,7 @@ impl RunHarness {
     /// What `status` shows.
     pub async fn status(&self) -> Status {
         let TestProcess { cluster, store, clock, server_minor, .. } = &self.process("reader");
-        let workload = cluster.workload(&web()).await.unwrap().expect("the workload is there");
+        let workload = cluster.workload(&web()).await.unwrap().expect("the workload exists");
         let reader = StatusReader { cluster, store, clock: &**clock, server_minor: *server_minor };
         reader.get(&workload).await.unwrap()
     }
@@ -273,7 +273,7 @@ impl TestProcess {
             TestCommand::Resume => control(ControlAction::Resume),
             TestCommand::RollBack => control(ControlAction::RollBack),
             TestCommand::Abort => control(ControlAction::Abort),
-            TestCommand::TakeOver(_) => unreachable!("taken apart above"),
+            TestCommand::TakeOver(_) => unreachable!("TakeOver is unwrapped above"),
         };
         let runner = Runner {
             metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
@@ -287,7 +287,7 @@ impl TestProcess {
             server_minor: self.server_minor,
             context: None,
         };
-        let commands = self.receiver.lock().unwrap().take().expect("an actor acts once");
+        let commands = self.receiver.lock().unwrap().take().expect("a process executes only one command");
         let request = RunRequest {
             workload,
             read_at: None,

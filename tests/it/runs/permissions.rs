@@ -66,7 +66,7 @@ async fn a_revoked_permission_stops_the_run_resumably(
     // Every changed pod was recorded first.
     let changed = harness.cpus().iter().filter(|(desired, _)| desired != "100m").count();
     assert!(changed >= 1 && changed <= run.pods.len(), "{changed} of {}", run.pods.len());
-    assert!(record.compacted.denied.is_empty(), "nothing was found out about the revision");
+    assert!(record.compacted.denied.is_empty(), "a revoked permission must not deny the revision");
 
     let resumed = harness.process("bob").execute(TestCommand::Resume).await.unwrap();
     assert_eq!(resumed.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));

@@ -45,10 +45,10 @@ async fn the_next_image_change_persists_the_values() {
 /// The names, annotations and specs of the cluster's policies.
 fn policies(harness: &RunHarness) -> Vec<Value> {
     let view = harness.sandbox.view();
-    let all = ["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"].map(|plural| view.list(plural, ""));
+    let lists = ["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"].map(|plural| view.list(plural, ""));
     let summary =
         |object: &Value| json!([object["metadata"]["name"], object["metadata"]["annotations"], object["spec"]]);
-    all.into_iter().flatten().map(summary).collect()
+    lists.into_iter().flatten().map(summary).collect()
 }
 
 #[tokio::test(start_paused = true)]

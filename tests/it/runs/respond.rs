@@ -142,7 +142,7 @@ async fn two_responders_run_in_order() {
         request_eviction(&harness.sandbox, &pod).await;
         let is_second_active =
             |view: &ClusterSnapshot| responder_states(view, &pod) == ["Completed", "Active", "Inactive"];
-        harness.sandbox.wait_until(31 * MINUTE, is_second_active).await.expect("more than 20 minutes, with heartbeats");
+        harness.sandbox.wait_until(31 * MINUTE, is_second_active).await.expect("heartbeats extend the 20-minute limit");
         assert!(second_hook.log.lock().unwrap().iter().all(|line| line.starts_with("begin")));
         let is_evicted = |view: &ClusterSnapshot| has_condition(view, &pod, "TargetEvicted");
         let view = harness.sandbox.wait_until(5 * MINUTE, is_evicted).await.expect("the evictor comes last");
@@ -187,7 +187,7 @@ async fn a_withdrawal_stops_the_hook() {
     let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
     assert_eq!((totals.stopped, totals.unfinished), (1, Vec::new()));
     assert_eq!(*hook.log.lock().unwrap(), [format!("begin {pod}"), format!("stop {pod}")]);
-    assert!(pod_names(&harness.sandbox).contains(&pod), "it stays");
+    assert!(pod_names(&harness.sandbox).contains(&pod), "the pod must not be evicted");
 }
 
 #[tokio::test(start_paused = true)]
@@ -251,5 +251,5 @@ async fn failed_reports_are_retried() {
     let (output, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
     assert_eq!((output.totals.done, output.totals.unfinished), (1, Vec::new()));
     assert_eq!(output.warnings.len(), FAILURES, "{:?}", output.warnings);
-    assert_eq!(hook.log.lock().unwrap().len(), 2, "begun once");
+    assert_eq!(hook.log.lock().unwrap().len(), 2, "the hook ran only once");
 }

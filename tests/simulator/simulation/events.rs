@@ -113,8 +113,8 @@ impl Simulation {
         let resized = |uid: &String| checker.run.as_ref().is_some_and(|run| run.resized.contains(uid));
         let owned = checker.owned();
         let chosen = owned.iter().filter(|(uid, _)| !selector.resized || resized(uid)).collect::<Vec<_>>();
-        let all = if chosen.is_empty() { owned.iter().collect() } else { chosen };
-        (!all.is_empty()).then(|| all[selector.index % all.len()].1.name.clone())
+        let pool = if chosen.is_empty() { owned.iter().collect() } else { chosen };
+        (!pool.is_empty()).then(|| pool[selector.index % pool.len()].1.name.clone())
     }
 
     async fn send_to_pod(&self, selector: PodSelector, message: &str, method: &str, sub: &str, body: Value) {

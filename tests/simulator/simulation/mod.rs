@@ -94,7 +94,7 @@ struct Simulation {
     adopt_refused: bool,
     /// How often a command stopped with a refusal. After the second time, the user rolls back.
     refusals: usize,
-    /// Of the command that ended the run.
+    /// The exit code of the command that ended the run.
     exit_code: Option<u8>,
     /// Future actions, in order of time.
     scheduled: Vec<(Instant, Action)>,
@@ -102,7 +102,7 @@ struct Simulation {
     untriggered: Vec<TimedAction>,
     kubelet_restarts: Vec<(Instant, String)>,
     resume_at: Instant,
-    last: Instant,
+    last_event_at: Instant,
 }
 
 impl Simulation {
@@ -140,7 +140,7 @@ impl Simulation {
             scheduled,
             kubelet_restarts: Vec::new(),
             resume_at: now,
-            last: now,
+            last_event_at: now,
         }
     }
 
@@ -154,13 +154,13 @@ impl Simulation {
             self.schedule_triggered(now);
             while self.scheduled.first().is_some_and(|(at, _)| *at <= now) {
                 let (_, action) = self.scheduled.remove(0);
-                self.last = now;
+                self.last_event_at = now;
                 self.apply(action).await;
             }
-            let (woken, asleep) =
+            let (due, pending) =
                 std::mem::take(&mut self.kubelet_restarts).into_iter().partition::<Vec<_>, _>(|(at, _)| *at <= now);
-            self.kubelet_restarts = asleep;
-            for (_, node) in woken {
+            self.kubelet_restarts = pending;
+            for (_, node) in due {
                 self.checker().log(format!("the kubelet of {node} is back"));
                 self.sandbox.set_node_ready(&node, true);
             }
@@ -171,7 +171,7 @@ impl Simulation {
                 self.start_or_resume();
             }
             self.check_waits();
-            if now.duration_since(self.last) > MAX_DURATION {
+            if now.duration_since(self.last_event_at) > MAX_DURATION {
                 return self.report_stuck();
             }
             let until = self.next_wakeup(now);
@@ -287,7 +287,7 @@ impl Simulation {
                 self.refusals +=
                     usize::from(matches!(result.conclusion, Conclusion::Stopped(StopReason::Refused { .. })));
                 let has_ended = matches!(result.conclusion, Conclusion::Ended(_));
-                // A process that was suspended after its last write returns a result that others have built on.
+                // The process was suspended after its last write and another has written since: its result is stale.
                 if has_ended && checker.last_writer != process.actor.operator() {
                     return;
                 }

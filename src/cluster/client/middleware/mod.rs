@@ -31,7 +31,7 @@ use crate::cluster::errors::{self, RequestError};
 /// Builds a new client from the current kubeconfig.
 pub type Rebuild = Box<dyn Fn() -> BoxFuture<'static, Result<kube::Client, ConnectError>> + Send + Sync>;
 
-/// A callback.
+/// A callback in [`Hooks`].
 pub type Hook<T> = Arc<dyn Fn(&T) + Send + Sync>;
 
 /// The command's identity in the audit log, and its callbacks.
@@ -252,7 +252,7 @@ impl Middleware {
         if !self.is_expired() || failed_at.is_some_and(|at| at.elapsed() < REFRESH_COOLDOWN) {
             return;
         }
-        // By the server's clock the old credentials may still be valid. If not, the 401 reports the error.
+        // Errors are ignored: by the server's clock the old credentials may still be valid. If not, a 401 follows.
         let is_refreshed = self.replace_client().await.is_ok() && !self.is_expired();
         *failed_at = (!is_refreshed).then(Instant::now);
     }
@@ -312,9 +312,9 @@ impl Middleware {
         loop {
             attempt += 1;
             let retry = clone_request(&request).filter(|_| is_idempotent && attempt < READ_ATTEMPTS);
-            let once = Box::pin(self.attempt_once(request));
+            let call = Box::pin(self.attempt_once(request));
             // Queueing counts toward the deadline, so a stale request is never sent.
-            let outcome = if is_limited { self.limiter.run(is_idempotent, once).await } else { once.await };
+            let outcome = if is_limited { self.limiter.run(is_idempotent, call).await } else { call.await };
             let delay = match &outcome {
                 Ok(response) if is_retryable(response.status()) => retry_delay(response.headers(), attempt),
                 // An unreachable server is reported immediately; a broken connection is retried.

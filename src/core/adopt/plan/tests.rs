@@ -31,7 +31,7 @@ fn planned_adoption(snapshot: &WorkloadSnapshot) -> Result<Adoption, String> {
     match plan_adoption(snapshot, &containers(&[("app", "requests.cpu=30m")]), None) {
         AdoptionPlan::Adoption(adoption) => Ok(*adoption),
         AdoptionPlan::Refused(reason) => Err(reason),
-        AdoptionPlan::NotObserved => Err("not yet".to_owned()),
+        AdoptionPlan::NotObserved => Err("not observed".to_owned()),
     }
 }
 
@@ -40,21 +40,21 @@ fn a_paused_or_updating_deployment_is_refused() {
     let mut snapshot = deployment("20m", "20m");
     assert!(planned_adoption(&snapshot).is_ok());
     snapshot.workload["spec"]["paused"] = true.into();
-    assert_eq!(planned_adoption(&snapshot).unwrap_err(), "is paused: `kubectl rollout resume` first");
-    let in_progress = "has a rollout in progress: `kubectl rollout status` waits for it";
+    assert_eq!(planned_adoption(&snapshot).unwrap_err(), "is paused: run `kubectl rollout resume` first");
+    let in_progress = "has a rollout in progress: wait for it with `kubectl rollout status`";
     assert_eq!(planned_adoption(&deployment("25m", "20m")).unwrap_err(), in_progress);
     let mut two_replica_sets = deployment("20m", "20m");
     two_replica_sets.replica_sets.extend(deployment("20m", "25m").replica_sets);
     assert_eq!(planned_adoption(&two_replica_sets).unwrap_err(), in_progress);
     let mut unobserved = deployment("20m", "20m");
     unobserved.workload["metadata"]["generation"] = 2.into();
-    assert_eq!(planned_adoption(&unobserved).unwrap_err(), "not yet");
+    assert_eq!(planned_adoption(&unobserved).unwrap_err(), "not observed");
 }
 
 #[rstest]
 #[case(json!({"type": "OnDelete"}), "with the OnDelete strategy, they stay until they are deleted")]
 #[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}), "its partition excludes them")]
-#[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}), "`kubectl rollout status` waits for the rollout")]
+#[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}), "wait for the rollout with `kubectl rollout status`")]
 fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] reason: &str) {
     let mut snapshot = deployment("20m", "20m");
     let mut old = pod(&[("app", "requests.cpu=20m")]);
@@ -97,10 +97,10 @@ fn undo_requires_the_adopted_values_in_the_template() {
     assert_eq!(plan_undo(&adoption, &snapshot), None, "already restored");
     assert_eq!(plan_undo(&adoption, &deployment("99m", "99m")), None, "the template has changed since");
     let mut adopted = deployment("30m", "30m");
-    let Some(AdoptionPlan::Adoption(undo)) = plan_undo(&adoption, &adopted) else { panic!("not undone") };
+    let Some(AdoptionPlan::Adoption(undo)) = plan_undo(&adoption, &adopted) else { panic!("no undo plan") };
     assert_eq!((&undo.desired, &undo.previous, undo.is_undo), (&adoption.previous, &adoption.desired, true));
     adopted.workload["spec"]["paused"] = true.into();
-    let paused = "is paused: `kubectl rollout resume` first".to_owned();
+    let paused = "is paused: run `kubectl rollout resume` first".to_owned();
     assert_eq!(
         plan_undo(&adoption, &adopted),
         Some(AdoptionPlan::Refused(paused)),
@@ -124,20 +124,20 @@ fn an_unfinished_adoption_is_undone_from_any_point() {
         held
     };
     let writes = |next: AdoptionStep| format!("{next:?}");
-    assert!(writes(next_step(&undo, &held("30m", "20m"))).contains("20m"), "the old values");
-    assert!(writes(next_step(&undo, &held("20m", "20m"))).contains("remove"), "released");
+    assert!(writes(next_step(&undo, &held("30m", "20m"))).contains("20m"), "must restore the old values");
+    assert!(writes(next_step(&undo, &held("20m", "20m"))).contains("remove"), "must release the hold");
     let mut image = held("30m", "20m");
     image.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
     assert!(
         writes(next_step(&undo, &image)).contains("remove"),
-        "a manifest with more than the values was applied: released"
+        "must release the hold after a manifest changed more than the values"
     );
 
     // A template that another tool applied stays, and the ReplicaSet follows it.
     let with_manifest = Adoption { manifest_deadline: Some(Timestamp::MAX), ..undo };
     let first = writes(next_step(&with_manifest, &held("30m", "20m")));
     assert!(first.contains("ReplicaSet") && first.contains("30m"), "{first}");
-    assert!(writes(next_step(&with_manifest, &held("30m", "30m"))).contains("remove"), "released");
+    assert!(writes(next_step(&with_manifest, &held("30m", "30m"))).contains("remove"), "must release the hold");
     assert_eq!(next_step(&with_manifest, &deployment("30m", "30m")), AdoptionStep::Done);
 }
 
@@ -183,8 +183,8 @@ fn a_strategy_changed_by_the_user_is_kept() {
         snapshot
     };
     let adoption = planned_adoption(&at("20m", 1)).unwrap();
-    assert_eq!(next_step(&adoption, &at("30m", 2)), AdoptionStep::Done, "not written back");
-    let Some(AdoptionPlan::Adoption(undo)) = plan_undo(&adoption, &at("30m", 2)) else { panic!("not undone") };
+    assert_eq!(next_step(&adoption, &at("30m", 2)), AdoptionStep::Done, "the old strategy must not be restored");
+    let Some(AdoptionPlan::Adoption(undo)) = plan_undo(&adoption, &at("30m", 2)) else { panic!("no undo plan") };
     assert_eq!(undo.strategy, strategy(2));
 }
 

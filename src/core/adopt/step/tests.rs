@@ -56,9 +56,9 @@ fn operations(write: &AdoptionWrite) -> Vec<(String, Value)> {
     else {
         return Vec::new();
     };
-    let all = patch.as_array().unwrap().iter();
-    let all = all.filter(|operation| operation["path"] != "/metadata/resourceVersion" && operation["op"] != "test");
-    all.map(|operation| (operation["path"].as_str().unwrap().to_owned(), operation["value"].clone())).collect()
+    let ops = patch.as_array().unwrap().iter();
+    let ops = ops.filter(|operation| operation["path"] != "/metadata/resourceVersion" && operation["op"] != "test");
+    ops.map(|operation| (operation["path"].as_str().unwrap().to_owned(), operation["value"].clone())).collect()
 }
 
 fn written(next: AdoptionStep) -> Vec<(String, Value)> {
@@ -75,7 +75,7 @@ fn a_deployment_is_paused_and_patched_before_its_replica_set() {
     assert_eq!(
         written(next_step(&adoption, &snapshot)),
         [("/spec/paused".to_owned(), true.into()), (path.clone(), block.clone())],
-        "in one write"
+        "the pause and the template patch must be one write"
     );
     snapshot.workload["spec"]["paused"] = true.into();
     snapshot.workload["spec"]["template"] = template(NEW, "web:1");
@@ -165,7 +165,7 @@ fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] 
     assert_eq!(
         next_step(&adoption, &snapshot),
         AdoptionStep::Wait(AdoptionWait::Controller),
-        "its new hash is not known yet"
+        "the new revision hash is not known yet"
     );
     snapshot.workload["status"]["observedGeneration"] = 3.into();
     snapshot.update_revision = Some("new".into());
@@ -184,7 +184,7 @@ fn an_added_empty_struct_is_a_normal_rollout(#[case] mut snapshot: WorkloadSnaps
     let adoption = adoption(&snapshot);
     snapshot.workload["spec"]["template"] = template(NEW, "web:1");
     snapshot.workload["spec"]["template"]["spec"]["containers"][1]["securityContext"] = json!({});
-    let AdoptionStep::NormalRollout(reason) = next_step(&adoption, &snapshot) else { panic!("adopted") };
+    let AdoptionStep::NormalRollout(reason) = next_step(&adoption, &snapshot) else { panic!("not a normal rollout") };
     assert!(reason.contains("more than the"), "{reason}");
 }
 

@@ -20,7 +20,7 @@ const USAGE: &str = "container_cpu_usage_seconds_total";
 /// Ten seconds of work at 100 ms per period. With fewer active periods, a single burst dominates the ratio.
 const MIN_PERIODS: u64 = 100;
 
-/// Millicores. If usage is above this and the period counters do not advance, they are frozen rather than idle.
+/// Millicores. Above this usage, period counters that do not advance are stale; otherwise the container is idle.
 const IDLE_USAGE: u64 = 5;
 
 struct CpuThrottling {

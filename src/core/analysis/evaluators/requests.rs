@@ -156,14 +156,14 @@ impl Evaluator for RequestEvaluator {
         lookback: Duration,
     ) -> Result<Option<String>, String> {
         let Some(preset) = self.source.map(|source| source.preset) else { return Ok(None) };
-        let has = |test: fn(&Labels) -> bool| {
+        let any_series = |test: fn(&Labels) -> bool| {
             expected.pods.iter().any(|pod| index.of_pod(&pod.name).any(|series| test(&series.labels)))
         };
         match self.signal {
-            Signal::Errors if !has(|labels| labels.is_server_error.is_some()) => {
+            Signal::Errors if !any_series(|labels| labels.is_server_error.is_some()) => {
                 return Err(format!("{} has no label for the response status", preset.counter));
             }
-            Signal::Latency if !has(|labels| !labels.le.is_empty()) => {
+            Signal::Latency if !any_series(|labels| !labels.le.is_empty()) => {
                 return Err(format!("Prometheus has no {}_bucket series for these pods", preset.histogram));
             }
             Signal::Errors | Signal::Latency => {}

@@ -25,9 +25,9 @@ fn why(verdict: Verdict) -> InconclusiveReason {
 #[test]
 fn above_the_threshold_and_above_the_control_group() {
     assert_eq!(judge(ANY, [&[value(60)], &[value(20), value(22)]], None), Verdict::Fail);
-    // 0.35 is above 0.25 and only 0.14 above the others.
+    // 0.35 is above the threshold of 0.25, but only 0.14 above the control group.
     assert_eq!(judge(ANY, [&[value(35)], &[value(20), value(22)]], None), Verdict::Pass);
-    // 0.20 is far above the others and below the threshold.
+    // 0.20 is far above the control group, but below the threshold.
     assert_eq!(judge(ANY, [&[value(20)], &[value(0), value(0)]], None), Verdict::Pass);
     // These rules use the AnyPod margin; an Average policy would use 0.10.
     assert_eq!(judge(AVERAGE, [&[value(60), value(50)], &[value(20)]], None), Verdict::Fail);
@@ -168,6 +168,6 @@ fn unchanged_pods_do_not_fail_with_a_control_group() {
         threshold_failures += usize::from(verdict(ANY, &absolute(), samples, false) == Verdict::Fail);
         control_failures += usize::from(verdict(ANY, &rules(), samples, false) == Verdict::Fail);
     }
-    assert!(threshold_failures * 100 > 2000 * 25, "{threshold_failures} of 2000 alone");
-    assert!(control_failures * 1000 < 2000, "{control_failures} of 2000 beside a control group");
+    assert!(threshold_failures * 100 > 2000 * 25, "{threshold_failures} of 2000 failed with the threshold alone");
+    assert!(control_failures * 1000 < 2000, "{control_failures} of 2000 failed with a control group");
 }

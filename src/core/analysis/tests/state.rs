@@ -134,7 +134,8 @@ fn errors_are_retried_with_backoff_then_inconclusive() {
     }
     harness.round(second, &error());
     assert_eq!(harness.state.errors, MAX_ERRORS);
-    let AnalysisDecision::Inconclusive { why, action, .. } = harness.decides(second) else { panic!("not held") };
+    let decision = harness.decides(second);
+    let AnalysisDecision::Inconclusive { why, action, .. } = decision else { panic!("{decision:?}") };
     assert_eq!((why.as_str(), action), ("query failed 4 times in a row: cannot be reached", OnInconclusive::Hold));
     // Only the first error is recorded.
     assert_eq!(harness.state.measurements.len(), 1);
@@ -144,7 +145,7 @@ fn errors_are_retried_with_backoff_then_inconclusive() {
 fn a_permanent_error_is_inconclusive_at_once_and_retried_on_resume() {
     let mut harness = harness();
     harness.round(GATE_OPENS, &MeasurementOutcome::Error { message: "parse error".into(), permanent: true });
-    let AnalysisDecision::Inconclusive { why, .. } = harness.decides(GATE_OPENS) else { panic!("not held") };
+    let AnalysisDecision::Inconclusive { why, .. } = harness.decides(GATE_OPENS) else { panic!("not inconclusive") };
     assert_eq!(why, "query failed: parse error");
     harness.state.resumed(at(GATE_OPENS + 100));
     assert_eq!(harness.next(GATE_OPENS + 100), AnalysisAction::Query(vec![0]));
@@ -204,7 +205,7 @@ fn the_timeout_restarts_for_a_confirming_measurement() {
 #[test]
 fn evaluators_are_settled_one_by_one() {
     let mut harness = AnalysisHarness::new(policy(&["cpu-throttling", "memory-headroom", "restarts"]));
-    let AnalysisAction::Query(queried) = harness.next(GATE_OPENS) else { panic!("not asked") };
+    let AnalysisAction::Query(queried) = harness.next(GATE_OPENS) else { panic!("no query is due") };
     assert_eq!(queried, [0, 1, 2]);
     let outcomes = [judged(Verdict::Fail), judged(Verdict::Skipped), judged(Verdict::Pass)];
     let measurements = harness

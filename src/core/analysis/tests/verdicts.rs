@@ -109,9 +109,9 @@ fn verdicts_for_mixed_pod_states() {
         why(verdict_of(percentage(50), &absolute(), &restarted)),
         InconclusiveReason::TooFewKnown { known: 1, expected: 2 }
     );
-    let numerator = canary(&[value(0), SampleState::NoNumerator]);
+    let no_numerator = canary(&[value(0), SampleState::NoNumerator]);
     assert_eq!(
-        why(verdict_of(percentage(50), &absolute(), &numerator)),
+        why(verdict_of(percentage(50), &absolute(), &no_numerator)),
         InconclusiveReason::TooFewKnown { known: 1, expected: 2 }
     );
 

@@ -55,7 +55,7 @@ fn desired_replicas_override_the_peak_ready_count() {
     assert!(availability.may_evict(&uid(0), &evicting(&[]), 3));
     assert!(availability.may_evict(&uid(2), &evicting(&[]), 1), "an unready pod is already unavailable");
     availability.set_desired(&controller("web"), Some(2));
-    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "it was scaled down");
+    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "the workload was scaled down");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn a_surplus_does_not_offset_another_workloads_shortage() {
     assert_eq!(availability.missing(), 1);
     assert!(!availability.may_evict(&uid(2), &evicting(&[]), 1));
     availability.set_desired(&controller("b"), Some(0));
-    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "the other one was deleted");
+    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "workload b was deleted");
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -13,11 +13,11 @@ use crate::core::time::elapsed;
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(30);
 
 pub(super) fn check(cache: &EvictionCache, write: &Write, now: Timestamp) {
-    let find = |uid: &str| cache.evictions().find(|eviction| &*eviction.uid == uid).expect("it is there");
+    let find = |uid: &str| cache.evictions().find(|eviction| &*eviction.uid == uid).expect("Eviction is cached");
     match write {
         Write::UpdateStatus { eviction, progress } => check_status(find(&eviction.uid), progress, now),
         Write::Report { eviction, report } => {
-            let entry = find(&eviction.uid).responder(&report.name).expect("it is tracked");
+            let entry = find(&eviction.uid).responder(&report.name).expect("the Eviction lists the responder");
             check_report(entry, report, now);
         }
         Write::CreateRequest(_)

@@ -106,7 +106,7 @@ fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
     };
     assert_eq!(unvalidated_run(&[aborted("100m")], "250m"), Some(1));
     assert_eq!(unvalidated_run(&[aborted("100m")], "100m"), None);
-    assert_eq!(unvalidated_run(&[aborted("250m")], "250m"), None, "it was there before");
+    assert_eq!(unvalidated_run(&[aborted("250m")], "250m"), None, "the pods had the value before the aborted run");
     let validated = run(2, "250m", RunOutcome::ValidatedWithoutPersistence);
     assert_eq!(unvalidated_run(&[aborted("100m"), validated], "250m"), None);
 }

@@ -198,8 +198,8 @@ pub(crate) fn shortages(changes: &[PodResize], nodes: &[NodeCapacity]) -> Vec<Sh
         let on_node = changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)).collect::<Vec<_>>();
         let running = node.pods.iter().filter(|node_pod| !node_pod.is_nominated);
         let requested = running.fold(Amounts::default(), |sum, pod| sum.combine(pod.requests, u64::saturating_add));
-        let of = |requests: Amounts| Resources { requests, limits: Amounts::default() };
-        scarcest(&ShortageScope::Node(node.name.clone()), &on_node, of(node.allocatable), of(requested))
+        let resources = |requests: Amounts| Resources { requests, limits: Amounts::default() };
+        scarcest(&ShortageScope::Node(node.name.clone()), &on_node, resources(node.allocatable), resources(requested))
     };
     nodes.iter().filter_map(node_shortage).collect()
 }
@@ -229,8 +229,9 @@ pub(crate) fn quota_surge_warnings(
     let exceeded = |quota: &QuotaUsage| {
         let shortfall = |key: &ResourceKey| {
             let (hard, surge_pod) = (quota.hard.get(*key)?, surge_pod.get(*key)?);
-            let (used, of) = (quota.used.get(*key).unwrap_or(0), |sum: &Resources| sum.get(*key).unwrap_or(0));
-            let projected = used.saturating_add(of(&after)).saturating_sub(of(&before));
+            let amount = |resources: &Resources| resources.get(*key).unwrap_or(0);
+            let used = amount(&quota.used);
+            let projected = used.saturating_add(amount(&after)).saturating_sub(amount(&before));
             (used.saturating_add(surge_pod) <= hard && projected <= hard && projected.saturating_add(surge_pod) > hard)
                 .then(|| (hard - projected, surge_pod))
         };
@@ -247,8 +248,8 @@ pub(crate) fn quota_surge_warnings(
 /// A warning that decreased requests free capacity that a rollback needs again. `None` if no request decreases.
 pub(crate) fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool) -> Option<String> {
     let released = |pod: &PodResize, key: ResourceKey| {
-        let of = |resources: &Resources| resources.get(key).unwrap_or(0);
-        of(&pod.effective.before).saturating_sub(of(&pod.effective.after))
+        let amount = |resources: &Resources| resources.get(key).unwrap_or(0);
+        amount(&pod.effective.before).saturating_sub(amount(&pod.effective.after))
     };
     let total_released = |key: ResourceKey| changes.iter().map(|pod| released(pod, key)).fold(0, u64::saturating_add);
     let keys = [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
@@ -283,14 +284,14 @@ fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: 
         let mut increases = increases.filter(|increase| *increase > 0).collect::<Vec<_>>();
         increases.sort_unstable();
         let requested = increases.iter().fold(0_u64, |sum, increase| sum.saturating_add(*increase));
-        let mut used = 0_u64;
+        let mut cumulative = 0_u64;
         let fitting = increases.iter().take_while(|increase| {
-            used = used.saturating_add(**increase);
-            used <= left
+            cumulative = cumulative.saturating_add(**increase);
+            cumulative <= left
         });
-        let missing = increases.len() - fitting.count();
-        let (fits, pods, scope) = (pods.len() - missing, pods.len(), scope.clone());
-        (missing > 0).then_some(Shortage { scope, fits, pods, key, requested, left })
+        let not_fitting = increases.len() - fitting.count();
+        let (fits, pods, scope) = (pods.len() - not_fitting, pods.len(), scope.clone());
+        (not_fitting > 0).then_some(Shortage { scope, fits, pods, key, requested, left })
     };
     ResourceKey::ALL.into_iter().filter_map(shortage_of).min_by_key(|shortage| shortage.fits)
 }

@@ -32,7 +32,7 @@ impl NodeAutoscaler {
             return None;
         }
         let advice = match reference.kind {
-            // DaemonSet pods are created and deleted with their nodes.
+            // DaemonSet pods are not rescheduled, but the pod on each new node gets the template's values.
             WorkloadKind::DaemonSet | WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::StatefulSet => {
                 match workload.managed_by {
                     Some(managed_by) => {

@@ -66,9 +66,9 @@ pub(crate) fn may_preempt(pod: &PodResize) -> bool {
 /// The changes of rolling the run back. `template` has the template's pod-level resources.
 pub(crate) fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources) -> Vec<PodResize> {
     let change = |pod: &PodView| {
-        let intent = run.pods.get(&pod.uid).filter(|intent| intent.disposition != PodDisposition::Foreign)?;
+        let recorded = run.pods.get(&pod.uid).filter(|recorded| recorded.disposition != PodDisposition::Foreign)?;
         let restored = |name: &str, view: &ContainerView| {
-            intent.baseline.get(name).map_or(view.desired, |baseline| view.desired.overlaid(baseline))
+            recorded.baseline.get(name).map_or(view.desired, |baseline| view.desired.overlaid(baseline))
         };
         let effective = BeforeAfter {
             before: pod_level::effective(pod, template, |_, view| view.desired),
@@ -119,10 +119,9 @@ fn victims_on_node(changes: &[PodResize], node: &NodeCapacity) -> Vec<Box<str>> 
     for pod in changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)) {
         let Some(index) = node_pods.iter().position(|node_pod| node_pod.uid == pod.uid) else { continue };
         let mut resized = node_pods.remove(index);
-        let of = |resources: &Resources| resources.requests;
         // The pod overhead is unchanged.
-        let overhead = resized.requests.combine(of(&pod.effective.before), u64::saturating_sub);
-        let requested = overhead.combine(of(&pod.effective.after), u64::saturating_add);
+        let overhead = resized.requests.combine(pod.effective.before.requests, u64::saturating_sub);
+        let requested = overhead.combine(pod.effective.after.requests, u64::saturating_add);
         if let Some(preempted) = select_victims(node, &mut node_pods, pod.preempts_below, requested) {
             resized.requests = requested;
             victims.extend(preempted);
@@ -262,7 +261,7 @@ mod tests {
         let mut predicted = match predict(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
             Preemption::NoVictims => Vec::new(),
             Preemption::Victims(names) => names,
-            Preemption::Unknown(pods) => panic!("{pods} pods are on nodes that are known"),
+            Preemption::Unknown(pods) => panic!("unknown prediction for {pods} pods, although the node is readable"),
         };
         predicted.sort();
         assert_eq!(predicted.join(" "), want);

@@ -184,7 +184,7 @@ fn conflicting_controllers() {
     assert_snapshot!(conflicting_controllers(&vpa("Initial")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false vpa-initial: VerticalPodAutoscaler "web" in mode Initial gives new pods its own values"#);
     assert_snapshot!(conflicting_controllers(&vpa("Off")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false"#);
     assert_snapshot!(conflicting_controllers(&hpa), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false hpa: HorizontalPodAutoscaler "web" targets 80% of requests.cpu: 88m per pod now, 168m after the resize; the same load scales to fewer pods"#);
-    assert_snapshot!(with_context(cpu, |context| context.held_by = Some("deployment/web #3")), @"touched-by-other-run: is held by run deployment/web #3, which is not finished");
+    assert_snapshot!(with_context(cpu, |context| context.held_by = Some("deployment/web #3")), @"touched-by-other-run: is selected by run deployment/web #3, which is not finished");
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn older_templates() {
         show(check_eligibility(&pod, &target("requests.cpu=200m"), &context))
     };
     assert!(unknown(Some("abc")).starts_with("template-unknown: may belong to an older template"));
-    assert!(unknown(None).starts_with("eligible"), "a ReplicaSet of its own has one template");
+    assert!(unknown(None).starts_with("eligible"), "a standalone ReplicaSet has only one template");
     assert_snapshot!(old(true), @"older-template: belongs to an older template (excluded by --only-current)");
     assert_snapshot!(old(false), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false older-template: belongs to an older template"#);
 }
@@ -218,7 +218,7 @@ fn a_request_above_its_limit() {
 
 #[test]
 fn the_qos_class_must_not_change() {
-    let check = |have: &str, want: &str| show(check_eligibility(&pod(&[("app", have)]), &target(want), &context()));
+    let check = |from: &str, to: &str| show(check_eligibility(&pod(&[("app", from)]), &target(to), &context()));
     let guaranteed = "requests.cpu=1,limits.cpu=1,requests.memory=1Gi,limits.memory=1Gi";
     assert_snapshot!(check("", "requests.cpu=200m"), @"qos-would-change: would change QoS class from BestEffort to Burstable, which a resize cannot do: its containers have no requests and limits at all");
     assert_snapshot!(check(guaranteed, "requests.cpu=500m"), @"qos-would-change: would change QoS class from Guaranteed to Burstable, which a resize cannot do: keep every request equal to its limit");
@@ -365,6 +365,6 @@ proptest! {
         }
         prop_assert_eq!(qos_class(after.containers.values().map(|container| &container.desired)), pod.qos);
         let again = check_eligibility(&after, &target, &EligibilityContext { server_minor: minor, ..context() }).unwrap();
-        prop_assert!(again.at_target, "a second judgement still wants {:?}", again.changes);
+        prop_assert!(again.at_target, "the resized pod still needs changes: {:?}", again.changes);
     }
 }

@@ -48,8 +48,8 @@ impl PodGroup<'_> {
     /// The containers of the manifest whose memory limit changes.
     pub(crate) fn containers<'v>(&self, manifest: &'v Value) -> impl Iterator<Item = (&'v Value, u64)> {
         let spec = &manifest["spec"];
-        let all = items(&spec["containers"]).chain(items(&spec["initContainers"]));
-        all.filter_map(|container| {
+        let containers = items(&spec["containers"]).chain(items(&spec["initContainers"]));
+        containers.filter_map(|container| {
             let limit = self.eligible.changes.get(text(&container["name"]))?.get(ResourceKey::LimitsMemory)?;
             Some((container, limit))
         })
@@ -67,7 +67,7 @@ pub(crate) fn detect_heaps(
     let mut checks = Vec::new();
     for (container, after) in group.containers(manifest) {
         let name = text(&container["name"]);
-        let restarts = group.eligible.restarts.iter().any(|restarts| restarts == name);
+        let restarts = group.eligible.restarts.iter().any(|restarted| restarted == name);
         // A restarted runtime reads the new limit.
         let limit = if restarts { Some(after) } else { at_start(group.pod, manifest, container, workload, runs) };
         let environment = Environment::of(container, maps, limit);

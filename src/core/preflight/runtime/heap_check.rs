@@ -77,13 +77,16 @@ impl HeapCheck {
 
     /// Whether the limit decreases to below an explicit heap size. Settings for several runtimes only warn, because a
     /// shared environment does not show which of them runs.
-    fn is_refused(&self, all: &[Self]) -> bool {
-        let is_other = |other: &Self| {
+    fn is_refused(&self, checks: &[Self]) -> bool {
+        let is_other_runtime = |other: &Self| {
             let is_known = !matches!(other.heap.max, MaxHeap::Unknown(_));
             is_known && other.container == self.container && other.heap.runtime != self.heap.runtime
         };
         let shrinks = self.before.is_none_or(|before| self.after < before);
-        self.verdict() == HeapVerdict::TooSmall && shrinks && !self.heap.is_default() && !all.iter().any(is_other)
+        self.verdict() == HeapVerdict::TooSmall
+            && shrinks
+            && !self.heap.is_default()
+            && !checks.iter().any(is_other_runtime)
     }
 
     fn notes(&self) -> Vec<String> {
@@ -120,7 +123,7 @@ impl HeapCheck {
             HeapVerdict::Tight => Some("leaves little headroom above"),
             HeapVerdict::Fits | HeapVerdict::Unknown => None,
         };
-        let tight = relation.map(|relation| {
+        let headroom_note = relation.map(|relation| {
             format!(
                 "container {container}: limits.memory {limit} {relation} {heap}, which may grow to {shown} ({setting}): with less than \
                  {enough} it may be OOM-killed"
@@ -128,14 +131,14 @@ impl HeapCheck {
         });
         let grows = self.before.is_some_and(|before| before < *after) && max_heap < *after;
         // A restarted runtime computes its percentage from the new limit.
-        let stays = grows && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
-        let stays = self.heap.runtime.filter(|_| stays).map(|runtime| {
+        let heap_stays = grows && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
+        let unused_limit_note = self.heap.runtime.filter(|_| heap_stays).map(|runtime| {
             let resource = runtime.limited_resource();
             format!(
                 "container {container}: {runtime} will not use the higher limit: {resource} stays at {shown} ({setting})"
             )
         });
-        tight.into_iter().chain(stays).chain(self.untested_heap_warning()).collect()
+        headroom_note.into_iter().chain(unused_limit_note).chain(self.untested_heap_warning()).collect()
     }
 
     /// A resized container keeps its heap, so the canary cannot show the effect of a smaller one.

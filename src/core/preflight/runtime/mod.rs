@@ -51,7 +51,7 @@ impl Runtime {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Heap {
-    /// `None` if the runtime is unknown, or there may be none.
+    /// `None` if it is unknown which runtime, if any, the container runs.
     pub runtime: Option<Runtime>,
     /// The option or variable, such as `-Xmx`.
     pub setting: &'static str,
@@ -94,9 +94,9 @@ impl MaxHeap {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum UnknownSource {
-    /// Never read.
+    /// A Secret, which kapr never reads.
     Secret,
-    /// Forbidden or deleted.
+    /// A `ConfigMap` that is missing or that the user may not read.
     ConfigMap,
     /// A pod field, or the memory limit at startup.
     Start,

@@ -69,7 +69,7 @@ fn last_resize(run: &RunSummary) -> i64 {
 /// Whether the recorded runs account for the pod's generation: one patch per run, and one more per rollback.
 fn only_runs_changed(pod: &PodView, runs: &[RunSummary]) -> bool {
     let created = pod.created_at.map_or(i64::MIN, Timestamp::as_second);
-    let since = runs.iter().filter(|run| last_resize(run) >= created);
-    let patches = since.map(|run| 1 + i64::from(run.outcome.cause().is_some())).sum::<i64>();
+    let runs_since_creation = runs.iter().filter(|run| last_resize(run) >= created);
+    let patches = runs_since_creation.map(|run| 1 + i64::from(run.outcome.cause().is_some())).sum::<i64>();
     patches > 0 && pod.generation <= 1 + patches
 }

@@ -62,7 +62,7 @@ fn sends_a_heartbeat_every_three_minutes() {
         (heartbeat.heartbeat_at, heartbeat.completed_at, heartbeat.message.as_str()),
         (Some(at(180)), None, "begun")
     );
-    assert_eq!(heartbeat.started_at, None, "belongs to the controller");
+    assert_eq!(heartbeat.started_at, None, "only the controller sets the start time");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn output_lines_are_reported_with_a_rate_limit() {
     }
     task.on_output("3 of 9", at(3));
     task.on_output("4 of 9", at(4));
-    assert_eq!(task.next(at(4)), ResponderAction::Wait { until: Some(at(60)) }, "three within a minute");
+    assert_eq!(task.next(at(4)), ResponderAction::Wait { until: Some(at(60)) }, "at most three reports per minute");
     assert_eq!(store_report(&mut task, 60).unwrap().message, "4 of 9");
 }
 
@@ -86,7 +86,7 @@ fn an_expected_line_sets_the_expected_completion_time() {
     assert_eq!((report.expected_at, report.message.as_str()), (Some(at(610)), "begun"));
     task.on_output(&format!("expected: {}", at(900)), at(11));
     assert_eq!(store_report(&mut task, 11).unwrap().expected_at, Some(at(900)));
-    assert_eq!(store_report(&mut task, 901).unwrap().expected_at, None, "it has passed");
+    assert_eq!(store_report(&mut task, 901).unwrap().expected_at, None, "a past time is not reported");
     task.on_output("expected: a lot of work", at(902));
     assert_eq!(task.message(), "expected: a lot of work");
 }
@@ -160,7 +160,7 @@ fn a_new_process_restarts_without_decreasing_the_heartbeat() {
     assert_eq!((first.heartbeat_at, first.message.as_str()), (Some(at(100)), "begun again after an interruption"));
     assert_eq!(task.next(at(90)), ResponderAction::Start { attempt: 1 });
     observed.responders[0].completed_at = Some(at(101));
-    assert!(!is_active_responder(&observed, ME), "the work was done");
+    assert!(!is_active_responder(&observed, ME), "a completed responder is not active");
     assert!(!is_active_responder(&eviction(ResponderState::Inactive), ME));
     assert!(!is_active_responder(&eviction(ResponderState::Active), "acme.io/y"));
 }

@@ -63,9 +63,9 @@ pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) 
         let new_restarts = container.restart_count.saturating_sub(previous);
         let unhealthy = |message: String| Some(Unhealthy { container: name.to_string(), message });
         let termination = match &container.state {
-            // It was already stopped before the resize and has not started since.
+            // The container was already stopped before the resize and has not started since.
             _ if container.restart_count < previous => None,
-            ContainerState::Terminated(end) => Some(end),
+            ContainerState::Terminated(termination) => Some(termination),
             ContainerState::Waiting { reason } if &**reason == "CrashLoopBackOff" => {
                 container.previous_termination.as_ref()
             }
@@ -73,7 +73,7 @@ pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) 
                 container.previous_termination.as_ref().filter(|_| new_restarts > 0)
             }
         };
-        if termination.is_some_and(|end| &*end.reason == "OOMKilled") {
+        if termination.is_some_and(|termination| &*termination.reason == "OOMKilled") {
             return unhealthy("was killed because it ran out of memory (OOMKilled)".to_owned());
         }
         if new_restarts > allowed {
@@ -98,9 +98,9 @@ fn times(n: u32) -> String {
     if n == 1 { "once".to_owned() } else { format!("{n} times") }
 }
 
-fn termination_suffix(end: &ContainerTermination) -> String {
-    let reason = if end.reason.is_empty() { "no reason given" } else { &*end.reason };
-    format!(" (last termination: {reason}, exit code {})", end.exit_code)
+fn termination_suffix(termination: &ContainerTermination) -> String {
+    let reason = if termination.reason.is_empty() { "no reason given" } else { &*termination.reason };
+    format!(" (last termination: {reason}, exit code {})", termination.exit_code)
 }
 
 #[cfg(test)]
@@ -116,7 +116,7 @@ mod tests {
         view
     }
 
-    fn end(reason: &str, exit_code: i32) -> ContainerTermination {
+    fn terminated(reason: &str, exit_code: i32) -> ContainerTermination {
         ContainerTermination { reason: reason.into(), exit_code, finished_at: None }
     }
 
@@ -131,27 +131,27 @@ mod tests {
     #[case(3, 0, Some("restarted once, none expected (last termination: Error, exit code 1)"))]
     #[case(5, 1, Some("restarted 3 times, 1 expected (last termination: Error, exit code 1)"))]
     fn unexpected_restarts_are_unhealthy(#[case] actual: u32, #[case] expected: u32, #[case] want: Option<&str>) {
-        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (actual, Some(end("Error", 1))));
+        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (actual, Some(terminated("Error", 1))));
         let unhealthy = check_pod(&view, &counts(2.min(actual)), &counts(expected));
         assert_eq!(unhealthy.map(|unhealthy| unhealthy.message).as_deref(), want);
     }
 
     #[test]
     fn out_of_memory_counts_even_when_a_restart_is_expected() {
-        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (1, Some(end("OOMKilled", 137))));
+        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (1, Some(terminated("OOMKilled", 137))));
         let unhealthy = check_pod(&view, &Restarts::new(), &counts(1)).unwrap();
         assert!(unhealthy.message.contains("OOMKilled"));
     }
 
     #[test]
     fn exit_code_137_alone_is_not_an_oom_kill() {
-        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (1, Some(end("Error", 137))));
+        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (1, Some(terminated("Error", 137))));
         assert_eq!(check_pod(&view, &Restarts::new(), &counts(1)), None);
     }
 
     #[test]
     fn an_earlier_oom_kill_is_ignored() {
-        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (4, Some(end("OOMKilled", 137))));
+        let view = pod_with(|c| (c.restart_count, c.previous_termination) = (4, Some(terminated("OOMKilled", 137))));
         assert_eq!(check_pod(&view, &counts(4), &Restarts::new()), None);
     }
 

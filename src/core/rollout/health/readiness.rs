@@ -5,7 +5,7 @@ use crate::core::rollout::reconciler::Rollout;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::observation::Observation;
 
-/// A single loss of readiness is tolerated; this many are flapping.
+/// The number of readiness losses that counts as flapping. A single loss is tolerated.
 const FLAPPING_THRESHOLD: u8 = 2;
 
 /// Transitions from ready to not ready that this process observed. Not recorded: `resume` starts from zero.

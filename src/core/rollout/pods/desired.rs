@@ -71,7 +71,7 @@ pub(crate) fn desired_resources(
             PodGoal::Current | PodGoal::RestoreAbandoned(_) => {
                 let mut applied = container.map(resize::applied_resources).unwrap_or_default();
                 for key in ResourceKey::ALL {
-                    // An unknown value is the kubelet's rounding of the spec value.
+                    // A value that is neither the baseline nor a target is the spec value, rounded by the kubelet.
                     if !is_known(run, (name, baseline), key, applied.get(key)) {
                         applied.set(key, spec.get(key));
                     }

@@ -21,8 +21,8 @@ pub(crate) enum EvictionProgress {
     TimedOut(Cause),
 }
 
-/// The pod that the step waits on: the oldest pending eviction, or else the last evicted pod, for its replacement. A
-/// rollback waits only for replacements.
+/// The pod that the step waits on: the one with the oldest pending eviction, or else the last evicted pod, whose
+/// replacement is not ready yet. A rollback waits only for replacements.
 pub(crate) struct AwaitedEviction<'a> {
     pub uid: &'a PodUid,
     /// Pods that are still to be evicted; 0 while waiting for a replacement.
@@ -52,7 +52,7 @@ fn required_ready(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, desired: us
     before_evictions.fold(run.started.eligible, usize::max).min(desired)
 }
 
-/// Notes on each of `targets` that its eviction is requested now.
+/// Marks the eviction of each of `targets` as requested at `at`.
 pub(crate) fn mark_requested(pods: &mut BTreeMap<PodUid, TrackedRunPod>, targets: &[Target], at: ConnectedInstant) {
     if targets.is_empty() {
         return;

@@ -31,10 +31,10 @@ impl StepSlots {
     pub(crate) fn of(run: &Run, step: usize, counts: &PodCounts) -> Self {
         let eligible = counts.eligible();
         let desired = share(run, step).of(eligible);
-        // If the step covers all pods, stopping protects no further pods. Pods removed by a scale-down do not count as
-        // lost.
-        let covers_all = desired == eligible || eligible + counts.reverted < run.started.eligible;
-        let too_many_lost = !covers_all && counts.lost > desired;
+        // Lost pods are tolerated if the step covers all pods, because stopping would protect none, and after a
+        // scale-down, which explains their removal.
+        let tolerates_losses = desired == eligible || eligible + counts.reverted < run.started.eligible;
+        let too_many_lost = !tolerates_losses && counts.lost > desired;
         Self { desired, missing: desired.saturating_sub(counts.touched()), too_many_lost }
     }
 }

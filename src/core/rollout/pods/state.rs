@@ -28,7 +28,8 @@ pub(crate) struct TrackedRunPod {
     pub since: ConnectedInstant,
     /// The next deadline, at which the pod must be reconciled again.
     pub deadline: Option<ConnectedInstant>,
-    /// When the current attempt started, excluding time spent Deferred.
+    /// When the current attempt started, excluding time spent Deferred. For an unselected pod that is starting: when
+    /// it became ready.
     pub attempt_started: Option<ConnectedInstant>,
     /// The time until which a patch whose response was lost may still be applied.
     pub lost_patch_until: Option<ConnectedInstant>,

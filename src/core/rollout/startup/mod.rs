@@ -84,7 +84,7 @@ impl Rollout {
                 return Some(self.watch_replacement(&replacement, observation, out));
             }
             Some(StartupCheck::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
-            // `adopt` has changed nothing, and the pods keep their validated values.
+            // The `adopt` command has changed nothing yet, so no rollback is needed: the pods keep their values.
             Some(StartupCheck::Inconclusive { message }) if matches!(self.run.stage, Stage::Persisting { .. }) => {
                 out.events.push(warning(Cause::StartupInconclusive { message }.to_string()));
                 self.end(

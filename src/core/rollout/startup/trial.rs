@@ -144,8 +144,8 @@ impl Rollout {
             Some(Response::Terminating) if timed_out => {
                 out.events.push(warning(format!("trial pod {} is still terminating", self.trial_pod_name())));
             }
-            Some(Response::Rejected(message)) => return self.stop_with_trial(&message, observation),
-            Some(Response::Retry(message)) if timed_out => return self.stop_with_trial(&message, observation),
+            Some(Response::Rejected(message)) => return self.stop_on_failed_deletion(&message, observation),
+            Some(Response::Retry(message)) if timed_out => return self.stop_on_failed_deletion(&message, observation),
             Some(_) | None => {
                 self.request(Action::DeleteTrial, observation, out);
                 return false;
@@ -157,7 +157,7 @@ impl Rollout {
         true
     }
 
-    fn stop_with_trial(&mut self, error: &str, observation: &Observation<'_>) -> bool {
+    fn stop_on_failed_deletion(&mut self, error: &str, observation: &Observation<'_>) -> bool {
         self.stop(
             StopReason::Refused { message: format!("cannot delete trial pod {}: {error}", self.trial_pod_name()) },
             observation,

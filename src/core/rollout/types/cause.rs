@@ -48,7 +48,7 @@ pub enum Cause {
         #[serde(with = "duration_text")]
         waited: Duration,
     },
-    /// The actual resources settled on other values than the kubelet allocated.
+    /// The container's actual resources still differ from those that the kubelet allocated.
     Diverged { pod: Box<str>, message: String },
     /// At target, but not ready in time.
     NotReady {

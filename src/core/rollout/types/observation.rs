@@ -35,7 +35,7 @@ pub struct Observation<'a> {
     pub persist_outcome: Option<PersistOutcome>,
     /// The response to the startup check's request.
     pub startup: Option<trial::Response>,
-    /// Set while the API server is unreachable: since when, and the error. No timeout expires meanwhile.
+    /// Set while the API server is unreachable: the start time and the error. No timeout expires meanwhile.
     pub outage: Option<(Timestamp, String)>,
     pub budget: DisruptionBudget,
     /// Pods preempted for this run's resizes, as `namespace/name`.

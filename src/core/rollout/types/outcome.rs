@@ -119,7 +119,7 @@ pub struct RunResult {
     /// This process reverted an adopted pod template.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub template_restored: bool,
-    /// The startup check did not pass and the template still has the values: the values to revert the manifest to.
+    /// The values to revert the manifest to. Set if the startup check did not pass and the template has the new values.
     #[serde(skip_serializing_if = "ContainerResources::is_empty")]
     pub revert_manifest_to: ContainerResources,
     /// Values that an earlier run's admission policy persists again after this rollback.

@@ -329,13 +329,13 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
             LifecycleWriteResult::Refused { message, class: ApiErrorClass::Unauthorized } => {
                 slot.back_off(now);
-                // A freshly started API server rejects every request.
+                // Do not stop at once: a freshly started API server rejects every request.
                 let is_persistent = elapsed(*slot.forbidden_since.get_or_insert(now), now) >= FORBIDDEN_GRACE;
                 if is_persistent && self.stopped.is_none() {
                     self.stop(EvictStopReason::Refused { message });
                 }
             }
-            // With two concurrent drivers, the slower one's write is rejected as invalid.
+            // Other rejections are retried: with two concurrent drivers, the slower one's write is rejected as invalid.
             LifecycleWriteResult::Unknown { message } | LifecycleWriteResult::Refused { message, .. } => {
                 slot.back_off(now);
                 self.notice(Level::Warning, message);
@@ -392,9 +392,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         pod_of: fn(&T) -> &PodUid,
     ) {
         match change {
-            WatchEvent::Listed(all) => {
+            WatchEvent::Listed(objects) => {
                 self.on_reconnected();
-                list(&mut self.cache, all);
+                list(&mut self.cache, objects);
                 self.pods.values_mut().for_each(|slot| slot.dirty = true);
             }
             WatchEvent::Applied(object) => {

@@ -87,6 +87,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Checks read permission with a list, because a watch that recovers from a 403 emits no event.
     pub(super) fn check_read_permission(&mut self, now: Timestamp) {
+        // A future time postpones the next check. Reset when the response arrives.
         self.forbidden_since = Some(after(now, POLL_INTERVAL * 10));
         let (runner, uses_lifecycle_api) = (self.runner, self.spec.mode != Mode::Api);
         let name = self.spec.targets.first().map(|target| target.name.to_string());
@@ -148,7 +149,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         self.workloads.due = Some(after(now, SLOW_POLL_INTERVAL * 2));
         let (runner, controllers) = (self.runner, self.availability.controllers().cloned().collect::<Vec<_>>());
         self.in_flight.push(Box::pin(async move {
-            let mut all = Vec::new();
+            let mut desired = Vec::new();
             for controller in controllers {
                 let replicas = match &controller {
                     ControllerRef::Workload(workload) => runner.lifecycle.desired_replicas(workload).await.map(Some),
@@ -156,11 +157,11 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 };
                 match replicas {
                     // A deleted workload has zero desired replicas.
-                    Ok(replicas) => all.push((controller, replicas.map(Option::unwrap_or_default))),
+                    Ok(replicas) => desired.push((controller, replicas.map(Option::unwrap_or_default))),
                     Err(error) => return EvictionResponse::DesiredReplicas(Err(error)),
                 }
             }
-            EvictionResponse::DesiredReplicas(Ok(all))
+            EvictionResponse::DesiredReplicas(Ok(desired))
         }));
     }
 

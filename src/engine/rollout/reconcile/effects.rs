@@ -159,8 +159,8 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         written
     }
 
-    /// Handles a deleted record: rewrites it from memory if the workload exists and the lease is still held. Otherwise
-    /// it was deleted with its workload.
+    /// Handles a deleted record: rewrites it from memory if the workload exists and the lease is still held. If the
+    /// workload is gone, the record was deleted with it.
     pub(super) async fn restore_record(
         &mut self,
         journal: &mut Journal,

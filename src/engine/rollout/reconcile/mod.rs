@@ -104,7 +104,7 @@ struct ReconcileLoop<'a, C, S> {
     runner: &'a Runner<'a, C, S>,
     reference: WorkloadRef,
     pods: BoxStream<'static, WatchEvent>,
-    /// Signals.
+    /// Commands for the running process, such as an interrupt signal.
     commands: mpsc::UnboundedReceiver<Command>,
     cache: PodCache,
     inputs: FuturesUnordered<BoxFuture<'a, Input>>,
@@ -171,8 +171,8 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
             continue;
         }
         if rollout.can_preempt() && state.preemptions.is_none() {
-            let all = state.cache.pods.keys().cloned().collect::<Vec<_>>();
-            state.preemptions = Some(PreemptionTracker::begin(runner.cluster, &rollout, &all).await);
+            let uids = state.cache.pods.keys().cloned().collect::<Vec<_>>();
+            state.preemptions = Some(PreemptionTracker::begin(runner.cluster, &rollout, &uids).await);
         }
         if std::mem::take(&mut state.record_missing) {
             state.restore_record(journal, Vec::new(), report).await?;

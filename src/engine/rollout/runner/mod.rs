@@ -126,11 +126,11 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     ) -> Result<RunResult, RunError<E>> {
         let subject = RecordOwner::of(&request.workload);
         // Without a record there is usually no lease; with one, the lease is usually released.
-        let is_first = |stored: &StoredRecord| stored.version == Version::Absent;
+        let is_absent = |stored: &StoredRecord| stored.version == Version::Absent;
         let expected_claim = request
             .cached_record
             .as_ref()
-            .map(|known| if is_first(known) { LeaseClaim::New } else { LeaseClaim::Free });
+            .map(|cached| if is_absent(cached) { LeaseClaim::New } else { LeaseClaim::Free });
         let lease = tokio::select! {
             biased;
             error = cancelled(&mut request.commands, request.deadline) => return Err(error),
@@ -192,7 +192,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 evictor.delete_orphaned_requests(evicted.clone());
             }
         };
-        // A request of a crashed process would evict a pod during or after a rollback or abort.
+        // An eviction request left by a crashed process would evict a pod during or after a rollback or abort.
         if initial_command.is_some() || run.is_rolling_back() {
             delete_orphaned_requests();
         }
@@ -255,7 +255,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 // If this fails, the lease keeps its earlier expiry.
                 let _ = lease.renew(self.store).await;
             }
-            // After a takeover, the pending policy may be a newer run's.
+            // Stop if the lease expires: after a takeover, the pending policy may belong to a newer run.
             let cleared = lease.while_valid(self.clear_pending_policies(&mut journal, report)).await;
             cleared.ok_or_else(|| RunError::LeaseExpired { workload: workload.reference.clone() })??;
         }

@@ -19,19 +19,19 @@ fn every_record_has_a_row() {
     let mut failed = RecordBuilder::new();
     record_fixtures::failed(&mut failed, &record_fixtures::pods(2));
     let now = record_fixtures::at(active.now);
-    let all = [
+    let rows = [
         listed("payments", Ok(active.record), record_fixtures::held()),
         listed("front", Ok(failed.record), LeaseHolder::Vacant),
         listed("cart", Err("invalid gzip header\x1b[2J".into()), LeaseHolder::Vacant),
         listed("fresh", Ok(Record::default()), LeaseHolder::Vacant),
     ];
-    let (one_namespace, all_namespaces) = (table(&all, false, false, 80, now), table(&all, true, false, 80, now));
+    let (one_namespace, all_namespaces) = (table(&rows, false, false, 80, now), table(&rows, true, false, 80, now));
     record_fixtures::assert_fits(&one_namespace, 80);
-    record_fixtures::assert_fits(&all_namespaces, 80);
+    record_fixtures::assert_fits(&rows_namespaces, 80);
     insta::assert_snapshot!("status_list_80", one_namespace);
     insta::assert_snapshot!("status_list_all_80", all_namespaces);
-    insta::assert_snapshot!("status_list_wide", table(&all, true, true, 80, now));
-    let json = json(&all);
+    insta::assert_snapshot!("status_list_wide", table(&rows, true, true, 80, now));
+    let json = json(&rows);
     assert_eq!(json["items"][0]["run"]["state"], "Stepping");
     assert_eq!(json["items"][2]["unreadable"], "invalid gzip header\u{1b}[2J");
 }

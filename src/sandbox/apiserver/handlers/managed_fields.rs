@@ -395,9 +395,13 @@ mod tests {
         let shared = apply(&first, &entry(json!({"message": "m", "heartbeatTime": "h"})), &writer("mine"), false);
         let shared = shared.expect("no conflict");
         assert_eq!(shared["status"]["responders"][0]["startTime"], "s");
-        let less = apply(&shared, &entry(json!({"heartbeatTime": "h"})), &writer("mine"), false).expect("no conflict");
-        assert_eq!(less["status"], json!({"responders": [{"name": "a.io/x", "startTime": "s", "heartbeatTime": "h"}]}));
-        let released = apply(&less, &json!({"status": {}}), &writer("control"), false).expect("no conflict");
+        let without_message =
+            apply(&shared, &entry(json!({"heartbeatTime": "h"})), &writer("mine"), false).expect("no conflict");
+        assert_eq!(
+            without_message["status"],
+            json!({"responders": [{"name": "a.io/x", "startTime": "s", "heartbeatTime": "h"}]})
+        );
+        let released = apply(&without_message, &json!({"status": {}}), &writer("control"), false).expect("no conflict");
         assert_eq!(released["status"], json!({"responders": [{"name": "a.io/x", "heartbeatTime": "h"}]}));
         let unowned = apply(&released, &json!({"status": {}}), &writer("mine"), false).expect("no conflict");
         assert_eq!(unowned["status"], json!({}));
@@ -408,13 +412,15 @@ mod tests {
         let empty = json!({"metadata": {}, "status": {}});
         let first =
             apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("no other owner");
-        apply(&first, &entry(json!({"startTime": "s"})), &writer("mine"), false).expect("the same value");
+        apply(&first, &entry(json!({"startTime": "s"})), &writer("mine"), false)
+            .expect("the same value must not conflict");
         let refused = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), false)
-            .expect_err("another manager owns it");
+            .expect_err("changing another manager's field must conflict");
         let expected = "Apply failed with 1 conflict: conflict with \"control\" with subresource \"status\": \
             .status.responders[name=\"a.io/x\"].startTime";
         assert_eq!((refused.code, refused.message.as_str()), (409, expected));
-        let forced = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), true).expect("forced");
+        let forced = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), true)
+            .expect("a forced apply must not conflict");
         assert_eq!(forced["status"]["responders"][0]["startTime"], "t");
     }
 

@@ -47,7 +47,7 @@ fn as_map(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = Value::Object(Map::new());
     }
-    value.as_object_mut().expect("made an object on the line above")
+    value.as_object_mut().expect("the value was just set to an object")
 }
 
 /// Strategic merge: like a JSON merge, but lists with a merge key are merged item by item.
@@ -191,7 +191,7 @@ mod tests {
     fn strategic_merge_joins_containers_by_name() {
         let patch =
             json!({"spec": {"containers": [{"name": "a", "resources": {"requests": {"cpu": "2", "memory": null}}}]}});
-        let result = patched("strategic-merge-patch+json", &patch).expect("a patch");
+        let result = patched("strategic-merge-patch+json", &patch).expect("the patch applies");
         assert_eq!(
             result["spec"]["containers"],
             json!([{"name": "a", "resources": {"requests": {"cpu": "2"}}}, {"name": "b"}])
@@ -201,8 +201,8 @@ mod tests {
     #[test]
     fn strategic_merge_orders_as_the_patch_does() {
         let names = |patch: Value| -> Vec<String> {
-            let result =
-                patched("strategic-merge-patch+json", &json!({"spec": {"containers": patch}})).expect("a patch");
+            let result = patched("strategic-merge-patch+json", &json!({"spec": {"containers": patch}}))
+                .expect("the patch applies");
             let list = result["spec"]["containers"].as_array().cloned().unwrap_or_default();
             list.iter().filter_map(|c| c["name"].as_str().map(str::to_owned)).collect()
         };
@@ -215,13 +215,14 @@ mod tests {
     fn strategic_merge_deletes_and_orders() {
         let patch = json!({"spec": {"$setElementOrder/containers": [{"name": "b"}],
             "containers": [{"name": "a", "$patch": "delete"}]}});
-        let result = patched("strategic-merge-patch+json", &patch).expect("a patch");
+        let result = patched("strategic-merge-patch+json", &patch).expect("the patch applies");
         assert_eq!(result, json!({"spec": {"containers": [{"name": "b"}]}}));
     }
 
     #[test]
     fn json_merge_replaces_lists() {
-        let result = patched("merge-patch+json", &json!({"spec": {"containers": []}, "x": 1})).expect("a patch");
+        let result =
+            patched("merge-patch+json", &json!({"spec": {"containers": []}, "x": 1})).expect("the patch applies");
         assert_eq!(result, json!({"spec": {"containers": []}, "x": 1}));
     }
 
@@ -229,7 +230,7 @@ mod tests {
     fn json_patch_is_all_or_nothing() {
         let path = "/spec/containers/0/resources/requests/cpu";
         let good = json!([{"op": "test", "path": path, "value": "1"}, {"op": "replace", "path": path, "value": "3"}]);
-        let result = patched("json-patch+json", &good).expect("a patch");
+        let result = patched("json-patch+json", &good).expect("the patch applies");
         assert_eq!(result.pointer(path), Some(&json!("3")));
         let failing = json!([{"op": "test", "path": path, "value": "9"}]);
         assert_eq!(patched("json-patch+json", &failing).map_err(|f| f.code), Err(422));

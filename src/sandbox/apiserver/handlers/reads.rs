@@ -137,10 +137,10 @@ pub(crate) fn watch(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Sta
             .parse()
             .map_err(|_| StatusError::bad_request(format!("Invalid value: {requested:?}: strconv.ParseUint")))?
     };
-    let initial = req.flag("sendInitialEvents");
-    let (version, first) = if version == 0 || initial {
-        let all = state.store.list(kind.id, filter.namespace.as_deref());
-        let first = all.filter(|((ns, _), o)| filter.passes(ns, o)).map(|(_, o)| o.clone()).collect();
+    let send_initial_events = req.flag("sendInitialEvents");
+    let (version, first) = if version == 0 || send_initial_events {
+        let objects = state.store.list(kind.id, filter.namespace.as_deref());
+        let first = objects.filter(|((ns, _), o)| filter.passes(ns, o)).map(|(_, o)| o.clone()).collect();
         (state.store.version(), first)
     } else {
         (version, Vec::new())
@@ -151,6 +151,6 @@ pub(crate) fn watch(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Sta
         filter,
         timeout: req.param("timeoutSeconds").and_then(|t| t.parse().ok()),
         bookmarks: req.flag("allowWatchBookmarks"),
-        initial_end: initial,
+        initial_end: send_initial_events,
     }))
 }

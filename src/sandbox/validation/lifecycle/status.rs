@@ -206,10 +206,10 @@ fn check_target_responder(
         causes.push(Cause::invalid(field, state, &detail));
         return causes;
     }
-    let done = time(report, "completionTime");
+    let completed_at = time(report, "completionTime");
     let last_seen = time(report, "startTime").map(|start| time(report, "heartbeatTime").unwrap_or(start));
     if state != "Active"
-        && done.is_none()
+        && completed_at.is_none()
         && !is_final
         && last_seen.is_some_and(|last_seen| now < last_seen + HEARTBEAT_DEADLINE - SKEW)
     {
@@ -217,7 +217,7 @@ fn check_target_responder(
             status.responders.heartbeatTime or status.responders.completionTime";
         causes.push(Cause::forbidden(field.clone(), detail));
     }
-    if state == "Completed" && done.is_none() {
+    if state == "Completed" && completed_at.is_none() {
         let detail = "cannot become Completed because the responder didn't report status.responders.completionTime";
         causes.push(Cause::invalid(field, state, detail));
     }

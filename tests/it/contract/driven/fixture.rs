@@ -48,7 +48,7 @@ pub fn with_responders(names: &[(&str, i32)]) -> Value {
 impl<'a> DriveFixture<'a> {
     pub async fn begin(cluster: &'a Cluster, pod: Value) -> Self {
         let pod = cluster.create_ready_pod(pod).await;
-        let text = |value: &Value| value.as_str().expect("it has one").to_owned();
+        let text = |value: &Value| value.as_str().expect("a string field").to_owned();
         let target = Target {
             name: text(&pod["metadata"]["name"]).as_str().into(),
             uid: PodUid::new(&text(&pod["metadata"]["uid"])),
@@ -91,7 +91,7 @@ impl<'a> DriveFixture<'a> {
         let mut states = self.states.clone();
         let result = tokio::time::timeout(timeout, states.wait_for(|states| states.iter().any(&predicate))).await;
         let Ok(Ok(states)) = result else { panic!("not seen: {description}; the Evictions were {:#?}", self.shapes()) };
-        states.iter().rfind(|state| predicate(state)).cloned().expect("it was seen")
+        states.iter().rfind(|state| predicate(state)).cloned().expect("a matching state")
     }
 
     /// Waits for an Eviction state with this [`shape`] summary, and returns that state.
@@ -149,7 +149,7 @@ impl<'a> DriveFixture<'a> {
     pub async fn request_status(&self, name: &str) -> Value {
         let path = self.request_path(name);
         let response = self.cluster.send("GET", &path, "application/json", &Value::Null).await;
-        response.expect("the request is there")["status"].clone()
+        response.expect("the request exists")["status"].clone()
     }
 
     fn request_path(&self, name: &str) -> String {
@@ -159,12 +159,13 @@ impl<'a> DriveFixture<'a> {
 
 impl Driver {
     pub fn interrupt(&self) {
-        self.stop.send(EvictStopReason::Interrupted { signal: 2 }).expect("it runs");
+        self.stop.send(EvictStopReason::Interrupted { signal: 2 }).expect("the driver is running");
     }
 
     /// Waits for the result and asserts that no write was rejected.
     pub async fn end(self) -> EvictResult {
-        let result = tokio::time::timeout(TIMEOUT, self.task).await.expect("it ends").expect("it does not panic");
+        let joined = tokio::time::timeout(TIMEOUT, self.task).await.expect("the driver finishes in time");
+        let result = joined.expect("the driver does not panic");
         assert_eq!(self.lifecycle.refused(), Vec::<String>::new());
         result
     }

@@ -33,8 +33,9 @@ pub async fn a_plain_pod(cluster: &Cluster) {
     assert!(report["message"].as_str().is_some_and(|message| message.contains("fully terminated")), "{report}");
     let request_status = fixture.request_status("second").await;
     let summarize = |conditions: &Value| {
-        let all = conditions.as_array().expect("conditions").iter();
-        all.map(|condition| [&condition["type"], &condition["status"], &condition["reason"]].map(Value::to_string))
+        let conditions = conditions.as_array().expect("conditions").iter();
+        conditions
+            .map(|condition| [&condition["type"], &condition["status"], &condition["reason"]].map(Value::to_string))
             .collect::<Vec<_>>()
     };
     assert_eq!(summarize(&request_status["conditions"]), summarize(&end["status"]["conditions"]));
@@ -80,7 +81,7 @@ pub async fn silent_responders_are_interrupted(cluster: &Cluster) {
 
 /// The active responder deletes the pod itself, then has five seconds for its final report.
 pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
-    for (name, reports_completion) in [("speaks", true), ("silent", false)] {
+    for (name, reports_completion) in [("reporting", true), ("silent", false)] {
         let mut pod = with_responders(TWO_RESPONDERS);
         pod["metadata"]["name"] = name.into();
         let fixture = DriveFixture::begin(cluster, pod).await;
@@ -95,7 +96,7 @@ pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
                 conditions.into_iter().map(|condition| condition["message"].as_str().unwrap_or_default());
             messages.any(|message| message == "Target is evicted, but waiting for the last active responder update.")
         };
-        fixture.until("that it is waited for", is_waiting).await;
+        fixture.until("the wait for the final responder update", is_waiting).await;
         if reports_completion {
             fixture.complete(A).await;
         }

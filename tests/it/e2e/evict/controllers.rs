@@ -66,7 +66,7 @@ fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value
         let output = running.wait().expect(code);
         assert_eq!(rejected_writes(&output.stderr), Vec::<String>::new());
     }
-    wait_for("the end without kapr's requests", || {
+    wait_for("kapr's requests to be cleaned up", || {
         let remaining = [ns.evictions(), ns.requests()].concat();
         let is_cleaned_up = |object: &Value| {
             let owners = object["metadata"]["ownerReferences"].as_array().map_or(1, Vec::len);

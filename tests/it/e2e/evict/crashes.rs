@@ -57,7 +57,7 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
 
     // Every final state must equal that of the uninterrupted eviction.
     let final_states = names.iter().map(|name| {
-        wait_for("the end without the first requester", || {
+        wait_for("kapr's request to be cleaned up", || {
             let eviction = ns.get(&["eviction", &format!("pod-1-{name}"), "--show-managed-fields"]);
             let owners = eviction["metadata"]["ownerReferences"].as_array().unwrap().len();
             let is_cleaned_up = owners == 1 && eviction["metadata"]["labels"]["kapr.dev/cli"].is_null();
@@ -68,5 +68,5 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
     for (state, name) in final_states.iter().zip(&names) {
         assert_eq!(Some(state), final_states.last(), "{name}");
     }
-    assert_eq!(ns.requests().len(), CRASH_POINTS.len(), "only those of the second requester are left");
+    assert_eq!(ns.requests().len(), CRASH_POINTS.len(), "only the second requester's requests remain");
 }

@@ -29,8 +29,8 @@ fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
     let output = running.wait().expect(0);
     assert_eq!(rejected_writes(&output.stderr), Vec::<String>::new());
     let states = |event: &Value| {
-        let all = event["responders"].as_array().unwrap().iter();
-        all.map(|entry| entry["state"].as_str().unwrap().to_owned()).collect::<Vec<_>>().join(" ")
+        let responders = event["responders"].as_array().unwrap().iter();
+        responders.map(|entry| entry["state"].as_str().unwrap().to_owned()).collect::<Vec<_>>().join(" ")
     };
     let mut observed = output.of_kind("Pod").iter().map(states).filter(|states| !states.is_empty()).collect::<Vec<_>>();
     observed.dedup();

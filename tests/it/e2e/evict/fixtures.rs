@@ -55,8 +55,8 @@ impl TestNamespace {
     pub fn complete(&self, responder: &str) {
         let eviction = wait_for(&format!("{responder} to be active"), || {
             self.evictions().into_iter().find(|eviction| {
-                let all = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
-                all.iter().any(|entry| entry["name"] == responder && entry["state"] == "Active")
+                let responders = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
+                responders.iter().any(|entry| entry["name"] == responder && entry["state"] == "Active")
             })
         });
         let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();

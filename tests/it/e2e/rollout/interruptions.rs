@@ -82,14 +82,14 @@ fn killed_in_the_rollback_and_resumed(#[values(V1_38)] version: Version) {
     ns.start(&workload("Deployment", "web", 3, vec![restarting(container("app"), "cpu")]), 3);
     ns.rollout("web", SET, &["--steps=100%"]).expect(0);
     let mut running = ns.spawn(&["rollback", "deployment/web", "--yes", "-o=json"]);
-    running.wait_event("the first pod back", |event| event["kind"] == "Pod" && event["state"] == "Restored");
+    running.wait_event("the first restored pod", |event| event["kind"] == "Pod" && event["state"] == "Restored");
     running.kill();
     assert!(matches!(ns.last_run("web").stage, Stage::RollingBack { .. }));
 
     let resumed = ns.spawn(&["resume", "deployment/web", "--yes", "-o=json"]).wait().expect(0);
     assert_eq!(resumed.result()["outcome"], "RolledBack");
     ns.assert_all_at("web", "requests.cpu", CPU);
-    assert!(ns.pods("web").iter().all(|pod| pod.restarts("app") == 2), "there and back, once each");
+    assert!(ns.pods("web").iter().all(|pod| pod.restarts("app") == 2), "one restart each for resize and rollback");
     let run = ns.last_run("web");
     assert!(
         matches!(&run.stage, Stage::Ended { outcome: RunOutcome::RolledBack { .. }, not_restored, .. } if not_restored.is_empty())

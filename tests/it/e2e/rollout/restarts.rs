@@ -84,8 +84,8 @@ fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_34)] version: Vers
     assert_eq!((&cause["reason"], &cause["container"]), (&json!("Unhealthy"), &json!("app")));
     assert!(cause["message"].as_str().unwrap().contains("exit code 3"), "{cause}");
     ns.assert_all_at("web", "requests.cpu", CPU);
-    let restarts = ns.pods("web").iter().map(|pod| pod.restarts("app")).filter(|count| *count > 0).count();
-    assert_eq!(restarts, 1, "only the pod of the first step");
+    let restarted = ns.pods("web").iter().map(|pod| pod.restarts("app")).filter(|count| *count > 0).count();
+    assert_eq!(restarted, 1, "only the pod of the first step restarted");
 }
 
 #[rstest]

@@ -12,8 +12,8 @@ const SET: &str = "app=requests.cpu=25m";
 
 /// The field managers that have resized this pod.
 fn resized_by(pod: &Pod) -> BTreeSet<String> {
-    let all = pod.json["metadata"]["managedFields"].as_array().unwrap().iter();
-    let resizes = all.filter(|fields| fields["subresource"] == "resize");
+    let entries = pod.json["metadata"]["managedFields"].as_array().unwrap().iter();
+    let resizes = entries.filter(|fields| fields["subresource"] == "resize");
     resizes.map(|fields| fields["manager"].as_str().unwrap().to_owned()).collect()
 }
 
@@ -28,7 +28,7 @@ fn a_suspended_process_changes_nothing_after_a_takeover(#[values(V1_38)] version
 
     let mut second = ns.spawn(&["resume", "deploy/web", "--yes", "-o=json", "--field-manager=second"]);
     // The second process holds the lease but has patched nothing yet, and the first one's pause has expired.
-    second.wait_event("taken over", |event| event["kind"] == "Started");
+    second.wait_event("the takeover", |event| event["kind"] == "Started");
     first.signal("CONT");
     let first = first.wait().expect(6);
     assert_eq!(first.result()["outcome"], "LostLock");

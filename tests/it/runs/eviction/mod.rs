@@ -78,7 +78,7 @@ async fn final_objects(harness: &RunHarness) -> Vec<Value> {
     let reached = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("evictionrequests", NAMESPACE).len() == 1 && is_cleaned_up(&view.list("evictions", NAMESPACE))
     });
-    let view = reached.await.unwrap_or_else(|view| panic!("not tidy: {:#?}", view.list("evictions", NAMESPACE)));
+    let view = reached.await.unwrap_or_else(|view| panic!("not cleaned up: {:#?}", view.list("evictions", NAMESPACE)));
     let objects = [view.list("evictions", NAMESPACE), view.list("evictionrequests", NAMESPACE)].concat();
     objects.into_iter().map(comparable).collect()
 }
@@ -110,7 +110,7 @@ async fn a_crash_at_any_write_recovers_to_the_same_state() {
         assert_eq!(final_objects(&harness).await, expected, "{crash_point:?}");
         assert_eq!(rejected_requests(&harness), Vec::<String>::new(), "{crash_point:?}");
     }
-    assert!(points >= 16, "only {points} moments");
+    assert!(points >= 16, "only {points} crash points");
 }
 
 /// The new process starts in request mode, and must detect that only kapr has driven the Eviction.
@@ -128,7 +128,7 @@ async fn request_mode_recovers_a_crashed_driver() {
             }
         };
         let rerun = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut on_event);
-        let result = tokio::time::timeout(Duration::from_mins(21), rerun).await.expect("it proceeds");
+        let result = tokio::time::timeout(Duration::from_mins(21), rerun).await.expect("the eviction finishes");
         assert_eq!(result.outcome, Outcome::Evicted, "{crash_point:?}");
         assert!(modes.len() <= 1 && modes.iter().all(|mode| *mode == Mode::Drive), "{crash_point:?}: {modes:?}");
     }
@@ -197,7 +197,7 @@ async fn a_relabeled_pod_is_not_mistaken_for_evicted() {
     let result = process(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
     relabel.await.unwrap();
     assert_eq!(result.outcome, Outcome::Evicted);
-    assert!(harness.sandbox.view().list("pods", NAMESPACE).is_empty(), "it runs");
+    assert!(harness.sandbox.view().list("pods", NAMESPACE).is_empty(), "the pod is still running");
 }
 
 #[tokio::test(start_paused = true)]
@@ -207,7 +207,7 @@ async fn a_deleted_target_does_not_block_the_next() {
     let (client, targets) = (lifecycle(&harness), [gone, target]);
     let mut ignore = |_: jiff::Timestamp, _: &Event| {};
     let evicting = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut ignore);
-    let result = tokio::time::timeout(Duration::from_mins(5), evicting).await.expect("it ends");
+    let result = tokio::time::timeout(Duration::from_mins(5), evicting).await.expect("the eviction finishes");
     assert_eq!(result.outcome, Outcome::Evicted);
 }
 

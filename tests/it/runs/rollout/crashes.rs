@@ -175,7 +175,7 @@ async fn check_write_ahead(harness: &RunHarness, crash_point: CrashPoint, cpu: &
             patches += 1;
         }
     }
-    assert!(patches > 0 || run.pods.is_empty(), "{crash_point:?}: intents and no patch");
+    assert!(patches > 0 || run.pods.is_empty(), "{crash_point:?}: pods were recorded but none was patched");
     for intent in run.pods.values() {
         let before = intent.baseline["app"].to_string();
         let expected = format!("requests.cpu={cpu},requests.memory=64Mi,limits.memory=128Mi");

@@ -83,7 +83,7 @@ async fn run_seed(seed: u64) -> (usize, bool) {
     let ((), ()) = tokio::join!(second, resume_first);
     harness.sandbox.intercept(None);
     let took = harness.clock.now().duration_since("2026-12-01T08:00:00Z".parse().unwrap());
-    assert!(took.as_mins() < 10, "seed {seed}: {took:?}: a clock that is one hour off changes nothing");
+    assert!(took.as_mins() < 10, "seed {seed}: took {took:?}; clock skew must not delay the takeover");
     assert!(harness.all_have("150m"), "seed {seed}: {:?}", harness.cpus());
     let log = harness.sandbox.requests();
     let is_write_by = |request: &LoggedRequest, manager: &str| {
@@ -113,7 +113,7 @@ fn run_seeds(seeds: Range<u64>) {
             violations.push((seed, late_patches));
         }
     }
-    println!("{count} tries, the other took over in {takeovers}, late patches (seed, patches): {violations:?}");
+    println!("{count} seeds, {takeovers} takeovers, late patches (seed, patches): {violations:?}");
     assert!(violations.is_empty(), "patches by the old holder (seed, patches): {violations:?}");
     assert!(takeovers > count / 2, "only {takeovers} take-overs");
 }

@@ -15,7 +15,7 @@ fn detected(container: &Value) -> String {
     let text = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     let maps = ConfigMaps::from([
         ("jvm".to_owned(), Some([text("JAVA_TOOL_OPTIONS", "-Xmx256m"), text("heap", "300m")].into())),
-        ("barred".to_owned(), None),
+        ("forbidden".to_owned(), None),
     ]);
     let environment = Environment::of(container, &maps, Some(GIB));
     let commands = commands(container, &environment.values);
@@ -117,7 +117,7 @@ fn gomemlimit_values(#[case] value: &str, #[case] want: &str) {
     "NODE_OPTIONS='--max-old-space-size=64 --inspect' npm start",
     "--max-old-space-size in NODE_OPTIONS: 64Mi"
 )]
-#[case::variable_from_the_image("java $NOBODY_KNOWS -Xmx64m -jar app.jar", "-Xmx: 64Mi")]
+#[case::variable_from_the_image("java $IMAGE_OPTS -Xmx64m -jar app.jar", "-Xmx: 64Mi")]
 #[case::unclosed_quote("java \"-Xmx64m", "an option: Unparsed")]
 #[case::unparsable_without_a_runtime("echo 'hello", "")]
 #[case::line_continuation("exec java \\\n  -Xmx2g \\\n  -jar app.jar\n", "-Xmx: 2Gi")]
@@ -179,7 +179,7 @@ fn a_shared_environment(#[case] program: &str, #[case] want: &str) {
     "-Xmx: 300Mi"
 )]
 #[case::an_unreadable_config_map(
-    json!({"env": [{"name": "NODE_OPTIONS", "valueFrom": {"configMapKeyRef": {"name": "barred", "key": "o"}}}]}),
+    json!({"env": [{"name": "NODE_OPTIONS", "valueFrom": {"configMapKeyRef": {"name": "forbidden", "key": "o"}}}]}),
     "NODE_OPTIONS: ConfigMap"
 )]
 #[case::a_missing_optional_key(

@@ -20,7 +20,7 @@ use crate::core::rollout::pods::state::{PodFacts, PodGoal, PodProgress, SpecMatc
 use crate::core::rollout::types::observation::ObservedWorkload;
 use crate::core::time::{ConnectedInstant, Deadlines};
 
-/// Minimum ready time of a restarted container, because a crash-looping one is also ready for moments.
+/// Minimum ready time of a restarted container, because a crash-looping one is also briefly ready.
 const MIN_READY_AFTER_RESTART: Duration = Duration::from_secs(10);
 
 /// Inputs shared by all pods in one reconcile.
@@ -163,12 +163,12 @@ impl PodReconciler<'_> {
         let has_resize_condition = view.resize_in_progress.is_some() || view.resize_pending.is_some();
         let resize_outstanding = is_unobserved || has_resize_condition;
         let spec_has = |values: &ContainerResources| {
-            let has = |name: &String, resources: &Resources| {
+            let container_has = |name: &String, resources: &Resources| {
                 view.containers
                     .get(name.as_str())
                     .is_some_and(|container| resources.changes_from(&container.desired).is_empty())
             };
-            values.iter().all(|(name, resources)| has(name, resources))
+            values.iter().all(|(name, resources)| container_has(name, resources))
         };
         let spec = if spec_has(&self.run.started.target) {
             SpecMatches::Target
@@ -198,9 +198,9 @@ impl PodReconciler<'_> {
     fn reconcile_unselected(&self, uid: &PodUid, view: &PodView, before: Option<&TrackedRunPod>) -> TrackedRunPod {
         let progress = match self.workload {
             ObservedWorkload::Gone(_) => PodProgress::Ineligible { temporary: false },
-            // A superseded run already checked the pod's eligibility and recorded its baseline. The phase matters
-            // because that run's rollback may have recorded a replacement that never started, which no kubelet would
-            // resize.
+            // A superseded run already checked the pod's eligibility and recorded its baseline. The pod must still be
+            // running: that run's rollback may have recorded a replacement that never started, and no kubelet would
+            // resize such a pod.
             ObservedWorkload::Present(_) if self.run.pods.contains_key(uid) && view.phase == PodPhase::Running => {
                 PodProgress::Eligible
             }
@@ -295,7 +295,7 @@ impl PodReconciler<'_> {
         }
         // An unrelated spec change makes `observedGeneration` lag again, although the values are still applied.
         let generation_lags = state == ResizeState::Pending && matches!(pod.progress, PodProgress::AtTarget { .. });
-        // A container that was crash-looping at its baseline cannot be expected to run there.
+        // A container that was crash-looping at its baseline counts as restored even if it is not running.
         let is_restored = pod.goal == PodGoal::Baseline
             && recovery::applies(self.run, recorded, view)
             && resize::is_configured(view, &desired);
@@ -386,7 +386,7 @@ fn has_unapplied_restart(view: &PodView) -> bool {
     view.containers.values().any(will_restart)
 }
 
-/// Whether the kubelet has not started the resize, so that restarts cannot be attributed to it.
+/// Whether the kubelet has not started the resize yet, in which case the resize cannot have caused a restart.
 const fn is_resize_unstarted(progress: &PodProgress) -> bool {
     matches!(
         progress,

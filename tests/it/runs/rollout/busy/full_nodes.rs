@@ -76,10 +76,10 @@ async fn run_with_deferred_pods(policy: Policy) -> (RunHarness, RunResult, Durat
     let deferred = |pod: &&serde_json::Value| {
         pod["status"]["conditions"].as_array().unwrap().iter().any(|condition| condition["reason"] == "Deferred")
     };
-    let all = harness
+    let all_deferred = harness
         .sandbox
         .wait_until(Duration::from_secs(5), |view| web_pods(view).iter().filter(|pod| deferred(pod)).count() == 3);
-    all.await.unwrap();
+    all_deferred.await.unwrap();
     let started = Instant::now();
     let result = run_to_end(&harness.process("ann"), TestCommand::Rollout(SET_FLAG, policy)).await;
     (harness, result, started.elapsed())
@@ -90,7 +90,7 @@ async fn already_deferred_pods_are_awaited() {
     let (harness, result, took) = run_with_deferred_pods(policy("100%")).await;
     let (exit_code, denied, pods) = final_state(&harness, &result, "requests.cpu").await;
     assert!(matches!(exit_code, 3 | 4), "{result:?}");
-    assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
+    assert!(took >= Duration::from_secs(20), "ended after {took:?}, before --deferred-timeout");
     assert!(denied.len() == 1 && denied[0].contains("Deferred"), "{denied:?}");
     assert_eq!(result.pods.len(), 3, "{result:?}");
     assert_eq!(pods, vec!["100m".to_owned(); 3], "the pending resize is cancelled");
@@ -100,7 +100,7 @@ async fn already_deferred_pods_are_awaited() {
 async fn already_deferred_pods_are_listed_when_skipped() {
     let (harness, result, took) =
         run_with_deferred_pods(Policy { on_deferred: OnDeferred::Skip, ..policy("100%") }).await;
-    assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
+    assert!(took >= Duration::from_secs(20), "ended after {took:?}, before --deferred-timeout");
     let (exit_code, _, pods) = final_state(&harness, &result, "requests.cpu").await;
     assert_eq!(pods, vec!["100m".to_owned(); 3], "the pending resize is cancelled");
     assert_ne!(exit_code, 0, "{result:?}");
@@ -117,7 +117,7 @@ async fn an_eviction_blocked_by_a_pdb_times_out() {
         let has_terminating_pod = |view: &kapr::sandbox::ClusterSnapshot| {
             view.list("pods", NAMESPACE).iter().any(|pod| !pod["metadata"]["deletionTimestamp"].is_null())
         };
-        sandbox.wait_until(Duration::from_mins(5), has_terminating_pod).await.expect("a pod leaves");
+        sandbox.wait_until(Duration::from_mins(5), has_terminating_pod).await.expect("a pod is evicted");
         let budget = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: shop}, \
                       spec: {minAvailable: 2, selector: {matchLabels: {app: web}}}}";
         sandbox.apply_yaml(budget).await.unwrap();

@@ -54,7 +54,7 @@ async fn a_pod_that_stays_unready_blocks_further_restarts() {
     assert_eq!((exit_code, pods), (3, vec!["128Mi".to_owned(); 3]), "{result:?}");
     let view = harness.sandbox.view();
     let unready = web_pods(&view).into_iter().find(|pod| pod["status"]["containerStatuses"][0]["ready"] == false);
-    let unready = unready.expect("it restarted")["metadata"]["name"].as_str().unwrap();
+    let unready = unready.expect("a restarted pod is unready")["metadata"]["name"].as_str().unwrap();
     assert!(denied.len() == 1 && denied[0].contains(unready), "{unready} is not ready: {denied:?}");
 }
 
@@ -96,7 +96,7 @@ async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
     // One restart for the resize, and one more for the OOM kill.
     let view = harness.sandbox.view();
     let restarts = |pod: &Value| pod["status"]["containerStatuses"][0]["restartCount"].as_u64().unwrap();
-    assert!(web_pods(&view).into_iter().map(restarts).max() == Some(2), "no pod was killed before its patch");
+    assert!(web_pods(&view).into_iter().map(restarts).max() == Some(2), "a pod must be killed before its patch");
 }
 
 #[tokio::test(start_paused = true)]

@@ -103,7 +103,7 @@ async fn resize(sandbox: &Sandbox, pod: &str, cpu: &str) {
 async fn run_to_end(process: &TestProcess, command: TestCommand<'_>) -> RunResult {
     let result = tokio::time::timeout(STUCK_AFTER, Box::pin(process.execute(command))).await;
     let last_wait = || process.events_json().into_iter().rev().find(|event| event["kind"] == "Waiting");
-    let Ok(result) = result else { panic!("it never ends: {:?}", last_wait()) };
+    let Ok(result) = result else { panic!("the run is stuck; last wait: {:?}", last_wait()) };
     result.unwrap()
 }
 
@@ -125,7 +125,7 @@ async fn with_change(
     };
     let result = tokio::select! {
         result = run_to_end(process, command) => result,
-        () = changing => unreachable!("it waits for the run"),
+        () = changing => unreachable!("`changing` never completes"),
     };
     assert!(changed.get(), "the run ended before the change: {result:?}");
     result
