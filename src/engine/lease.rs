@@ -1,6 +1,7 @@
 //! The workload lease: acquire, renew and release.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -34,7 +35,8 @@ pub(crate) struct HeldLease {
     subject: RecordOwner,
     identity: String,
     version: String,
-    renewed: DualInstant,
+    /// Shared by all clones, so that a request in the background sees later renewals.
+    renewed: Arc<Mutex<DualInstant>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +87,12 @@ pub(crate) async fn acquire(
                 match store.acquire_lease(subject, expected_claim.unwrap_or(claim), &holder.identity).await {
                     Ok(version) => {
                         let identity = holder.identity.clone();
-                        return Ok(HeldLease { subject: subject.clone(), identity, version, renewed: sent_at });
+                        return Ok(HeldLease {
+                            subject: subject.clone(),
+                            identity,
+                            version,
+                            renewed: Arc::new(Mutex::new(sent_at)),
+                        });
                     }
                     // Another process won, or our own write succeeded and its response was lost. Read again.
                     Err(StoreError::Conflict { .. }) => watch = LeaseWatch::default(),
@@ -100,7 +107,12 @@ pub(crate) async fn acquire(
             }
             (LeaseLiveness::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&holder.identity) => {
                 let (subject, identity) = (subject.clone(), holder.identity.clone());
-                return Ok(HeldLease { subject, identity, version: lease.version.clone(), renewed: started });
+                return Ok(HeldLease {
+                    subject,
+                    identity,
+                    version: lease.version.clone(),
+                    renewed: Arc::new(Mutex::new(started)),
+                });
             }
             (LeaseLiveness::Watching { left }, Some(lease)) => {
                 on_wait(AcquireWait::Holder(lease, left));
@@ -143,9 +155,13 @@ impl RenewResult {
 }
 
 impl HeldLease {
+    fn renewed(&self) -> MutexGuard<'_, DualInstant> {
+        self.renewed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Whether new work may start: the last renewal is recent enough to rule out a takeover.
     pub(crate) fn is_valid(&self) -> bool {
-        self.renewed.elapsed() < RENEW_DEADLINE
+        self.renewed().elapsed() < RENEW_DEADLINE
     }
 
     /// Runs `work` for as long as the lease is valid, so that a process that wakes from a suspension sends no further
@@ -159,7 +175,7 @@ impl HeldLease {
     }
 
     pub(crate) fn next_renewal(&self) -> Instant {
-        self.renewed.instant + crate::core::lease::RENEW_INTERVAL
+        self.renewed().instant + crate::core::lease::RENEW_INTERVAL
     }
 
     /// Renews the lease. Validity counts from before the request, so a slow response does not extend it.
@@ -171,7 +187,8 @@ impl HeldLease {
         };
         match version {
             Ok(version) => {
-                (self.version, self.renewed) = (version, sent_at);
+                self.version = version;
+                *self.renewed() = sent_at;
                 RenewResult::Renewed
             }
             Err(failed) => failed,

@@ -95,7 +95,10 @@ impl Probe<'_> {
     /// The resources that all pods have, if only kapr has resized them.
     fn common_pod_resources(&self) -> Option<Value> {
         let checker = self.checker();
-        let pods = checker.owned();
+        // A scale-down may have removed the pods that differ.
+        let was_resized = |uid| checker.run.as_ref().is_some_and(|run| run.resized.contains(uid));
+        let pods = checker.pods.iter().filter(|(uid, pod)| pod.owned && (pod.live || was_resized(*uid)));
+        let pods = pods.collect::<Vec<_>>();
         let first = &pods.first()?.1.spec;
         pods.iter().all(|(_, pod)| pod.spec == *first && pod.resized_externally.is_none()).then(|| first.clone())
     }

@@ -151,6 +151,10 @@ impl Checker {
             let previous = self.run.take().unwrap_or_default();
             self.run = Some(Run::start(entry, previous, self));
             self.preempted_at = None;
+            if entry["supersedes"].is_null() {
+                // A pod that an ended run left down does not count against the limits of this run.
+                self.pods.values_mut().for_each(|pod| (pod.restarting, pod.unavailable) = (false, false));
+            }
             // The eviction of an earlier run's startup check is limited by the PDB only.
             self.unreplaced *= usize::from(self.scenario.policy.evicts());
         }

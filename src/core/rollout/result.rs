@@ -48,6 +48,10 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         pods.extend(ineligible_pods(rollout, observation).chain(replacements(rollout, observation)));
     }
     let validated = matches!(conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
+    // An adoption can end before it has patched the new pods that it selected.
+    for pod in pods.iter_mut().filter(|pod| validated && pod.state == PodState::Chosen) {
+        (pod.state, pod.message) = (PodState::Skipped, "was not resized".to_owned());
+    }
     let (old_values, template) = old_values(rollout, conclusion, &pods, observation);
     let restored_policy =
         rollout.removed_policy.as_ref().filter(|removed_policy| removed_policy.state == RestoreState::Restored);

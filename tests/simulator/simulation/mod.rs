@@ -26,8 +26,8 @@ use crate::probe::Probe;
 use crate::record::Run;
 use crate::scenario::{Action, AdoptFlags, Scenario, TimedAction};
 
-/// A run that has not ended this long after the last event is stuck.
-const MAX_DURATION: Duration = Duration::from_mins(20);
+/// A run that has not ended this long after the last event is stuck. Skipping every pod in turn takes 25 minutes.
+const MAX_DURATION: Duration = Duration::from_mins(40);
 
 /// Delay before an abandoned run is resumed.
 const RESUME_DELAY: Duration = Duration::from_secs(5);

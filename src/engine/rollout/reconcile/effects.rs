@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, ReconcileLoop, lost_to_unknown_holder};
 use crate::cluster::{Cluster, ClusterError, ResizeResponse, WriteMode};
 use crate::core::journal::Entry;
-use crate::core::persist::PersistOutcome;
+use crate::core::persist::{PersistOutcome, PersistRequest};
 use crate::core::rollout::types::effect::{Effect, Resize};
 use crate::core::rollout::types::event::{Event, Level};
 use crate::core::rollout::types::observation::{Command, ResizePatchResult};
@@ -60,11 +60,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 Effect::Evict(target) => {
                     self.runner.evictor.into_iter().for_each(|evictor| evictor.begin(target.clone()));
                 }
-                Effect::Persist(request) => {
-                    let cluster = self.runner.cluster;
-                    self.inputs
-                        .push(async move { Input::Persisted(install_policies(cluster, &request).await) }.boxed());
-                }
+                Effect::Persist(request) => self.persist(request),
                 Effect::Adopt(request) => {
                     let executor = AdoptionExecutor {
                         cluster: self.runner.cluster,
@@ -210,6 +206,22 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             };
             self.inputs.push(renew.boxed());
         }
+    }
+
+    /// Installs the admission policies. This pauses while the lease may have expired, so that it cannot overwrite the
+    /// policies of a process that has taken over.
+    fn persist(&mut self, request: Box<PersistRequest>) {
+        let (cluster, lease) = (self.runner.cluster, self.lease.clone());
+        let install = async move {
+            let mut install = std::pin::pin!(install_policies(cluster, &request));
+            loop {
+                match lease.while_valid(&mut install).await {
+                    Some(outcome) => break Input::Persisted(outcome),
+                    None => tokio::time::sleep(RECONCILE_INTERVAL).await,
+                }
+            }
+        };
+        self.inputs.push(install.boxed());
     }
 
     fn send_startup_request(&mut self, request: trial::Request) {

@@ -381,7 +381,11 @@ fn awaits_restart(view: &PodView) -> bool {
 /// Whether applying the spec's resources would restart a container.
 fn has_unapplied_restart(view: &PodView) -> bool {
     let will_restart = |container: &ContainerView| {
-        container.restarts_for(&container.desired.changes_from(&resize::applied_resources(container)))
+        // An admitted request is already allocated, but the container restarts only when it is actuated.
+        let running = container.actual.unwrap_or(container.desired);
+        let unapplied =
+            [resize::applied_resources(container), running].map(|from| container.desired.changes_from(&from));
+        unapplied.iter().any(|changes| container.restarts_for(changes))
     };
     view.containers.values().any(will_restart)
 }
