@@ -1,6 +1,6 @@
 //! The `--http` hook: POSTs the pod's data and streams the response lines as progress.
 
-use reqwest::{Client, StatusCode, Url};
+use reqwest::{Client, StatusCode, Url, redirect};
 use tokio::sync::{mpsc, oneshot};
 
 use super::lines::Lines;
@@ -31,8 +31,14 @@ impl Endpoint {
             return Err(EndpointError::Scheme);
         }
         // No timeout: the hook may run indefinitely, and the open connection shows that it is still running.
-        let client = Client::builder().user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION"))).build();
-        Ok(Self { url, client: client.map_err(EndpointError::Client)? })
+        let mut builder = Client::builder()
+            .redirect(redirect::Policy::custom(follow_as_post))
+            .user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION")));
+        // kapr's container image has no system CA certificates, which plain HTTP does not need.
+        if url.scheme() == "http" && Client::builder().build().is_err() {
+            builder = builder.tls_certs_only([]);
+        }
+        Ok(Self { url, client: builder.build().map_err(EndpointError::Client)? })
     }
 
     async fn post(&self, input: &HookInput, output: &mpsc::UnboundedSender<HookLine>) -> HookResult {
@@ -73,6 +79,16 @@ impl Hook for Endpoint {
             // Closing the connection tells the server to stop.
             _ = stop => HookResult { outcome: HookOutcome::Retry, message: "stopped".to_owned() },
         }
+    }
+}
+
+/// Follows only redirects that repeat the POST. The others become a GET, so a login page would count as done.
+fn follow_as_post(attempt: redirect::Attempt<'_>) -> redirect::Action {
+    match attempt.status() {
+        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => {
+            redirect::Policy::default().redirect(attempt)
+        }
+        _ => attempt.stop(),
     }
 }
 

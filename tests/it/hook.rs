@@ -129,6 +129,20 @@ async fn http_status_codes(
     assert_eq!(lines.len(), body.lines().count());
 }
 
+#[rstest]
+#[case::becomes_a_get(302, HookOutcome::Declined)]
+#[case::repeats_the_post(307, HookOutcome::Done)]
+#[tokio::test]
+async fn a_redirect_is_followed_only_as_a_post(#[case] status: u16, #[case] outcome: HookOutcome) {
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let server = MockServer::start().await;
+    let redirect = ResponseTemplate::new(status).insert_header("location", "/moved");
+    Mock::given(wiremock::matchers::path("/")).respond_with(redirect).mount(&server).await;
+    Mock::given(wiremock::matchers::path("/moved")).respond_with(ResponseTemplate::new(200)).mount(&server).await;
+    let (result, _) = run(&Endpoint::new(&server.uri()).unwrap()).await;
+    assert_eq!(result.outcome, outcome);
+}
+
 #[tokio::test]
 async fn connection_errors_are_retried_and_bad_urls_rejected() {
     let _ = rustls::crypto::ring::default_provider().install_default();
