@@ -72,7 +72,8 @@ const SECRET_KEYS: [&str; 8] =
 
 /// Whether the line or one of its YAML ancestors may contain a secret.
 fn may_hold_a_secret(content: &str, line: usize) -> bool {
-    let indent = |line: &str| line.len() - line.trim_start().len();
+    // A list item may have the same indentation as its parent key, so its dash counts as indentation.
+    let indent = |line: &str| line.len() - line.trim_start_matches([' ', '\t', '-']).len();
     let lines = content.lines().take(line).collect::<Vec<_>>();
     let mut child_indent = usize::MAX;
     lines.iter().rev().any(|line| {
@@ -161,6 +162,7 @@ mod tests {
     fn a_line_with_a_secret_is_not_shown() {
         assert_eq!(diagnostic("a: 1\nurl: http://ann:hunter2@h/\n", 2, 1, 3), "web.yaml:2:1: wrong");
         assert_eq!(diagnostic("headers:\n  X-Api-Key: @hunter2\n", 2, 14, 1), "web.yaml:2:14: wrong");
+        assert_eq!(diagnostic("headers:\n- X-Api-Key: hunter2\n", 2, 1, 1), "web.yaml:2:1: wrong");
         assert_eq!(diagnostic("headers: {Authorization: Basic hunter2}\n", 1, 1, 3), "web.yaml:1:1: wrong");
     }
 

@@ -52,17 +52,11 @@ fn parse(proxy: &str, origin: &'static str) -> Result<Uri, ConnectError> {
 /// Removes the user and password from a URL, for display.
 pub(crate) fn without_credentials(address: &str) -> String {
     let (scheme, rest) = address.split_once("://").map_or((None, address), |(scheme, rest)| (Some(scheme), rest));
-    let end = rest.find(['/', '?']).unwrap_or(rest.len());
-    let (authority, path) = rest.split_at(end);
-    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
     // A password may contain a slash, so anything before the last @ may be secret.
-    let (host, path) = match path.rsplit_once('@') {
-        Some((_, after)) if !authority.contains('@') => (after, ""),
-        _ => (host, path),
-    };
+    let host_and_path = rest.rsplit_once('@').map_or(rest, |(_, after)| after);
     match scheme {
-        Some(scheme) => format!("{scheme}://{host}{path}"),
-        None => format!("{host}{path}"),
+        Some(scheme) => format!("{scheme}://{host_and_path}"),
+        None => host_and_path.to_owned(),
     }
 }
 
@@ -223,5 +217,10 @@ mod tests {
         let environment = Environment { https_proxy: Some("ftp://me:pw@p:21".to_owned()), ..Environment::default() };
         let error = choose(&"https://a".parse().unwrap(), None, &environment).unwrap_err().to_string();
         assert_eq!(error, "HTTPS_PROXY is \"ftp://p:21\", which is not an http, https or socks5 URL");
+    }
+
+    #[test]
+    fn a_password_with_an_at_sign_and_a_slash_is_removed() {
+        assert_eq!(without_credentials("http://ann:p@ss/word@proxy:3128"), "http://proxy:3128");
     }
 }
