@@ -67,8 +67,9 @@ impl Entry {
 
 /// Parses the entries. `None` if the text is not a report.
 pub(crate) fn read(content: &str) -> Result<Option<Vec<Scan>>, InputError> {
-    let is_json = content.split("\"scans\"").skip(1).any(|rest| rest.trim_start().starts_with(':'));
-    if is_json && let Some(scans) = parse_json(content) {
+    let json_reports = content.split("\"scans\"").skip(1).filter(|rest| rest.trim_start().starts_with(':')).count();
+    let is_json = json_reports > 0;
+    if is_json && let Some(scans) = parse_json(content, json_reports) {
         return Ok(Some(scans));
     }
     let starts_report = |line: &str| if is_json { line.starts_with('{') } else { line.starts_with("scans:") };
@@ -84,8 +85,8 @@ fn line_starts(content: &str) -> impl Iterator<Item = usize> {
     std::iter::once(0).chain(content.match_indices('\n').map(|(at, _)| at + 1))
 }
 
-/// Parses every JSON report in the text, skipping unused fields.
-fn parse_json(content: &str) -> Option<Vec<Scan>> {
+/// Parses every JSON report in the text, skipping unused fields. `None` unless all `reports` are valid JSON.
+fn parse_json(content: &str, mut reports: usize) -> Option<Vec<Scan>> {
     let (mut scans, mut parsed_end, mut lines) = (Vec::new(), 0, Lines::of(content));
     for start in line_starts(content) {
         if start < parsed_end || !content[start..].trim_start_matches([' ', '\t']).starts_with('{') {
@@ -93,13 +94,14 @@ fn parse_json(content: &str) -> Option<Vec<Scan>> {
         }
         let mut values = serde_json::Deserializer::from_str(&content[start..]).into_iter::<Report<&RawValue>>();
         let Some(Ok(report)) = values.next() else { continue };
+        reports = reports.saturating_sub(1);
         parsed_end = start + values.byte_offset();
         for raw in report.scans {
             let at = raw.get().as_ptr().addr() - content.as_ptr().addr();
             scans.push(serde_json::from_str::<Entry>(raw.get()).ok()?.scan(lines.before(at) + 1));
         }
     }
-    (parsed_end > 0).then_some(scans)
+    (reports == 0).then_some(scans)
 }
 
 impl<'de> Deserialize<'de> for KrrValue {
@@ -147,5 +149,14 @@ impl<'de> Visitor<'de> for KrrValueVisitor {
             }
         }
         Ok(value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_truncated_report_after_a_valid_one_is_an_error() {
+        assert!(super::read("{\"scans\": []}\n{\"scans\": []}\n").is_ok_and(|scans| scans.is_some()));
+        assert!(super::read("{\"scans\": []}\n{\"scans\": [{\"object\"\n").is_err());
     }
 }
