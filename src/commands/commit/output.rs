@@ -151,7 +151,7 @@ fn deploy_commands(items: &[&CommitItem], trigger: &str) -> Vec<String> {
             if item.placement.is_kustomization { "kubectl apply -k DIRECTORY" } else { "kubectl apply -f FILE" };
         let deploy = item.delivery.map_or(apply, ManagedBy::command);
         let deploy = if is_synced(item.delivery) { trigger } else { deploy };
-        if matches!(workload.kind, WorkloadKind::Deployment | WorkloadKind::StatefulSet | WorkloadKind::DaemonSet) {
+        if !matches!(workload.kind, WorkloadKind::ReplicaSet | WorkloadKind::Job) {
             let group = (!is_synced(item.delivery), workload.namespace.as_str(), deploy);
             workloads_by_command.entry(group).or_default().push(workload.to_string());
         }

@@ -75,7 +75,10 @@ impl SourceResolver {
         if copies.peek().is_none() {
             return Some(path);
         }
-        copies.find_map(|copy| join(&directory(&copy["from"])?, path.strip_prefix(&directory(&copy["to"])?)?))
+        copies.find_map(|copy| {
+            let below = std::path::Path::new(&path).strip_prefix(directory(&copy["to"])?).ok()?;
+            join(&directory(&copy["from"])?, below.to_str()?)
+        })
     }
 
     /// One entry per source of the owner; `None` for a source that is not in this work tree.
@@ -84,12 +87,7 @@ impl SourceResolver {
         let spec = &owner["spec"];
         match OwnerKind::of(owner) {
             Some(OwnerKind::Application) => {
-                let sources = if spec["sources"].is_array() {
-                    items(&spec["sources"])
-                } else {
-                    std::slice::from_ref(&spec["source"])
-                };
-                sources.iter().map(|source| self.application(files, owner, source)).collect()
+                application_sources(owner).iter().map(|source| self.application(files, owner, source)).collect()
             }
             Some(OwnerKind::FluxKustomization) => vec![self.kustomization(files, spec, siblings)],
             Some(OwnerKind::HelmRelease) => vec![Some(self.helm_release(files, owner, siblings))],
@@ -268,4 +266,10 @@ fn entries(files: &Files, directory: &str, recurse: bool) -> Vec<String> {
     };
     let below = files.under(directory).filter(|file| recurse || folder(file) == directory);
     below.filter_map(entry).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The sources of an Argo CD Application: `spec.sources`, or else `spec.source`.
+pub(crate) fn application_sources(application: &Value) -> &[Value] {
+    let spec = &application["spec"];
+    if spec["sources"].is_array() { items(&spec["sources"]) } else { std::slice::from_ref(&spec["source"]) }
 }

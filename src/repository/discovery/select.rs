@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::catalog::{Catalog, DeclaredOwner};
 use super::evidence::{contradictions, is_closer_to_base};
+use super::owner::application_sources;
 use super::owner::{override_files, repository_name};
 use super::pipeline::{Pipeline, ResolvedPipeline};
 use super::release::InstalledValues;
@@ -135,9 +136,10 @@ impl<'a> Lookup<'a> {
 
     /// Why the result is unverified if Argo CD syncs from another repository.
     fn other_repository(&self) -> Option<String> {
-        let url = string(&self.live.owners.first()?["spec"]["source"]["repoURL"]);
-        let is_git = self.live.owners.first()?["spec"]["source"]["chart"].is_null();
-        (is_git && self.catalog.sources.is_other_repository(url))
+        let sources = application_sources(self.live.owners.first()?).iter();
+        let mut urls = sources.filter(|source| source["chart"].is_null()).map(|source| string(&source["repoURL"]));
+        let url = urls.clone().next()?;
+        urls.all(|url| self.catalog.sources.is_other_repository(url))
             .then(|| format!("Argo CD syncs from {}, which is not a remote of this work tree", repository_name(url)))
     }
 
