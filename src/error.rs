@@ -197,11 +197,11 @@ impl From<RunError<Self>> for CommandError {
             }
             RunError::TimedOut => Self::from_message(
                 Exit::TimedOut,
-                "--timeout expired before the lease was acquired; nothing was changed",
+                "--timeout expired while the run was starting; this command resized no pod",
             ),
             RunError::Interrupted { signal } => {
                 let exit = Exit::from_signal(signal);
-                Self::from_message(exit, "stopped before anything was changed")
+                Self::from_message(exit, "stopped while the run was starting; this command resized no pod")
             }
             RunError::NoRun => Self::refused("the record has no unfinished run"),
         }

@@ -253,7 +253,10 @@ fn pod_from_template(
     let mut spec = template["spec"].clone();
     for container in overrides.into_iter().flat_map(|template| &template.containers) {
         let list = if container.init { "initContainers" } else { "containers" };
-        spec[list][container.position]["resources"] = json!(container.block);
+        // The template may have changed since `overrides` was read.
+        if let Some(target) = spec[list].get_mut(container.position) {
+            target["resources"] = json!(container.block);
+        }
     }
     // The StatefulSet controller adds these volumes itself.
     for claim in workload["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {

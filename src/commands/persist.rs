@@ -283,7 +283,7 @@ async fn prune(args: &PruneArgs, session: &Session) -> CommandResult {
     let mut inert = policies_with_roles(session, args.all_namespaces).await?;
     inert.retain(|policy| policy.role.is_inert());
     if inert.is_empty() {
-        write_stderr("all kapr admission policies are in use\n");
+        write_stderr("no unused kapr admission policy was found\n");
         return Ok(Exit::Done);
     }
     let names = inert.iter().map(|policy| policy.installed.name.clone());

@@ -162,8 +162,8 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
         return None;
     }
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let is_deferred =
-        conditions.iter().any(|c| &*c.kind == "PodResizePending" && c.reason.as_deref() == Some("Deferred"));
+    // A Deferred or Infeasible resize has not been granted its requests.
+    let is_pending = conditions.iter().any(|condition| &*condition.kind == "PodResizePending");
     let requests = |partial: &Option<PartialResources>| {
         partial.as_ref().map(|partial| partial.resources().requests).unwrap_or_default()
     };
@@ -174,7 +174,7 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
         let actual = status.map(|status| requests(&status.resources));
         let allocated = admitted.unwrap_or_default().combine(actual.unwrap_or_default(), u64::max);
         let requests =
-            if is_deferred && !allocated.is_empty() { allocated } else { requested.combine(allocated, u64::max) };
+            if is_pending && !allocated.is_empty() { allocated } else { requested.combine(allocated, u64::max) };
         Resources { requests, limits: Amounts::default() }
     };
     let (statuses, init_statuses) = status

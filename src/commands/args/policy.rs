@@ -16,7 +16,7 @@ use crate::core::startup::StartupMode;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Run options")]
 pub struct PolicyFlags {
-    /// Cumulative pods after each step [default: 10%,25%,50%,100%]
+    /// Total pods after each step [default: 10%,25%,50%,100%]
     ///
     /// A comma-separated list of percentages of the eligible pods, such as 25%, or pod counts, such as 3.
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "SHARES")]

@@ -61,7 +61,7 @@ pub(crate) async fn permissions_group(
 /// The optional API groups that this server does not serve.
 async fn absent_groups(connection: &Connection) -> Vec<&'static str> {
     let mut absent = Vec::new();
-    for group in ["lifecycle.k8s.io", "autoscaling.k8s.io"] {
+    for group in ["lifecycle.k8s.io", "autoscaling.k8s.io", "argoproj.io"] {
         if !served_versions(&connection.read, group).await.is_ok_and(|versions| !versions.is_empty()) {
             absent.push(group);
         }

@@ -72,7 +72,7 @@ fn plan_change(
     }
     if snapshot.kind.has_replica_sets() && snapshot.is_held() {
         let resume = if snapshot.kind == WorkloadKind::Rollout {
-            "kubectl argo rollouts resume"
+            "kubectl argo rollouts promote"
         } else {
             "kubectl rollout resume"
         };

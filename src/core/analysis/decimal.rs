@@ -122,7 +122,7 @@ impl FromStr for Decimal {
         }
         let mantissa = format!("{whole}{fraction}").parse::<i128>().map_err(|_| invalid())?;
         let divisor = 10i128.pow(u32::try_from(fraction.len()).map_err(|_| invalid())?);
-        let scaled = mantissa * i128::from(scale);
+        let scaled = mantissa.checked_mul(i128::from(scale)).ok_or_else(invalid)?;
         if scaled % divisor != 0 {
             return Err(invalid());
         }

@@ -32,7 +32,7 @@ impl PreflightRunner<'_> {
         record: &Record,
         warnings: &mut Vec<String>,
     ) -> (Vec<HeapCheck>, BTreeSet<OversizedVolumes>) {
-        let result = self.read_runtimes(workload, plan, pods, record).await;
+        let result = self.read_runtimes(workload, plan, pods, record, warnings).await;
         result.unwrap_or_else(|error| {
             warnings.push(format!("cannot check heap settings and memory-backed volumes: {error}"));
             Default::default()
@@ -46,9 +46,15 @@ impl PreflightRunner<'_> {
         plan: &Plan,
         pods: &[PodView],
         record: &Record,
+        warnings: &mut Vec<String>,
     ) -> Result<(Vec<HeapCheck>, BTreeSet<OversizedVolumes>), ClusterError> {
         let (read, namespace) = (&self.connection.read, &workload.reference.namespace);
         let groups = pod_groups(plan, pods);
+        if groups.len() > MAX_GROUPS {
+            let total = groups.len();
+            warnings
+                .push(format!("heap settings and volumes were checked for only {MAX_GROUPS} of {total} pod variants"));
+        }
         let names = groups.iter().take(MAX_GROUPS).map(|group| group.pod.name.clone()).collect::<Vec<_>>();
         let reads = iter(names).map(|name| async move { pod_config::pod(read, namespace, &name).await });
         let manifests = reads.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?;

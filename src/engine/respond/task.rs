@@ -90,10 +90,9 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
         let (mut state, mut has_started) = (ResponderTaskState::Retrying, false);
         loop {
             let phase = *shutdown.borrow();
-            let may_start = phase == ShutdownPhase::Running;
             match task.next(self.responder.clock.now()) {
                 ResponderAction::Report(report) => self.report(&mut task, report).await,
-                ResponderAction::Start { .. } if !may_start => return Some(state),
+                ResponderAction::Start { .. } if phase != ShutdownPhase::Running => return Some(state),
                 ResponderAction::Start { attempt } => {
                     running = Some(self.start_hook(&pod, attempt));
                     task.on_hook_started();

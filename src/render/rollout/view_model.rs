@@ -147,7 +147,9 @@ impl RunViewModel {
     }
 
     fn start(&mut self, at: Timestamp, started: &Started) {
-        *self = Self { watching: self.watching, ..Self::default() };
+        // Notices can precede the start of the first run.
+        let notices = if self.header.is_none() { std::mem::take(&mut self.notices) } else { VecDeque::new() };
+        *self = Self { watching: self.watching, notices, ..Self::default() };
         self.not_started = started.eligible;
         self.min_step_duration = SignedDuration::try_from(started.min_step_duration).unwrap_or(SignedDuration::MAX);
         let pending_row = |share: &Share| StepRow {

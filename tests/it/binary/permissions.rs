@@ -76,7 +76,7 @@ async fn missing_permissions_are_listed_with_rbac_manifests() {
         let refused = workdir.run(line);
         refused.assert_error(
             7,
-            &["you may not patch pods/resize, create leases", "in namespace \"shop\"", "kind: RoleBinding"],
+            &["no permission to patch pods/resize, create leases", "in namespace \"shop\"", "kind: RoleBinding"],
         );
         assert!(!refused.stderr.contains("poddisruptionbudgets"), "lists an optional permission: {}", refused.stderr);
     }

@@ -97,7 +97,7 @@ fn check_prints_the_grant_that_the_built_in_roles_lack(
     let grant = ns.kapr(&["check", "--as=grantee", "--grant"]).stdout;
     assert!(checked.stdout.contains(&grant), "{}", checked.stdout);
     let refused = ns.rollout("web", SET, &["--as=grantee"]).expect(7);
-    assert!(refused.stderr.contains("you may not patch pods/resize"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("no permission to patch pods/resize"), "{}", refused.stderr);
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 
     // The manifests that `check` prints are sufficient.

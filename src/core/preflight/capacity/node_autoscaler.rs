@@ -41,7 +41,7 @@ impl NodeAutoscaler {
                     None => "--persist=adopt keeps them".to_owned(),
                 }
             }
-            WorkloadKind::ReplicaSet => "--persist keeps them".to_owned(),
+            WorkloadKind::ReplicaSet => "set them in the template to keep them".to_owned(),
             // A running Job's pods are not rescheduled.
             WorkloadKind::Job => return None,
         };

@@ -108,6 +108,7 @@ impl WaitReason {
                 | Self::EvictedReplacement { .. }
                 | Self::Lease { .. }
                 | Self::Restoring { .. }
+                | Self::Deploy
         )
     }
 

@@ -27,7 +27,7 @@ fn every_record_has_a_row() {
     ];
     let (one_namespace, all_namespaces) = (table(&rows, false, false, 80, now), table(&rows, true, false, 80, now));
     record_fixtures::assert_fits(&one_namespace, 80);
-    record_fixtures::assert_fits(&rows_namespaces, 80);
+    record_fixtures::assert_fits(&all_namespaces, 80);
     insta::assert_snapshot!("status_list_80", one_namespace);
     insta::assert_snapshot!("status_list_all_80", all_namespaces);
     insta::assert_snapshot!("status_list_wide", table(&rows, true, true, 80, now));
