@@ -197,11 +197,11 @@ impl From<RunError<Self>> for CommandError {
             }
             RunError::TimedOut => Self::from_message(
                 Exit::TimedOut,
-                "--timeout expired while the run was starting; this command resized no pod",
+                "--timeout expired while the run was starting; no pods were resized by this command",
             ),
             RunError::Interrupted { signal } => {
                 let exit = Exit::from_signal(signal);
-                Self::from_message(exit, "stopped while the run was starting; this command resized no pod")
+                Self::from_message(exit, "stopped while the run was starting; no pods were resized by this command")
             }
             RunError::NoRun => Self::refused("the record has no unfinished run"),
         }

@@ -132,8 +132,10 @@ async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<Export
     warn_if_unhealthy(session, &workload, &record).await;
     let started_at = run.at.strftime("%Y-%m-%d %H:%M:%SZ");
     let (number, revision) = (run.started.run, &run.started.revision);
-    let header_lines =
-        vec![format!("{workload}: revision {revision}, validated by run {number} of {} at {started_at}", run.by)];
+    let header_lines = vec![format!(
+        "{workload}: revision {revision}, validated in run {number}, started by {} at {started_at}",
+        run.by
+    )];
     Ok(ExportItem { recommendation, advice: None, header_lines, template: None })
 }
 

@@ -32,7 +32,7 @@ impl ProcessIdentity {
 /// A lease held by this process. To renew it in the background, renew a clone and replace the original with it.
 #[derive(Clone, Debug)]
 pub(crate) struct HeldLease {
-    subject: RecordOwner,
+    owner: RecordOwner,
     identity: String,
     version: String,
     /// Shared by all clones, so that a request in the background sees later renewals.
@@ -69,26 +69,25 @@ pub(crate) enum AcquireWait<'a> {
 /// progress. `expected_claim` is the lease's likely state, which saves the first read.
 pub(crate) async fn acquire(
     store: &impl Store,
-    subject: &RecordOwner,
+    owner: &RecordOwner,
     holder: &ProcessIdentity,
     mut expected_claim: Option<LeaseClaim<'static>>,
     mut on_wait: impl FnMut(AcquireWait<'_>),
 ) -> Result<HeldLease, LeaseError> {
     let started = DualInstant::now();
-    let start = started.instant;
     let mut watch = LeaseWatch::default();
     loop {
         let expected_claim = expected_claim.take();
-        let lease = if expected_claim.is_some() { None } else { store.read_lease(subject).await? };
+        let lease = if expected_claim.is_some() { None } else { store.read_lease(owner).await? };
         let claim = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
-        match (watch.observe(lease.as_ref(), start.elapsed()), &lease) {
+        match (watch.observe(lease.as_ref(), started.instant.elapsed()), &lease) {
             (LeaseLiveness::Free | LeaseLiveness::Stale, _) => {
                 let sent_at = DualInstant::now();
-                match store.acquire_lease(subject, expected_claim.unwrap_or(claim), &holder.identity).await {
+                match store.acquire_lease(owner, expected_claim.unwrap_or(claim), &holder.identity).await {
                     Ok(version) => {
                         let identity = holder.identity.clone();
                         return Ok(HeldLease {
-                            subject: subject.clone(),
+                            owner: owner.clone(),
                             identity,
                             version,
                             renewed: Arc::new(Mutex::new(sent_at)),
@@ -97,7 +96,7 @@ pub(crate) async fn acquire(
                     // Another process won, or our own write succeeded and its response was lost. Read again.
                     Err(StoreError::Conflict { .. }) => watch = LeaseWatch::default(),
                     // The write may have succeeded; the next read will show it.
-                    Err(error @ StoreError::Unknown { .. }) if start.elapsed() < ACQUIRE_RETRY_TIMEOUT => {
+                    Err(error @ StoreError::Unknown { .. }) if started.instant.elapsed() < ACQUIRE_RETRY_TIMEOUT => {
                         on_wait(AcquireWait::Server(&error));
                         watch = LeaseWatch::default();
                         tokio::time::sleep(LEASE_POLL_INTERVAL).await;
@@ -106,9 +105,9 @@ pub(crate) async fn acquire(
                 }
             }
             (LeaseLiveness::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&holder.identity) => {
-                let (subject, identity) = (subject.clone(), holder.identity.clone());
+                let (owner, identity) = (owner.clone(), holder.identity.clone());
                 return Ok(HeldLease {
-                    subject,
+                    owner,
                     identity,
                     version: lease.version.clone(),
                     renewed: Arc::new(Mutex::new(started)),
@@ -120,7 +119,7 @@ pub(crate) async fn acquire(
             }
             (LeaseLiveness::Alive, Some(lease)) => {
                 return Err(LeaseError::Held {
-                    workload: subject.workload.clone(),
+                    workload: owner.workload.clone(),
                     holder: lease.holder.clone().unwrap_or_default(),
                     since: lease.since(),
                 });
@@ -181,7 +180,7 @@ impl HeldLease {
     /// Renews the lease. Validity counts from before the request, so a slow response does not extend it.
     pub(crate) async fn renew(&mut self, store: &impl Store) -> RenewResult {
         let sent_at = DualInstant::now();
-        let version = match store.acquire_lease(&self.subject, LeaseClaim::Renew(&self.version), &self.identity).await {
+        let version = match store.acquire_lease(&self.owner, LeaseClaim::Renew(&self.version), &self.identity).await {
             Err(StoreError::Conflict { .. }) => self.resolve_conflict(store).await,
             result => result.map_err(|error| RenewResult::failed(&error)),
         };
@@ -198,12 +197,12 @@ impl HeldLease {
     /// Resolves a conflict, caused by a renewal with a lost response or by another holder. Returns the version if the
     /// lease is still ours.
     async fn resolve_conflict(&self, store: &impl Store) -> Result<String, RenewResult> {
-        match store.read_lease(&self.subject).await {
+        match store.read_lease(&self.owner).await {
             Ok(Some(lease)) if lease.holder.as_deref() == Some(&self.identity) => Ok(lease.version),
             Ok(Some(lease)) => Err(RenewResult::Lost(lease.holder.unwrap_or_else(|| "nobody".to_owned()))),
             // Deleted with its workload or by hand, so it has no other holder. A 403 may mean that the namespace and
             // its RBAC are being deleted.
-            Ok(None) => match store.acquire_lease(&self.subject, LeaseClaim::New, &self.identity).await {
+            Ok(None) => match store.acquire_lease(&self.owner, LeaseClaim::New, &self.identity).await {
                 Err(error @ StoreError::Forbidden { .. }) => Err(RenewResult::Unknown(error.to_string())),
                 result => result.map_err(|error| RenewResult::failed(&error)),
             },
@@ -220,14 +219,14 @@ impl HeldLease {
     /// unreleased lease delays the next process.
     async fn release_with_retry(mut self, store: &impl Store) {
         loop {
-            match store.release_lease(&self.subject, &self.version).await {
+            match store.release_lease(&self.owner, &self.version).await {
                 Err(StoreError::Conflict { .. }) => {}
                 Err(StoreError::Unknown { .. } | StoreError::WebhookUnavailable { .. }) => {
                     tokio::time::sleep(RELEASE_RETRY_DELAY).await;
                 }
                 Ok(()) | Err(_) => return,
             }
-            match store.read_lease(&self.subject).await {
+            match store.read_lease(&self.owner).await {
                 Ok(Some(lease)) if lease.holder.as_deref() == Some(&self.identity) => self.version = lease.version,
                 Err(StoreError::Unknown { .. }) => {}
                 Ok(_) | Err(_) => return,

@@ -175,12 +175,12 @@ pub(crate) async fn remove_pending_policy(
     };
     let Some(pending) = installed.iter().find(is_pending) else { return Ok(None) };
     if pending.policy_type == PolicyType::Pods {
-        // A pending template policy would have been found first, so any template policy can stay.
+        // `find` would have returned a pending template policy first, so only the pod policy is pending.
         policies.remove(PolicyType::Pods, &pending.name).await?;
         return Ok(Some(pending.revision.clone()));
     }
     let opted_in = template.as_ref().filter(|template| !template.opted_out);
-    let earlier = opted_in.and_then(|template| persist::holding_policy(pending, template));
+    let earlier = opted_in.and_then(|template| persist::earlier_revision_policy(pending, template));
     let Some(earlier) = earlier else {
         remove_policies(policies, workload).await?;
         return Ok(Some(pending.revision.clone()));

@@ -31,7 +31,7 @@ pub enum MetricsErrorKind {
     #[error("returned {0} instead of a query result: check the path, and whether a login is required")]
     NotPrometheus(String),
     /// 404, with the server's message.
-    #[error("no query API at this URL (404): check the path prefix ({0})")]
+    #[error("no query API at this URL (404): check the path prefix; server response: {0}")]
     NoApi(String),
     /// `VictoriaMetrics` is missing a storage node, so any pod's data could be absent.
     #[error("returned a partial result (isPartial): a storage node is unavailable")]

@@ -259,7 +259,7 @@ fn adoption_hints(error: &AdoptionError) -> Vec<String> {
             ),
         ],
         E::ManifestSetsHoldField { .. } => {
-            vec!["remove that field from the manifest first; that alone replaces no pod".to_owned()]
+            vec!["remove that field from the manifest first; removing it does not replace any pods".to_owned()]
         }
         E::AdoptionRefused { .. } => Vec::new(),
     }

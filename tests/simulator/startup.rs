@@ -43,7 +43,9 @@ impl Checker {
             self.startup.trial_pod = Some(name.to_owned());
             self.startup.created_unstartable_pod |= !can_start(&self.scenario, resources);
         }
-        let any = |list: &Value, is: fn(&Value) -> bool| list.as_array().is_some_and(|items| items.iter().any(is));
+        let any = |list: &Value, predicate: fn(&Value) -> bool| {
+            list.as_array().is_some_and(|items| items.iter().any(predicate))
+        };
         let mode =
             self.scenario.policy.verify_startup.or(self.scenario.adopt_flags().and_then(|flags| flags.verify_startup));
         let problem = if mode != Some(kapr::core::startup::StartupMode::Pod) {
@@ -62,7 +64,7 @@ impl Checker {
         self.violate(Invariant::TrialPodIsolated, format!("{name} {problem}"));
     }
 
-    /// kapr has changed `object` for the first time in this run.
+    /// Checks that the trial pod passed before kapr first changed `object` in this run.
     pub fn check_trial_comes_first(&mut self, object: &str) {
         let Some(run) = &self.run else { return };
         if run.startup_mode.as_deref() == Some("pod") && !run.startup_passed && !run.rolls_back {

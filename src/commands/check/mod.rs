@@ -216,9 +216,11 @@ fn resize_check(served: Result<bool, OperationError>) -> Check {
             "the server does not support pods/resize",
             "the feature gate InPlacePodVerticalScaling must be on in the API server and on the nodes",
         ),
-        Err(failure) => {
-            Check::warn(ID, failure.to_string(), "without discovery, this is not known until the first resize")
-        }
+        Err(failure) => Check::warn(
+            ID,
+            failure.to_string(),
+            "API discovery failed, so pods/resize support is unknown until the first resize",
+        ),
     }
 }
 

@@ -31,8 +31,8 @@ pub(crate) struct MetricsPreflight {
     pub availability: Availability,
 }
 
-/// The window of the preflight query, long enough for several scrapes of a slow job. Request rates are taken from the
-/// lookback alone, because older traffic says little about the next window.
+/// The window of the preflight query: at least 5 minutes, to cover several scrapes even at a long scrape interval.
+/// Request metrics use only the lookback, because older traffic does not predict the current request rate.
 pub(crate) fn window(policy: &AnalysisPolicy) -> Duration {
     if policy.uses_request_metrics() { policy.lookback } else { policy.lookback.max(Duration::from_mins(5)) }
 }

@@ -21,7 +21,7 @@ pub use self::manifest::PolicyManifest;
 pub(crate) use self::manifest::{InstalledPolicy, PolicyType, policy_name};
 pub(crate) use self::policy_blocks::PolicyBlocks;
 pub use self::request::{PersistDecision, PersistRequest, decide};
-pub(crate) use self::request::{holding_policy, unsupported_reason, with_earlier_values};
+pub(crate) use self::request::{earlier_revision_policy, unsupported_reason, with_earlier_values};
 pub(crate) use block::ResourceBlock;
 pub(crate) use owner::OperatorOwner;
 pub use probe::Probe;

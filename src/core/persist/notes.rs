@@ -30,12 +30,12 @@ fn new_pods_note(
     let new_pod = template_differences(target, &workload.template);
     let values = if new_pod.is_empty() { "the values".to_owned() } else { format_values(&new_pod) };
     let until = if persist.is_none() {
-        "even after this run (use --persist to keep its values)"
+        "even after this run (use --persist to keep this run's values)"
     } else {
         "until this run's values are persisted"
     };
     let (state, remedy) = if persistence.is_pending() {
-        ("is still pending, so this run removes its policy", "; a rollback restores it")
+        ("is still pending, so this run removes its policy", "; a rollback restores the policy")
     } else {
         ("is persisted in the template", "")
     };
@@ -72,7 +72,7 @@ mod tests {
         false,
         Persist::None,
         "revision aaaaaaaaaa of run 1 is still pending, so this run removes its policy: new pods get app: \
-         requests.cpu 100m from the template even after this run (use --persist to keep its values); a rollback restores it"
+         requests.cpu 100m from the template even after this run (use --persist to keep this run's values); a rollback restores the policy"
     )]
     #[case::in_the_template(
         true,

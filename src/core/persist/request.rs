@@ -104,7 +104,10 @@ pub fn decide(
 
 /// The policy that keeps an earlier revision in the template after a pending one is withdrawn. `None` if the template
 /// has no persisted revision.
-pub(crate) fn holding_policy(pending: &InstalledPolicy, template: &TemplateResources) -> Option<PolicyManifest> {
+pub(crate) fn earlier_revision_policy(
+    pending: &InstalledPolicy,
+    template: &TemplateResources,
+) -> Option<PolicyManifest> {
     let blocks = pending.blocks.as_ref()?.holding_current(template)?;
     let request = PersistRequest {
         workload: pending.workload.clone(),

@@ -146,7 +146,7 @@ impl UsageHistory {
             format!("its memory reached {} in pod {}{when}", ResourceKey::LimitsMemory.display(peak.value), peak.pod);
         match self.new_value(ResourceKey::LimitsMemory).map(|limit| ResourceKey::LimitsMemory.display(limit)) {
             Some(limit) if self.risk() == UsageRisk::Memory => {
-                (true, format!("{reached}: above the new limit of {limit}, it would have been OOM-killed"))
+                (true, format!("{reached}, above the new limit of {limit}: it would have been OOM-killed"))
             }
             Some(limit) => (false, format!("{reached}, the new limit is {limit}")),
             None => (false, reached),
@@ -212,7 +212,7 @@ mod tests {
     #[rstest]
     #[case::quiet(week(), false, "its memory reached 100Mi in pod web-1, the new limit is 128Mi")]
     #[case::memory(UsageHistory { memory: Some(Peak { value: 200 << 20, pod: "web-1".into(), at: None }), ..week() }, true,
-        "its memory reached 200Mi in pod web-1: above the new limit of 128Mi, it would have been OOM-killed")]
+        "its memory reached 200Mi in pod web-1, above the new limit of 128Mi: it would have been OOM-killed")]
     #[case::cpu(UsageHistory { above_limit: Some(13), cpu: Some(Peak { value: 400, pod: "web-1".into(), at: None }), ..week() }, true,
         "its CPU was above the new limit of 250m in 13 of 2016 samples, at most 400m")]
     #[case::killed(UsageHistory { restarts: Some(3), oom_kills: Some(1), ..week() }, true, "3 restarts, 1 OOM-killed pod")]

@@ -53,7 +53,7 @@ impl PreflightRunner<'_> {
         if groups.len() > MAX_GROUPS {
             let total = groups.len();
             warnings
-                .push(format!("heap settings and volumes were checked for only {MAX_GROUPS} of {total} pod variants"));
+                .push(format!("heap settings and volumes were checked for only {MAX_GROUPS} of {total} pod groups"));
         }
         let names = groups.iter().take(MAX_GROUPS).map(|group| group.pod.name.clone()).collect::<Vec<_>>();
         let reads = iter(names).map(|name| async move { pod_config::pod(read, namespace, &name).await });

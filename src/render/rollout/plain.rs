@@ -219,14 +219,14 @@ impl Plain {
     }
 }
 
-/// `for 1 pod … (12s so far), until … (4m59s left)`.
+/// `for 1 pod …, 12s elapsed, until … (4m59s left)`.
 fn wait_sentence(waiting: &WaitingOn, now: Timestamp) -> String {
     if let Some(countdown) = wording::countdown(waiting, now) {
         return countdown;
     }
     let (since, reason) = (text::age_at(waiting.since, now), wording::waiting_for(waiting));
     let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!(" ({left})"));
-    format!("{reason} ({since} so far), {}{left}", wording::waiting_until(waiting))
+    format!("{reason}, {since} elapsed, {}{left}", wording::waiting_until(waiting))
 }
 
 impl Reporter for Plain {

@@ -21,7 +21,9 @@ const MAX_HOPS: usize = 3;
 /// An Application or Flux Kustomization that the repository declares.
 #[derive(Debug)]
 pub(crate) struct DeclaredOwner {
+    /// The chain of builds that renders this owner.
     pub pipeline: Pipeline,
+    /// The build that this owner deploys.
     pub leaf: Build,
     /// The inputs of each build in the pipeline.
     pub inputs: Vec<Arc<Inputs>>,
@@ -128,7 +130,7 @@ impl Catalog {
             else {
                 continue;
             };
-            // A kustomization or Helm may still set the namespace.
+            // Treat the namespace as unknown if a kustomization or Helm may override it.
             owner.namespace.take_if(|_| {
                 owner.kind == OwnerKind::Application || !inputs.has_transformers && inputs.files.len() > 1
             });
@@ -149,7 +151,8 @@ impl Catalog {
         }
     }
 
-    /// The pipeline of an owner, and those that may declare the same owner from the same chart but fail to render.
+    /// The owner's pipeline, plus one for each environment of its app-of-apps chart that failed to render, because
+    /// those may declare the same owner.
     pub(crate) fn with_unrendered(&self, declared: &DeclaredOwner) -> Vec<Pipeline> {
         let unrendered = self.unrendered.iter().filter(|(_, chart)| declared.reads(chart));
         let alternatives = unrendered.filter_map(|(parent, _)| {
@@ -217,7 +220,7 @@ impl Catalog {
         named.filter(|file| self.files.chart_of(file).is_none() && self.may_be_values(file)).collect()
     }
 
-    /// The files beside a `values.yaml` or `common.yaml` that other releases are likely to pass after it.
+    /// The sibling values files that probably override a shared one, such as `values.yaml` or `common.yaml`.
     pub(crate) fn values_on_top_of(&self, file: &str) -> Vec<&str> {
         let name = base_name(file);
         if name == "values.yaml" {

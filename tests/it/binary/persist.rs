@@ -28,7 +28,7 @@ async fn deploying_the_old_manifest_persists_the_values() {
     assert!(status.stdout.contains("Persisted"), "{status:?}");
     let exported = run(&["export", "deploy/web", "--format=json6902"]);
     assert!(exported.stdout.starts_with("# deployment/web: revision "), "{exported:?}");
-    assert!(exported.stdout.contains("validated by run 1 of "), "{exported:?}");
+    assert!(exported.stdout.contains("validated in run 1, started by "), "{exported:?}");
     assert!(
         exported.stdout.contains("path: /spec/template/spec/containers/0/resources/requests/cpu\n  value: 150m\n"),
         "{exported:?}"

@@ -10,7 +10,7 @@ use super::{TestNamespace, wait_for};
 /// The limit at startup is derived from real `managedFields` and start times.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Version) {
+fn max_ram_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "heap");
     ns.apply(&json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "jvm"},

@@ -64,7 +64,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     Ok(Some(stored)) if version == journal.version => match journal.merge_read(stored) {
                         AppendResult::Done => {}
                         AppendResult::Lost => self.stop = Some(lost_to_unknown_holder()),
-                        AppendResult::RecordDeleted => self.record_missing = true,
+                        AppendResult::RecordDeleted => self.record_needs_restore = true,
                     },
                     _ => {}
                 }
@@ -98,13 +98,13 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         let now = self.runner.clock.now();
         self.probe.check_overdue(now);
         let may_have_expired = !self.lease.is_valid();
-        let known = self.lease_expired.take().filter(|_| may_have_expired);
-        let outage = || (now, "the lease was not renewed in time".to_owned());
-        self.lease_expired = known.or_else(|| may_have_expired.then(outage));
+        let ongoing_outage = self.lease_expired.take().filter(|_| may_have_expired);
+        let new_outage = || (now, "the lease was not renewed in time".to_owned());
+        self.lease_expired = ongoing_outage.or_else(|| may_have_expired.then(new_outage));
         self.connected_clock.advance(self.outage().is_some(), self.probe.last_response, SUSPENSION_THRESHOLD);
     }
 
-    /// Stops writing after the record was deleted, either with its workload or by a user.
+    /// Stops writing because the record is being deleted with its workload or namespace, and polls the workload now.
     pub(super) fn handle_record_deleted(&mut self) {
         self.record_gone = true;
         self.workload_poll.due = Instant::now();

@@ -135,7 +135,7 @@ struct ReconcileLoop<'a, C, S> {
     /// The clock for timeouts.
     connected_clock: ConnectedClock,
     /// The record was deleted, and its workload has not been checked yet.
-    record_missing: bool,
+    record_needs_restore: bool,
     /// The record was deleted with its workload. Nothing more is written or patched; the pods are watched until they
     /// are gone.
     record_gone: bool,
@@ -174,7 +174,7 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
             let uids = state.cache.pods.keys().cloned().collect::<Vec<_>>();
             state.preemptions = Some(PreemptionTracker::begin(runner.cluster, &rollout, &uids).await);
         }
-        if std::mem::take(&mut state.record_missing) {
+        if std::mem::take(&mut state.record_needs_restore) {
             state.restore_record(journal, Vec::new(), report).await?;
         }
         let (command, responses) = (state.command.take(), std::mem::take(&mut state.responses));
@@ -249,7 +249,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             wake_at: None,
             debounce: Debounce::new(now),
             connected_clock: ConnectedClock::new(),
-            record_missing: false,
+            record_needs_restore: false,
             record_gone: false,
             namespace_terminating: false,
             stop: None,

@@ -101,7 +101,7 @@ async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
 
 #[tokio::test(start_paused = true)]
 async fn an_impossible_rollback_ends_and_lists_the_pods() {
-    let harness = super::pods(4).await;
+    let harness = super::harness_with_replicas(4).await;
     let two_in_flight = Policy { max_in_flight: 2, ..policy("100%") };
     let done =
         run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=256Mi", two_in_flight)).await;
@@ -123,7 +123,7 @@ async fn an_impossible_rollback_ends_and_lists_the_pods() {
 
 #[tokio::test(start_paused = true)]
 async fn a_superseded_pod_does_not_shrink_before_it_grows() {
-    let harness = super::pods(4).await;
+    let harness = super::harness_with_replicas(4).await;
     interrupted(&harness, "app=limits.memory=256Mi", policy("3,100%")).await;
     // The application uses the added memory.
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);

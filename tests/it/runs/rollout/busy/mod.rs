@@ -36,7 +36,7 @@ fn policy(steps: &str) -> Policy {
     }
 }
 
-async fn pods(replicas: usize) -> RunHarness {
+async fn harness_with_replicas(replicas: usize) -> RunHarness {
     let manifest = WEB.replace("replicas: 11", &format!("replicas: {replicas}"));
     RunHarness::with(SandboxConfig::default(), &manifest, replicas).await
 }
@@ -62,7 +62,7 @@ fn pod_values(harness: &RunHarness, key: &str) -> Vec<String> {
     let pod = |pod: &Value| {
         let (desired, actual) =
             (quantity(&pod["spec"]["containers"][0]), quantity(&pod["status"]["containerStatuses"][0]));
-        if desired == actual { actual } else { format!("asks for {desired}, has {actual}") }
+        if desired == actual { actual } else { format!("spec {desired}, status {actual}") }
     };
     let mut pods = web_pods(&harness.sandbox.view()).into_iter().map(pod).collect::<Vec<_>>();
     pods.sort();
@@ -147,7 +147,7 @@ async fn interrupted(harness: &RunHarness, values: &str, policy: Policy) {
 /// `kubectl debug` and other tools write pod fields that are unrelated to resources.
 #[tokio::test(start_paused = true)]
 async fn a_write_to_another_pod_field_is_not_a_resize() {
-    let harness = pods(4).await;
+    let harness = harness_with_replicas(4).await;
     let policy = Policy { pause: Duration::from_secs(30).into(), ..policy("3,100%") };
     let (ann, sandbox) = (harness.process("ann"), &harness.sandbox);
     let write = async {
@@ -174,7 +174,7 @@ impl Clock for AdjustableClock {
 
 #[tokio::test(start_paused = true)]
 async fn a_clock_that_is_set_back_fails_no_pod() {
-    let harness = pods(4).await;
+    let harness = harness_with_replicas(4).await;
     let behind = Arc::new(AtomicI64::new(0));
     let ann = harness.process_with_clock("ann", AdjustableClock { clock: harness.clock, behind: Arc::clone(&behind) });
     let set_clock_back = async {
@@ -193,7 +193,7 @@ async fn a_clock_that_is_set_back_fails_no_pod() {
 
 #[tokio::test(start_paused = true)]
 async fn pods_created_in_the_last_pause_are_resized() {
-    let harness = pods(4).await;
+    let harness = harness_with_replicas(4).await;
     let ann = harness.process("ann");
     let is_last = |event: &Event| matches!(event, Event::StepAtTarget { step: 1, .. });
     let command = TestCommand::Rollout(
@@ -206,7 +206,7 @@ async fn pods_created_in_the_last_pause_are_resized() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_reverted_while_stopped_is_reported_on_resume() {
-    let harness = pods(4).await;
+    let harness = harness_with_replicas(4).await;
     interrupted(&harness, "app=requests.cpu=150m", policy("1,100%")).await;
     let pod = pod_with_cpu(&harness, "150m");
     resize(&harness.sandbox, &pod, "100m").await;
@@ -233,7 +233,7 @@ async fn an_infeasible_resize_is_rolled_back_on_1_33() {
 
 #[tokio::test(start_paused = true)]
 async fn a_step_that_adds_no_pod_has_no_pause() {
-    let harness = pods(1).await;
+    let harness = harness_with_replicas(1).await;
     let pause = Duration::from_secs(10);
     let policy = Policy { pause: pause.into(), ..policy("10%,25%,50%,100%") };
     let started = Instant::now();
@@ -246,7 +246,7 @@ async fn a_step_that_adds_no_pod_has_no_pause() {
 /// The scale-down deletes most of the pods that the step selected.
 #[tokio::test(start_paused = true)]
 async fn a_scale_down_does_not_count_as_lost_pods() {
-    let harness = pods(12).await;
+    let harness = harness_with_replicas(12).await;
     let command = TestCommand::Rollout(
         "app=requests.cpu=150m",
         Policy { pause: Duration::from_secs(8).into(), ..policy("25%,100%") },
