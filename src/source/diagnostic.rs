@@ -72,8 +72,9 @@ const SECRET_KEYS: [&str; 8] =
 
 /// Whether the line or one of its YAML ancestors may contain a secret.
 fn may_hold_a_secret(content: &str, line: usize) -> bool {
-    // A list item may have the same indentation as its parent key, so its dash counts as indentation.
-    let indent = |line: &str| line.len() - line.trim_start_matches([' ', '\t', '-']).len();
+    // A list item may have the same indentation as its parent key, so its dash counts as half a column.
+    let indent =
+        |line: &str| 2 * (line.len() - line.trim_start().len()) + usize::from(line.trim_start().starts_with('-'));
     let lines = content.lines().take(line).collect::<Vec<_>>();
     let mut child_indent = usize::MAX;
     lines.iter().rev().any(|line| {
@@ -163,6 +164,7 @@ mod tests {
         assert_eq!(diagnostic("a: 1\nurl: http://ann:hunter2@h/\n", 2, 1, 3), "web.yaml:2:1: wrong");
         assert_eq!(diagnostic("headers:\n  X-Api-Key: @hunter2\n", 2, 14, 1), "web.yaml:2:14: wrong");
         assert_eq!(diagnostic("headers:\n- X-Api-Key: hunter2\n", 2, 1, 1), "web.yaml:2:1: wrong");
+        assert_eq!(diagnostic("- name: DB_PASSWORD\n  value: hunter2\n", 2, 1, 1), "web.yaml:2:1: wrong");
         assert_eq!(diagnostic("headers: {Authorization: Basic hunter2}\n", 1, 1, 3), "web.yaml:1:1: wrong");
     }
 
