@@ -173,6 +173,25 @@ impl HeldLease {
         .await
     }
 
+    /// Runs `work`, but pauses it while the lease may have expired, so that it cannot overwrite the changes of a process
+    /// that has taken over. After `max_pause` without a renewal, it continues anyway.
+    pub(crate) async fn pause_while_expired<T>(&self, max_pause: Duration, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        loop {
+            if let Some(output) = self.while_valid(&mut work).await {
+                return output;
+            }
+            let renewal = async {
+                while !self.is_valid() {
+                    tokio::time::sleep(Duration::from_millis(200)).await;
+                }
+            };
+            if tokio::time::timeout(max_pause, renewal).await.is_err() {
+                return work.await;
+            }
+        }
+    }
+
     pub(crate) fn next_renewal(&self) -> Instant {
         self.renewed().instant + crate::core::lease::RENEW_INTERVAL
     }
@@ -198,7 +217,11 @@ impl HeldLease {
     /// lease is still ours.
     async fn resolve_conflict(&self, store: &impl Store) -> Result<String, RenewResult> {
         match store.read_lease(&self.owner).await {
-            Ok(Some(lease)) if lease.holder.as_deref() == Some(&self.identity) => Ok(lease.version),
+            // The lost renewal may be old, so only a new write extends the lease.
+            Ok(Some(lease)) if lease.holder.as_deref() == Some(&self.identity) => {
+                let renewed = store.acquire_lease(&self.owner, LeaseClaim::Renew(&lease.version), &self.identity).await;
+                renewed.map_err(|error| RenewResult::failed(&error))
+            }
             Ok(Some(lease)) => Err(RenewResult::Lost(lease.holder.unwrap_or_else(|| "nobody".to_owned()))),
             // Deleted with its workload or by hand, so it has no other holder. A 403 may mean that the namespace and
             // its RBAC are being deleted.
@@ -329,6 +352,15 @@ mod tests {
         store.change(None, Some(&holder.identity)).unwrap();
         lease.release(&store).await;
         assert_eq!(store.holder(), None);
+    }
+
+    #[tokio::test]
+    async fn a_renewal_after_a_lost_response_writes_the_lease() {
+        let (store, mut lease, holder) = acquired_lease().await;
+        store.change(None, Some(&holder.identity)).unwrap();
+        let lost_renewal = store.read_lease(&lease.owner).await.unwrap().unwrap().version;
+        assert!(matches!(lease.renew(&store).await, RenewResult::Renewed));
+        assert_ne!(lease.version, lost_renewal);
     }
 
     #[tokio::test]

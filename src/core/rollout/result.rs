@@ -49,7 +49,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     }
     let validated = matches!(conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
     // An adoption can end before it has patched the new pods that it selected.
-    for pod in pods.iter_mut().filter(|pod| validated && pod.state == PodState::Chosen) {
+    for pod in
+        pods.iter_mut().filter(|pod| validated && rollout.run.adoption.is_some() && pod.state == PodState::Chosen)
+    {
         (pod.state, pod.message) = (PodState::Skipped, "was not resized".to_owned());
     }
     let (old_values, template) = old_values(rollout, conclusion, &pods, observation);

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, ReconcileLoop, lost_to_unknown_holder};
 use crate::cluster::{Cluster, ClusterError, ResizeResponse, WriteMode};
+use crate::core::adopt::AdoptionRequest;
 use crate::core::journal::Entry;
 use crate::core::persist::{PersistOutcome, PersistRequest};
 use crate::core::rollout::types::effect::{Effect, Resize};
@@ -30,6 +31,10 @@ const FINAL_WRITE_GRACE: Duration = Duration::from_secs(2);
 
 /// The retry reason for a request that is held back.
 const LEASE_NOT_RENEWED: &str = "the lease must be renewed first";
+
+/// How long an adoption waits to learn whether an expired lease was taken over. It then continues, because it must
+/// release the workload in bounded time.
+const MAX_ADOPTION_PAUSE: Duration = Duration::from_secs(10);
 
 impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
     /// Performs effects in order. Returns `false` if the process must stop, skipping the remaining effects.
@@ -61,17 +66,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     self.runner.evictor.into_iter().for_each(|evictor| evictor.begin(target.clone()));
                 }
                 Effect::Persist(request) => self.persist(request),
-                Effect::Adopt(request) => {
-                    let executor = AdoptionExecutor {
-                        cluster: self.runner.cluster,
-                        clock: self.runner.clock,
-                        gate: self.runner.deploy_gate,
-                    };
-                    self.inputs.push(
-                        async move { Input::Persisted(PersistOutcome::Template(executor.execute(&request).await)) }
-                            .boxed(),
-                    );
-                }
+                Effect::Adopt(request) => self.adopt(request),
                 Effect::Startup(request) => self.send_startup_request(*request),
                 Effect::StopAwaitingDeploy => self.runner.deploy_gate.cancel(),
                 Effect::QueryMetrics(query_sets) => {
@@ -208,20 +203,18 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         }
     }
 
-    /// Installs the admission policies. This pauses while the lease may have expired, so that it cannot overwrite the
-    /// policies of a process that has taken over.
     fn persist(&mut self, request: Box<PersistRequest>) {
         let (cluster, lease) = (self.runner.cluster, self.lease.clone());
-        let install = async move {
-            let mut install = std::pin::pin!(install_policies(cluster, &request));
-            loop {
-                match lease.while_valid(&mut install).await {
-                    Some(outcome) => break Input::Persisted(outcome),
-                    None => tokio::time::sleep(RECONCILE_INTERVAL).await,
-                }
-            }
-        };
-        self.inputs.push(install.boxed());
+        let install =
+            async move { lease.pause_while_expired(Duration::MAX, install_policies(cluster, &request)).await };
+        self.inputs.push(install.map(Input::Persisted).boxed());
+    }
+
+    fn adopt(&mut self, request: Box<AdoptionRequest>) {
+        let (runner, lease) = (self.runner, self.lease.clone());
+        let executor = AdoptionExecutor { cluster: runner.cluster, clock: runner.clock, gate: runner.deploy_gate };
+        let adopt = async move { lease.pause_while_expired(MAX_ADOPTION_PAUSE, executor.execute(&request)).await };
+        self.inputs.push(adopt.map(|outcome| Input::Persisted(PersistOutcome::Template(outcome))).boxed());
     }
 
     fn send_startup_request(&mut self, request: trial::Request) {

@@ -183,8 +183,10 @@ impl PodReconciler<'_> {
             }
             ObservedWorkload::Gone(_) => true,
         };
-        let is_infeasible =
-            !is_unobserved && view.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Infeasible");
+        // An earlier resize may still be in progress beside an Infeasible one.
+        let is_infeasible = !is_unobserved
+            && view.resize_in_progress.is_none()
+            && view.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Infeasible");
         PodFacts {
             ready: view.is_ready(),
             resize_outstanding,
