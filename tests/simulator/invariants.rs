@@ -138,7 +138,11 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
     for (uid, pod) in &undisturbed {
         let resized = run.before.contains_key(uid);
         // If status never converges, only a value that is neither the baseline nor the target is an error.
-        let is_expected = || run.before.get(uid).is_some_and(|before| is_mix_of(&pod.spec, before, &run.target));
+        let is_expected = || {
+            run.before
+                .get(uid)
+                .is_some_and(|before| is_mix_of(&pod.spec, [before, &run.target, &run.superseded_target]))
+        };
         let is_meaningful =
             !scenario.has(|action| matches!(action, Action::PodBehavior(Behavior::Diverges))) || !is_expected();
         let is_external = run.other_baselines.get(uid) == Some(&pod.spec) && pod.resized_externally.is_some();
@@ -232,14 +236,12 @@ fn check_validated(
     })
 }
 
-/// Whether each value in `spec` comes from one of the two blocks.
-fn is_mix_of(spec: &Value, one: &Value, other: &Value) -> bool {
+/// Whether each value in `spec` comes from one of `sources`.
+fn is_mix_of(spec: &Value, sources: [&Value; 3]) -> bool {
     let keys =
         ["requests", "limits"].into_iter().flat_map(|section| ["cpu", "memory"].map(|resource| (section, resource)));
-    keys.into_iter().all(|(section, resource)| {
-        let value = &spec[section][resource];
-        *value == one[section][resource] || *value == other[section][resource]
-    })
+    keys.into_iter()
+        .all(|(section, resource)| sources.iter().any(|source| source[section][resource] == spec[section][resource]))
 }
 
 /// Whether `actual` has every value of `target`.

@@ -19,6 +19,8 @@ use crate::startup::can_start;
 pub struct Run {
     pub steps: Vec<Share>,
     pub target: Value,
+    /// The target of the run that this one superseded.
+    pub superseded_target: Value,
     pub step: usize,
     pub intents: BTreeSet<String>,
     /// Each pod's resources before this run and the runs that it superseded.
@@ -54,7 +56,7 @@ impl Run {
     fn start(entry: &Value, mut previous: Self, checker: &Checker) -> Self {
         let is_waiting = previous.ending == "ValidatedAwaitingPersistence";
         let policy_before = if is_waiting {
-            Some(previous.target)
+            Some(previous.target.clone())
         } else {
             previous.policy_before.filter(|_| previous.rolls_back || !previous.ended)
         };
@@ -80,7 +82,14 @@ impl Run {
             .before
             .into_iter()
             .partition(|(uid, _)| previous.intents.contains(uid) || is_down(uid) && !checker.workload.is_delivered);
-        Self { intents: previous.intents, before, other_baselines, template_before: previous.template_before, ..run }
+        Self {
+            superseded_target: previous.target,
+            intents: previous.intents,
+            before,
+            other_baselines,
+            template_before: previous.template_before,
+            ..run
+        }
     }
 
     fn apply(&mut self, kind: &str, entry: &Value, template: &Value) {
@@ -153,7 +162,8 @@ impl Checker {
             self.preempted_at = None;
             if entry["supersedes"].is_null() {
                 // A pod that an ended run left down does not count against the limits of this run.
-                self.pods.values_mut().for_each(|pod| (pod.restarting, pod.unavailable) = (false, false));
+                let down = self.pods.values_mut().filter(|pod| pod.unavailable);
+                down.for_each(|pod| (pod.restarting, pod.unavailable) = (false, false));
             }
             // The eviction of an earlier run's startup check is limited by the PDB only.
             self.unreplaced *= usize::from(self.scenario.policy.evicts());

@@ -221,7 +221,8 @@ impl Simulation {
         let more = self.scheduled.iter().any(|(_, action)| matches!(action, Action::RunCommand(_)))
             || self.pending_adopt().is_some();
         let ended = self.checker().run.as_ref().is_some_and(|run| run.ended);
-        self.processes.is_empty() && ((ended || self.refused) && !more || self.actors > MAX_PROCESSES)
+        self.processes.is_empty()
+            && ((ended || self.refused && self.checker().run.is_none()) && !more || self.actors > MAX_PROCESSES)
     }
 
     /// Starts the run, or resumes an abandoned one.
