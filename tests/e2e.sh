@@ -142,13 +142,13 @@ run_part() {
   [ $result = passed ]
 }
 
-# track PART…: runs the first part, and then the others concurrently.
+# track PART…: runs 1.38 first, and then the other parts concurrently.
 track() {
   local name pid pids=() failed=0
-  [ $# -gt 0 ] || return 0
   set +m
-  run_part "$1" || failed=1
-  for name in "${@:2}"; do
+  if [[ " $* " == *" 1.38 "* ]]; then run_part 1.38 || failed=1; fi
+  for name in "$@"; do
+    [ "$name" != 1.38 ] || continue
     run_part "$name" &
     pids+=($!)
   done
