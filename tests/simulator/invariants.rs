@@ -134,29 +134,9 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
     let pods = checker.owned().into_iter().map(|(uid, pod)| (uid.clone(), pod.clone())).collect::<Vec<_>>();
     let named = |uid: &str| result.pods.iter().find(|pod| &*pod.uid == uid).filter(|pod| reports_problem(pod));
     let undisturbed = pods.iter().filter(|(_, pod)| undisturbed(pod)).collect::<Vec<_>>();
-    let mut violations = Vec::new();
-    for (uid, pod) in &undisturbed {
-        let resized = run.before.contains_key(uid);
-        // If status never converges, only a value that is neither the baseline nor the target is an error.
-        let is_expected = || {
-            run.before
-                .get(uid)
-                .is_some_and(|before| is_mix_of(&pod.spec, [before, &run.target, &run.superseded_target]))
-        };
-        let is_meaningful =
-            !scenario.has(|action| matches!(action, Action::PodBehavior(Behavior::Diverges))) || !is_expected();
-        let is_external = run.other_baselines.get(uid) == Some(&pod.spec) && pod.resized_externally.is_some();
-        if resized
-            && !is_external
-            && pod.resized_by_kapr
-            && pod.resize_pending
-            && pod.spec != pod.effective()
-            && is_meaningful
-        {
-            let message = format!("{}: status and spec differ: {}", pod.name, difference(&pod.status, &pod.spec));
-            violations.push((Invariant::NoPendingResize, message));
-        }
-    }
+    let pending = undisturbed.iter().filter(|(uid, pod)| has_pending_resize(&run, uid, pod, scenario));
+    let describe = |pod: &Pod| format!("{}: status and spec differ: {}", pod.name, difference(&pod.status, &pod.spec));
+    let mut violations = pending.map(|(_, pod)| (Invariant::NoPendingResize, describe(pod))).collect::<Vec<_>>();
     match ending {
         RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. } => {
             for (uid, pod) in &undisturbed {
@@ -196,6 +176,16 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
     for (invariant, message) in violations {
         checker.violate(invariant, message);
     }
+}
+
+/// Whether the run left a resize that the kubelet may apply later.
+fn has_pending_resize(run: &Run, uid: &str, pod: &Pod, scenario: &Scenario) -> bool {
+    let Some(before) = run.before.get(uid) else { return false };
+    // If status never converges, only a value that is neither the baseline nor a target is an error.
+    let is_divergence = scenario.has(|action| matches!(action, Action::PodBehavior(Behavior::Diverges)))
+        && is_mix_of(&pod.spec, [before, &run.target, &run.superseded_target]);
+    let is_external = run.other_baselines.get(uid) == Some(&pod.spec) && pod.resized_externally.is_some();
+    pod.resized_by_kapr && pod.resize_pending && pod.spec != pod.effective() && !is_divergence && !is_external
 }
 
 /// How many ready pods the last step does not cover. A partial step is a share of the eligible pods, and a new pod is

@@ -220,7 +220,8 @@ impl Rollout {
             StartupVerdict::Failed(control) => control.to_string(),
             StartupVerdict::Blocked(message) => message,
         };
-        if let Some(state) = self.pods.get_mut(&pod.uid).filter(|_| is_resized) {
+        // A pending resize is left to its own timeout, which cancels it.
+        if let Some(state) = self.pods.get_mut(&pod.uid).filter(|_| is_resized && pod.resize_pending.is_none()) {
             state.progress =
                 PodProgress::NotRestored("still down after the resize; delete it once the template is reverted".into());
         }
